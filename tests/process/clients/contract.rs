@@ -32,6 +32,7 @@ mod row;
 mod cancels;
 mod candidates;
 mod closing;
+mod closing_scenes;
 mod crowds;
 mod deadlocks;
 mod drops;

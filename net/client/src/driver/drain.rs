@@ -14,8 +14,8 @@ impl Driver {
     /// A session that is about to close makes no new claims, except for a job. If a session is over, the router says so.
     pub(super) fn admit(&self, session: SessionHandle, caller: &Caller) -> Result<(), CallError> {
         let stopping = self.sessions.get(&session).and_then(|entry| {
-            let is_spared = caller.may_be_job && !entry.lease.is_given_up();
-            entry.stopping.clone().filter(|reason| !is_spared || *reason != LostReason::Closed)
+            let is_spared = caller.may_be_job && !entry.refuses_locks && !entry.lease.is_given_up();
+            entry.stopping.clone().filter(|_| !is_spared)
         });
         stopping.map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))
     }
@@ -37,10 +37,14 @@ impl Driver {
     }
 
     /// Stops the sessions for a close, and returns their tags.
-    pub(super) fn stop_all(&mut self, now: Time, scope: Scope) -> Vec<Tag> {
+    pub(super) fn stop_all(&mut self, now: Time, scope: Scope, spares_locks: bool) -> Vec<Tag> {
         self.is_closed |= scope == Scope::Client;
-        let sessions = self.sessions_in(scope);
-        sessions.iter().for_each(|(_, session)| self.stop(now, *session, &LostReason::Closed));
+        for (_, session) in self.sessions_in(scope) {
+            match spares_locks {
+                true => self.begin_to_stop(now, session, &LostReason::Closed),
+                false => self.stop(now, session, &LostReason::Closed),
+            }
+        }
         match scope {
             Scope::Client => {
                 self.session_tags.keys().chain(self.leftovers.sessions.keys()).copied().collect()
@@ -51,11 +55,20 @@ impl Driver {
 
     /// Fails the waits and all later claims. The grants stay, and the session is still renewed.
     pub(super) fn stop(&mut self, now: Time, session: SessionHandle, reason: &LostReason) {
+        self.sessions.entry(session).and_modify(|entry| entry.refuses_locks = true);
+        self.begin_to_stop(now, session, reason);
+    }
+
+    /// Marks the session as stopping, and fails the waits that it would no longer admit.
+    fn begin_to_stop(&mut self, now: Time, session: SessionHandle, reason: &LostReason) {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         entry.stopping.get_or_insert_with(|| reason.clone());
         entry.lose(reason.clone());
         self.wake_starved(session);
         for claim in self.claims_of(session, false) {
+            if self.admit(session, &self.claims[&claim].reporter.caller).is_ok() {
+                continue;
+            }
             self.queues.fail_parked(&self.claims[&claim].queue, reason);
             self.give_up(now, claim, End::failed(CallError::SessionLost(reason.clone())));
         }

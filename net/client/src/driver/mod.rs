@@ -186,7 +186,9 @@ impl Driver {
             }
             Command::Reconnect => self.links.ids().for_each(|link| self.router.reconnect(now, link)),
             Command::Close { tag, reply } => self.close(now, tag, reply),
-            Command::Stop { scope, reply } => _ = reply.send(self.stop_all(now, scope)),
+            Command::Stop { scope, spares_locks, reply } => {
+                let _ = reply.send(self.stop_all(now, scope, spares_locks));
+            }
             Command::LetExpire { scope, reply } => {
                 self.let_all_expire(now, scope);
                 let _ = reply.send(());

@@ -20,6 +20,8 @@ pub(super) struct SessionEntry {
     closing: Option<Vec<Answer<()>>>,
     /// Why the session makes no new claims.
     pub(super) stopping: Option<LostReason>,
+    /// The session is stopping, and no longer makes an exception for the locks that a job may need.
+    pub(super) refuses_locks: bool,
     pub(super) unsettled_jobs: usize,
     /// It holds a lock with quarantine whose work the client has dropped.
     pub(super) has_interrupted_work: bool,
@@ -38,6 +40,7 @@ impl SessionEntry {
             opening: Some(reply),
             closing: None,
             stopping: None,
+            refuses_locks: false,
             unsettled_jobs: 0,
             has_interrupted_work: false,
             warn_at: Time::FAR,

@@ -16,7 +16,7 @@ use crate::locks::block::{Block, OnDrop, on_thread};
 use crate::locks::guard::Guard;
 use crate::locks::lock::{Claimed, Queued, Request, check_max_hold, waiting_methods};
 use crate::locks::notes::as_loss;
-use crate::sessions::closing::STOP_WITHIN;
+use crate::sessions::closing::{STOP_WITHIN, time_for_jobs};
 use crate::sessions::session::Session;
 use crate::sessions::source::Source;
 use crate::state::command::{ClaimSpec, Command, RunResult, time_of, wait_of};
@@ -24,8 +24,6 @@ use crate::system::clock;
 
 const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
-/// A job that does wait for a refused caller gets this part of a close's time to end.
-const WIND_UP_TIME: Duration = Duration::from_millis(1500);
 
 impl Session {
     /// Runs `work` unless this slot of the job has already succeeded.
@@ -196,8 +194,7 @@ impl JobRequest {
             // While this caller is kept waiting, a job that ends cannot have depended on it, and need not run again.
             if reason.is_close() && !shared.blocks.is_inside_job() {
                 let closes_by = source.closes_by().unwrap_or(clock::now() + STOP_WITHIN);
-                let time = closes_by.since(clock::now()).saturating_sub(WIND_UP_TIME);
-                shared.runtime.timeout(time, shared.blocks.stopping_jobs_ended()).await;
+                shared.runtime.timeout(time_for_jobs(closes_by), shared.blocks.stopping_jobs_ended()).await;
             }
         }
         turn

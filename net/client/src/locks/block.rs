@@ -43,7 +43,7 @@ impl Block {
         shared.blocks.insert(id, Arc::clone(&holds), is_job);
         // A close sets its deadline before it looks for blocks, so either it sees this block, or the block sees it.
         let is_term = guards[0].class == Class::Election;
-        if session.closing_scope().is_some() && (is_job || is_term || !session.awaits_job()) {
+        if session.closing_scope().is_some() && (is_job || is_term || !session.grants_locks()) {
             holds.iter().for_each(|hold| hold.report.ask_to_stop(LostReason::Closed));
         }
         Block { shared, id, holds, is_term, has_seen_loss: AtomicBool::new(false) }

@@ -215,7 +215,7 @@ impl Request {
     /// Dropping the result abandons the claim, also one that is granted meanwhile.
     fn send(&self, handle: Arc<Handle>, spec: ClaimSpec, is_late: bool) -> Result<Claim, CallError> {
         let is_lock = self.class != Class::Election && !matches!(spec, ClaimSpec::Once(_));
-        let may_be_job = is_lock && handle.awaits_job();
+        let may_be_job = is_lock && handle.grants_locks();
         let report = Arc::new(Report::new(Caller { may_be_job, ..Caller::current(self.has_closure) }));
         let reporter = Reporter::of(report.clone());
         handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;

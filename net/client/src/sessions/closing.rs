@@ -14,8 +14,16 @@ use crate::system::clock;
 
 /// How long blocks that were asked to stop keep their leases renewed.
 pub(crate) const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// The last part of that time, in which calls for locks and jobs fail. A job that ends with such an error can still be
+/// recorded as stopped, whereas a job that outlasts the close uses an attempt.
+const WIND_UP_TIME: Duration = Duration::from_millis(1500);
 /// How long a close waits until the keys of lapsed sessions are freed.
 const LEFTOVERS_WITHIN: Duration = Duration::from_secs(2);
+
+/// How much longer a close with this deadline holds back the errors that would cut a job short.
+pub(crate) fn time_for_jobs(deadline: Time) -> Duration {
+    deadline.since(clock::now()).saturating_sub(WIND_UP_TIME)
+}
 
 /// Asks the blocks to stop, waits for them, and closes the sessions. The first call sets `deadline` for all calls.
 pub(crate) async fn close(
@@ -33,7 +41,7 @@ pub(crate) async fn close(
     let (tell, outcome) = oneshot::channel();
     // A second close must not stop what a job has begun since the first.
     if is_first {
-        drop(stop(shared, scope)?);
+        drop(stop(shared, scope, shared.blocks.any_job(scope))?);
     }
     if shared.runtime.was_missing() {
         return Err(CallError::Stopped);
@@ -41,8 +49,8 @@ pub(crate) async fn close(
     let (runtime, shared) = (&shared.runtime, Arc::clone(shared));
     // The caller may be one of the blocks, and is then about to be dropped.
     runtime.spawn(async move {
-        shared.runtime.timeout(deadline.since(clock::now()), shared.blocks.jobs_ended(scope)).await;
-        let Ok(stopped) = stop(&shared, scope) else { return };
+        shared.runtime.timeout(time_for_jobs(deadline), shared.blocks.jobs_ended(scope)).await;
+        let Ok(stopped) = stop(&shared, scope, false) else { return };
         let Ok(sessions) = stopped.await else { return };
         let close_all = async {
             shared.blocks.ended(scope).await;
@@ -59,13 +67,13 @@ pub(crate) async fn close(
     outcome.await.unwrap_or(Err(CallError::Stopped))
 }
 
-/// Tells the blocks to stop, and fails the waits. The answer names the sessions.
-fn stop(shared: &Shared, scope: Scope) -> Result<oneshot::Receiver<Vec<Tag>>, CallError> {
+/// Tells the blocks to stop, and fails the waits that are not spared. The answer names the sessions.
+fn stop(shared: &Shared, scope: Scope, spares_locks: bool) -> Result<oneshot::Receiver<Vec<Tag>>, CallError> {
     let (reply, sessions) = oneshot::channel();
     // The blocks come first, so that work that notices the close in any way already has a reason to stop.
     shared.blocks.ask_to_stop(scope, &LostReason::Closed);
     shared.closing.notify_waiters();
-    shared.send(Command::Stop { scope, reply }).map(|()| sessions)
+    shared.send(Command::Stop { scope, spares_locks, reply }).map(|()| sessions)
 }
 
 /// Waits for blocks that were asked to stop. If any takes longer than `time`, the sessions are left to expire.

@@ -140,9 +140,11 @@ impl Handle {
         self.shared.closes_by.get().map(|_| Scope::Client).or_else(own)
     }
 
-    /// Whether a close is waiting for a job, which may need further locks.
-    pub(crate) fn awaits_job(&self) -> bool {
-        self.closing_scope().is_some_and(|scope| self.shared.blocks.any_job(scope))
+    /// During a close, locks are granted only while a job is running and still has time to use them.
+    pub(crate) fn grants_locks(&self) -> bool {
+        let mut deadlines = self.closes_by.get().into_iter().chain(self.shared.closes_by.get());
+        self.closing_scope().is_none_or(|scope| self.shared.blocks.any_job(scope))
+            && deadlines.all(|deadline| !closing::time_for_jobs(*deadline).is_zero())
     }
 
     pub(crate) fn opened(&self) -> &Opened {
@@ -275,6 +277,11 @@ impl Session {
     /// The closures of `locked` and of jobs are first told to stop: async work is dropped, and blocking work sees
     /// [`LostReason::Closed`]. The call waits up to 10 s for that work to end, and keeps all locks held meanwhile.
     /// Work that has seen the loss may be half done, so its call fails even if the work returns `Ok`.
+    ///
+    /// While the blocking closure of a job is running, waits for locks continue and new locks are granted. When the
+    /// last job has ended, or after 8.5 s, those waits and all new requests fail. A job that the close may have cut
+    /// short is recorded as [stopped](crate::Run::stopped). The client cannot tell which calls are a job's, so give
+    /// jobs a client of their own, and close that client first.
     ///
     /// Await this call before the program exits, so that other clients do not have to wait for the TTL. Dropping the
     /// future does not cancel the close.

@@ -31,7 +31,7 @@ pub(crate) struct Caller {
     pub(crate) enclosing: Box<[ClaimId]>,
     /// The grant lasts exactly as long as a closure. Otherwise the application gets a guard, and can move it.
     pub(crate) has_closure: bool,
-    /// It was made while a close waited for a job, which may need the lock to finish.
+    /// The claim is for a lock, which a job may need to finish during a close.
     pub(crate) may_be_job: bool,
 }
 

@@ -68,6 +68,8 @@ pub(crate) enum Command {
     /// Fails the waits and all later claims of these sessions, and replies with their tags.
     Stop {
         scope: Scope,
+        /// Locks are exempt until the next stop, because a job is running.
+        spares_locks: bool,
         reply: oneshot::Sender<Vec<Tag>>,
     },
     /// Stops renewing these sessions, and tells their guards that they are lost.

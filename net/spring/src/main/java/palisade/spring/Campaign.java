@@ -2,9 +2,9 @@ package palisade.spring;
 
 import java.util.ConcurrentModificationException;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeUnit;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
+import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.integration.leader.Candidate;
 import org.springframework.integration.leader.Context;
 import org.springframework.integration.leader.event.LeaderEventPublisher;
@@ -23,6 +23,7 @@ final class Campaign {
     private final RegistryLock lock;
     private final Candidate candidate;
     private final LeaderEventPublisher events;
+    private final Mutex mutex = new Mutex();
     private final Thread thread = new Thread(this::run, "palisade-leader");
     private final CompletableFuture<Void> ended = new CompletableFuture<>();
     /** A revoked leader keeps the lock until this has completed. */
@@ -30,6 +31,8 @@ final class Campaign {
     private volatile boolean isStopped;
     /** Null unless the thread has the lock. */
     private volatile Term term;
+    /** Whether the latest attempt to lock has ended without a failure. */
+    private boolean mayLock;
 
     final class Term implements Context {
         final Grant grant = lock.grant();
@@ -53,12 +56,14 @@ final class Campaign {
         }
 
         /** Ends the term. Interrupts at most once, so that nothing cuts the revocation short. */
-        private synchronized void interrupt() {
-            isOver = true;
-            if (!wasInterrupted) {
-                wasInterrupted = true;
-                thread.interrupt();
-            }
+        private void interrupt() {
+            mutex.run(() -> {
+                isOver = true;
+                if (!wasInterrupted) {
+                    wasInterrupted = true;
+                    thread.interrupt();
+                }
+            });
         }
 
         @Override
@@ -89,21 +94,24 @@ final class Campaign {
      * The result completes after the revocation and the release. It is already complete for a callback and after a
      * loss, because a callback may be waiting for the shutdown that is meant to end the leader's work.
      */
-    synchronized CompletableFuture<Void> stop() {
-        isStopped = true;
-        var current = term;
-        if (current != null) {
-            current.interrupt();
-        } else {
-            thread.interrupt();
-        }
+    CompletableFuture<Void> stop() {
+        var current = mutex.get(() -> {
+            isStopped = true;
+            var serving = term;
+            if (serving != null) {
+                serving.interrupt();
+            } else {
+                thread.interrupt();
+            }
+            return serving;
+        });
         boolean mustWait = Thread.currentThread() != thread && (current == null || current.grant.isValid());
         var end = current == null || drained.isDone() ? ended : current.revoked;
         return mustWait ? end : CompletableFuture.completedFuture(null);
     }
 
     /** Stops, but a leader keeps the lock until {@link #release}. Until then, a stop ends with the revocation. */
-    synchronized CompletableFuture<Void> revoke() {
+    CompletableFuture<Void> revoke() {
         drained = new CompletableFuture<>();
         return stop();
     }
@@ -126,26 +134,24 @@ final class Campaign {
     }
 
     private void run() {
-        boolean isFailing = false;
+        var failures = new FailureLog(PalisadeLeaderInitiator.class);
         long pause = 0;
         try {
             while (!isStopped) {
                 try {
                     Thread.sleep(pause);
                     pause = REST_MILLIS;
-                    if (!lock.isKnownBusy() && lock.tryLock(0, TimeUnit.SECONDS)) {
+                    if (tryToWin()) {
                         serve();
                     } else {
                         pause = POLL_MILLIS;
                     }
-                    isFailing = false;
+                    failures.reset();
                 } catch (InterruptedException e) {
                     LOG.debug("the campaign for `" + candidate.getRole() + "` was interrupted");
                 } catch (RuntimeException e) {
-                    if (!isFailing) {
-                        LOG.warn("cannot campaign for `" + candidate.getRole() + "`, retrying: " + e.getMessage());
-                    }
-                    isFailing = true;
+                    failures.warn(lock.key(), e instanceof CannotAcquireLockException ? e.getCause() : e,
+                            "cannot campaign for `" + candidate.getRole() + "`, retrying: " + e.getMessage());
                 }
             }
         } finally {
@@ -154,16 +160,25 @@ final class Campaign {
         }
     }
 
+    /** A standby that only read would not learn that it may not lock until it is needed as the leader. */
+    private boolean tryToWin() throws InterruptedException {
+        if (lock.isKnownBusy() && mayLock) {
+            return false;
+        }
+        mayLock = false;
+        boolean hasWon = lock.acquireQuietly(0L, null);
+        mayLock = true;
+        return hasWon;
+    }
+
     /** Serves one term, and releases the lock. */
     private void serve() {
         try {
-            synchronized (this) {
-                if (isStopped) {
-                    return;
-                }
-                term = new Term();
+            var current = new Term();
+            mutex.run(() -> term = isStopped ? null : current);
+            if (term == null) {
+                return;
             }
-            var current = term;
             current.grant.onLost(loss -> {
                 current.interrupt();
                 current.lost.complete(null);

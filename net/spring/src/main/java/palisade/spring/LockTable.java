@@ -10,11 +10,9 @@ import java.util.LinkedList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ScheduledFuture;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.Semaphore;
-import java.util.concurrent.TimeUnit;
+import java.util.concurrent.CompletionException;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import palisade.Client;
@@ -28,12 +26,14 @@ final class LockTable {
     private static final int KEYS_PER_CLIENT = 500;
     /** Limits the memory of an application that lets its locks expire, and never unlocks. */
     private static final int EXPIRED_MAX = 10_000;
-    private static final long CHECK_SECONDS = 2;
+    private static final Duration CHECK_INTERVAL = Duration.ofSeconds(2);
 
     final Client client;
     final Probe probe;
-    private final ScheduledThreadPoolExecutor timer =
-            new ScheduledThreadPoolExecutor(1, work -> Threads.daemon("registry", work));
+    final FailureLog failures = new FailureLog(PalisadeLockRegistry.class);
+    final Mutex mutex = new Mutex();
+    /** Is never stopped, because locks can outlive the registry. */
+    private final Timer timer = new Timer("registry");
     private final Map<String, Entry> entries = new HashMap<>();
     /** The holds that have expired, oldest first. Their threads learn of the loss when they unlock. */
     private final Map<Owner, Hold> expired = new LinkedHashMap<>();
@@ -41,6 +41,8 @@ final class LockTable {
     private final List<Carrier> carriers = new ArrayList<>();
     /** Null if the table must not create clients. */
     private Client.Builder overflow;
+    /** The latest attempt to add a client. */
+    private CompletableFuture<Void> growth = CompletableFuture.completedFuture(null);
     private boolean isCheckScheduled;
     private boolean hasLocked;
 
@@ -57,7 +59,7 @@ final class LockTable {
 
     static final class Entry {
         /** Keeps this process's threads apart even after the cluster's lock is lost, as the JDBC registry does. */
-        final Semaphore local = new Semaphore(1, true);
+        final LocalLock local = new LocalLock();
         final Client client;
         private final long created = System.nanoTime();
         private final String key;
@@ -74,7 +76,7 @@ final class LockTable {
         }
     }
 
-    /** One grant, with all re-entries of its thread. The table's monitor guards the state. */
+    /** One grant, with all re-entries of its thread. The table's mutex guards the state. */
     final class Hold {
         final Entry entry;
         final Lock grant;
@@ -83,7 +85,7 @@ final class LockTable {
         private final List<Boolean> levels = new LinkedList<>();
         /** The latest TTL, and the deadline. Both are null if no call had a TTL. */
         private Duration ttl;
-        private ScheduledFuture<?> expiry;
+        private Timer.Task expiry;
 
         private Hold(Entry entry, Lock grant) {
             this.entry = entry;
@@ -100,18 +102,18 @@ final class LockTable {
         }
 
         private Duration remaining() {
-            return Duration.ofNanos(expiry == null ? 0 : Math.max(expiry.getDelay(TimeUnit.NANOSECONDS), 0));
+            return expiry == null ? Duration.ZERO : expiry.remaining();
         }
 
         private void restart(Duration wanted) {
             cancelExpiry();
             ttl = wanted;
-            expiry = timer.schedule(() -> releaseIfDue(this), TimeUnit.NANOSECONDS.convert(ttl), TimeUnit.NANOSECONDS);
+            expiry = timer.after(ttl, () -> releaseIfDue(this));
         }
 
         private void cancelExpiry() {
             if (expiry != null) {
-                expiry.cancel(false);
+                expiry.cancel();
             }
         }
 
@@ -126,35 +128,52 @@ final class LockTable {
         this.client = client;
         this.overflow = overflow;
         probe = new Probe(client);
-        timer.setRemoveOnCancelPolicy(true);
-        // Locks can outlive the registry, so the thread ends when it is idle instead of at the close.
-        timer.setKeepAliveTime(1, TimeUnit.SECONDS);
-        timer.allowCoreThreadTimeOut(true);
     }
 
     /** Counts a wait or a hold. The entry stays until each has called {@link #leave}. */
-    synchronized Entry enter(String key) {
-        var entry = entries.computeIfAbsent(key, unused -> new Entry(key, carrierWithCapacity()));
-        entry.uses++;
-        scheduleCheck();
+    Entry enter(String key) {
+        while (true) {
+            var entry = mutex.get(() -> enterIfCapacity(key));
+            if (entry != null) {
+                return entry;
+            }
+            try {
+                mutex.get(this::grow).join();
+            } catch (CompletionException e) {
+                throw e.getCause() instanceof RuntimeException cause ? cause : e;
+            }
+        }
+    }
+
+    private Entry enterIfCapacity(String key) {
+        var entry = entries.computeIfAbsent(key,
+                unused -> carrierWithCapacity().map(carrier -> new Entry(key, carrier)).orElse(null));
+        if (entry != null) {
+            entry.uses++;
+            scheduleCheck();
+        }
         return entry;
     }
 
     /** Ends a wait or a hold. */
-    synchronized void leave(Entry entry, boolean hasLocal) {
+    void leave(Entry entry, boolean hasLocal) {
         if (hasLocal) {
             entry.local.release();
         }
-        if (--entry.uses == 0) {
-            entries.remove(entry.key).carrier.keys--;
-        }
+        mutex.run(() -> {
+            if (--entry.uses == 0) {
+                entries.remove(entry.key).carrier.keys--;
+            }
+        });
     }
 
     /** Turns this thread's wait into a hold. The TTL may be null. */
-    synchronized void hold(Entry entry, Lock grant, Duration ttl) {
-        hasLocked = true;
-        entry.hold = new Hold(entry, grant);
-        entry.hold.enter(ttl);
+    void hold(Entry entry, Lock grant, Duration ttl) {
+        mutex.run(() -> {
+            hasLocked = true;
+            entry.hold = new Hold(entry, grant);
+            entry.hold.enter(ttl);
+        });
     }
 
     /**
@@ -167,40 +186,44 @@ final class LockTable {
             return false;
         }
         hold.grant.check();
-        synchronized (this) {
+        return mutex.get(() -> {
             if (hold.entry.hold != hold) {
                 return false;
             }
             hold.enter(ttl);
             return true;
-        }
+        });
     }
 
     /** Restarts the TTL of this thread's lock. Null stands for the TTL that the lock has, if any. */
-    synchronized void renew(String key, Duration ttl) {
-        var hold = heldByThisThread(key);
-        if (hold.entry.hold != hold) {
-            throw new IllegalStateException(expiryOf(hold));
-        } else if (ttl != null) {
-            Collections.fill(hold.levels, true);
-            hold.restart(ttl);
-        } else if (hold.ttl != null) {
-            hold.restart(hold.ttl);
-        }
+    void renew(String key, Duration ttl) {
+        mutex.run(() -> {
+            var hold = heldByThisThread(key);
+            if (hold.entry.hold != hold) {
+                throw new IllegalStateException(expiryOf(hold));
+            } else if (ttl != null) {
+                Collections.fill(hold.levels, true);
+                hold.restart(ttl);
+            } else if (hold.ttl != null) {
+                hold.restart(hold.ttl);
+            }
+        });
     }
 
     /** Ends this thread's innermost call. Returns the hold if the caller must now release it, and otherwise null. */
-    synchronized Hold exit(String key) {
-        var hold = heldByThisThread(key);
-        hold.levels.remove(0);
-        if (!hold.levels.isEmpty()) {
-            return null;
-        } else if (expired.remove(hold.owner, hold)) {
-            throw new ConcurrentModificationException(expiryOf(hold));
-        }
-        hold.cancelExpiry();
-        hold.entry.hold = null;
-        return hold;
+    Hold exit(String key) {
+        return mutex.get(() -> {
+            var hold = heldByThisThread(key);
+            hold.levels.remove(0);
+            if (!hold.levels.isEmpty()) {
+                return null;
+            } else if (expired.remove(hold.owner, hold)) {
+                throw new ConcurrentModificationException(expiryOf(hold));
+            }
+            hold.cancelExpiry();
+            hold.entry.hold = null;
+            return hold;
+        });
     }
 
     private static String expiryOf(Hold hold) {
@@ -210,25 +233,24 @@ final class LockTable {
 
     private void scheduleCheck() {
         if (!isCheckScheduled && !entries.isEmpty()) {
-            timer.schedule(() -> holdsToCheck().forEach(this::releaseIfDue), CHECK_SECONDS, TimeUnit.SECONDS);
+            timer.after(CHECK_INTERVAL, () -> holdsToCheck().forEach(this::releaseIfDue));
             isCheckScheduled = true;
         }
     }
 
-    private synchronized List<Hold> holdsToCheck() {
-        isCheckScheduled = false;
-        scheduleCheck();
-        return entries.values().stream().map(entry -> entry.hold).filter(Objects::nonNull).toList();
+    private List<Hold> holdsToCheck() {
+        return mutex.get(() -> {
+            isCheckScheduled = false;
+            scheduleCheck();
+            return entries.values().stream().map(entry -> entry.hold).filter(Objects::nonNull).toList();
+        });
     }
 
     private void releaseIfDue(Hold hold) {
-        String reason;
-        synchronized (this) {
+        String reason = mutex.get(() -> {
             if (!hold.isDue()) {
-                return;
+                return null;
             }
-            reason = !hold.levels.contains(false) ? expiryOf(hold) : "releasing `" + hold.entry.key
-                    + "`, because its thread has ended; hint: unlock in a finally block";
             hold.entry.hold = null;
             if (hold.owner.thread.isAlive()) {
                 expired.remove(hold.owner);
@@ -237,6 +259,11 @@ final class LockTable {
             if (expired.size() > EXPIRED_MAX) {
                 expired.remove(expired.keySet().iterator().next());
             }
+            return !hold.levels.contains(false) ? expiryOf(hold) : "releasing `" + hold.entry.key
+                    + "`, because its thread has ended; hint: unlock in a finally block";
+        });
+        if (reason == null) {
+            return;
         }
         LOG.warn(reason);
         // An interrupted thread does not wait for the confirmation, which would delay the other deadlines.
@@ -251,20 +278,24 @@ final class LockTable {
         }
     }
 
-    private synchronized Hold current(String key) {
-        var entry = entries.get(key);
-        return entry != null && entry.hold != null && entry.hold.owner.thread == Thread.currentThread()
-                ? entry.hold : null;
+    private Hold current(String key) {
+        return mutex.get(() -> {
+            var entry = entries.get(key);
+            return entry != null && entry.hold != null && entry.hold.owner.thread == Thread.currentThread()
+                    ? entry.hold : null;
+        });
     }
 
     /** Returns what this thread has yet to unlock, which may have expired. */
-    synchronized Hold heldByThisThread(String key) {
-        var current = current(key);
-        var hold = current != null ? current : expired.get(new Owner(Thread.currentThread(), key));
-        if (hold == null) {
-            throw new IllegalMonitorStateException("this thread does not hold `" + key + "`");
-        }
-        return hold;
+    Hold heldByThisThread(String key) {
+        return mutex.get(() -> {
+            var current = current(key);
+            var hold = current != null ? current : expired.get(new Owner(Thread.currentThread(), key));
+            if (hold == null) {
+                throw new IllegalMonitorStateException("this thread does not hold `" + key + "`");
+            }
+            return hold;
+        });
     }
 
     /**
@@ -272,31 +303,42 @@ final class LockTable {
      * has never reached the cluster, which is true of any client that was added during an outage. An earlier grant, or
      * an older wait that continues, shows that the first client has reached the cluster.
      */
-    synchronized boolean hasGivenUpEarly(Entry entry) {
-        var first = carriers.get(0);
-        return entry.carrier != first && (hasLocked || entries.values().stream()
-                .anyMatch(other -> other.carrier == first && other.created - entry.created < 0));
+    boolean hasGivenUpEarly(Entry entry) {
+        return mutex.get(() -> {
+            var first = carriers.get(0);
+            return entry.carrier != first && (hasLocked || entries.values().stream()
+                    .anyMatch(other -> other.carrier == first && other.created - entry.created < 0));
+        });
     }
 
-    synchronized int size() {
-        return entries.size();
+    int size() {
+        return mutex.get(entries::size);
     }
 
-    private Carrier carrierWithCapacity() {
-        for (var carrier : carriers) {
-            if (carrier.keys < KEYS_PER_CLIENT || overflow == null) {
-                return carrier;
-            }
+    private Optional<Carrier> carrierWithCapacity() {
+        return carriers.stream().filter(carrier -> carrier.keys < KEYS_PER_CLIENT || overflow == null).findFirst();
+    }
+
+    /** Building a client can block, and other callers wait for the result, so a platform thread does the work. */
+    private CompletableFuture<Void> grow() {
+        if (carrierWithCapacity().isPresent()) {
+            return CompletableFuture.completedFuture(null);
+        } else if (growth.isDone()) {
+            var builder = overflow;
+            growth = CompletableFuture.runAsync(() -> {
+                var added = new Carrier(builder.build());
+                mutex.run(() -> carriers.add(added));
+            }, work -> Threads.daemon("grow", work).start());
         }
-        var added = new Carrier(overflow.build());
-        carriers.add(added);
-        return added;
+        return growth;
     }
 
     /** Closes the clients that the table has created. Each can wait for its holders, so they close concurrently. */
-    synchronized CompletableFuture<Void> close() {
-        overflow = null;
-        return CompletableFuture.allOf(carriers.stream().skip(1).map(carrier -> CompletableFuture.runAsync(() -> {
+    CompletableFuture<Void> close() {
+        mutex.run(() -> overflow = null);
+        mutex.get(() -> growth).exceptionally(failure -> null).join();
+        var all = mutex.get(() -> List.copyOf(carriers));
+        return CompletableFuture.allOf(all.stream().skip(1).map(carrier -> CompletableFuture.runAsync(() -> {
             try {
                 carrier.client.close();
             } catch (PalisadeException e) {

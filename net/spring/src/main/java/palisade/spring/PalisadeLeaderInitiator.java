@@ -32,6 +32,7 @@ public final class PalisadeLeaderInitiator
         implements SmartLifecycle, DisposableBean, ApplicationEventPublisherAware, ApplicationContextAware {
     private final RegistryLock lock;
     private final Candidate candidate;
+    private final Mutex mutex = new Mutex();
     private LeaderEventPublisher events;
     private volatile ApplicationContext application;
     private boolean isAutoStartup = true;
@@ -81,11 +82,14 @@ public final class PalisadeLeaderInitiator
     }
 
     @Override
-    public synchronized void start() {
-        if (!isRunning()) {
-            campaign = new Campaign(this, lock, candidate, events != null ? events : new DefaultLeaderEventPublisher());
-            campaign.start();
-        }
+    public void start() {
+        mutex.run(() -> {
+            if (!isRunning()) {
+                var publisher = events != null ? events : new DefaultLeaderEventPublisher();
+                campaign = new Campaign(this, lock, candidate, publisher);
+                campaign.start();
+            }
+        });
     }
 
     /** Ends the campaign, and waits at most 10 s for the revocation. A slower revocation keeps the lock meanwhile. */
@@ -145,15 +149,17 @@ public final class PalisadeLeaderInitiator
     }
 
     /** Sets where the granted and revoked events go. The default is the application context. */
-    public synchronized void setLeaderEventPublisher(LeaderEventPublisher publisher) {
-        events = publisher;
+    public void setLeaderEventPublisher(LeaderEventPublisher publisher) {
+        mutex.run(() -> events = publisher);
     }
 
     @Override
-    public synchronized void setApplicationEventPublisher(ApplicationEventPublisher publisher) {
-        if (events == null) {
-            events = new DefaultLeaderEventPublisher(publisher);
-        }
+    public void setApplicationEventPublisher(ApplicationEventPublisher publisher) {
+        mutex.run(() -> {
+            if (events == null) {
+                events = new DefaultLeaderEventPublisher(publisher);
+            }
+        });
     }
 
     @Override

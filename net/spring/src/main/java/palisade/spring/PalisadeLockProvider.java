@@ -1,19 +1,18 @@
 package palisade.spring;
 
+import java.security.SecureRandom;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Comparator;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentSkipListSet;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.ScheduledExecutorService;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.ThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -38,20 +37,25 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     /** If locking takes longer than this, other instances' attempts at the same run are probably delayed too. */
     private static final Duration STALL = Duration.ofMillis(250);
     private static final long RETRY_MILLIS = 500;
+    private static final Duration SWEEP_INTERVAL = Duration.ofMinutes(1);
 
     private final JobStore store;
     private final Probe probe;
     private final Keys keys;
     /** The keys that an unlock leaves in the cluster for the next run. */
-    private final Set<String> kept = ConcurrentHashMap.newKeySet();
+    private final Set<String> kept = new ConcurrentSkipListSet<>();
+    private final FailureLog failures = new FailureLog(PalisadeLockProvider.class);
     private final TransactionWarning transactions = new TransactionWarning(
             "lock outside the transaction, for example with @EnableSchedulerLock(order = 0)");
-    /** The locks that may still need a release. */
-    private final Set<Holder> holders = ConcurrentHashMap.newKeySet();
+    /** The locks that may still need a release. A skip list has no monitors, which {@link Mutex} warns of. */
+    private final Set<Holder> holders = new ConcurrentSkipListSet<>(Comparator.comparing(holder -> holder.token));
+    /** The two halves of a token. A random UUID for each lock would enter the monitors of the JDK's generator. */
+    private final long instance = new SecureRandom().nextLong();
+    private final AtomicLong tokens = new AtomicLong(new SecureRandom().nextLong());
     private final AtomicBoolean isSweeping = new AtomicBoolean();
-    /** Has two threads, so that a long sweep does not delay a release. */
-    private final ScheduledExecutorService background = new ScheduledThreadPoolExecutor(2,
-            work -> Threads.daemon("shedlock", work), new ThreadPoolExecutor.DiscardPolicy());
+    private final Timer releases = new Timer("shedlock");
+    /** Is separate, so that a long sweep does not delay a release. */
+    private final Timer sweeps = new Timer("shedlock");
 
     /**
      * Creates a provider, without contacting the cluster.
@@ -67,7 +71,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     @Override
     public Optional<SimpleLock> lock(LockConfiguration configuration) {
         if (!isSweeping.getAndSet(true)) {
-            background.scheduleWithFixedDelay(this::sweep, 0, 1, TimeUnit.MINUTES);
+            sweeps.after(Duration.ZERO, this::sweepRegularly);
         }
         var holder = new Holder(keys.of(configuration.getName()));
         if (kept.size() < JobStore.KEPT_MAX) {
@@ -84,7 +88,19 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             probe.recordFailure(e.getCause());
             // The write may have been applied, and would then block a job that nobody runs, even for delayed callers.
             holder.releaseLater(kept.contains(holder.key) ? ClockProvider.now().minus(JobStore.RETENTION) : null);
+            if (!(e.getCause() instanceof InterruptedException)) {
+                failures.warn(holder.key, Objects.requireNonNullElse(e.getCause(), e), e.getMessage());
+            }
             throw e;
+        }
+    }
+
+    private void sweepRegularly() {
+        try {
+            sweep();
+            sweeps.after(SWEEP_INTERVAL, this::sweepRegularly);
+        } catch (IllegalStateException closed) {
+            LOG.debug("the sweeps have ended: " + closed.getMessage());
         }
     }
 
@@ -111,7 +127,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             LOG.warn("these locks were not released before the shutdown, and stay until lockAtMostFor has passed: "
                     + holders.stream().map(holder -> holder.key).limit(20).toList());
         }
-        background.shutdownNow();
+        releases.stop();
+        sweeps.stop();
     }
 
     private interface Operation<T> {
@@ -122,7 +139,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     private final class Holder {
         final String key;
         final CompletableFuture<Void> ended = new CompletableFuture<>();
-        private final String token = UUID.randomUUID().toString();
+        private final String token = new UUID(instance, tokens.incrementAndGet()).toString();
         /** The latest deadline that may have been written. */
         private volatile Instant deadline = Instant.MIN;
         /** The key then stays after the unlock, to show delayed callers that the job has run. */
@@ -198,7 +215,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
                 try {
                     return take(configuration, false, ClockProvider.now());
                 } catch (UnavailableException e) {
-                    if (!ClockProvider.now().isBefore(heldUntil) || background.isShutdown()) {
+                    if (!ClockProvider.now().isBefore(heldUntil) || releases.isStopped()) {
                         throw e;
                     }
                     Thread.sleep(RETRY_MILLIS);
@@ -224,13 +241,13 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
                 forget();
                 return;
             }
-            background.schedule(() -> {
+            releases.after(Duration.ofMillis(RETRY_MILLIS), () -> {
                 try {
                     release(freeAt);
                 } catch (LockException e) {
                     releaseLater(freeAt);
                 }
-            }, RETRY_MILLIS, TimeUnit.MILLISECONDS);
+            });
         }
     }
 

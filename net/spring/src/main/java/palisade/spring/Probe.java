@@ -21,6 +21,7 @@ final class Probe {
     private final Client client;
     /** When a call last found the cluster unavailable. Null if the cluster has responded since. */
     private volatile Long failedAt;
+    private final Mutex mutex = new Mutex();
     private FutureTask<Void> read;
     private long readBegan;
 
@@ -67,16 +68,18 @@ final class Probe {
     }
 
     /** A read outlives its callers, so that the client gets to try all addresses. */
-    private synchronized Future<Void> recentRead(String key) {
-        if (read == null || read.isDone() || System.nanoTime() - readBegan >= BRIEF.toNanos()) {
-            readBegan = System.nanoTime();
-            read = new FutureTask<>(() -> {
-                client.get(key);
-                failedAt = null;
-                return null;
-            });
-            Threads.daemon("probe", read).start();
-        }
-        return read;
+    private Future<Void> recentRead(String key) {
+        return mutex.get(() -> {
+            if (read == null || read.isDone() || System.nanoTime() - readBegan >= BRIEF.toNanos()) {
+                readBegan = System.nanoTime();
+                read = new FutureTask<>(() -> {
+                    client.get(key);
+                    failedAt = null;
+                    return null;
+                });
+                Threads.daemon("probe", read).start();
+            }
+            return read;
+        });
     }
 }

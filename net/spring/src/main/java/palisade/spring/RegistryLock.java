@@ -79,6 +79,16 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
 
     /** Waits without a limit for null. */
     private boolean acquire(Long nanos, Duration ttl) throws InterruptedException {
+        try {
+            return acquireQuietly(nanos, ttl);
+        } catch (CannotAcquireLockException e) {
+            table.failures.warn(key, e.getCause(), e.getMessage());
+            throw e;
+        }
+    }
+
+    /** Leaves it to the caller to log a failure. */
+    boolean acquireQuietly(Long nanos, Duration ttl) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
@@ -96,7 +106,7 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
         boolean hasLocal = false;
         Lock grant = null;
         try {
-            hasLocal = entry.local.tryAcquire(nanos == null ? Long.MAX_VALUE : nanos, TimeUnit.NANOSECONDS);
+            hasLocal = entry.local.tryAcquire(nanos == null ? Long.MAX_VALUE : nanos);
             grant = hasLocal ? askCluster(entry, nanos, began) : null;
             return grant != null;
         } finally {

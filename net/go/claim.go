@@ -142,6 +142,9 @@ func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (
 	s.record(c, s.tickets.Add(1), w.key)
 	c.stopping = w.stopping
 	answer, err := w.pursue(ctx, c, t, queues)
+	if err == nil && t.isReader {
+		err = w.awaitRound(ctx, c, t)
+	}
 	if err == nil && answer.state == granted {
 		c.turn.Store(t)
 		if err = c.Err(); err == nil {

@@ -23,6 +23,7 @@ const (
 type localQueues struct {
 	mu      sync.Mutex
 	byKey   map[string]*localQueue
+	pacer   pacer
 	spares  int
 	starved list.List // The queues whose first caller lacks only a spare.
 	cramped list.List // The queues whose first caller lacks only room in the session.
@@ -30,7 +31,7 @@ type localQueues struct {
 
 	claims, extras int         // The claims of all queues, and those that are not the first of their key.
 	extraEnded     time.Time   // When a claim has last ended that another claim of its key can overlap.
-	queued         list.List   // The turns whose claims the cluster has queued, the oldest first.
+	queued         list.List   // The turns that the cluster has queued or the pacer holds back, the oldest first.
 	lacking        int         // How much of sessionRoom refusals have shown to be missing.
 	limit          int         // Of the cluster, as a recent refusal has named it, or 0.
 	regrow         *time.Timer // Resets lacking and limit.
@@ -83,6 +84,10 @@ type turn struct {
 	element           *list.Element
 	deadline          time.Time // Zero if there is none.
 	since             time.Time // Of a caller that had to queue: when it joined, and later when it was admitted.
+
+	pace     pace
+	heldBack *list.Element // Its position in the pacer.
+	started  chan struct{} // Closed when the pacer lets it start.
 }
 
 // isLate tells whether a claim that is sent now would probably be granted just as its caller gives up.
@@ -100,7 +105,9 @@ func (qs *localQueues) join(t *turn, key string, waits bool) {
 	}
 	t.queue = q
 	q.turns++
-	if waits && (q.callers.Len() > 0 || !qs.admit(t)) {
+	if !waits {
+		qs.pacer.noteSent(t)
+	} else if q.callers.Len() > 0 || !qs.admit(t) {
 		t.stage, t.admitted, t.element = inQueue, make(chan struct{}), q.callers.PushBack(t)
 		t.since = time.Now()
 	}
@@ -130,6 +137,7 @@ func (qs *localQueues) admit(t *turn) bool {
 		qs.spares++
 	}
 	t.stage, q.isShared = waiting, t.isShared
+	qs.pacer.noteSent(t)
 	q.waiting++
 	qs.countClaims(q, 1)
 	return true
@@ -188,6 +196,7 @@ func (qs *localQueues) move(t *turn, to stage) {
 		return
 	}
 	q := t.queue
+	qs.pacer.noteMove(t, to)
 	if t.stage == waiting || t.stage == holding {
 		if q.claims > 1 || (t.stage == holding && q.turns > 1) {
 			qs.extraEnded = time.Now()

@@ -77,12 +77,17 @@ func (qs *localQueues) noteRefusal() (hasStalled bool) {
 
 // withdrawable returns the context for a claim that the cluster has queued. Call done when the wait has ended.
 func (qs *localQueues) withdrawable(ctx context.Context, t *turn) (_ context.Context, done func()) {
-	ctx, t.withdraw = context.WithCancelCause(ctx)
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	element := qs.queued.PushBack(t)
+	qs.pacer.noteAnswer(t)
 	t.queue.isBlocked = true
 	qs.serve(t.queue)
+	return qs.withdrawableLocked(ctx, t)
+}
+
+func (qs *localQueues) withdrawableLocked(ctx context.Context, t *turn) (_ context.Context, done func()) {
+	ctx, t.withdraw = context.WithCancelCause(ctx)
+	element := qs.queued.PushBack(t)
 	return ctx, func() {
 		t.withdraw(nil)
 		qs.mu.Lock()

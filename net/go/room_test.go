@@ -54,6 +54,36 @@ func TestReadersLeaveRoomForTheirInnerLocks(t *testing.T) {
 	}
 }
 
+func TestReadersThatFillASessionAndAreGrantedTogetherAllGetTheirInnerLocks(t *testing.T) {
+	client, key := tagged(t)
+	alone, shared := LockOptions{Advisory: true}, LockOptions{Advisory: true, Shared: true}
+	writer, err := connect(t, Config{}).Lock(background, key, alone)
+	check(t, err)
+	const readers = 400
+	var others []<-chan outcome
+	for n := range sessionRoom - readers {
+		others = append(others, waitFor(background, client, fmt.Sprint(key, n), alone))
+	}
+	for _, other := range others {
+		check(t, (<-other).err)
+	}
+	ended, work := make(chan error, readers), func(context.Context, *Lock) error { return nil }
+	for n := range readers {
+		go func() {
+			ended <- client.WithLock(background, key, shared, func(ctx context.Context, _ *Lock) error {
+				return client.WithLock(ctx, fmt.Sprint(key, n, "a"), alone, func(ctx context.Context, _ *Lock) error {
+					return client.WithLock(ctx, fmt.Sprint(key, n, "b"), alone, work)
+				})
+			})
+		}()
+	}
+	awaitWaiters(t, client, key, readers)
+	check(t, writer.Unlock(background))
+	for range readers {
+		check(t, <-ended)
+	}
+}
+
 func TestWaitingReadersGiveWayToOtherKeys(t *testing.T) {
 	client, key := tagged(t)
 	writer := lock(t, connect(t, Config{}), key)

@@ -159,6 +159,7 @@ async function ask(session: Session, wish: Wish, position: Position, rounds = 0)
     if (isLate) queue.lastTry ??= asked.then(() => undefined, heldBy).finally(() => (queue.lastTry = undefined));
     const answer = await asked;
     wish.explainer?.forget(wish);
+    if (position.start === "paced" && position.isWaiting) await roundOf(session, position, signals, deadline);
     session.remainingMs();
     throwIfAborted(signals);
     if (answer.state === "granted") {
@@ -200,6 +201,15 @@ async function turnOf({ queues }: Session, position: Position, signals: Signals,
   });
 }
 
+/** A reader whose time ends first starts anyway, because it has its grant. */
+async function roundOf({ queues }: Session, position: Position, signals: Signals, deadline: number): Promise<void> {
+  await waitFor(signals, deadline, (resolve) => {
+    // `waitFor` cannot be resolved before this function has returned.
+    queues.pacer.add(position, () => void Promise.resolve().then(resolve));
+    return ignore;
+  });
+}
+
 /** Finishes the ticket of a claim that has failed. */
 async function finish(session: Session, ticket: number, wish: Wish, error: unknown): Promise<void> {
   const code = problemOf(error)?.code;
@@ -214,12 +224,13 @@ async function wait(
   session: Session,
   ticket: number,
   wish: Wish,
-  { state, queue }: Position,
+  position: Position,
   signals: Signals,
   until: number,
 ): Promise<Answer> {
   const { path, fields, deadline } = wish;
   const { proxies } = session;
+  const { state, queue } = position;
   const request = Object.assign(new ClaimRequest(session.handle, ticket, state === "aside" ? 0 : 1), fields);
   const needsUpgrade = fields.quarantine;
   const gather = (until: number): Promise<Answer> =>
@@ -244,7 +255,7 @@ async function wait(
   wish.explainer?.add(wish, new Wait(session, fields.key, ticket, sentAt, wish.earlier));
   while (answer.state === "queued") {
     [wish.queuedIn, queue.isBusy, queue.holder] = [session, true, answer.holder];
-    session.queues.noteQueued(queue);
+    session.queues.noteQueued(position);
     if (deadline - now() < 1) throw new BusyError(fields.key, answer.holder);
     if (proxies.isPlain) {
       answer = await poll(deadline + GRACE_MS);

@@ -3,6 +3,7 @@
 
 import { now } from "./clock.js";
 import { isSessionFull, problemOf } from "./errors.js";
+import { Pacer } from "./pacer.js";
 import { Queue, type Link } from "./queue.js";
 import type { Holder, Problem } from "./types.js";
 import { after, ignore, type Trigger } from "./waiting.js";
@@ -11,6 +12,8 @@ import { after, ignore, type Trigger } from "./waiting.js";
 const WAITING_MAX = { exclusive: 2, place: 16, shared: 16 };
 /** How many waiting claims of a session may be sent ahead, while it holds or awaits their key. Readers do not count. */
 const AHEAD_MAX = 64;
+/** How many readers of a session may wait behind another claim of their key, and still start without the pacer. */
+const UNPACED_MAX = 64;
 /** The cluster's limit for a session. Ephemeral keys and unfinished releases count too, which only a refusal shows. */
 const CLAIMS_MAX = 1000;
 /** How long such a refusal is heeded, and how long a release is expected to take at most. */
@@ -66,6 +69,10 @@ export class Position {
   onTurn = ignore;
   /** Ends its present request. */
   taken?: Trigger;
+  /** Set for a reader that was sent behind another waiting claim of its key. */
+  start?: "paced" | "unpaced";
+  /** Whether it has the first claim of its key, which the cluster has neither queued nor granted yet. */
+  isAsking = false;
 
   constructor(
     readonly queue: LocalQueue,
@@ -82,6 +89,7 @@ export class Position {
 }
 
 export class LocalQueues {
+  readonly pacer = new Pacer<Position>();
   #queues = new Map<string, LocalQueue>();
   #deletions = 0;
   /** The queues that `AHEAD_MAX` stalls, those that `#room` stalls, and those that `READERS_SHARE` stalls. */
@@ -91,6 +99,7 @@ export class LocalQueues {
   /** The claims that were sent and still wait, oldest first. */
   readonly #waiting = new Queue<Position>();
   #ahead = 0;
+  #unpaced = 0;
   #claims = 0;
   #extras = 0;
   /** An extra claim is sent only while the session has fewer claims than this. */
@@ -112,11 +121,14 @@ export class LocalQueues {
     queue.members++;
     const position = new Position(queue, kind);
     if (waits) this.move(position, "behind");
+    else this.#setAsking(position, queue.claims === 0);
     return position;
   }
 
   /** Sends all consecutive readers, so that no later writer passes them. */
-  noteQueued(queue: LocalQueue): void {
+  noteQueued(position: Position): void {
+    const { queue } = position;
+    this.#setAsking(position, false);
     queue.isBlocked = true;
     this.#advance(queue);
   }
@@ -205,6 +217,7 @@ export class LocalQueues {
       else if (isAhead && this.#ahead >= AHEAD_MAX) list = this.#tooFarAhead;
       if (list) break;
       queue.isExclusive = first.isExclusive;
+      first.start = this.#startOf(first);
       this.#set(first, isAhead ? "ahead" : "sent");
       first.onTurn();
     }
@@ -213,23 +226,38 @@ export class LocalQueues {
     queue.stalled = list && { list, link: list.push(queue) };
   }
 
+  #startOf({ kind, queue }: Position): Position["start"] {
+    if (kind !== "shared" || queue.waiting === 0) return undefined;
+    return queue.waiting < WAITING_MAX.shared && this.#unpaced < UNPACED_MAX ? "unpaced" : "paced";
+  }
+
+  #setAsking(position: Position, isAsking: boolean): void {
+    if (isAsking !== position.isAsking) this.pacer[isAsking ? "asked" : "answered"]++;
+    position.isAsking = isAsking;
+  }
+
   #set(position: Position, state: State): void {
     const { queue, isWaiting: wasWaiting } = position;
     if (position.link) (wasWaiting ? this.#waiting : queue.behind).remove(position.link);
     this.#count(position, -1);
     position.state = state;
     this.#count(position, 1);
+    this.#setAsking(position, position.isWaiting && queue.claims === 1);
+    if (position.start === "paced" && (state !== "holding" || this.pacer.isHeldBack(position))) {
+      this.pacer.remove(position);
+    }
     if (state === "behind") position.link = wasWaiting ? queue.behind.unshift(position) : queue.behind.push(position);
     else position.link = position.isWaiting ? this.#waiting.push(position) : undefined;
   }
 
-  #count({ queue, state, isExclusive, isWaiting }: Position, change: number): void {
+  #count({ queue, state, start, isExclusive, isWaiting }: Position, change: number): void {
     if (isWaiting || state === "holding") {
       if (Math.max(queue.claims, queue.claims + change) > 1) this.#extras += change;
       queue.claims += change;
       this.#claims += change;
     }
     if (isWaiting) queue.waiting += change;
+    if (isWaiting && start === "unpaced") this.#unpaced += change;
     if (state === "ahead") this.#ahead += change;
     if (state === "holding" && isExclusive) queue.exclusiveHolders += change;
   }

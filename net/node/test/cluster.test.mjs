@@ -160,6 +160,16 @@ test("readers leave room for their inner locks", CLUSTER, async (t) => {
   await Promise.all([writer.release(), ...readers]);
 });
 
+test("readers that fill a session and are granted together all get their inner locks", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), `{${fresh()}}`];
+  const writer = await clientOf(t).lock(key, ADVISORY);
+  await Promise.all(times(600, (n) => client.lock(`${key}/${n}`, ADVISORY)));
+  const inner = (n) => () => client.lockAll([`${key}/${n}/a`, `${key}/${n}/b`], ADVISORY, () => {});
+  const readers = times(400, (n) => client.lock(key, { ...ADVISORY, shared: true }, inner(n)));
+  await untilWaiting(client, key, 400);
+  await Promise.all([writer.release(), ...readers]);
+});
+
 test("a leader proclaims, and is read at each consistency", CLUSTER, async (t) => {
   const [client, key] = [clientOf(t), fresh()];
   await client.elect(key, { value: "one" }, async (leader) => {

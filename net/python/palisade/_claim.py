@@ -259,6 +259,8 @@ class Claim:
         if timeout:
             place.late_at = self._deadline - min(timeout * 0.75, TURN_TIME)
         self._is_behind = timeout != 0 and queues.join(place, io)
+        if timeout == 0:
+            queues.pacer.asking.add(place)
         if self._is_behind and not place.is_admitted:
             self._explain(None, now())
             await self._until_admitted(io, place)
@@ -487,7 +489,7 @@ class Claim:
                 raise
             ticket.finish()
             raise self._busy(error.problem) from None
-        if answer is DISPLACED:
+        if answer is DISPLACED or (self._place and self._place.is_paced and not await self._until_round(io, ticket)):
             await ticket.withdraw(io, self._terms(self._waits.ended))
             await session.room.wait(io, self.key, self._waits.ended, self._deadline)
             return None
@@ -499,6 +501,24 @@ class Claim:
             return self._believe(ticket, answer)
         ticket.finish()
         return answer
+
+    async def _until_round(self, io: Io, ticket: Ticket) -> bool:
+        """Returns False if a granted reader has to give way. If its time ends first, it starts anyway."""
+        place, held_back, ended = self._place, ticket.session.room.held_back, self._waits.ended
+        assert place is not None
+        assert place.bell is not None
+
+        def is_over() -> bool:
+            return ended.is_set or bool(self._interruption) or ticket.number not in held_back
+
+        try:
+            held_back[ticket.number] = place.bell
+            ended.listen(place.bell.ring)
+            await self.core.queues.pacer.wait(io, place, place.bell, self._deadline, is_over)
+            return held_back.pop(ticket.number, None) is not None
+        finally:
+            held_back.pop(ticket.number, None)
+            ended.forget(place.bell.ring)
 
     async def _wait(self, io: Io, ticket: Ticket, fields: Json) -> Json:
         """Returns the next answer of a queued claim. At the deadline it asks again, to name the present holder."""

@@ -11,6 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 
 from ._io import NEVER, Bell, Io, Loop, now
+from ._pacer import Pacer
 
 # How many claims wait in the cluster for one key, so that the next holder is there when the key is released.
 AHEAD = 2
@@ -23,13 +24,26 @@ EXTRAS_MAX = 64
 class Place:
     """The position of one caller, from when it asks until it has given the key up."""
 
-    __slots__ = ("abandon", "bell", "failure", "is_admitted", "is_reader", "is_shared", "late_at", "loop", "name")
+    __slots__ = (
+        "abandon",
+        "bell",
+        "failure",
+        "is_admitted",
+        "is_paced",
+        "is_reader",
+        "is_shared",
+        "late_at",
+        "loop",
+        "name",
+    )
 
     def __init__(self, name: object, is_shared: bool, loop: Loop | None, abandon: Callable[[], object]) -> None:
         self.name = name
         self.is_shared = is_shared
         # Whether it wants a shared lock, as opposed to a place in a pool.
         self.is_reader = False
+        # Whether it waits for a round of the pacer after its grant.
+        self.is_paced = False
         self.loop = loop
         self.abandon = abandon
         # Only a caller that has to queue has one.
@@ -67,6 +81,7 @@ class LocalQueues:
         self._starved: OrderedDict[_Line, None] = OrderedDict()
         # Re-entrant, because a signal handler or the garbage collector may end a claim.
         self._mutex = _thread.RLock()
+        self.pacer = Pacer(self._mutex)
 
     def join(self, place: Place, io: Io) -> bool:
         """Says whether the claim is behind another one of this client."""
@@ -74,6 +89,7 @@ class LocalQueues:
             if (line := self._lines.get(place.name)) is None:
                 line = self._lines[place.name] = _Line()
                 line.sent.add(place)
+                self.pacer.asking.add(place)
                 place.is_admitted = True
                 return False
             place.bell = io.bell(place.loop)
@@ -86,6 +102,7 @@ class LocalQueues:
 
     def note_queued(self, place: Place) -> None:
         with self._mutex:
+            self.pacer.asking.discard(place)
             if line := self._lines.get(place.name):
                 line.is_blocked = True
                 self._admit(line)
@@ -103,6 +120,8 @@ class LocalQueues:
         with self._mutex:
             if (line := self._lines.get(place.name)) and line.holder is place:
                 line.holder = None
+            if place.is_paced:
+                self.pacer.remove(place)
             self._stop_waiting(place)
 
     def fail(self, place: Place, why: str) -> None:
@@ -124,6 +143,7 @@ class LocalQueues:
 
     def _stop_waiting(self, place: Place) -> None:
         self._extras.discard(place)
+        self.pacer.stop_waiting(place)
         if line := self._lines.get(place.name):
             line.sent.discard(place)
             if line.queued:
@@ -150,7 +170,9 @@ class LocalQueues:
                     # Claims can pass each other on their way, and a reader must not pass a writer.
                     if next(iter(line.sent.copy()), first).is_shared != first.is_shared:
                         return
-                    if not first.is_reader:
+                    if first.is_reader:
+                        first.is_paced = self.pacer.is_needed(first, len(line.sent))
+                    else:
                         if len(self._extras) >= EXTRAS_MAX and first not in self._extras:
                             self._starved[line] = None
                             return

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ._errors import Refused, is_session_full
-from ._io import NEVER, Io, Signal, jitter, now
+from ._io import NEVER, Bell, Io, Signal, jitter, now
 
 # The cluster's default and highest limit. Only a refusal shows a lower limit, which is then heeded for a while.
 CLAIMS_MAX = 1000
@@ -27,6 +27,8 @@ class Room:
         # The key of each open claim by ticket number, oldest first.
         self._claims: dict[int, str] = {}
         self._waiting: dict[Signal, str] = {}
+        # The granted readers that have not started, by ticket number. One that is removed from here gives way.
+        self.held_back: dict[int, Bell] = {}
         self._freed_at = -NEVER
         self._limit = CLAIMS_MAX
         self._refused_at = self._stalled_at = -NEVER
@@ -87,7 +89,13 @@ class Room:
         """Offers the ticket numbers of the extras, newest first, until one gives way. Returns whether one did."""
         claims = list(self._claims.copy().items())[::-1]
         firsts = {key: number for number, key in claims}
-        return any(number != firsts[key] and displace(number) for number, key in claims)
+        extras = (number for number, key in claims if number != firsts[key])
+        return any(displace(number) or self._displace_held_back(number) for number in extras)
+
+    def _displace_held_back(self, number: int) -> bool:
+        if bell := self.held_back.pop(number, None):
+            bell.ring()
+        return bell is not None
 
     async def wait(self, io: Io, key: str, stop: Signal, until: float) -> None:
         turn, pause = Signal(), jitter(RETRY_PAUSE + len(self._waiting) / RETRIES_PER_SECOND)

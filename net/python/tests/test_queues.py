@@ -103,6 +103,23 @@ class Crowds(WithCluster, unittest.TestCase):
 
         asyncio.run(main())
 
+    def test_readers_that_fill_a_session_and_are_granted_together_all_get_their_inner_locks(self):
+        async def read(number):
+            keys = [f"{self.key}/{number}/{name}" for name in "ab"]
+            async with self.lock(self.tasks, shared=True), self.tasks.lock_all(keys, advisory=True):
+                pass
+
+        async def main():
+            others = [self.tasks.lock(f"{self.key}/{number}", advisory=True) for number in range(600)]
+            held = await asyncio.gather(*(lock.acquire() for lock in others))
+            with self.lock(self.rival):
+                crowd = asyncio.gather(*map(read, range(400)))
+                await asyncio.to_thread(until, lambda: self.claims()[1] == 400)
+            await asyncio.wait_for(crowd, PATIENCE)
+            await asyncio.gather(*(lock.release() for lock in held))
+
+        asyncio.run(main())
+
     def test_waiting_extras_give_way_until_the_session_is_full_of_different_keys(self):
         async def main():
             locks = [self.tasks.lock(f"{self.key}/{number}", advisory=True) for number in range(1001)]

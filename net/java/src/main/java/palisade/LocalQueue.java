@@ -32,12 +32,13 @@ final class LocalQueue {
     private static final Failure RECALLED = Failure.lost("the claim has given way to another key");
 
     private final Session session;
+    private final Pacer pacer;
     private final Map<String, Line> byKey = new HashMap<>();
     /** The lines whose first caller lacks only a spare. */
     private final Set<Line> starved = new LinkedHashSet<>();
     /** The lines whose first caller lacks room for an extra claim. */
     private final Set<Line> cramped = new LinkedHashSet<>();
-    /** The turns whose claims the cluster has queued, the oldest first. */
+    /** The turns that the cluster has queued or the pacer holds back, the oldest first. */
     private final Set<Turn> queued = new LinkedHashSet<>();
     private int spares;
     private int claims;
@@ -85,6 +86,7 @@ final class LocalQueue {
         final String key;
 
         private final Signal recalled = new Signal();
+        private final Pacer.Entry pace = pacer.new Entry();
         private final Line line;
         private final boolean isShared;
         /** It joins the cluster's queue behind any number of other readers, so that no later writer passes it. */
@@ -102,6 +104,11 @@ final class LocalQueue {
         }
 
         private void admit() {
+            if (line.claims == 0) {
+                pace.noteNewKey();
+            } else if (isReader && stage == Stage.WAITING && line.waiting > 1) {
+                pace.noteReaderBehind(line.waiting - 1);
+            }
             claims++;
             extrasBegun += line.claims++ > 0 ? 1 : 0;
             admitted.set();
@@ -115,6 +122,16 @@ final class LocalQueue {
                 serve(line);
             }
             return recalled;
+        }
+
+        /** Waits until a granted reader may start. If its time ends first, it starts anyway. */
+        void awaitRound(Limit limit, Signal over) throws InterruptedException {
+            if (pace.isPaced() && stage == Stage.WAITING) {
+                queued.add(this);
+                limit.awaitUntil(Clock.NEVER, pace.holdBack(), recalled, over);
+                limit.checkStops();
+                recalled.throwCause();
+            }
         }
 
         /** Readers can also fill the queue of their key. An extra reader then waits in the line again. */
@@ -155,6 +172,7 @@ final class LocalQueue {
         }
 
         void hear(Holder holder) {
+            pace.noteAnswer();
             line.holder = holder;
             line.heardAt = Clock.now();
         }
@@ -183,6 +201,7 @@ final class LocalQueue {
 
     LocalQueue(Session session) {
         this.session = session;
+        pacer = new Pacer(session);
     }
 
     /** Returns a mark for {@link #makeRoom}. */
@@ -310,6 +329,7 @@ final class LocalQueue {
         }
         line.callers.remove(turn);
         turn.stage = to;
+        turn.pace.stopWaiting(to == Stage.ENDED);
         if (to == Stage.HOLDING) {
             line.grants++;
             line.owners += turn.isShared ? 0 : 1;

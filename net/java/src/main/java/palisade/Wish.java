@@ -70,6 +70,7 @@ final class Wish {
             claim = new Claim(session, key, session.nextTicket(), turn);
             claim.hasQuarantine = hasQuarantine;
             claim.answer = pursue(claim, turn, queues, wasInLine);
+            turn.awaitRound(limit, claim.over);
             if (claim.answer.state != ClaimAnswer.State.GRANTED) {
                 claim.forget();
             } else if (claim.cause() != null) {

@@ -16,6 +16,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import palisade.Suite.Aside;
 
@@ -57,6 +58,25 @@ final class LockTests {
             writer.close();
             for (var reader : readers) {
                 reader.get().close();
+            }
+        }
+    }
+
+    void readersThatFillASessionAndAreGrantedTogetherAllGetTheirInnerLocks() throws Exception {
+        try (var client = client(); var rival = client()) {
+            var writer = rival.lock(key, ADVISORY);
+            for (int number = 0; number < 600; number++) {
+                client.lock(key + number, ADVISORY);
+            }
+            var readers = IntStream.range(0, 400).mapToObj(number -> new Aside<>(() ->
+                    client.withLock(key, ADVISORY.shared(), lock -> {
+                        client.lockAll(List.of(key + number + "a", key + number + "b"), ADVISORY).close();
+                        return number;
+                    }))).toList();
+            until(() -> client.describe(key).waiting() == readers.size());
+            writer.close();
+            for (var reader : readers) {
+                reader.get();
             }
         }
     }

@@ -106,6 +106,29 @@ fn a_thousand_keys_fit_with_several_callers_each_in_any_order() {
 }
 
 #[test]
+fn readers_that_fill_a_session_and_are_granted_together_all_get_their_inner_locks() {
+    with_session(async |client, session| {
+        let writer = client.advisory("k").acquire().await.unwrap();
+        let others = (0..600).map(|key| session.advisory(key.to_string()).acquire());
+        let _held = JoinSet::from_iter(others).join_all().await;
+        let (mut readers, (tell, mut queued)) = (JoinSet::new(), mpsc::unbounded_channel());
+        for reader in 0..400 {
+            let (session, mut tell) = (session.clone(), Some(tell.clone()));
+            let tell = move |_| _ = tell.take().map(|tell| tell.send(()));
+            readers.spawn(async move {
+                let _outer = session.advisory("k").shared().on_queued(tell).acquire().await?;
+                let _inner = session.advisory(format!("{reader}/a")).acquire().await?;
+                session.advisory(format!("{reader}/b")).acquire().await.map(drop)
+            });
+        }
+        drop(tell);
+        while queued.recv().await.is_some() {}
+        drop(writer);
+        assert_eq!(readers.join_all().await.into_iter().find(Result::is_err), None);
+    });
+}
+
+#[test]
 fn a_session_that_is_full_of_keys_refuses_more() {
     with_session(async |_, session| {
         let reader = |key: u32| session.advisory(key.to_string()).shared();

@@ -22,6 +22,8 @@ pub(super) struct ClaimEntry {
     pub(super) queue: QueueId,
     /// It counts among the claims that its queue has sent.
     is_in_queue: bool,
+    /// It is a reader that waits for a round of the pacer after its grant.
+    is_paced: bool,
     pub(super) reporter: Reporter,
     /// Its fence, once it is granted.
     pub(super) fence: Option<Fence>,
@@ -102,18 +104,21 @@ impl Driver {
             Wait::Millis(ms) => now + Duration::from_millis(ms.into()) + GRACE,
             Wait::Forever => Time::FAR,
         };
+        let pace = self.queues.pace_of(&queue, &spec, reporter.parked.get().is_some());
         let claim = *reporter.id.get_or_init(|| match spec {
             ClaimSpec::Acquire(spec) => self.router.acquire(now, session, spec),
             ClaimSpec::Place(spec, size) => self.router.acquire_place(now, session, spec, size),
             ClaimSpec::Once(spec) => self.router.once(now, session, spec),
         });
-        if self.queues.enter(&queue, is_in_queue) && self.sessions.contains_key(&session) {
+        let is_paced = self.rooms.get_mut(&session).is_some_and(|room| room.pacer.note_sent(claim, pace));
+        if self.queues.enter(&queue, is_in_queue, is_paced) && self.sessions.contains_key(&session) {
             self.rooms.entry(session).or_default().extras.insert(claim);
         }
         let (fence, explaining, downgrading) = (None, None, None);
         let entry = ClaimEntry {
             queue,
             is_in_queue,
+            is_paced,
             has_quarantine,
             reporter,
             fence,
@@ -138,6 +143,11 @@ impl Driver {
         let mut has_ended = false;
         while let Some(&(_, claim)) = self.limits.first().filter(|(at, _)| *at <= now) {
             self.limits.pop_first();
+            // A reader whose time ends before its round starts anyway, because it has its grant.
+            if let Some(fence) = self.pacer_of(claim).and_then(|pacer| pacer.held_back.remove(&claim)) {
+                self.report_grant(claim, fence);
+                continue;
+            }
             let Some(entry) = self.claims.get_mut(&claim) else { continue };
             if entry.is_granted() {
                 entry.reporter.lose(LostReason::MaxHold);
@@ -179,6 +189,9 @@ impl Driver {
         let limit = std::mem::replace(&mut entry.limit, Time::FAR);
         self.limits.remove(&(limit, claim));
         self.router.release(now, claim);
+        if let Some(pacer) = self.pacer_of(claim) {
+            pacer.forget(claim);
+        }
     }
 
     fn end_overheld(&mut self, now: Time, claim: ClaimId) {
@@ -237,6 +250,7 @@ impl Driver {
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.was_answered = true;
             self.queues.note_queued(&entry.queue, place, &holder);
+            self.rooms.entry(entry.queue.session).and_modify(|room| room.pacer.note_queued(claim));
             entry.reporter.queue(place, holder);
             if !entry.is_campaign {
                 self.explanations.add(now, claim);
@@ -246,9 +260,26 @@ impl Driver {
 
     pub(super) fn claim_granted(&mut self, now: Time, claim: ClaimId, fence: Fence) {
         self.job_answered(now, claim, true);
+        let Some(entry) = self.claims.get_mut(&claim) else { return };
+        let Some(room) = self.rooms.get_mut(&entry.queue.session) else {
+            return self.report_grant(claim, fence);
+        };
+        if !entry.is_paced {
+            room.pacer.forget(claim);
+            return self.report_grant(claim, fence);
+        }
+        room.pacer.held_back.insert(claim, fence);
+        self.pacing.insert(entry.queue.session);
+        if self.limits.remove(&(entry.limit, claim)) {
+            entry.limit = entry.since + entry.limit.since(entry.since).saturating_sub(GRACE);
+            self.limits.insert((entry.limit, claim));
+        }
+    }
+
+    pub(super) fn report_grant(&mut self, claim: ClaimId, fence: Fence) {
         if let Some(entry) = self.claims.get_mut(&claim) {
             if std::mem::take(&mut entry.is_in_queue) {
-                self.queues.note_granted(&entry.queue, !entry.was_answered);
+                self.queues.note_granted(&entry.queue, !entry.was_answered, entry.is_paced);
             }
             entry.fence = Some(fence.clone());
             entry.explaining.take().inspect(|call| self.router.drop_call(*call));
@@ -340,8 +371,9 @@ impl Driver {
             self.limits.remove(&(entry.limit, claim));
             entry.explaining.inspect(|call| self.router.drop_call(*call));
             entry.reporter.end(end);
-            self.queues.leave(&entry.queue, entry.is_in_queue);
+            self.queues.leave(&entry.queue, entry.is_in_queue, entry.is_paced);
             self.rooms.entry(entry.queue.session).and_modify(|room| {
+                room.pacer.forget(claim);
                 room.note_end(claim, self.queues.open_claims(&entry.queue) > 0, entry.was_refused)
             });
             self.note_guard_gone(entry.queue.session, claim);

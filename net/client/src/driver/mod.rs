@@ -7,6 +7,7 @@ mod explain;
 mod jobs;
 mod leftovers;
 mod notices;
+mod pacer;
 mod queues;
 mod room;
 mod sessions;
@@ -71,6 +72,8 @@ pub(crate) struct Driver {
     queues: Queues,
     /// Only for sessions that have had several claims to one key.
     rooms: Map<SessionHandle, Room>,
+    /// The sessions whose readers are starting in rounds.
+    pacing: BTreeSet<SessionHandle>,
     leftovers: Leftovers,
     unsettled: Map<ClaimId, Unsettled>,
     recordings: Map<WriteId, Recording>,
@@ -118,6 +121,7 @@ impl Driver {
             loss_lines: Throttle::default(),
             queues: Queues::default(),
             rooms: Map::default(),
+            pacing: BTreeSet::new(),
             leftovers: Leftovers::default(),
             unsettled: Map::default(),
             recordings: Map::default(),
@@ -149,6 +153,7 @@ impl Driver {
         let limit = self.limits.first().map_or(Time::FAR, |(at, _)| *at).min(self.explanations.next());
         let warning = self.renewal_warnings.first().map_or(Time::FAR, |(at, _)| *at);
         let limit = limit.min(warning).min(self.queues.next_deadline()).min(self.next_stall());
+        let limit = limit.min(self.next_round_tick());
         let expiry = self.router.next_expiry();
         let first = tokio::select! {
             biased;
@@ -171,7 +176,10 @@ impl Driver {
         if self.end_unserved_claims(now) | self.explain_waits(now) {
             self.poll(now);
         }
-        while self.advance_queues(now) | self.leftovers.advance(&mut self.router, now) {
+        while self.advance_rounds(now)
+            | self.advance_queues(now)
+            | self.leftovers.advance(&mut self.router, now)
+        {
             self.poll(now);
         }
         self.warn_of_late_renewals(now);

@@ -6,7 +6,9 @@ use std::collections::{BTreeSet, HashMap};
 use foldhash::fast::RandomState;
 use palisade_client_core::SessionHandle;
 use palisade_types::{HolderInfo, Key, Mode, Name, Time};
+use palisade_wire::Wait;
 
+use super::pacer::Pace;
 use super::{Driver, Map};
 use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::state::caller::Caller;
@@ -16,7 +18,7 @@ use crate::system::clock;
 
 /// With two claims in the cluster's queue, the key passes on without waiting for this client.
 const SENT_EXCLUSIVE: u32 = 2;
-/// A pool can grant several claims together.
+/// A pool can grant several claims together. So many readers of a key also start without the pacer.
 const SENT_PLACES: u32 = 16;
 /// That limit grows to this while no claim has to wait, so that a free key is not slowed down.
 const SENT_PLACES_MAX: u32 = 256;
@@ -44,6 +46,8 @@ impl QueueId {
 struct Queue {
     /// The claims that the router has, and that are not granted yet.
     sent: u32,
+    /// The readers among those that start in a round of the pacer.
+    paced: u32,
     /// All claims that the router has.
     open: u32,
     /// It is among the queues that wait for room in their session.
@@ -56,13 +60,15 @@ struct Queue {
 }
 
 impl Queue {
+    fn window(&self) -> u32 {
+        SENT_PLACES.saturating_add(self.prompt_grants).min(SENT_PLACES_MAX)
+    }
+
     fn has_room_for(&self, spec: &ClaimSpec) -> bool {
         match spec {
             // Writers of other clients would overtake the readers that are kept back.
             ClaimSpec::Acquire(it) if it.mode == Mode::Shared => true,
-            ClaimSpec::Place(..) => {
-                self.sent < SENT_PLACES.saturating_add(self.prompt_grants).min(SENT_PLACES_MAX)
-            }
+            ClaimSpec::Place(..) => self.sent < self.window(),
             _ => self.sent < SENT_EXCLUSIVE,
         }
     }
@@ -102,10 +108,26 @@ impl Queues {
         self.all.get(id).is_none_or(|queue| queue.parked.is_empty() && queue.has_room_for(spec))
     }
 
+    /// Call this before [`Queues::enter`]. A reader that was parked is a part of a crowd, even if few claims wait now.
+    pub(super) fn pace_of(&self, id: &QueueId, spec: &ClaimSpec, was_parked: bool) -> Pace {
+        let Some(queue) = self.all.get(id).filter(|queue| queue.open > 0) else { return Pace::NewKey };
+        let is_reader = matches!(spec, ClaimSpec::Acquire(it) if it.mode == Mode::Shared);
+        if !is_reader || spec.wait() == Wait::No {
+            Pace::Ignored
+        } else if was_parked || queue.sent - queue.paced >= queue.window() {
+            Pace::Paced
+        } else if queue.sent > 0 && queue.prompt_grants == 0 {
+            Pace::Early
+        } else {
+            Pace::Ignored
+        }
+    }
+
     /// Counts a claim that is being sent, and returns whether its key has other claims.
-    pub(super) fn enter(&mut self, id: &QueueId, waits: bool) -> bool {
+    pub(super) fn enter(&mut self, id: &QueueId, waits: bool, is_paced: bool) -> bool {
         let queue = self.all.entry(id.clone()).or_default();
         queue.sent += u32::from(waits);
+        queue.paced += u32::from(is_paced);
         queue.open += 1;
         queue.open > 1
     }
@@ -125,11 +147,13 @@ impl Queues {
         self.parked.insert(number, Parked { queue: id, spec, reporter, deadline });
     }
 
-    pub(super) fn note_granted(&mut self, id: &QueueId, is_prompt: bool) {
+    pub(super) fn note_granted(&mut self, id: &QueueId, is_prompt: bool, is_paced: bool) {
         let Some(queue) = self.all.get_mut(id) else { return };
         queue.sent -= 1;
+        queue.paced -= u32::from(is_paced);
         if is_prompt {
-            (queue.prompt_grants, queue.last_queued) = (queue.prompt_grants.saturating_add(1), None);
+            queue.prompt_grants = queue.prompt_grants.saturating_add(u32::from(!is_paced));
+            queue.last_queued = None;
         }
         if !queue.parked.is_empty() {
             self.ready.push(id.clone());
@@ -137,9 +161,10 @@ impl Queues {
     }
 
     /// A claim that was sent has ended.
-    pub(super) fn leave(&mut self, id: &QueueId, was_waiting: bool) {
+    pub(super) fn leave(&mut self, id: &QueueId, was_waiting: bool, is_paced: bool) {
         let Some((id, mut queue)) = self.all.remove_entry(id) else { return };
         queue.sent -= u32::from(was_waiting);
+        queue.paced -= u32::from(was_waiting && is_paced);
         queue.open -= 1;
         if !queue.parked.is_empty() {
             self.ready.push(id.clone());

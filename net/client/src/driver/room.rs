@@ -8,11 +8,12 @@ use palisade_client_core::ClaimId;
 use palisade_types::Time;
 
 use super::Driver;
+use super::pacer::Pacer;
 use super::queues::QueueId;
 use crate::state::claim::End;
 use crate::system::clock;
 
-/// Readers cannot give their room back, so they leave some of the default limit to the keys that their work needs.
+/// Started readers cannot give their room back, so readers leave some of the default limit to the keys of their work.
 const EXTRAS_MAX: usize = 900;
 /// A key with fewer claims than this does not wait because of the readers of another key.
 const CLAIMS_MIN: u32 = 16;
@@ -32,6 +33,7 @@ pub(super) struct Room {
     pub(super) gives_up: Option<Time>,
     /// The queues whose next caller waits for room.
     pub(super) starved: VecDeque<QueueId>,
+    pub(super) pacer: Pacer,
 }
 
 impl Room {

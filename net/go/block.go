@@ -26,6 +26,7 @@ type openBlocks struct {
 	jobs    map[*Hold]bool // The runs that have started, until their results are recorded.
 	lastJob atomic.Uint64  // Runs are numbered from 1 in the order of their start.
 	lastCut uint64         // A close has failed a call that the runs up to this number can have made.
+	late    []*Hold        // The locks that were granted during a close. The wind-up drops those that have ended.
 }
 
 // run calls work as a block. The context of work ends with ctx, with the grant, and when a close tells it to stop.
@@ -41,7 +42,10 @@ func (g *Grant) run(ctx context.Context, work func(context.Context) error) error
 	defer c.blocks.leave(b)
 	// After the registration, so that either Close sees the block or the block sees Close.
 	if g.stopping.Err() != nil {
-		return ErrClosed
+		if g.options == nil || c.accepting.Err() != nil {
+			return ErrClosed
+		}
+		stop(ErrClosed) // The lock is just older than the close. Failing its call would cut the running jobs short.
 	}
 	g.hasBlock.Store(true)
 	check := func() {
@@ -52,7 +56,9 @@ func (g *Grant) run(ctx context.Context, work func(context.Context) error) error
 	defer context.AfterFunc(g.ctx, check)()
 	err := work(leaseContext{ctx, check, g.Hold, g.grants})
 	// Work that returns nil after it has seen the signal may be only half done.
-	if err == nil && g.mayHaveSeenStop() {
+	// A lock that the close has spared can still inherit the signal from its caller's context.
+	inheritsStop := c.stopping.Err() != nil && context.Cause(ctx) == ErrClosed
+	if err == nil && (g.mayHaveSeenStop() || (inheritsStop && g.isWatched())) {
 		return ErrClosed
 	}
 	return err
@@ -63,7 +69,7 @@ func (g *Grant) run(ctx context.Context, work func(context.Context) error) error
 func (c *Client) handle(ctx context.Context, key string, options LockOptions, queues bool) (_ *Lock, err error) {
 	ctx, op := c.begin(ctx)
 	defer op.end(&err)
-	l, err := c.lock(ctx, wish{key: key, queues: queues, stopping: op.stopping}, options)
+	l, err := c.lock(ctx, wish{key: key, queues: queues, stopping: c.accepting}, options)
 	if err != nil || !l.options.Quarantine {
 		return l, err
 	}
@@ -185,7 +191,39 @@ func (bs *openBlocks) isCutShort(job uint64) bool {
 	return job <= bs.lastCut
 }
 
-// stopWork fails waits, and tells blocks to stop. While a job runs, it spares those that began during the close.
+// spareIfLate takes locks that the caller is about to get. During a close, they may be steps of a running job, so their
+// work is not told to stop while locks are accepted.
+func (c *Client) spareIfLate(locks ...*Hold) {
+	if c.stopping.Err() == nil {
+		return
+	}
+	for _, h := range locks {
+		h.stopping = c.accepting
+	}
+	c.blocks.mu.Lock()
+	defer c.blocks.mu.Unlock()
+	c.blocks.late = append(c.blocks.late, locks...)
+}
+
+// hasWatchedLateLock tells whether a job may have stopped for the signal of a lock that it took during the close.
+func (bs *openBlocks) hasWatchedLateLock(job *Grant) bool {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	return slices.ContainsFunc(bs.late, func(h *Hold) bool {
+		return h.mayHaveSeenStop() && slices.Contains(h.grants, job)
+	})
+}
+
+// windUp stops the work that a close has spared, although a job is still running.
+func (c *Client) windUp() {
+	c.blocks.mu.Lock()
+	c.blocks.late = slices.DeleteFunc(c.blocks.late, func(h *Hold) bool { return h.ctx.Err() != nil })
+	c.refuse(ErrClosed)
+	c.blocks.mu.Unlock()
+	c.stopWork()
+}
+
+// stopWork fails waits, and tells blocks to stop. While locks are accepted, it spares their waits and the late locks.
 func (c *Client) stopWork() {
 	c.blocks.mu.Lock()
 	defer c.blocks.mu.Unlock()

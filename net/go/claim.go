@@ -140,7 +140,6 @@ func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (
 		}
 	}
 	s.record(c, s.tickets.Add(1), w.key)
-	c.stopping = w.stopping
 	answer, err := w.pursue(ctx, c, t, queues)
 	if err == nil && t.isReader {
 		err = w.awaitRound(ctx, c, t)

@@ -107,8 +107,8 @@ type Client struct {
 	beginStop   context.CancelCauseFunc
 	jobsEnded   context.Context // Ends when a close has no job left to wait for, or has given up.
 	endJobs     context.CancelCauseFunc
-	deferring   context.Context // Ends when rejected job calls return their errors.
-	endDeferral context.CancelFunc
+	accepting   context.Context // Ends the acquisitions of locks: with jobsEnded, or when only windUpTime is left.
+	refuse      context.CancelCauseFunc
 
 	blocks          openBlocks
 	explainer       explainer
@@ -160,7 +160,7 @@ func New(config Config) (*Client, error) {
 	}
 	c.stopping, c.beginStop = context.WithCancelCause(context.Background())
 	c.jobsEnded, c.endJobs = context.WithCancelCause(context.Background())
-	c.deferring, c.endDeferral = context.WithCancel(c.jobsEnded)
+	c.accepting, c.refuse = context.WithCancelCause(c.jobsEnded)
 	c.blocks.running, c.blocks.jobs = map[*block]bool{}, map[*Hold]bool{}
 	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}
 	c.explainer.inherited = inheritedFences(config.getenv("PALISADE_HOLDING"))

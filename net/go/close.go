@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// windUpTime is what is left of a close when rejected job calls fail at the latest, so that a job that waits for one
-// can still end.
+// windUpTime is what is left of a close when acquisitions fail at the latest, so that a job can still stop and record
+// that.
 const windUpTime = 1500 * time.Millisecond
 
 // errLeftToExpire ends the sessions of a client whose blocks have outlasted Close.
@@ -26,9 +26,9 @@ var errLeftToExpire = fmt.Errorf("%w (%w)", ErrLost, ErrClosed)
 // callback returns nil, and a job's run counts as stopped. Passing the context to this client is not such a use, unless
 // that call fails.
 //
-// While a job is running, new locks are still granted, under a context that has not ended. Their waits and callbacks
-// are stopped when the last job has ended. If Close makes a call fail that began during a job's run, that run counts as
-// stopped, because the call may have been the job's.
+// While a job is running, waits for locks go on and new locks are granted, under a context that has not ended. These
+// waits and their callbacks are stopped when the last job has ended, or after 8.5 s. If Close makes a call fail that
+// began during a job's run, that run counts as stopped, because the call may have been the job's.
 //
 // If a callback is still running after 10 s, Close stops renewing and returns an error. All keys then count as lost,
 // but none is released until the last callback returns or the session expires. A callback that calls Close always runs
@@ -42,7 +42,7 @@ func (c *Client) Close() error {
 func (c *Client) close() error {
 	c.stopWork()
 	defer c.endJobs(ErrClosed)
-	defer time.AfterFunc(c.stopTime-windUpTime, c.endDeferral).Stop()
+	defer time.AfterFunc(c.stopTime-windUpTime, c.windUp).Stop()
 	ctx, cancel := context.WithTimeout(context.Background(), c.stopTime)
 	defer cancel()
 	c.blocks.await(ctx)

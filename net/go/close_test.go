@@ -72,7 +72,9 @@ func TestCloseStopsEveryBlockAndWaitsForIt(t *testing.T) {
 					<-signal.Done()
 					is(t, context.Cause(signal), ErrClosed)
 				}
-				is(t, (<-waiter).err, ErrClosed)
+				if name != "Once" {
+					is(t, (<-waiter).err, ErrClosed)
+				}
 				_, err = client.TryLock(background, key+"new", fenced)
 				equal(t, errors.Is(err, ErrClosed), name != "Once")
 				_, err = g.Set(context.WithoutCancel(ctx), key+"checkpoint", "last")

@@ -118,6 +118,7 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 			"key", w.key, "size", grant.PoolSize, "of", options.Of)
 	}
 	grant.options = &options
+	c.spareIfLate(grant.Hold)
 	c.limitHolds(options.MaxHold, nil, grant.Hold)
 	return &Lock{grant, grant.place}, nil
 }

@@ -88,7 +88,7 @@ func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (_ *Lock
 		return nil, err
 	}
 	c.warnOfSharedResource(set)
-	w := wish{queues: queues, until: endOfWait(set.Wait), stopping: op.stopping}
+	w := wish{queues: queues, until: endOfWait(set.Wait), stopping: c.accepting}
 	for round := 0; ; round++ {
 		ls := &Locks{ByKey: map[string]*Lock{}, grants: validGrants(ctx), client: c}
 		ls.ctx, ls.end = context.WithCancelCause(context.Background())
@@ -99,6 +99,7 @@ func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (_ *Lock
 		}
 		reentered := len(ls.holds)
 		if err = ls.take(ctx, c, set, keys, w); err == nil {
+			c.spareIfLate(ls.holds...) // The first keys may be older than the close, but their work is not.
 			c.limitHolds(set.MaxHold, ls.end, ls.holds[reentered:]...)
 			return ls, nil
 		}

@@ -14,7 +14,7 @@ func (c *Client) WithLock(
 ) (err error) {
 	ctx, op := c.begin(ctx)
 	defer op.end(&err)
-	lock, err := c.lock(ctx, wish{key: key, queues: true, stopping: op.stopping}, options)
+	lock, err := c.lock(ctx, wish{key: key, queues: true, stopping: c.accepting}, options)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func Locked[A, R any](
 		key, options := locking.Key(argument)
 		ctx, op := c.begin(ctx)
 		defer op.end(&err)
-		lock, err := c.lock(ctx, wish{key: key, queues: !locking.SkipIfBusy, stopping: op.stopping}, options)
+		lock, err := c.lock(ctx, wish{key: key, queues: !locking.SkipIfBusy, stopping: c.accepting}, options)
 		if locking.SkipIfBusy && errors.Is(err, ErrBusy) {
 			return result, nil
 		} else if err != nil {

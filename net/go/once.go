@@ -72,10 +72,10 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 	}
 	// The caller may be a job, so an earlier error would make the running jobs count as stopped.
 	select {
-	case <-c.deferring.Done():
+	case <-c.accepting.Done():
 	case <-ctx.Done():
 		if errors.Is(context.Cause(ctx), ErrClosed) {
-			<-c.deferring.Done()
+			<-c.accepting.Done()
 		} else if ctx.Err() == context.Canceled {
 			op.lastJob = 0 // The caller no longer wants the run.
 			err = errors.Join(err, context.Cause(ctx))
@@ -113,7 +113,7 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 		ran = true
 		return work(ctx, &Run{grant, slot})
 	})
-	if err == nil && c.blocks.isCutShort(number) {
+	if err == nil && (c.blocks.isCutShort(number) || c.blocks.hasWatchedLateLock(grant)) {
 		err = ErrClosed
 	}
 	if err == nil {

@@ -59,7 +59,8 @@ func (c *Client) reenter(ctx context.Context, w wish, options LockOptions) (*Loc
 				"hint: set Quarantine for the outer lock too", key)
 		default:
 			inner := *g
-			if inner.Hold, err = g.enter(w.stopping, validGrants(ctx)); err == nil {
+			if inner.Hold, err = g.enter(c.stopping, validGrants(ctx)); err == nil {
+				c.spareIfLate(inner.Hold)
 				return &Lock{&inner, g.place}, nil
 			} else if !errors.Is(err, ErrReleased) {
 				lost = err

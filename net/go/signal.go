@@ -103,19 +103,15 @@ func (c quietContext) Value(key any) any {
 // An operation is one call that the application makes. If a close makes the call fail, the caller may skip some of its
 // work, and still return nil.
 type operation struct {
-	client   *Client
-	ctx      context.Context
-	lease    *leaseContext   // Nil unless ctx hides the library's reads from this context.
-	stopping context.Context // Ends when a close fails the call's wait, and tells its block to stop.
-	lastJob  uint64          // The number of the newest job whose work can have made the call, or 0.
+	client  *Client
+	ctx     context.Context
+	lease   *leaseContext // Nil unless ctx hides the library's reads from this context.
+	lastJob uint64        // The number of the newest job whose work can have made the call, or 0.
 }
 
 // begin returns the context that the library uses instead of ctx, so that its own reads do not count as the work's.
 func (c *Client) begin(ctx context.Context) (context.Context, operation) {
-	op := operation{client: c, ctx: ctx, stopping: c.stopping, lastJob: c.blocks.lastJob.Load()}
-	if c.stopping.Err() != nil {
-		op.stopping = c.jobsEnded
-	}
+	op := operation{client: c, ctx: ctx, lastJob: c.blocks.lastJob.Load()}
 	if lease, has := ctx.Value(leaseKey{}).(leaseContext); has {
 		// Only a read shows whether the caller has merely added values to the context.
 		reads := lease.hold.reads.Load()

@@ -483,8 +483,8 @@ export class Client implements AsyncDisposable {
    * The leadership of {@link Client.lead} is invalid immediately, but stays held until its work ends. In a callback
    * of {@link Client.elect}, `valid` turns false too, but the leader can still write.
    *
-   * No new job starts. Until the running jobs have ended, the client still accepts new locks and registrations, and
-   * delays the error of {@link Client.once} for callers outside those jobs.
+   * No new job starts. While a job is running, for at most 8.5 s, waits for locks go on, and the client accepts new
+   * locks and registrations. The error of {@link Client.once} for callers outside the jobs is delayed for as long.
    *
    * A callback that has used its key's `signal` or `ended()` may have stopped early, so its call throws `LostError`.
    * So does a callback during which a watch that is still open has started. A job also fails if the signal of another

@@ -1,36 +1,35 @@
 // The stages of a client's close, and which work the close has cut short.
 //
 // The library cannot always tell which calls belong to a job. So any call that begins during a job may be the job's.
+// Failing such a call would make the job run again, so acquisitions go on until the last job has ended.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { STOP_MS } from "./blocks.js";
-import { now } from "./clock.js";
 import { LostError, PalisadeError } from "./errors.js";
 import { newestHold, Run, type Held } from "./held.js";
 import type { Sessions } from "./sessions.js";
-import { ignore, pause, pending, Trigger } from "./waiting.js";
+import { after, ignore, pause, pending, Trigger } from "./waiting.js";
 
-/** What is left of a close when rejected job calls fail at the latest, so that a job that awaits one can still end. */
+/** What is left of a close when acquisitions fail at the latest, so that a job can still stop and record that. */
 const WIND_UP_MS = 1500;
 
 export class Closing {
   /** Ends campaigns, candidates, watches and waits for jobs as soon as `close` is called. */
   readonly begun = new Trigger();
-  /** Ends the acquisitions that begin now. A close replaces the trigger, so that running jobs can still take keys. */
-  acquisitions = this.begun;
+  /** Ends the acquisitions of locks and registrations, when a close has no running job or no time left. */
+  readonly acquisitions = new Trigger();
   /** Ends reads and writes, which open blocks can still use while `close` waits. */
   readonly over = new Trigger();
   readonly #sessions: Sessions;
   readonly #jobs = new Set<Run>();
   readonly #enclosingJobs = new AsyncLocalStorage<Run[]>();
   /** What the close has told to stop, apart from jobs: the holds with a callback, and those without. */
-  #blocks: Held[] = [];
-  #handles: Held[] = [];
+  readonly #blocks: Held[] = [];
+  readonly #handles: Held[] = [];
   /** The newest hold at the start of any call that the close has made fail, and of any watch that it has ended. */
   #failedAt = 0;
   #watchedAt = 0;
-  #defersUntil = Infinity;
 
   constructor(sessions: Sessions) {
     this.#sessions = sessions;
@@ -43,14 +42,12 @@ export class Closing {
 
   close(onClosed: () => void): Promise<void> {
     const reason = new PalisadeError("closed", "the client is closed");
-    const held = [...this.#sessions.held()].filter((it) => !(it instanceof Run));
-    const inBlocks = new Set(this.#sessions.blocks.held);
-    this.#blocks = held.filter((it) => inBlocks.has(it));
-    this.#handles = held.filter((it) => !inBlocks.has(it));
-    if (this.#jobs.size > 0) this.acquisitions = new Trigger();
-    this.#defersUntil = now() + STOP_MS - WIND_UP_MS;
+    this.#noteHoldsToStop();
+    if (this.#jobs.size === 0) this.acquisitions.abort(reason);
+    const cancelWindUp = after(STOP_MS - WIND_UP_MS, () => this.#stopAcquiring());
     this.begun.abort(reason);
     const onWaited = (): void => {
+      cancelWindUp();
       this.#stopAcquiring();
       this.over.abort(reason);
     };
@@ -114,14 +111,23 @@ export class Closing {
   /** Delays the error of a job that cannot start. A job that ends meanwhile cannot have seen it, so is not repeated. */
   async rejectJob(startedAt: number, signal?: AbortSignal): Promise<void> {
     if (this.jobsOfCaller.length > 0) return this.noteFailure(startedAt);
-    await pending(pause(this.#defersUntil - now(), [signal, this.acquisitions])).catch(ignore);
-    if (this.acquisitions.aborted) return;
+    await pending(pause(Infinity, [signal, this.acquisitions])).catch(ignore);
+    if (this.#jobs.size === 0) return;
     signal?.throwIfAborted();
     this.noteFailure(startedAt);
   }
 
+  #noteHoldsToStop(): void {
+    const inBlocks = new Set(this.#sessions.blocks.held);
+    for (const held of this.#sessions.held()) {
+      if (held instanceof Run || held.awaitsRestOfSet) continue;
+      (inBlocks.has(held) ? this.#blocks : this.#handles).push(held);
+    }
+  }
+
   #stopAcquiring(): void {
     if (this.acquisitions.aborted) return;
+    this.#noteHoldsToStop();
     this.acquisitions.abort(this.begun.reason);
     this.#sessions.stopBlocks();
   }

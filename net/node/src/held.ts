@@ -61,6 +61,7 @@ export abstract class Held implements AsyncDisposable {
   /** Whether its work was told to stop, and its level still counts. */
   #isSteppingDown = false;
   #showsStopInValid = false;
+  #awaitsRestOfSet = false;
 
   /** @internal */
   constructor(tenure: Tenure, caller?: AbortSignal) {
@@ -178,6 +179,16 @@ export abstract class Held implements AsyncDisposable {
   /** @internal */
   get wasAskedToStop(): boolean {
     return this.#stoppedBy !== undefined;
+  }
+
+  /** @internal A key of an incomplete set has no work that a close could tell to stop. */
+  get awaitsRestOfSet(): boolean {
+    return this.#awaitsRestOfSet;
+  }
+
+  /** @internal */
+  set awaitsRestOfSet(awaits: boolean) {
+    this.#awaitsRestOfSet = awaits;
   }
 
   /** @internal As `valid`, for the client's own use. */

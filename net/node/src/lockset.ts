@@ -142,11 +142,13 @@ export async function takeAll(
     try {
       for (const key of keys) {
         const lock = await take(key, Math.max(deadline - now(), 0), stop, locks);
+        lock.awaitsRestOfSet = true;
         locks.push(lock);
         forgets.push(onAbort([lock.ownSignal], end));
         lock.ownSignal.throwIfAborted();
       }
-      throwIfAborted([signal, ...locks.map((lock) => lock.ownSignal)]);
+      throwIfAborted([signal, closed, ...locks.map((lock) => lock.ownSignal)]);
+      for (const lock of locks) lock.awaitsRestOfSet = false;
       return locks;
     } catch (error) {
       const isLoss = locks.some((lock) => lock.ownSignal.aborted && lock.ownSignal.reason === error);

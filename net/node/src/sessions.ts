@@ -133,7 +133,7 @@ export class Sessions {
     if (this.blocks.isIdle) return;
     // A block may be waiting for the signal of a key that has no callback.
     const reason = new LostError("closed");
-    for (const held of [...this.held()]) if (held.isHeld) held.askToStop(reason);
+    for (const held of [...this.held()]) if (held.isHeld && !held.awaitsRestOfSet) held.askToStop(reason);
   }
 
   /**

@@ -135,7 +135,6 @@ describe("with open blocks", { concurrency: true }, () => {
   });
 
   for (const [name, step] of Object.entries({
-    wait: (client, close) => Promise.all([client.lock("k", ADVISORY), close()]),
     campaign: (client, close) => (close(), client.elect("k")),
     candidate: (client, close) => client.lead("k", {}, close),
     watch: (client, close) => (close(), client.follow("k").next()),

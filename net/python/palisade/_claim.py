@@ -21,7 +21,7 @@ from ._records import Json, holder_of
 from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
 from ._session import CLOSED, FORCED, Session, Ticket
-from ._waits import DISPLACED, Waits
+from ._waits import DISPLACED
 
 if TYPE_CHECKING:
     from ._futures import ReturnedFuture
@@ -70,8 +70,8 @@ class Claim:
     _interruption = ""
     # Whether a cancellation by the library has ended its block.
     _is_interrupted = False
-    # The waits that its ticket belongs to. A close ends these, and gives the session new ones for later claims.
-    _waits: Waits
+    # Is set when the session of its ticket ends, or a close rejects this acquisition.
+    _wait_ended: Signal
 
     def __init__(self, core: Core, key: str, path: str, is_block: bool, user: Callable[[], object]) -> None:
         self.core = core
@@ -118,6 +118,11 @@ class Claim:
         if self.whole and (whole := self.whole()):
             return not whole.grant or whole.is_confined
         return self.path == ONCE or (self.block is not None and self.block.is_statement)
+
+    @property
+    def is_queued(self) -> bool:
+        """Whether it has had to wait for another caller, in this client or in the cluster."""
+        return self._is_behind or bool(self._queued)
 
     @property
     def is_unfinished(self) -> bool:
@@ -171,6 +176,10 @@ class Claim:
         """For lost work whose end the client may not see."""
         for ticket in filter(None, self._tickets()):
             ticket.outlasts_lease = False
+
+    def unused_tickets(self) -> list[Ticket]:
+        """What an acquisition already holds while it waits. No work runs under these tickets yet."""
+        return []
 
     def _tickets(self) -> list[Ticket | None]:
         return [self.ticket]
@@ -375,12 +384,12 @@ class Claim:
                     continue
                 session = ticket.session
                 self._check_wanted()
-                was_ready = session.is_ready or await session.until_ready(io, self._terms(self._waits.ended))
+                was_ready = session.is_ready or await session.until_ready(io, self._terms(self._wait_ended))
                 if not was_ready:
                     raise session.failure()
                 if fields.get("shared") and now() < self._deadline and not session.room.admits_reader(self.key):
                     ticket.finish()
-                    await session.room.wait(io, self.key, self._waits.ended, self._deadline)
+                    await session.room.wait(io, self.key, self._wait_ended, self._deadline)
                     continue
                 session.room.enter(session.draw(ticket).number, self.key)
                 # The end of the program or of the wait may have passed over the ticket while it had no number.
@@ -431,14 +440,14 @@ class Claim:
         if room.has(self.key) and (is_session_full(error.problem) or self.fields.get("shared")):
             until = self._deadline
         elif room.is_taken_by_extras(error, sent) and (
-            room.displace_extra(self._waits.displace) or not room.has_stalled_since(self.began_at)
+            room.displace_extra(session.waits.displace) or not room.has_stalled_since(self.began_at)
         ):
             until = last_try
         else:
             raise error
         if now() >= until:
             raise Busy(f"timed out while {self.key!r} waited behind other callers of this client: {error}") from None
-        await room.wait(io, self.key, self._waits.ended, until)
+        await room.wait(io, self.key, self._wait_ended, until)
 
     async def _new_ticket(self, io: Io, shard: int | None) -> Ticket | None:
         core, deadline = self.core, self._deadline
@@ -448,7 +457,8 @@ class Claim:
             if not (rival and rival.is_open and rival.session.remaining()):
                 session = core.session(shard, self.key)
                 self.ticket = ticket = Ticket(session, self.key if self.path == PUT else None)
-                ticket.outlasts_lease, self._waits = True, session.waits
+                ticket.outlasts_lease = True
+                self._wait_ended = session.waits.closing if self.stop is core.closing else session.waits.ended
                 session.tickets.add(ticket)
                 if self.path == PUT:
                     core.registered[self.key] = ticket
@@ -471,7 +481,7 @@ class Claim:
                 # In a crowd, a batch is cheaper unless the claim is likely to wait.
                 if not needs_offer and (self._is_behind or not lane.is_busy):
                     answer = await self._poll(io, ticket, fields, SHORT_WAIT)
-            answer = answer or await ticket.send(io, self.path, fields, self._terms(self._waits.ended))
+            answer = answer or await ticket.send(io, self.path, fields, self._terms(self._wait_ended))
             while answer["state"] == "queued":
                 self._queued = answer
                 if self._place:
@@ -490,12 +500,12 @@ class Claim:
             ticket.finish()
             raise self._busy(error.problem) from None
         if answer is DISPLACED or (self._place and self._place.is_paced and not await self._until_round(io, ticket)):
-            await ticket.withdraw(io, self._terms(self._waits.ended))
-            await session.room.wait(io, self.key, self._waits.ended, self._deadline)
+            await ticket.withdraw(io, self._terms(self._wait_ended))
+            await session.room.wait(io, self.key, self._wait_ended, self._deadline)
             return None
         if answer["state"] == "granted":
             # If a persistent session is overdue, the key may have passed to another holder since this answer.
-            is_ready = session.is_ready or await session.until_ready(io, self._terms(self._waits.ended))
+            is_ready = session.is_ready or await session.until_ready(io, self._terms(self._wait_ended))
             if not is_ready and session.remaining():
                 raise session.failure()
             return self._believe(ticket, answer)
@@ -504,7 +514,7 @@ class Claim:
 
     async def _until_round(self, io: Io, ticket: Ticket) -> bool:
         """Returns False if a granted reader has to give way. If its time ends first, it starts anyway."""
-        place, held_back, ended = self._place, ticket.session.room.held_back, self._waits.ended
+        place, held_back, ended = self._place, ticket.session.room.held_back, self._wait_ended
         assert place is not None
         assert place.bell is not None
 
@@ -525,7 +535,8 @@ class Claim:
         session = ticket.session
         if not session.proxies.is_plain:
             claim = Request(self.path, {"ticket": ticket.number, **fields})
-            if grant := await self._waits.wait(io, session, claim, self._deadline, self._abandon_if_orphaned):
+            stop = self._wait_ended
+            if grant := await session.waits.wait(io, session, claim, stop, self._deadline, self._abandon_if_orphaned):
                 if "of" in fields and grant is not DISPLACED and grant["key"] != self.key:
                     grant.update(place=int(grant["key"].rpartition("#")[2]), of=self._queued.get("of"))
                 return grant
@@ -533,8 +544,8 @@ class Claim:
             return answer
         else:
             # All claims without a connection together ask about `PLAIN_POLLS` times a second.
-            await io.wait(self._waits.ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
-        return await ticket.send(io, self.path, fields, self._terms(self._waits.ended))
+            await io.wait(self._wait_ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
+        return await ticket.send(io, self.path, fields, self._terms(self._wait_ended))
 
     async def _poll(self, io: Io, ticket: Ticket, fields: Json, longest: float) -> Json | None:
         """Waits on a request of its own, or returns None if too many claims do."""
@@ -544,8 +555,8 @@ class Claim:
             most = POLLS if not session.proxies.is_plain else NEVER if io is BLOCKING else PLAIN_POLLS
             if len(session.polling) > most:
                 return None
-            wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, self._waits.wait_ms)))
-            call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(self._waits.ended))
+            wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, session.waits.wait_ms)))
+            call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(self._wait_ended))
             return (await Race(session.proxies, call, call.terms, session.shard).finish(io)).answer
         except Refused as error:
             session.hear(error)
@@ -560,12 +571,12 @@ class Claim:
     async def _put(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         deadline = self._deadline
         try:
-            await self.core.shards.abandoned_writes(ticket.session.shard).settle(io, self._terms(self._waits.ended))
-            await self._write(io, ticket, PUT, fields, self._terms(self._waits.ended))
+            await self.core.shards.abandoned_writes(ticket.session.shard).settle(io, self._terms(self._wait_ended))
+            await self._write(io, ticket, PUT, fields, self._terms(self._wait_ended))
         except Refused as error:
             if error.code != "owned_by_other":
                 raise
-            await ticket.withdraw(io, self._terms(self._waits.ended))
+            await ticket.withdraw(io, self._terms(self._wait_ended))
             taken = f"{self.key!r} is registered by {error.problem.get('owner') or error.problem.get('session_id')}"
             if now() >= deadline:
                 raise Busy(taken) from None

@@ -45,6 +45,10 @@ class Claims(Claim):
     def signal(self) -> Signal:
         return self._any_lost
 
+    @property
+    def is_queued(self) -> bool:
+        return any(part.is_queued for part in self.parts[-1:])
+
     def remaining(self) -> float:
         return min(part.remaining() for part in self.parts) if self.grant and not self.is_over else 0.0
 
@@ -118,6 +122,9 @@ class Claims(Claim):
         self.ended_at = min(self.ended_at, now())
         return True
 
+    def unused_tickets(self) -> list[Ticket]:
+        return [part.ticket for part in self.parts if part.ticket and not part.levels]
+
     def _tickets(self) -> list[Ticket | None]:
         return [part.ticket for part in self.parts]
 
@@ -142,4 +149,6 @@ def _first_loss(parts: list[Claim]) -> str:
 
 
 def _interrupt_last(parts: list[Claim]) -> None:
-    parts[-1].interrupt("an earlier key was lost")
+    # A close also sets the signal of a key that the set has re-entered.
+    if _first_loss(parts):
+        parts[-1].interrupt("an earlier key was lost")

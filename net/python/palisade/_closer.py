@@ -3,8 +3,8 @@
 A block is work that the library brackets: a `with` statement, a decorated function, a job's run or a leader's work.
 A handle with quarantine counts as a block until it is released, because nothing else shows that its work has ended.
 
-Any acquisition may be a step of a running job. A close therefore accepts new acquisitions until the last job has ended,
-and then interrupts the waits and the blocks a second time.
+Any acquisition may be a step of a running job. A close therefore lets acquisitions go on until the last job has ended
+or time runs short. It then fails them, and tells the blocks that have begun meanwhile to stop.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 # How long a close waits for all blocks together.
 STOP_TIME = 10.0
-# How much of that is left when rejected job calls fail at the latest, so that a job that waits for one can still end.
+# How much of that is left when acquisitions fail at the latest, so that a job can still stop and record that.
 WIND_UP_TIME = 1.5
 # The least time that the cluster gets to confirm a close.
 CLOSE_TIME = 2.0
@@ -34,12 +34,15 @@ KEYS_NAMED = 20
 
 class Closer:
     def __init__(self, proxies: Proxies, sessions: dict[int | None, Session], mutex: _thread.RLock) -> None:
-        # Ends candidates, watches, job calls and the acquisitions that are in progress.
+        # Ends candidates, campaigns, watches and job calls.
         self.closing = Signal()
-        # Ends an acquisition that begins now. A close replaces it with a signal for the end of the last job.
-        self.refusing = self.closing
+        # Ends the acquisitions of locks and registrations, when a close has no running job or no time left.
+        self.refusing = Signal()
         # Ends reads and writes too.
         self.closed = Signal()
+        self.closed.listen(self.refusing.set)
+        # The acquisitions that are in progress, apart from job calls.
+        self.acquiring: set[Claim] = set()
         # The claim of each open block.
         self.blocks: set[Claim] = set()
         # The blocks that are running jobs, and when each began.
@@ -98,8 +101,11 @@ class Closer:
         self.note_failed_call(call.began_at)
 
     def _ask_to_stop(self) -> None:
+        is_refusing = self.refusing.is_set
+        spared = {ticket for claim in self.acquiring.copy() if not is_refusing for ticket in claim.unused_tickets()}
         for session in self._sessions.copy().values():
-            session.ask_to_stop()
+            (session.waits.ended if is_refusing else session.waits.closing).set()
+            session.ask_to_stop(spared)
 
     async def _until_ended(self, io: Io, blocks: set[Claim], limit: float) -> None:
         for claim in blocks:
@@ -114,9 +120,7 @@ class Closer:
         with self._mutex:
             self._limit = min(self._limit, now() + STOP_TIME)
             self.end_forsaken_blocks()
-            if is_first := not self.closing.is_set:
-                self.refusing = Signal()
-                self.closed.listen(self.refusing.set)
+            is_first = not self.closing.is_set
             self.closing.set()
             if not self.jobs:
                 self.refusing.set()
@@ -138,17 +142,18 @@ class Closer:
         others = {claim for claim in blocks if not _needs_caller(claim, io)}
         if len(others) < len(blocks):
             is_in_job = any(job not in others for job in self.jobs.copy())
-            while now() < self._limit and any(
-                claim in self.blocks and not (is_in_job and self._outlasts_jobs(claim)) for claim in others
-            ):
+            while now() < self._limit and (others & self.blocks) - (self._outlasting_jobs() if is_in_job else set()):
                 await io.wait(Signal(), now() + 0.01)
         if len(others) == len(blocks) or now() >= self._limit:
             # A signal handler may have interrupted code that holds a mutex which the thread needs.
             await io.wait(self._done, self._limit + self._close_time + ANSWER_TIME)
             await until_logged(io)
 
-    def _outlasts_jobs(self, block: Claim) -> bool:
-        return block.caller in self._deferred or not block.stop.is_set
+    def _outlasting_jobs(self) -> set[Claim]:
+        """The blocks that may not end before the jobs do, because the close has spared them or their waits."""
+        waiters = [claim.caller for claim in self.acquiring.copy() if claim.is_queued and not claim.stop.is_set]
+        held_up = self._deferred.union(waiters, *(caller.ancestors for caller in waiters))
+        return {block for block in self.blocks.copy() if block.caller in held_up or not _was_told(block)}
 
     async def _finish_even_late(self) -> None:
         if not await self._finish(BLOCKING):
@@ -159,8 +164,10 @@ class Closer:
         """Returns whether all blocks have ended in time."""
         try:
             began = now()
-            await io.wait(self.refusing, self._limit)
-            self.refusing.set()
+            await io.wait(self.refusing, self._limit - WIND_UP_TIME)
+            if not self.refusing.is_set:
+                self.refusing.set()
+                self._ask_to_stop()
             # A block that is added from now on fails before its work begins.
             blocks = self.blocks.copy()
             await self._until_ended(io, blocks, self._limit)
@@ -187,6 +194,11 @@ class Closer:
     async def _close_sessions(self, io: Io, patience: float) -> None:
         await close(io, list(self._sessions.values()), now() + patience)
         self._proxies.routes.drop_connections()
+
+
+def _was_told(block: Claim) -> bool:
+    """A block that is already releasing its key is not told, but ends just as soon."""
+    return block.stop.is_set or block.signal.is_set or block.is_over
 
 
 def _needs_caller(claim: Claim, io: Io) -> bool:

@@ -206,11 +206,14 @@ class Handle:
                 claim.stop = claim.core.closer.refusing
                 claim.core.admit(claim)
                 return self
+            claim.core.closer.acquiring.add(claim)
             answer = await claim.take(self._io, origin._fields, timeout)
             claim.core.admit(claim)
         except Closed:
             claim.note_failed_call()
             raise
+        finally:
+            claim.core.closer.acquiring.discard(claim)
         if size := answer.get("of"):
             log(WARNING, "pool %r has size %s, not the requested %s", self.key, size, self._fields.get("of"))
         self._grants.add(claim)

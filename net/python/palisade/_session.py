@@ -230,7 +230,8 @@ class Session:
         self.room = Room()
         self.ready = Signal()
         self.ended = Signal()
-        self.waits = self._new_waits()
+        self.waits = Waits(proxies.settings.ttl / 3)
+        self.ended.listen(self.waits.ended.set)
         self.end_reason = ""
         # Whether it merely ran out, so that those who wait may go on in a new session.
         self.has_lapsed = False
@@ -253,11 +254,6 @@ class Session:
             # The interpreter is ending. One lease is still good for a handler of `atexit`.
             run(self._open(now() + self.proxies.settings.patience))
             self.ready.set()
-
-    def _new_waits(self) -> Waits:
-        waits = Waits(self.proxies.settings.ttl / 3)
-        self.ended.listen(waits.ended.set)
-        return waits
 
     def terms(self, patience: float, limit: float = NEVER) -> Terms:
         return Terms(self.ended, patience, limit)
@@ -320,12 +316,10 @@ class Session:
         self.ended.set()
         self.ready.set()
 
-    def ask_to_stop(self) -> None:
-        """Ends the present waits and tells the holders, whose grants stay valid."""
-        waits, self.waits = self.waits, self._new_waits()
-        waits.ended.set()
+    def ask_to_stop(self, spared: set[Ticket]) -> None:
+        """Tells the holders, whose grants stay valid."""
         for ticket in self.tickets.copy():
-            if ticket.holds and not ticket.given_up:
+            if ticket.holds and not ticket.given_up and ticket not in spared:
                 ticket.lost.set()
 
     def stop_renewing(self) -> None:

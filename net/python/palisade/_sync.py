@@ -661,7 +661,7 @@ class Client(BaseClient):
 
         Open blocks are told to stop, as after a loss, and keep their keys until they end. If any block is still running
         after 10 s, the client stops renewing and releases nothing. The call does not wait for the caller's own blocks.
-        Locks can still be acquired until the running jobs have ended.
+        While a job is running, for at most 8.5 s, waits for locks go on and new locks are granted.
         """
         run(self._core().close(BLOCKING))
 

@@ -48,14 +48,18 @@ class _Waiter:
 class Waits:
     def __init__(self, longest: float) -> None:
         self.wait_ms = int(min(longest, WAIT_MAX) * 1000)
-        # Is set when the session ends, or earlier if its client closes.
+        # Is set when the session ends, or earlier if a close refuses all acquisitions.
         self.ended = Signal()
+        # Ends the waits of campaigns and job calls, which do not go on while a close waits for jobs.
+        self.closing = Signal()
+        self.closing.listen(self._wake_all)
+        self.ended.listen(self.closing.set)
         self._waiters: dict[int, _Waiter] = {}
         self._doorbell: Doorbell | None = None
         self._busy = original("_thread", "allocate_lock")()
 
     async def wait(
-        self, io: Io, session: Waiting, claim: Request, deadline: float, on_told: Callable[[], object]
+        self, io: Io, session: Waiting, claim: Request, stop: Signal, deadline: float, on_told: Callable[[], object]
     ) -> Json | None:
         """Returns the grant of a queued claim, `DISPLACED`, or None if the claim's request is to be repeated."""
         number, waiter = claim.body["ticket"], _Waiter(claim, io.bell(io.loop()), on_told)
@@ -67,11 +71,15 @@ class Waits:
                     return None
             elif doorbell := self._doorbell:
                 doorbell.ring()
-            while not waiter.is_told and now() < deadline:
+            while not (waiter.is_told or stop.is_set) and now() < deadline:
                 await io.sleep(waiter.bell, deadline)
             return waiter.grant
         finally:
             self._waiters.pop(number, None)
+
+    def _wake_all(self) -> None:
+        for waiter in self._waiters.copy().values():
+            waiter.bell.ring()
 
     def _work(self, session: Waiting) -> None:
         while self._waiters and self._busy.acquire(False):

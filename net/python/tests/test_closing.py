@@ -200,6 +200,7 @@ class Jobs(WithCluster, unittest.TestCase):
             self.assertRaises(palisade.Closed, self.client.lock(self.b, advisory=True).acquire)
 
     def test_a_failure_that_the_job_ignores_makes_it_run_again(self):
+        @mock.patch("palisade._closer.WIND_UP_TIME", HOUR)
         def wait():
             waiter = in_thread(self.lock(client).acquire)
             self.until_claims(1, 1)
@@ -240,9 +241,8 @@ class Jobs(WithCluster, unittest.TestCase):
             calls.append(in_thread(self.client.lock(self.a, advisory=True)(self.job), self.fail))
             until(lambda: self.claims(f"{self.key}/job") == (1, 1))
             self.client.close()
-            calls[0].exception(PATIENCE)
             until(lambda: self.claims(f"{self.key}/job") == (1, 0))
-            self.assertFalse(calls[1].done())
+            self.assertFalse(calls[0].done() or calls[1].done())
 
         self.lock(self.rival).acquire()
         calls = [in_thread(self.lock().acquire)]

@@ -2,10 +2,13 @@
 
 import palisade
 
+jobs = palisade.Client()
 
-@palisade.once("nightly", slot="day")
+
+@jobs.once("nightly", slot="day")
 def backup(run: palisade.Run) -> None:
     print("backup of", run.slot, "with fence", run.fence)
 
 
-backup()
+with jobs:
+    backup()

@@ -181,6 +181,13 @@ def test_a_turn_in_another_database_does_not_let_its_thread_pass(db, postgres, s
         enter(impatient(db))
 
 
+def test_a_turn_in_another_schema_does_not_let_its_thread_pass(db):
+    tenant = db.connect()
+    tenant.execute("CREATE SCHEMA tenant; SET search_path = tenant;" + migration("postgres"))
+    with by_function(db.connect(), FENCE), palisade.fenced(tenant, FENCE), refused("55P03"):
+        enter(impatient(db))
+
+
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_child_process_and_the_next_work_of_a_pools_thread_wait(db, stack):
     def must_wait():

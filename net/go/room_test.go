@@ -84,6 +84,21 @@ func TestReadersThatFillASessionAndAreGrantedTogetherAllGetTheirInnerLocks(t *te
 	}
 }
 
+func TestPacedReadersAllStartEvenIfNoneEnds(t *testing.T) {
+	client, key := tagged(t)
+	writer, err := connect(t, Config{}).Lock(background, key, LockOptions{Advisory: true})
+	check(t, err)
+	var readers []<-chan outcome
+	for range sharedClaimsMax + 3*roundSize {
+		readers = append(readers, waitFor(background, client, key, LockOptions{Advisory: true, Shared: true}))
+	}
+	awaitWaiters(t, client, key, len(readers))
+	check(t, writer.Unlock(background))
+	for _, reader := range readers {
+		check(t, (<-reader).err)
+	}
+}
+
 func TestWaitingReadersGiveWayToOtherKeys(t *testing.T) {
 	client, key := tagged(t)
 	writer := lock(t, connect(t, Config{}), key)

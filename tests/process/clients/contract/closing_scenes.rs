@@ -1,6 +1,7 @@
 //! What a close of the Rust client records for each kind of job beside each kind of other work. A record is *right* if
 //! the slot is done exactly if all steps ran, and no attempt is used. The other libraries have these scenes in their
 //! own tests.
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};

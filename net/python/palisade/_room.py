@@ -17,6 +17,8 @@ SETTLE_TIME = 5.0
 STALL_TIME = 10.0
 # Readers leave some capacity, because they may need other keys before they can release theirs.
 READERS_SHARE = 0.9
+# How long a refused key has to take the room that an extra has made for it.
+RESERVE_TIME = 2.0
 # Capacity can appear unnoticed, as when a write deletes an ephemeral key, so waiting callers also retry.
 RETRY_PAUSE = 0.25
 RETRIES_PER_SECOND = 100
@@ -29,6 +31,8 @@ class Room:
         self._waiting: dict[Signal, str] = {}
         # The granted readers that have not started, by ticket number. One that is removed from here gives way.
         self.held_back: dict[int, Bell] = {}
+        # How many extras have given way lately. Their room is reserved, or their retries would take it back.
+        self._reserved, self._reserved_until = 0, -NEVER
         self._freed_at = -NEVER
         self._limit = CLAIMS_MAX
         self._refused_at = self._stalled_at = -NEVER
@@ -75,6 +79,8 @@ class Room:
 
     def admits_reader(self, key: str) -> bool:
         count = len(self._claims)
+        if now() < self._reserved_until and count >= self._limit - self._reserved:
+            return not self.has(key)
         most = READERS_SHARE * (self._limit if now() < self._refused_at + SETTLE_TIME else CLAIMS_MAX)
         return count < most or count - len(keys := self._keys()) < most or key not in keys
 
@@ -90,7 +96,11 @@ class Room:
         claims = list(self._claims.copy().items())[::-1]
         firsts = {key: number for number, key in claims}
         extras = (number for number, key in claims if number != firsts[key])
-        return any(displace(number) or self._displace_held_back(number) for number in extras)
+        if not any(displace(number) or self._displace_held_back(number) for number in extras):
+            return False
+        self._reserved = self._reserved + 1 if now() < self._reserved_until else 1
+        self._reserved_until = now() + RESERVE_TIME
+        return True
 
     def _displace_held_back(self, number: int) -> bool:
         if bell := self.held_back.pop(number, None):

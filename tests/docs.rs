@@ -377,7 +377,7 @@ fn sources(dir: &Path, out: &mut String) {
 #[test]
 fn every_message_that_is_explained_is_one_of_ours() {
     let mut code = String::new();
-    for dir in ["src", "net/client/src", "net/client-core/src", "net/tls/src", "wal/src"] {
+    for dir in ["src", "types/src", "net/client/src", "net/client-core/src", "net/tls/src", "wal/src"] {
         sources(&root().join(dir), &mut code);
     }
     let page = read("docs/operate/troubleshooting.md");

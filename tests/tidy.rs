@@ -16,7 +16,7 @@ struct Layer {
 }
 
 const LAYERS: &[Layer] = &[
-    Layer { name: "palisade-types", dir: "src/types", pure: true, imports: &[] },
+    Layer { name: "palisade-types", dir: "types", pure: true, imports: &[] },
     Layer { name: "palisade-raft", dir: "raft", pure: true, imports: &["palisade-types"] },
     Layer { name: "palisade-wal", dir: "wal", pure: true, imports: &["palisade-types"] },
     Layer { name: "palisade-machine", dir: "src/machine", pure: true, imports: &["palisade-types"] },
@@ -243,6 +243,21 @@ fn every_crate_imports_only_what_its_layer_may() {
         }
     }
     assert!(wrong.is_empty(), "against ARCHITECTURE.md, section \"The map\": {wrong:?}");
+}
+
+#[test]
+fn imports_between_the_top_folders_point_one_way() {
+    const LOWEST_FIRST: &[&str] = &["types", "tuning", "raft", "wal", "net", "src", ".", "tests", "bench"];
+    let rank = |name: &str| {
+        let layer = LAYERS.iter().find(|layer| layer.name == name).expect("a layer");
+        let top = layer.dir.split('/').next();
+        LOWEST_FIRST.iter().position(|folder| Some(*folder) == top).expect("a known top folder")
+    };
+    for layer in LAYERS {
+        for import in layer.imports {
+            assert!(rank(import) <= rank(layer.name), "{} imports {import} from a higher folder", layer.name);
+        }
+    }
 }
 
 /// The crates in which no top-level module imports itself through others.
@@ -514,7 +529,8 @@ fn only_the_clock_modules_ask_the_system_for_the_time() {
         "net/client/src/system/clock/portable/sys.rs",
     ];
     let mut wrong = Vec::new();
-    for layer in LAYERS.iter().filter(|l| l.dir.starts_with("src/") || [".", "net/client"].contains(&l.dir)) {
+    let outside_src = [".", "types", "net/client"];
+    for layer in LAYERS.iter().filter(|l| l.dir.starts_with("src/") || outside_src.contains(&l.dir)) {
         for path in sources_of(layer) {
             let name = path.strip_prefix(root()).unwrap_or(&path).to_string_lossy().into_owned();
             if MAY.contains(&name.as_str()) || name.starts_with("tests/") || name.contains("/tests/") {

@@ -152,9 +152,9 @@ class Stage:
                 time.sleep(0.1)
         sys.exit(f"{what} did not start. The servers' log ends with:\n{self.log.read_text()[-2000:]}")
 
-    def palisade(self, program: Path) -> Servers:
+    def palisade(self, program: Path, generator: Path | None) -> Servers:
         ports = [self.port + 300 + node for node in (1, 2, 3)]
-        dev = self.start(ports, program, "dev", "--dir", self.folder / "palisade", "--port", str(self.port))
+        dev = self.start(ports, program, "dev", "--dir", self.folder / f"palisade{self.port}", "--port", str(self.port))
         urls = [f"http://127.0.0.1:{port}" for port in ports]
 
         def leader() -> int:
@@ -164,6 +164,8 @@ class Stage:
         nodes = [int(pid) for file in Path(f"/proc/{dev}/task").glob("*/children") for pid in file.read_text().split()]
         if len(nodes) != 3:
             sys.exit(f"cannot read the CPU time of the nodes: /proc lists {len(nodes)} children of `palisade dev`")
+        if generator:
+            self.fill(generator)
         return Servers("palisade", ",".join(urls), nodes)
 
     def fill(self, generator: Path) -> None:
@@ -378,6 +380,7 @@ def parse() -> argparse.Namespace:
     add("rows", nargs="*", metavar="ROW", help=f"measure only rows that contain this: {', '.join(map(str, ROWS))}")
     add("--palisade", type=path, default=ROOT / "target/release/palisade", help="run this server (%(default)s)")
     add("--against", type=path, metavar="CHECKOUT", help="also measure the clients of this checkout")
+    add("--against-server", type=path, metavar="PROGRAM", help="also measure this server, on ports that are 400 higher")
     add("--peers", default=",".join(PEERS), help="compare with these; may be empty (%(default)s)")
     add("--peers-dir", type=path, default=CACHE / "palisade-peers", help="install the peers here (%(default)s)")
     add("--dir", type=path, default=CACHE, help="keep the servers' data below this, on a disk (%(default)s)")
@@ -396,6 +399,7 @@ def parse() -> argparse.Namespace:
         (options.rounds < 1 or options.duration <= 0, "--rounds and --duration must be above 0"),
         (not options.palisade.is_file(), f"{options.palisade} is missing; run `cargo build --release`"),
         (options.fills and not options.generator.is_file(), f"{options.generator} is missing; see bench/peers.md"),
+        (options.against_server and not options.against_server.is_file(), "--against-server is not a file"),
         (options.against and not (options.against / "net/python").is_dir(), "--against is not a checkout of Palisade"),
         ("redis" in options.peers and not shutil.which("redis-server"), "redis-server is missing; install it"),
     ]:
@@ -417,13 +421,14 @@ def main() -> int:
         build(ROOT, folder / "ours", languages, peers)
         if options.against:
             build(options.against, folder / "other", languages, peers)
-        stage = Stage(stack, folder, options.port)
-        palisade = stage.palisade(options.palisade)
-        if options.fills:
-            stage.fill(options.generator)
+        stage, generator = Stage(stack, folder, options.port), options.generator if options.fills else None
+        palisade = stage.palisade(options.palisade, generator)
         columns = [Column("Palisade", palisade, ROOT, folder / "ours")]
         if options.against:
             columns.append(Column("Palisade, other checkout", palisade, options.against, folder / "other"))
+        if options.against_server:
+            other = Stage(stack, folder, options.port + 400).palisade(options.against_server, generator)
+            columns.append(Column("Palisade, other server", other, ROOT, folder / "ours"))
         if "redis" in options.peers:
             redis = stage.redis()
             columns.append(Column("Redis", redis, ROOT, folder / "ours"))

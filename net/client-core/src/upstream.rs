@@ -55,7 +55,7 @@ pub struct Upstream {
     greetings: BTreeMap<CallId, Time>,
     /// When each connection last had work.
     last_busy: BTreeMap<ConnectionId, Time>,
-    conflicts: Vec<(Key, Conflict)>,
+    conflicts: Vec<ClaimConflict>,
 }
 
 driven!(Upstream => Action);
@@ -180,6 +180,13 @@ impl Upstream {
 
     /// Takes the conflicts that leaders have pushed, each with the acquired key. They repeat with every acquire.
     pub fn take_conflicts(&mut self) -> Vec<(Key, Conflict)> {
+        let split =
+            |ClaimConflict { key, resource, keys, other, .. }| (key, Conflict { resource, other, keys });
+        self.take_claim_conflicts().into_iter().map(split).collect()
+    }
+
+    /// [`Upstream::take_conflicts`] with the claim of each conflict.
+    pub fn take_claim_conflicts(&mut self) -> Vec<ClaimConflict> {
         ::core::mem::take(&mut self.conflicts)
     }
 
@@ -355,8 +362,7 @@ impl Owner for Upstream {
             }
             _ if id != calls.connection => {}
             ConnectionEvent::Push(Push::Conflict(pushed), _) if self.conflicts.len() < CONFLICTS_MAX => {
-                let ClaimConflict { key, resource, keys, other, .. } = *pushed;
-                self.conflicts.push((key, Conflict { resource, other, keys }));
+                self.conflicts.push(*pushed);
             }
             ConnectionEvent::Push(push, signature) => calls.push(&mut self.channel, push, signature),
             ConnectionEvent::Deposed | ConnectionEvent::Down => calls.repeat_queued(&self.channel),

@@ -3,7 +3,7 @@
 use palisade_client::ClusterVersion;
 use serde_json::{Value, json};
 
-use crate::proxy::kit::Proxy;
+use crate::proxy::kit::{Proxy, includes};
 use crate::storage::snapshots::client;
 use crate::support::asking::{all_at, run};
 use crate::support::{CALM, Cluster, PATIENCE, Process, finish, one_cluster, until};
@@ -108,4 +108,56 @@ fn a_proxy_sends_one_request_for_a_new_key_and_counts_each_conflict_once() {
     // A pool still needs a request of its own.
     proxy.post("/v1/locks/acquire", &json!({"key": "pool", "of": 2, "resource": "db"})).ok();
     until("the pool's conflict", || (proxy.tcp().metric("resource_conflicts_total") == KEYS).then_some(()));
+}
+
+#[test]
+fn an_http_caller_is_told_of_a_conflict_until_the_other_key_is_retired() {
+    const ACQUIRE: &str = "/v1/locks/acquire";
+    let _one = one_cluster();
+    let cluster = registering();
+    let proxy = Proxy::start(&cluster, "a", "");
+    let session = proxy.post("/v1/sessions/open", &json!({"ttl_ms": 600_000})).ok()["session"].clone();
+    let claim =
+        |ticket: u64, key: &str| json!({"session": session, "ticket": ticket, "key": key, "resource": "db"});
+    let with = |other: &str| json!({"resource": "db", "other": other, "keys": 2});
+
+    assert_eq!(proxy.post(ACQUIRE, &claim(1, "one")).ok().get("conflict"), None);
+    for _ in 0..2 {
+        assert_eq!(proxy.post(ACQUIRE, &claim(2, "two")).ok()["conflict"], with("one"));
+    }
+    let unrelated = json!({"session": session, "ticket": 3, "key": "three", "resource": "queue"});
+    let calls = [claim(1, "one"), unrelated].map(|body| json!({"path": ACQUIRE, "body": body}));
+    let answers = proxy.post("/v1/batch", &json!({"calls": calls})).ok()["answers"].take();
+    assert_eq!(answers[0]["body"]["conflict"], with("two"));
+    assert_eq!((&answers[1]["status"], answers[1]["body"].get("conflict")), (&json!(200), None));
+
+    // A claim that waits is told while it is queued, and again with its grant.
+    let waiter = proxy.holder("unrelated");
+    let waiting = json!({"session": waiter, "ticket": 2, "key": "two", "resource": "db", "wait_ms": 1});
+    includes(&proxy.post(ACQUIRE, &waiting).json(), json!({"state": "queued", "conflict": with("one")}));
+    let wait = json!({"session": waiter, "tickets": [2], "wait_ms": 60_000});
+    let (done, ended) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        // When one wait has ended the other, the leader has the later one.
+        for mut caller in [proxy.tcp(), proxy.tcp()] {
+            let (done, wait) = (done.clone(), &wait);
+            scope.spawn(move || done.send(caller.post("/v1/wait", wait).ok()).expect("a receiver"));
+        }
+        assert_eq!(ended.recv().expect("an answer"), json!({"granted": [], "ask_again": []}));
+        proxy.post("/v1/release", &json!({"session": session, "ticket": 2})).ok();
+    });
+    includes(&ended.recv().expect("an answer"), json!({"granted": [{"conflict": with("one")}]}));
+
+    proxy.post("/v1/sessions/close", &json!({"session": waiter})).ok();
+    until("the key is retired", || {
+        (finish(&mut cluster.command(["retire", "two"])).code == Some(0)).then_some(())
+    });
+    assert_eq!(proxy.post(ACQUIRE, &claim(1, "one")).ok().get("conflict"), None);
+
+    // The acquire of a place does not wait for the registration of its pool.
+    let place = json!({"session": session, "ticket": 4, "key": "pool", "of": 2, "resource": "db"});
+    assert_eq!(
+        until("the pool is told", || proxy.post(ACQUIRE, &place).ok().get("conflict").cloned()),
+        with("one")
+    );
 }

@@ -51,9 +51,7 @@ fn readiness(proxy: &Proxy, path: &str) -> String {
     format!("{} {}", answer.status, answer.text)
 }
 
-#[test]
-fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
-    let _one = one_cluster();
+fn with_policy() -> Cluster {
     let mut cluster = Cluster::format_steady(SETTINGS);
     std::fs::write(cluster.path("access.toml"), DOCUMENT).unwrap();
     cluster.prints(
@@ -69,6 +67,38 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
             .then_some(())
     });
     cluster.prints("palisade --credentials root access apply access.toml");
+    cluster
+}
+
+/// Alice and Bob use the same keys and resources, and only Alice may read the other key.
+#[test]
+fn a_conflict_names_only_a_key_that_the_caller_may_read() {
+    let _one = one_cluster();
+    let cluster = with_policy();
+    let proxy = Proxy::start(&cluster, "a", "--credentials proxy");
+    let [mut alice, mut bob] =
+        ["alice", "bob"].map(|name| proxy.unix().retrying().with(&bearer(&cluster, name)));
+    for (key, field, value) in [("bob/shared", "shared", json!(true)), ("bob/pool", "of", json!(100))] {
+        let (hidden, resource) = (format!("hidden/{field}"), format!("db/{field}"));
+        alice.post(ACQUIRE, &json!({"key": hidden, "resource": resource})).ok();
+        let mut claim = json!({"key": key, "resource": resource, "open": {"ttl_ms": 3_600_000}});
+        claim[field] = value;
+        let session = alice.post(ACQUIRE, &claim).ok()["session"].take();
+        let mut repeat = json!({"session": session, "ticket": 1, "key": key, "resource": resource});
+        repeat[field] = claim[field].clone();
+        until("Alice is told", || {
+            (alice.post(ACQUIRE, &repeat).ok()["conflict"]["other"] == hidden).then_some(())
+        });
+        for _ in 0..10 {
+            assert_eq!(bob.post(ACQUIRE, &claim).ok().get("conflict"), None);
+        }
+    }
+}
+
+#[test]
+fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
+    let _one = one_cluster();
+    let cluster = with_policy();
     let options = "--credentials proxy --tls-certificate front/tls.crt --tls-key front/tls.key --tokens-max 2 --log debug";
     let proxy = Proxy::start(&cluster, "a", options);
     let anybody = || proxy.unix().retrying();

@@ -102,6 +102,29 @@ fn a_caller_needs_no_hash_and_a_session_takes_no_key_of_another_shard() {
 }
 
 #[test]
+fn a_caller_is_told_of_a_conflict_in_another_shard_until_the_other_key_is_retired() {
+    let _one = one_cluster();
+    let cluster = four_shards("");
+    let (proxy, [first, second, resource, _]) = (Proxy::start(&cluster, "a", ""), keys("k"));
+    let opened = proxy.post(ACQUIRE, &json!({"key": first, "resource": resource})).ok();
+    proxy.post("/v1/sessions/close", &json!({"session": opened["session"]})).ok();
+    until("the first key is on record", || {
+        finish(&mut cluster.command(["resources"])).stdout.contains(first.as_str()).then_some(())
+    });
+    let claim =
+        json!({"session": proxy.holder(&keys("other")[1]), "ticket": 2, "key": second, "resource": resource});
+    let conflict = || proxy.post(ACQUIRE, &claim).ok().get("conflict").cloned();
+    assert_eq!(
+        until("the second key is told", conflict),
+        json!({"resource": resource, "other": first, "keys": 2})
+    );
+    until("the first key is retired", || {
+        (finish(&mut cluster.command(["retire", first.as_str()])).code == Some(0)).then_some(())
+    });
+    until("the warnings end", || conflict().is_none().then_some(()));
+}
+
+#[test]
 fn a_dead_shard_is_named_and_stops_only_those_who_use_it() {
     let _one = one_cluster();
     let mut cluster = four_shards("");

@@ -6,16 +6,18 @@ mod known;
 mod reach;
 mod registry;
 mod task;
+mod warnings;
 mod watches;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use palisade_client_core::Conflict;
 use palisade_client_core::upstream::{self as core, Action, CallId, Route};
 pub use palisade_client_core::upstream::{Answer, Awaited, CallerId, PATIENCE, Renewal};
 pub use palisade_client_core::{scatter, watched_shards};
-use palisade_types::{Refusal, SessionId, SessionToken, ShardId, Ticket};
+use palisade_types::{Refusal, Reply, SessionId, SessionToken, ShardId, Ticket};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
@@ -29,9 +31,11 @@ use crate::system::clock;
 use crate::transport::diagnosis::Diagnosis;
 pub use failure::{Failure, NEEDS_TLS};
 pub use known::KnownLayout;
+use registry::Registrations;
 pub use registry::Registry;
 pub use task::Counters;
 use task::{Order, Task, Work, connect};
+use warnings::Warnings;
 pub use watches::{News, WatchFrom, WatchId, Watches};
 
 /// A handle to a task that drives a [`core::Upstream`] for all callers with the same identity.
@@ -46,6 +50,7 @@ struct Inner {
     identity: Identity,
     known: KnownLayout,
     registry: Registry,
+    warnings: Arc<Warnings>,
     diagnosis: Diagnosis,
     orders: mpsc::UnboundedSender<Order>,
     /// The next call's number, which is even. The odd number after it is for the registration of the call's resource.
@@ -78,11 +83,23 @@ impl Upstream {
         let (upstream, links) = connect(config, identity.clone(), new)?;
         let ((orders, inbox), counters, diagnosis) =
             (mpsc::unbounded_channel(), Arc::default(), links.diagnosis.clone());
-        let task = Task::new(upstream, links, known.clone(), registry.clone());
+        let registrations = Registrations::new(registry.clone());
+        let warnings = Arc::clone(&registrations.warnings);
+        let task = Task::new(upstream, links, known.clone(), registrations);
         tokio::spawn(task.run(inbox, Arc::clone(&counters)));
         let (config, known, calls) = (config.clone().settled(), known.clone(), AtomicU64::new(0));
         Ok(Upstream(
-            Arc::new(Inner { config, identity, known, registry, diagnosis, orders, calls, counters }),
+            Arc::new(Inner {
+                config,
+                identity,
+                known,
+                registry,
+                warnings,
+                diagnosis,
+                orders,
+                calls,
+                counters,
+            }),
             CallerId::default(),
         ))
     }
@@ -124,7 +141,7 @@ impl Upstream {
     ///
     /// If the answer is `Queued`, the call waits up to `wait` for the claim to stop waiting. If the claim ends without
     /// a grant or a finished slot, the call returns the refusal that a retry would get. The resource of an
-    /// acquire is registered, and a conflict goes to the [`Registry`].
+    /// acquire is registered, and a conflict goes to the [`Registry`] and to [`Upstream::conflict`].
     ///
     /// # Errors
     /// Returns a [`Failure`] if the call gets no answer or is refused.
@@ -134,6 +151,12 @@ impl Upstream {
             return Err(Failure::Unavailable("an await is not an ordinary call".to_owned()));
         };
         result.map_err(|failure| self.explain(shard, failure))
+    }
+
+    /// Returns the conflict of the claim that this upstream has just reported as granted or queued, if one is known.
+    /// The leader has named the other key to this upstream's identity.
+    pub fn conflict(&self, reply: &Reply) -> Option<Conflict> {
+        self.0.warnings.of(reply)
     }
 
     /// Waits up to `wait` until one of these queued claims stops waiting. A later `await_any` call for the same session

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::failure::Failure;
 use super::known::KnownLayout;
-use super::registry::{Registrations, Registry};
+use super::registry::Registrations;
 use crate::errors::error::ConnectError;
 use crate::settings::config::ClientConfig;
 use crate::settings::credentials::Identity;
@@ -96,8 +96,13 @@ pub(super) struct Task {
 }
 
 impl Task {
-    pub(super) fn new(upstream: Upstream, links: Links, known: KnownLayout, registry: Registry) -> Task {
-        let (replies, registrations) = (HashMap::default(), Registrations::new(registry));
+    pub(super) fn new(
+        upstream: Upstream,
+        links: Links,
+        known: KnownLayout,
+        registrations: Registrations,
+    ) -> Task {
+        let replies = HashMap::default();
         Task { upstream, links, replies, registrations, known, seen: None, counters: Counters::default() }
     }
 
@@ -119,9 +124,11 @@ impl Task {
             orders.extend(std::iter::from_fn(|| inbox.try_recv().ok()).take(room));
             let now = clock::now();
             self.share_layout(now, false);
+            self.registrations.expire(now, self.upstream.cluster());
             orders.drain(..).for_each(|order| self.take(now, order));
-            for (key, conflict) in self.upstream.take_conflicts() {
-                self.registrations.registry.report(now, &key, &conflict);
+            // A conflict is noted before the caller gets the answer that has followed it.
+            for pushed in self.upstream.take_claim_conflicts() {
+                self.registrations.pushed(now, pushed);
             }
             while let Some(notice) = self.links.poll(&mut self.upstream, now) {
                 self.notice(now, notice);
@@ -176,7 +183,9 @@ impl Task {
     /// Registers the resource of an acquire, unless the acquire does that itself.
     fn register(&mut self, now: Time, caller: CallerId, call: CallId, route: Route, request: &Request) {
         if let Some((resource, key)) = self.upstream.unregistered(route.shard, request)
-            && let Some(claim) = self.registrations.begin(now, call, resource, key)
+            && let Request::Acquire { session, ticket, .. } | Request::AcquirePlace { session, ticket, .. } =
+                *request.inner()
+            && let Some(claim) = self.registrations.begin(now, call, (session, ticket), resource, key)
         {
             self.counters.requests += 1;
             let route = Route { shard: shard_of(resource, route.shards.unwrap_or(1)), ..route };

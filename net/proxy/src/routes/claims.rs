@@ -20,6 +20,7 @@ use crate::call::Call;
 use crate::fields::{Digits, Hex, Name, Object, Session, Text, Ticket, Whole, given};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
+use crate::resources::Conflict;
 use crate::rows::{Holder, Note, Run};
 use crate::rules;
 
@@ -347,12 +348,14 @@ impl Claim {
                 answer
             }
         };
+        let upstream = call.entry.upstreams.of_session(session.token());
+        let conflict = answer.as_ref().ok().and_then(|answer| Conflict::of(upstream.ok()?, &answer.reply));
         let state = match answer {
             Err(problem) if is_job && problem.is_done(ticket) => State::Done { run: None },
             answer => State::of(answer?)?,
         };
         untold.into_iter().for_each(Untold::told);
-        Ok(Claimed { state, opened, ticket: ticket.0, of: None })
+        Ok(Claimed { state, opened, ticket: ticket.0, of: None, conflict })
     }
 }
 
@@ -366,6 +369,9 @@ pub(super) struct Claimed {
     /// The actual size of the pool, if it differs from the requested size.
     #[serde(skip_serializing_if = "Option::is_none")]
     of: Option<u16>,
+    /// Present if the proxy knows that another key protects the same resource.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    conflict: Option<Box<Conflict>>,
     #[serde(flatten)]
     opened: Option<Opened>,
 }
@@ -435,8 +441,13 @@ impl State {
 
 impl Claimed {
     /// For a claim of a session that was open before.
-    pub(super) fn of(ticket: palisade_types::Ticket, answer: upstream::Answer) -> Result<Claimed, Problem> {
-        Ok(Claimed { state: State::of(answer)?, ticket: ticket.0, of: None, opened: None })
+    pub(super) fn of(
+        upstream: &upstream::Upstream,
+        ticket: palisade_types::Ticket,
+        answer: upstream::Answer,
+    ) -> Result<Claimed, Problem> {
+        let conflict = Conflict::of(upstream, &answer.reply);
+        Ok(Claimed { state: State::of(answer)?, ticket: ticket.0, of: None, conflict, opened: None })
     }
 
     fn status(&self) -> StatusCode {

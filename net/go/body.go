@@ -158,6 +158,8 @@ func readClaim(r *request, status int, body value) *claimAnswer {
 			a.Signature = member.text()
 		case "of":
 			a.PoolSize = int(member.number())
+		case "conflict":
+			a.Conflict = readConflict(member)
 		case "key":
 			key = member
 		case "epoch":

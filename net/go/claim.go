@@ -29,6 +29,9 @@ type Grant struct {
 	NoteEpoch uint64
 	// PoolSize is the actual size of the pool if that size differs from [LockOptions.Of], and otherwise 0.
 	PoolSize int
+	// Conflict names another key that protects the same resource, if the proxy knew of one at the time of the grant.
+	// Otherwise, Conflict is nil.
+	Conflict *ResourceConflict
 
 	ticket  uint64
 	place   int
@@ -278,6 +281,8 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 		grant, err := s.awaitGrant(ctx, c.ctx, r, alarm)
 		if grant != nil {
 			grant.PoolSize = answer.PoolSize
+			// The proxy that brings a grant may know less than the proxy that has queued the claim.
+			grant.Conflict = cmp.Or(grant.Conflict, answer.Conflict)
 		}
 		if grant != nil || err != nil {
 			return grant, err

@@ -122,6 +122,7 @@ type Client struct {
 	hasOneShard bool
 	ids         map[string]bool          // Of all sessions that this client has opened.
 	abandoned   map[int]*abandonedWrites // Of shards.
+	conflicts   map[[2]string]bool       // The pairs of resource and key whose conflict has been logged.
 }
 
 // New validates the configuration, reads the token file and the CA file, and returns a client. The client does not

@@ -117,6 +117,9 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 		c.proxies.output().WarnContext(ctx, "palisade: the pool does not have the requested size",
 			"key", w.key, "size", grant.PoolSize, "of", options.Of)
 	}
+	if grant.Conflict != nil {
+		c.warnOfConflict(ctx, w.key, grant.Conflict)
+	}
 	grant.options = &options
 	c.spareIfLate(grant.Hold)
 	c.limitHolds(options.MaxHold, nil, grant.Hold)

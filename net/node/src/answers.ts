@@ -4,7 +4,7 @@ import { Miss, RefusedError } from "./errors.js";
 import { WHICH_PORT } from "./http.js";
 import { decode, isObject, parse, type Fields } from "./json.js";
 import type { Head } from "./response.js";
-import type { Holder, Note, Problem, RunRecord } from "./types.js";
+import type { Holder, Note, Problem, ResourceConflict, RunRecord } from "./types.js";
 
 export const BATCH = "/v1/batch";
 export const WAIT = "/v1/wait";
@@ -31,6 +31,7 @@ export interface Answer {
   /** The size of the pool, if it is not the one that was asked for. */
   of?: number;
   note?: Note;
+  conflict?: ResourceConflict;
   holder?: Holder;
   run?: RunRecord;
 }

@@ -265,6 +265,8 @@ async function wait(
       session.waits.add(ticket, { request, resolve, reject }),
     );
     if (grant && fields.of) [grant.place, grant.of] = [Number(grant.key.split("#").at(-1)), answer.of];
+    // The proxy that brings a grant may know less than the proxy that has queued the claim.
+    if (grant && answer.conflict) grant.conflict ??= answer.conflict;
     // At the deadline, too, the claim is repeated, so that the error names the present holder.
     answer = grant ?? (await gather(Math.max(deadline, now()) + GRACE_MS));
   }

@@ -8,7 +8,7 @@ import { encodeValue, serializable } from "./json.js";
 import type { Keys } from "./keys.js";
 import type { Link } from "./queue.js";
 import type { Session } from "./session.js";
-import type { CallOptions, LostReason, Note, SetOptions, Value, WriteOptions } from "./types.js";
+import type { CallOptions, LostReason, Note, ResourceConflict, SetOptions, Value, WriteOptions } from "./types.js";
 import { abortable, atMost, ignore, onAbort, pending } from "./waiting.js";
 import { writeAsOwner } from "./writes.js";
 
@@ -307,6 +307,8 @@ export class Lock extends Held {
   readonly place?: number;
   /** The actual size of the pool. Present only if that size differs from the requested size. */
   readonly of?: number;
+  /** Names another key that protects the same resource, if the proxy knew of one at the time of the grant. */
+  readonly conflict?: ResourceConflict;
   readonly #grant: Grant;
   readonly #keys: Keys;
 
@@ -317,6 +319,7 @@ export class Lock extends Held {
     this.#keys = keys;
     ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, place: this.place } = grant.claim.answer);
     this.of = grant.claim.answer.of;
+    this.conflict = grant.claim.answer.conflict;
   }
 
   /** @internal */

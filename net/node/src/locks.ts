@@ -62,7 +62,8 @@ export class Locks {
     }
     const fields = { key, resource, advisory: advisory || undefined, shared, of, quarantine: quarantine || undefined };
     const grant = new Grant(await claim(this.sessions, "/v1/locks/acquire", fields, options, stop, earlier), fields);
-    const size = grant.claim.answer.of;
+    const { of: size, conflict } = grant.claim.answer;
+    if (conflict) this.log.warnOfConflict(key, conflict);
     if (size) this.log.warn(`pool "${key}" has size ${size}, not the requested ${of}`);
     holder?.adopt(grant);
     grant.startMaxHold(maxHoldMs);

@@ -1,10 +1,12 @@
 // Tells the application's logger what happens in the background.
 
-import type { Logger } from "./types.js";
+import type { Logger, ResourceConflict } from "./types.js";
 import { ignore } from "./waiting.js";
 
 const LEVELS = ["debug", "info", "warn", "error"] as const;
 const KEYS_NAMED = 10;
+/** How many conflicts a client logs. */
+const CONFLICTS_MAX = 1000;
 
 const ON_STDERR: Logger = {
   debug: ignore,
@@ -23,6 +25,7 @@ export function namesOf(held: Iterable<{ key: string }>): string {
 export class Log implements Logger {
   readonly #logger: Logger;
   readonly #warned = new Set<string>();
+  readonly #conflicts = new Set<string>();
 
   constructor(logger = ON_STDERR) {
     if (LEVELS.some((level) => typeof logger?.[level] !== "function")) {
@@ -40,6 +43,15 @@ export class Log implements Logger {
   warnOnce(topic: string, message: string): void {
     if (!this.#warned.has(topic)) this.warn(message);
     this.#warned.add(topic);
+  }
+
+  /** Logs the conflict of each pair of resource and key once. */
+  warnOfConflict(key: string, { resource, other }: ResourceConflict): void {
+    const pair = JSON.stringify([resource, key]);
+    if (this.#conflicts.has(pair) || this.#conflicts.size >= CONFLICTS_MAX) return;
+    this.#conflicts.add(pair);
+    const problem = `the keys "${key}" and "${other}" both protect the resource "${resource}"`;
+    this.warn(`${problem}; hint: use one key for each resource`);
   }
 
   #at(level: keyof Logger): (message: string) => void {

@@ -430,6 +430,16 @@ export interface Note extends Contents {
   epoch: bigint;
 }
 
+/** A warning that another key protects the resource of a lock. The two locks do not exclude each other. */
+export interface ResourceConflict {
+  /** The resource. */
+  resource: string;
+  /** Another key that protects the resource. */
+  other: string;
+  /** The number of keys that protect the resource, including the key of this lock. */
+  keys: number;
+}
+
 /** The cluster's record of the latest run of one of a job's slots. */
 export interface RunRecord {
   /** The name of the job. */

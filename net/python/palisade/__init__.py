@@ -39,7 +39,20 @@ from ._errors import (
     Unauthenticated,
     Unavailable,
 )
-from ._records import Consistency, Description, Event, Fence, Holder, Item, Leader, Note, RunRecord, Transition, Waiter
+from ._records import (
+    Consistency,
+    Description,
+    Event,
+    Fence,
+    Holder,
+    Item,
+    Leader,
+    Note,
+    ResourceConflict,
+    RunRecord,
+    Transition,
+    Waiter,
+)
 from ._sync import (
     Client,
     Election,
@@ -64,8 +77,8 @@ __version__ = "0.1.4"
 __all__ = [
     "Busy", "Client", "Closed", "Conflict", "Consistency", "Description", "Election", "Error", "Event", "Fence",
     "GivenUp", "Grant", "Holder", "Item", "Job", "Leader", "Lock", "LockLost", "Locked", "Locks", "Lost", "NotAllowed",
-    "NotRecorded", "Note", "Refused", "Registration", "Run", "RunRecord", "Superseded", "Transition",
-    "Unauthenticated", "Unavailable", "Waiter", "Watch",
+    "NotRecorded", "Note", "Refused", "Registration", "ResourceConflict", "Run", "RunRecord", "Superseded",
+    "Transition", "Unauthenticated", "Unavailable", "Waiter", "Watch",
     "configure", "current_lock", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note",
     "holds", "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
     "read_note", "register", "runs", "sql", "update", "watch", "write",

@@ -73,9 +73,10 @@ _RUN = Shape({"slot": str, "state": str, "tries": int, "epoch": _DIGITS, "ago_ms
 _ITEM = Shape({"key": str, "modified?": _DIGITS, "created?": _DIGITS, "lasting?": bool, **_VALUE})
 _FALSE_GUARD = Shape({"guard": int, "modified?": _DIGITS})
 _PROBLEM = Shape({"code": str, "status": int, "holder?": _HOLDER, "retry_after_ms?": int})
+_CLAIM = {"ticket": int, "conflict?": Shape({"resource": str, "other": str, "keys": int})}
 _STATES = {
-    "granted": Shape({"ticket": int, "fence": _FENCE, "key": str, "epoch": _DIGITS, "note?": _NOTE, "place?": int}),
-    "queued": Shape({"ticket": int, "holder?": _HOLDER}),
+    "granted": Shape({**_CLAIM, "fence": _FENCE, "key": str, "epoch": _DIGITS, "note?": _NOTE, "place?": int}),
+    "queued": Shape({**_CLAIM, "holder?": _HOLDER}),
     "done": Shape({"ticket": int, "run?": _RUN}),
     "given_up": Shape({"ticket": int, "run?": _RUN}),
 }

@@ -17,7 +17,7 @@ from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailabl
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._local_queue import Place
 from ._proxies import ANSWER_TIME, Race, Terms
-from ._records import Json, holder_of
+from ._records import Json, conflict_of, holder_of
 from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
 from ._session import CLOSED, FORCED, Session, Ticket
@@ -280,6 +280,8 @@ class Claim:
             self.ticket.lost.listen(self._leave_queue)
             if self.max_hold is not None:
                 self.core.max_holds.add(self.ticket, now() + self.max_hold)
+            if conflict := conflict_of(self.grant):
+                self.core.warn_of_conflict(self.key, conflict)
         else:
             self._leave_queue()
         return answer
@@ -508,6 +510,9 @@ class Claim:
             is_ready = session.is_ready or await session.until_ready(io, self._terms(self._wait_ended))
             if not is_ready and session.remaining():
                 raise session.failure()
+            # The proxy that brings a grant may know less than the proxy that has queued the claim.
+            if "conflict" in self._queued:
+                answer.setdefault("conflict", self._queued["conflict"])
             return self._believe(ticket, answer)
         ticket.finish()
         return answer

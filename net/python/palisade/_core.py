@@ -20,14 +20,17 @@ from ._lanes import LISTS, Call
 from ._local_queue import LocalQueues
 from ._max_hold import MaxHolds
 from ._proxies import Proxies, Terms
-from ._records import Json
-from ._runtime import Worker, spawn_for_application
+from ._records import Json, ResourceConflict
+from ._runtime import WARNING, Worker, log, spawn_for_application
 from ._session import Session, Ticket
 from ._settings import Settings
 from ._shards import Shards
 
 if TYPE_CHECKING:
     from ._claim import Claim
+
+# How many conflicts a client logs.
+CONFLICTS_MAX = 1000
 
 
 class Core:
@@ -48,6 +51,16 @@ class Core:
         self.explainer = Explainer(self.proxies, self.claims, self.closing)
         self.registered: weakref.WeakValueDictionary[str, Ticket] = weakref.WeakValueDictionary()
         self.is_exiting = False
+        # The pairs of resource and key whose conflict has been logged.
+        self._conflicts: set[tuple[str, str]] = set()
+
+    def warn_of_conflict(self, key: str, conflict: ResourceConflict) -> None:
+        with self.mutex:
+            if (conflict.resource, key) in self._conflicts or len(self._conflicts) >= CONFLICTS_MAX:
+                return
+            self._conflicts.add((conflict.resource, key))
+        text = "the keys %r and %r both protect the resource %r; hint: use one key for each resource"
+        log(WARNING, text, key, conflict.other, conflict.resource)
 
     def patience(self) -> float:
         return now() + self.settings.patience

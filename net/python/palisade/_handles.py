@@ -19,7 +19,7 @@ from ._errors import Closed, Error, GivenUp, NotRecorded
 from ._functions import Deferred
 from ._grants import Grants
 from ._io import NEVER, Io, now
-from ._records import Fence, Json, checked_key, run_of, value_field, value_of
+from ._records import Fence, Json, ResourceConflict, checked_key, conflict_of, run_of, value_field, value_of
 from ._runtime import INFO, WARNING, log
 from ._settings import Settings, seconds
 
@@ -280,6 +280,11 @@ class Granted(Handle):
     def signature(self) -> str | None:
         """The cluster's signature of the fence, or `None` if the cluster does not sign fences."""
         return self._claim().grant.get("signature")
+
+    @property
+    def conflict(self) -> ResourceConflict | None:
+        """Names another key that protects the same resource, if the proxy knew of one at the time of the grant."""
+        return conflict_of(self._claim().grant)
 
     @property
     def note(self) -> str | None:

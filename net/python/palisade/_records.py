@@ -140,6 +140,22 @@ class Note(NamedTuple):
     """The epoch of the grant that wrote the note."""
 
 
+class ResourceConflict(NamedTuple):
+    """A warning that another key protects the resource of a lock. The two locks do not exclude each other."""
+
+    resource: str
+    """The resource."""
+    other: str
+    """Another key that protects the resource."""
+    keys: int
+    """The number of keys that protect the resource, including the key of this lock."""
+
+
+def conflict_of(grant: Json) -> ResourceConflict | None:
+    found = grant.get("conflict")
+    return ResourceConflict(found["resource"], found["other"], found["keys"]) if found else None
+
+
 class _Description(NamedTuple):
     kind: str | None
     """The class of the key: `fenced`, `advisory`, `election` or `once`. `None` if the key has no record."""

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use palisade_types::Fence;
+use palisade_types::{Fence, shard_of};
 use serde_json::{Value, json};
 
 use crate::clients::driver::{Asked, Held, epoch_of};
 use crate::clients::meddler::{ACQUIRE, RELEASE, waits};
-use crate::clients::scene::{HOUR, Scene};
+use crate::clients::scene::{HOUR, Scene, Source};
 use crate::support::until;
 
 for_each_client!(
@@ -17,6 +17,7 @@ for_each_client!(
     a_waiter_keeps_its_place_in_the_queue,
     shared_holders_keep_an_exclusive_one_waiting,
     a_pool_gives_each_holder_a_place_and_keeps_its_size,
+    a_conflict_is_shown_with_each_grant_and_logged_once,
     one_session_keeps_all_locks,
     two_waiters_of_one_client_take_turns,
     a_leader_is_seen_with_its_value_until_it_resigns,
@@ -134,6 +135,35 @@ fn a_pool_gives_each_holder_a_place_and_keeps_its_size(scene: &Scene) {
     let other = scene.post(ACQUIRE, json!({ "key": key, "resource": format!("test://{key}"), "of": 9 }));
     assert_eq!(json!([other["place"], other["of"]]), json!([1, 2]));
     assert_eq!(client.lock(&scene.key("plain#0")).answer["place"], Value::Null);
+}
+
+fn a_conflict_is_shown_with_each_grant_and_logged_once(scene: &Scene) {
+    const HINT: &str = "use one key for each resource";
+    // With both keys in the shard of the resource, the first response already has the conflict.
+    let shard = |name: &str| shard_of(name, scene.stage.shards);
+    let mut keys = (0..).map(|n| scene.key(&format!("k{n}")));
+    let key = keys.find(|key| shard(key) == shard(&format!("test://{key}"))).expect("a key");
+    let (resource, other) = (format!("test://{key}"), scene.key_in(shard(&key).0, "other"));
+    let client = scene.client(HOUR);
+    let conflict_of = |lock: Held<'_>| {
+        let conflict = lock.ask("grant", json!({})).done().answer["result"]["conflict"].clone();
+        lock.release();
+        conflict
+    };
+    assert_eq!(conflict_of(client.lock(&key)), Value::Null);
+    scene.rival().send(ACQUIRE, json!({ "key": other, "resource": resource }));
+
+    // Only the response that has queued the claim names the conflict.
+    let (asked, call, mut answer) = scene.catch_grant(&client, &key, Source::SharedWait);
+    answer.body["granted"][0].as_object_mut().expect("a grant").remove("conflict");
+    call.answer(answer);
+    assert_eq!(conflict_of(asked.done())["other"], other);
+    client.until_logged(HINT);
+    for _ in 0..3 {
+        assert_eq!(conflict_of(client.lock(&key))["other"], other);
+    }
+    let log = client.log();
+    assert!(log.matches(HINT).count() == 1 && log.contains(&other) && log.contains(&resource), "{log}");
 }
 
 fn one_session_keeps_all_locks(scene: &Scene) {

@@ -8,6 +8,7 @@ final class ClaimAnswer {
     long barrier;
     String signature;
     Grant.Note note;
+    ResourceConflict conflict;
     /** The place in the pool, or -1. */
     int place = -1;
     /** Set if the pool has another size than the claim has asked for. */
@@ -33,6 +34,7 @@ final class ClaimAnswer {
         Json.require(body.get("ticket").number() == claim.ticket);
         Json.require(status == (answer.state == State.QUEUED ? 202 : 200));
         answer.poolSize = body.get("of").number(0);
+        answer.conflict = body.has("conflict") ? ResourceConflict.of(body.get("conflict")) : null;
         if (answer.state == State.GRANTED) {
             answer.readGrant(claim, body);
         } else if (answer.state == State.QUEUED) {

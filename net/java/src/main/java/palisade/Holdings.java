@@ -7,6 +7,7 @@ import java.util.Collection;
 import java.util.Comparator;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.SortedMap;
 import java.util.TreeMap;
 
@@ -19,8 +20,12 @@ final class Holdings {
     private static final int KEYS_MAX = 64;
     /** How long a call that has failed waits for its releases, so that an immediate retry finds the keys free. */
     private static final long RETREAT_TIME = 250 * Clock.MILLISECOND;
+    /** How many conflicts a client logs. */
+    private static final int CONFLICTS_MAX = 1000;
 
     private final Client client;
+    /** The pairs of resource and key whose conflict has been logged. */
+    private final Set<List<String>> conflicts = new HashSet<>();
 
     Holdings(Client client) {
         this.client = client;
@@ -57,6 +62,12 @@ final class Holdings {
             client.hub.log(System.Logger.Level.WARNING,
                     "pool `" + key + "` has size " + claim.answer.poolSize + ", not the requested "
                             + settings.poolSize);
+        }
+        var conflict = claim.answer.conflict;
+        if (conflict != null && conflicts.size() < CONFLICTS_MAX && conflicts.add(List.of(conflict.resource(), key))) {
+            client.hub.log(System.Logger.Level.WARNING, Failure.withHint("the keys `" + key + "` and `"
+                    + conflict.other() + "` both protect the resource `" + conflict.resource() + "`",
+                    "use one key for each resource"));
         }
         return new Lock(client, client.reentry.add(claim, mode, settings.isConfined));
     }

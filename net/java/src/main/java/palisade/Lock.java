@@ -1,5 +1,6 @@
 package palisade;
 
+import java.util.Optional;
 import java.util.OptionalInt;
 
 /** An acquired lock, which is held until it is closed or lost. Any thread can close the lock. */
@@ -19,6 +20,11 @@ public final class Lock extends Grant implements AutoCloseable {
     /** {@return the actual size of the pool, or empty unless it differs from the requested size} */
     public OptionalInt differentPoolSize() {
         return claim.answer.poolSize == 0 ? OptionalInt.empty() : OptionalInt.of((int) claim.answer.poolSize);
+    }
+
+    /** {@return another key that protects the same resource, if the proxy knew of one at the time of the grant} */
+    public Optional<ResourceConflict> conflict() {
+        return Optional.ofNullable(claim.answer.conflict);
     }
 
     /**

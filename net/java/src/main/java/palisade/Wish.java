@@ -182,6 +182,8 @@ final class Wish {
                     : session.waits.awaitGrant(call, claim.over, limit.or(turn.allowRecall()), alarm);
             if (grant != null) {
                 grant.poolSize = answer.poolSize;
+                // The proxy that brings a grant may know less than the proxy that has queued the claim.
+                grant.conflict = grant.conflict != null ? grant.conflict : answer.conflict;
                 return grant;
             }
         }

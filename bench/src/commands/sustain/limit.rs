@@ -1,5 +1,5 @@
-//! What limited a run. The mean time of a request is divided among the disks, the network, the leader's threads and
-//! the generator, mostly by the growth of the nodes' counters.
+//! What limited a run. The mean time of a request is divided among the disks, the network, the leader's threads,
+//! batching and the generator, mostly by the growth of the nodes' counters.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -126,61 +126,118 @@ impl Readings {
     }
 }
 
+/// What the report says of a limit: its name for scripts, and its explanation.
+type Cause = (&'static str, &'static str);
+
+const DISK: Cause = ("disk", "syncing the log took longest");
+const PEER_NETWORK: Cause = ("network", "the way to the followers and back took longest");
+const CLIENT_NETWORK: Cause = ("network", "the way from this host to the leader and back took longest");
+const THREAD: Cause = ("thread", "requests waited longest for the leader's threads");
+const THREAD_SATURATED: Cause = ("thread", "the leader's consensus thread was saturated");
+const THREAD_STALLED: Cause = ("thread", "the leader's consensus thread stalled");
+const BATCHING: Cause = (
+    "batching",
+    "requests waited longest for the next batch, so lower batch_gap_us on the nodes, at a cost in CPU",
+);
+const GENERATOR: Cause = ("generator", "its own delay was longer than any part of the cluster's");
+const GENERATOR_STALLED: Cause = ("generator", "it fell behind its schedule, so give it an idle host");
+const CLIENTS: Cause = ("generator", "all its clients were in use, so raise --clients");
+const UNKNOWN: Cause = ("unknown", "the leader's metrics could not be read");
+
+/// The parts of a request's mean time in the cluster, in seconds.
+#[derive(Clone, Copy)]
+struct Parts {
+    disk: f64,
+    peer_network: f64,
+    client_network: f64,
+    thread: f64,
+    /// The wait for a batch, and the part of that wait which the gap between batches cannot explain.
+    batch: f64,
+    batch_held: f64,
+}
+
 pub(super) fn find(inside: Option<Inside>, outside: Outside) -> Report {
+    let largest = shares(inside, outside).into_iter().max_by(|a, b| a.1.total_cmp(&b.1));
+    let (cause, why) = largest.map_or(UNKNOWN, |(cause, _)| cause);
     let parts = inside.map(|inside| divide(inside, outside));
-    // Rare stalls can miss the goal and hardly move a mean.
-    let explains = |share: f64| outside.late > 0.01 && share > outside.late / 2.0;
-    let (cause, why) = match inside.zip(parts) {
-        _ if explains(outside.noticed_late) => {
-            ("generator", "it fell behind its schedule, so give it an idle host")
-        }
-        Some((inside, _)) if inside.busy > SATURATED => {
-            ("thread", "the leader's consensus thread was saturated")
-        }
-        Some((inside, _)) if explains(inside.stalled) => ("thread", "the leader's consensus thread stalled"),
-        _ if outside.lacks_clients => ("generator", "all its clients were in use, so raise --clients"),
-        Some((_, parts)) => {
-            let causes = [
-                ("disk", "syncing the log took longest"),
-                ("network", "the way to the followers and back took longest"),
-                ("network", "the way from this host to the leader and back took longest"),
-                ("thread", "requests waited longest for the leader's threads"),
-                ("generator", "its own delay was longer than any part of the cluster's"),
-            ];
-            causes[(0..causes.len()).max_by(|a, b| parts[*a].total_cmp(&parts[*b])).unwrap_or(0)]
-        }
-        None => ("unknown", "the leader's metrics could not be read"),
-    };
-    let ms = |nth: usize| parts.map(|parts| parts[nth] * 1e3);
+    let ms = |part: fn(Parts) -> f64| parts.map(|parts| part(parts) * 1e3);
     report! {
         "cause": cause,
         "why": why,
-        "disk_ms": ms(0),
-        "peer_network_ms": ms(1),
-        "client_network_ms": ms(2),
-        "thread_ms": ms(3),
+        "disk_ms": ms(|it| it.disk),
+        "peer_network_ms": ms(|it| it.peer_network),
+        "client_network_ms": ms(|it| it.client_network),
+        "thread_ms": ms(|it| it.thread),
         "generator_ms": outside.lag * 1e3,
-        "batch_ms": inside.map(|it| it.queue * 1e3),
+        "batch_ms": ms(|it| it.batch),
+        "batch_held_ms": ms(|it| it.batch_held),
         "busy_percent": inside.map(|it| it.busy * 100.0),
     }
 }
 
-/// The times of the disk, the network between nodes, the network to the leader, the threads and the generator.
-fn divide(inside: Inside, outside: Outside) -> [f64; 5] {
+/// Each cause with its share of the run's delay.
+///
+/// Rare stalls can miss the goal and hardly move a mean. So in a run that missed the goal, a stall gets the share of
+/// the late cycles that it explains. The other causes divide the rest by their mean times.
+fn shares(inside: Option<Inside>, outside: Outside) -> Vec<(Cause, f64)> {
+    let of_late = |cycles: f64| if outside.late > 0.01 { cycles / outside.late } else { 0.0 };
+    let mut shares = vec![
+        (GENERATOR_STALLED, of_late(outside.noticed_late)),
+        (THREAD_STALLED, of_late(inside.map_or(0.0, |it| it.stalled))),
+    ];
+    let rest = (1.0 - shares.iter().map(|(_, share)| share).sum::<f64>()).max(0.0);
+    let times = match inside {
+        // The cluster replied in time and could do more, so the other late cycles have waited for a client.
+        _ if outside.lacks_clients && !inside.is_some_and(|it| it.busy > SATURATED) => vec![(CLIENTS, 1.0)],
+        Some(inside) => mean_times(inside, outside),
+        None => vec![(UNKNOWN, 1.0)],
+    };
+    let total = times.iter().map(|(_, time)| time).sum::<f64>().max(f64::MIN_POSITIVE);
+    shares.extend(times.into_iter().map(|(cause, time)| (cause, rest * time / total)));
+    shares
+}
+
+fn mean_times(inside: Inside, outside: Outside) -> Vec<(Cause, f64)> {
+    let Parts { mut disk, mut peer_network, client_network, thread, batch, batch_held } =
+        divide(inside, outside);
+    let mut times = vec![(CLIENT_NETWORK, client_network), (GENERATOR, outside.lag)];
+    if inside.busy > SATURATED {
+        times.push((THREAD_SATURATED, disk + peer_network + thread + batch));
+    } else {
+        // A shorter gap would not help a batch that waits for the round before it.
+        *(if peer_network > disk { &mut peer_network } else { &mut disk }) += batch_held;
+        times.extend([
+            (DISK, disk),
+            (PEER_NETWORK, peer_network),
+            (THREAD, thread),
+            (BATCHING, batch - batch_held),
+        ]);
+    }
+    times
+}
+
+fn divide(inside: Inside, outside: Outside) -> Parts {
     let round = (inside.replicate - inside.turn_wait).max(0.0);
     let disk = (inside.disk - inside.turn_wait).clamp(0.0, round);
-    let mut parts =
-        [disk, round - disk, outside.round_trip, inside.work + 2.0 * inside.turn_wait, outside.lag];
+    let mut parts = Parts {
+        disk,
+        peer_network: round - disk,
+        client_network: outside.round_trip,
+        thread: inside.work + 2.0 * inside.turn_wait,
+        batch: inside.queue,
+        batch_held: (inside.queue - BATCH_GAP_MAX).max(0.0),
+    };
     // No stage covers the time before the leader takes a request. The request waits for room in the log, or on a
     // congested link, which also slows the probes, or else for a thread to read it.
-    let rest = (outside.service - inside.queue - parts.iter().sum::<f64>()).max(0.0);
+    let covered = parts.batch + round + parts.client_network + parts.thread + outside.lag;
+    let rest = (outside.service - covered).max(0.0);
     let is_congested = outside.round_trip - outside.idle_round_trip > rest / 10.0;
-    let owner = match (inside.defers, is_congested) {
-        (true, _) => usize::from(parts[1] > parts[0]),
-        (false, true) => 2,
-        (false, false) => 3,
-    };
-    parts[owner] += rest;
+    *match (inside.defers, is_congested) {
+        (true, _) if parts.peer_network > parts.disk => &mut parts.peer_network,
+        (true, _) => &mut parts.disk,
+        (false, true) => &mut parts.client_network,
+        (false, false) => &mut parts.thread,
+    } += rest;
     parts
 }
 
@@ -193,6 +250,71 @@ mod tests {
         let mut outside = Outside { service: 0.05, late: 0.5, ..Outside::default() };
         change(&mut inside, &mut outside);
         find(Some(inside), outside).text("{cause}")
+    }
+
+    type Change = fn(&mut Inside, &mut Outside);
+
+    /// A run in which every cause has a small part, and the stages cover the whole time of a request.
+    fn beside_the_others(change: Change) -> Report {
+        let mut inside = Inside {
+            queue: 0.0006,
+            replicate: 0.0012,
+            disk: 0.0007,
+            work: 0.0004,
+            busy: 0.3,
+            stalled: 0.001,
+            ..Inside::default()
+        };
+        let mut outside = Outside {
+            lag: 0.0003,
+            round_trip: 0.0002,
+            late: 0.05,
+            noticed_late: 0.001,
+            ..Outside::default()
+        };
+        change(&mut inside, &mut outside);
+        find(Some(inside), outside)
+    }
+
+    #[track_caller]
+    fn names((cause, why): Cause, change: Change) {
+        assert_eq!(beside_the_others(change).text("{cause}: {why}"), format!("{cause}: {why}"));
+    }
+
+    #[test]
+    fn each_cause_is_named_when_it_is_the_largest() {
+        names(DISK, |_, _| {});
+        names(BATCHING, |i, _| i.queue = 0.0021);
+        names(PEER_NETWORK, |i, _| i.replicate = 0.0015);
+        names(CLIENT_NETWORK, |_, o| o.round_trip = 0.0008);
+        names(THREAD, |i, _| i.work = 0.0008);
+        names(GENERATOR, |_, o| o.lag = 0.0008);
+        names(THREAD_SATURATED, |i, _| i.busy = 0.95);
+        names(THREAD_STALLED, |i, _| i.stalled = 0.03);
+        names(GENERATOR_STALLED, |_, o| o.noticed_late = 0.03);
+        names(CLIENTS, |_, o| o.lacks_clients = true);
+    }
+
+    #[test]
+    fn no_cause_hides_a_larger_one() {
+        names(THREAD_STALLED, |i, o| (i.stalled, o.noticed_late) = (0.04, 0.03));
+        names(GENERATOR_STALLED, |i, o| (i.stalled, o.noticed_late) = (0.03, 0.04));
+        names(THREAD_STALLED, |i, o| (i.stalled, o.lacks_clients) = (0.03, true));
+        names(CLIENT_NETWORK, |i, o| (i.busy, o.round_trip) = (0.95, 0.05));
+        names(THREAD_SATURATED, |i, o| (i.busy, o.lacks_clients) = (0.95, true));
+    }
+
+    #[test]
+    fn a_stall_is_not_named_in_a_run_that_met_the_goal() {
+        names(DISK, |i, o| (i.stalled, o.late) = (0.005, 0.005));
+    }
+
+    #[test]
+    fn a_wait_beyond_the_gap_belongs_to_the_slower_part_of_the_round() {
+        names(DISK, |i, _| i.queue = 0.08);
+        names(PEER_NETWORK, |i, _| (i.queue, i.replicate) = (0.08, 0.002));
+        let report = beside_the_others(|i, _| i.queue = 0.08);
+        assert_eq!(report.text("{disk_ms:.1} {batch_ms:.1} {batch_held_ms:.1}"), "0.7 80.0 75.0");
     }
 
     #[test]

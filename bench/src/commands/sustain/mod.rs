@@ -49,7 +49,7 @@ cycles          {acquire.acquires} in {seconds} s, {operations_per_s:.0} a secon
 at the leader   {leader.sessions} sessions, {leader.locks} locks, {leader.watches} watches, {leader.keys} keys; \
                 {leader.snapshots} snapshots taken, {leader.expired} sessions expired
 mean times, ms  disk {limit.disk_ms:.2}  between nodes {limit.peer_network_ms:.2}  to the leader {limit.client_network_ms:.2}  \
-                thread {limit.thread_ms:.2}  batching {limit.batch_ms:.2}  generator {limit.generator_ms:.2}
+                thread {limit.thread_ms:.2}  batching {limit.batch_ms:.2} (held {limit.batch_held_ms:.2})  generator {limit.generator_ms:.2}
 leader's thread {limit.busy_percent:.0} % busy
 limited by      {limit.cause}: {limit.why}";
 const GOAL: &str =

@@ -159,8 +159,9 @@ impl Gate {
         Ok(())
     }
 
-    /// Returns the future of [`Gate::serve`] in a box.
-    #[deprecated(note = "use `Gate::serve`")]
+    /// Returns the future of [`Gate::serve`] in a box, so that the code is compiled in this crate instead of in the
+    /// caller's.
+    #[inline(never)]
     pub fn serve_boxed<'a>(
         self,
         listener: TcpListener,

@@ -275,7 +275,7 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     };
     // Nobody may be there to read it, or may be late.
     tokio::spawn(output::print_aside(format!("ready: {}", args.listen)));
-    gate.serve(listener, admin, stop).await.map_err(|e| failure(&e))?;
+    gate.serve_boxed(listener, admin, Box::pin(stop)).await.map_err(|e| failure(&e))?;
     Ok(0)
 }
 

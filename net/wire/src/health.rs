@@ -1,16 +1,15 @@
-//! A node's health, and lists of problems.
+//! A node's health, the overview of a cluster, and lists of problems.
 
 use alloc::vec::Vec;
 
-use palisade_types::health::{Health, Reason, Trouble};
+use palisade_types::health::{Health, Reason};
+use palisade_types::layout::Field;
 use palisade_types::overview::Overview;
-use palisade_types::problem::{Problem, Severity, Subject};
+use palisade_types::problem::Problem;
 use palisade_types::{DecodeError, NodeId, Reader, Writer};
 
-use crate::findings::{overview, put_list, put_overview};
-use crate::parts::{put_text, text};
-use crate::rows::list;
-use crate::{Kind, VERSION_PROBLEMS};
+use crate::VERSION_PROBLEMS;
+use crate::parts::take;
 
 /// The health status for a client of this protocol version. A client fails on a reason that it does not know, so it gets
 /// `degraded` with the same text.
@@ -33,44 +32,14 @@ pub(crate) fn has_problems(version: u16, health: &Health) -> bool {
     version >= VERSION_PROBLEMS && !health.problems.is_empty()
 }
 
-pub(crate) fn put_health(w: &mut Writer<'_>, version: u16, health: &Health) {
-    for trouble in [&health.node, &health.cluster, &health.warning] {
-        w.bool(trouble.is_some());
-        if let Some(trouble) = trouble {
-            w.u8(trouble.reason as u8);
-            put_text(w, &trouble.text);
-        }
-    }
-    if has_problems(version, health) {
-        put_problems(w, &health.problems);
-    }
-}
-
-pub(crate) fn health(kind: Kind, r: &mut Reader<'_>) -> Result<Health, DecodeError> {
-    let mut health = Health::default();
-    (health.node, health.cluster, health.warning) = (trouble(r)?, trouble(r)?, trouble(r)?);
-    if kind == Kind::HealthWithProblems {
-        health.problems = problems(r)?;
-    }
-    Ok(health)
-}
-
-fn trouble(r: &mut Reader<'_>) -> Result<Option<Trouble>, DecodeError> {
-    if !r.bool("presence")? {
-        return Ok(None);
-    }
-    Ok(Some(reason(r)?.because(text(r)?)))
-}
-
-fn reason(r: &mut Reader<'_>) -> Result<Reason, DecodeError> {
-    let number = r.u8()?;
-    let reason = Reason::ALL.iter().find(|reason| **reason as u8 == number);
-    reason.copied().ok_or(DecodeError::Unknown { what: "reason", value: number.into() })
+fn put_list<'a>(w: &mut Writer<'_>, items: &[impl Field<'a>]) {
+    w.u32(items.len() as u32);
+    items.iter().for_each(|item| item.put(w));
 }
 
 /// Appends a list of node IDs.
 pub fn put_nodes(w: &mut Writer<'_>, nodes: &[NodeId]) {
-    put_list(w, nodes, |w, node| w.u32(node.0));
+    put_list(w, nodes);
 }
 
 /// Reads a list of node IDs.
@@ -78,19 +47,12 @@ pub fn put_nodes(w: &mut Writer<'_>, nodes: &[NodeId]) {
 /// # Errors
 /// When the bytes do not begin with such a list.
 pub fn nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
-    list(r, |r| r.u32().map(NodeId))
+    take(r)
 }
 
 /// Appends a list of problems.
 pub fn put_problems(w: &mut Writer<'_>, problems: &[Problem]) {
-    put_list(w, problems, |w, it| {
-        w.u8(it.reason as u8);
-        w.u8(it.severity as u8);
-        [it.subject.node(), it.subject.peer(), it.seen_by].into_iter().for_each(|node| w.opt_node(node));
-        w.u64(it.for_ms);
-        put_nodes(w, &it.awaited);
-        put_text(w, &it.text);
-    });
+    put_list(w, problems);
 }
 
 /// Reads a list of problems.
@@ -98,20 +60,7 @@ pub fn put_problems(w: &mut Writer<'_>, problems: &[Problem]) {
 /// # Errors
 /// When the bytes do not begin with such a list.
 pub fn problems(r: &mut Reader<'_>) -> Result<Vec<Problem>, DecodeError> {
-    list(r, |r| {
-        let (reason, number) = (reason(r)?, r.u8()?);
-        let severity = Severity::ALL.iter().find(|it| **it as u8 == number);
-        let severity = *severity.ok_or(DecodeError::Unknown { what: "severity", value: number.into() })?;
-        let subject = match (r.opt_node()?, r.opt_node()?) {
-            (None, None) => Subject::Cluster,
-            (Some(node), None) => Subject::Node(node),
-            (Some(node), Some(peer)) => Subject::Link(node, peer),
-            (None, Some(peer)) => return Err(DecodeError::Unknown { what: "link", value: peer.0.into() }),
-        };
-        let mut it = Problem::new(reason, severity, subject, "");
-        (it.seen_by, it.for_ms, it.awaited, it.text) = (r.opt_node()?, r.u64()?, nodes(r)?, text(r)?);
-        Ok(it)
-    })
+    take(r)
 }
 
 /// Whether the overview has more than the older frame can carry.
@@ -120,14 +69,25 @@ pub(crate) fn has_reports(version: u16, overview: &Overview) -> bool {
     version >= VERSION_PROBLEMS && (overview.members.iter().any(|it| it.reaches.is_some()) || has_more())
 }
 
-pub(crate) fn overview_form(version: u16, overview: &Overview) -> fn(&mut Writer<'_>, &Overview) {
-    if has_reports(version, overview) { put_overview_with_problems } else { put_overview }
+/// Appends an overview, as it stands in a reply and in a message to a peer.
+pub fn put_overview(w: &mut Writer<'_>, overview: &Overview) {
+    overview.put(w);
+}
+
+/// Reads an overview that has no list of problems, and derives that list.
+///
+/// # Errors
+/// When the bytes do not begin with one.
+pub fn overview(r: &mut Reader<'_>) -> Result<Overview, DecodeError> {
+    let mut overview: Overview = take(r)?;
+    overview.problems = palisade_types::older::health::problems_of_overview(&overview);
+    Ok(overview)
 }
 
 /// Appends an overview, whom each member reaches, and the problems.
 pub fn put_overview_with_problems(w: &mut Writer<'_>, overview: &Overview) {
     put_overview(w, overview);
-    overview.members.iter().for_each(|member| w.optional(member.reaches.as_deref(), put_nodes));
+    overview.members.iter().for_each(|member| member.reaches.put(w));
     put_problems(w, &overview.problems);
 }
 
@@ -138,7 +98,7 @@ pub fn put_overview_with_problems(w: &mut Writer<'_>, overview: &Overview) {
 pub fn overview_with_problems(r: &mut Reader<'_>) -> Result<Overview, DecodeError> {
     let mut overview = overview(r)?;
     for member in &mut overview.members {
-        member.reaches = r.optional(nodes)?;
+        member.reaches = take(r)?;
     }
     overview.problems = problems(r)?;
     Ok(overview)

@@ -3,16 +3,17 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use palisade_types::layout::{Field, put_text, take_text};
 use palisade_types::older::hello as older;
 pub use palisade_types::older::hello::TLS_REQUIRED;
 use palisade_types::{
     Acquaintance, ClusterId, ClusterIdentity, ClusterVersion, DecodeError, Holding, Incarnation, LogIndex,
     NodeId, Reader, RequestId, SHARDS_MAX, STARTS_MAX, ShardId, Start, StartNonce, Starts, Term, Writer,
+    layout,
 };
 
 use crate::frame::{Frame, begin};
-use crate::parts::{opt_incarnation, plain, put_opt_incarnation, put_text, text};
-use crate::rows::opt_identity;
+use crate::parts::take;
 use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, MessageError};
 
 /// The first field of every hello: the bytes `PLSD`.
@@ -112,15 +113,8 @@ pub struct LogPosition {
     pub index: LogIndex,
 }
 
-impl LogPosition {
-    pub(crate) fn encode(self, w: &mut Writer<'_>) {
-        w.u64(self.term.0);
-        w.u64(self.index.0);
-    }
-
-    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<LogPosition, DecodeError> {
-        Ok(LogPosition { term: Term(r.u64()?), index: LogIndex(r.u64()?) })
-    }
+layout! {
+    struct LogPosition { term, index }
 }
 
 /// The answer to [`ClientHello`].
@@ -334,10 +328,7 @@ impl ClientHello {
         w.u32(MAGIC);
         w.u16(self.version_min);
         w.u16(self.version_max);
-        w.bool(self.cluster.is_some());
-        if let Some(cluster) = self.cluster {
-            w.u128(cluster.0);
-        }
+        self.cluster.put(&mut w);
         w.bytes(&self.credentials);
         if let Some(errand) = errand {
             put_errand(&mut w, errand);
@@ -363,7 +354,7 @@ impl ClientHello {
         let mut read = || {
             magic(&mut r)?;
             let (version_min, version_max) = (r.u16()?, r.u16()?);
-            let cluster = if r.bool("presence")? { Some(ClusterId(r.u128()?)) } else { None };
+            let cluster = take(&mut r)?;
             let credentials = r.bytes("credentials", CREDENTIALS_BYTES_MAX)?.to_vec();
             let errand = if r.remaining() == 0 { None } else { errand(&mut r)? };
             // A later version may add fields: they are behind what this one knows.
@@ -425,11 +416,11 @@ impl ServerHello {
         put_members(&mut w, &self.members);
         if self.version >= VERSION_STANDBYS {
             w.u64(self.term.0);
-            w.optional(self.identity.map(|identity| identity.0), Writer::u64);
+            self.identity.put(&mut w);
             put_shard(&mut w, self.shard, self.shards);
         }
         if self.version >= VERSION_MEMBERS_AT {
-            w.optional(self.members_at, |w, at| at.encode(w));
+            self.members_at.put(&mut w);
         }
         open.finish(out);
     }
@@ -448,10 +439,9 @@ impl ServerHello {
             let (frame_bytes_max, inflight_max, election_timeout_ms) = (r.u32()?, r.u32()?, r.u32()?);
             let members = members(&mut r)?;
             let term = Term(if version >= VERSION_STANDBYS { r.u64()? } else { 0 });
-            let identity = if version >= VERSION_STANDBYS { opt_identity(&mut r)? } else { None };
+            let identity = if version >= VERSION_STANDBYS { take(&mut r)? } else { None };
             let shard = if version >= VERSION_SHARDS { shard(&mut r, shards)? } else { ShardId(0) };
-            let has_position = version >= VERSION_MEMBERS_AT && r.bool("presence")?;
-            let members_at = has_position.then(|| LogPosition::decode(&mut r)).transpose()?;
+            let members_at = if version >= VERSION_MEMBERS_AT { take(&mut r)? } else { None };
             Ok(ServerHello {
                 version,
                 node,
@@ -505,7 +495,7 @@ pub(crate) fn members(r: &mut Reader<'_>) -> Result<Vec<Member>, DecodeError> {
     }
     let mut members = Vec::with_capacity(count);
     for _ in 0..count {
-        members.push(Member { node: NodeId(r.u32()?), address: plain(r, "address", ADDRESS_BYTES_MAX)? });
+        members.push(Member { node: NodeId(r.u32()?), address: take_text(r, "address", ADDRESS_BYTES_MAX)? });
     }
     Ok(members)
 }
@@ -548,7 +538,7 @@ impl PeerHello {
         w.u32(self.node.0);
         w.u128(self.incarnation.0);
         w.u64(self.starts.number);
-        put_opt_incarnation(&mut w, self.expects);
+        self.expects.put(&mut w);
         w.u16(self.starts.nonces.len() as u16);
         self.starts.nonces.iter().for_each(|nonce| w.u128(nonce.0));
         w.u16(self.known.len() as u16);
@@ -597,7 +587,7 @@ impl PeerHello {
                 node: NodeId(r.u32()?),
                 incarnation: Incarnation(r.u128()?),
                 starts: Starts { number: r.u64()?, nonces: Vec::new() },
-                expects: opt_incarnation(&mut r)?,
+                expects: take(&mut r)?,
                 known: Vec::new(),
                 holds: None,
                 supports: ClusterVersion::FIRST,
@@ -656,7 +646,7 @@ impl HelloRefused {
     pub fn decode_until(frame: &Frame<'_>) -> Result<(HelloRefused, Option<u32>), MessageError> {
         let mut r = body(frame, Kind::HelloRefused)?;
         let mut read = || {
-            let (reason, text) = (RefusedReason::from_number(r.u16()?)?, text(&mut r)?);
+            let (reason, text): (_, String) = (RefusedReason::from_number(r.u16()?)?, take(&mut r)?);
             let refused = HelloRefused { reason: reason.refined_by(&text), text };
             let retry_after_ms = if r.remaining() == 0 { None } else { Some(r.u32()?) };
             Ok((refused, retry_after_ms))
@@ -679,7 +669,7 @@ impl ProtocolError {
     /// When the frame is another message, or malformed.
     pub fn decode(frame: &Frame<'_>) -> Result<ProtocolError, MessageError> {
         let mut r = body(frame, Kind::ProtocolError)?;
-        let text = text(&mut r).map_err(|error| MessageError::Body { kind: frame.kind, error })?;
+        let text = take(&mut r).map_err(|error| MessageError::Body { kind: frame.kind, error })?;
         Ok(ProtocolError { text })
     }
 }

@@ -1,39 +1,21 @@
 //! The question who had a key, and its answer.
 
-use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, Tenure};
-use palisade_types::{ClusterIdentity, DecodeError, Epoch, LogIndex, NodeId, Reader, Writer};
+use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryQuery, Tenure};
+use palisade_types::layout::Field;
+use palisade_types::{DecodeError, Reader, Writer};
 
 use crate::VERSION_SHARED_HISTORY;
-use crate::rows::list;
+use crate::parts::take;
 
 /// From this version on a tenure has its details.
 const VERSION_DETAILS: u16 = 9;
 
-fn put_position(w: &mut Writer<'_>, position: HistoryPosition) {
-    w.u64(position.revision.0);
-    w.u64(position.epoch.0);
-}
-
-fn position(r: &mut Reader<'_>) -> Result<HistoryPosition, DecodeError> {
-    Ok(HistoryPosition { revision: LogIndex(r.u64()?), epoch: Epoch(r.u64()?) })
-}
-
 pub fn put_history_query(w: &mut Writer<'_>, query: &HistoryQuery) {
-    w.name(&query.key);
-    w.u64(query.since_ms);
-    w.u64(query.until_ms);
-    put_position(w, query.below);
-    w.u32(query.rows);
+    query.put(w);
 }
 
 pub fn history_query(r: &mut Reader<'_>) -> Result<HistoryQuery, DecodeError> {
-    Ok(HistoryQuery {
-        key: r.name()?,
-        since_ms: r.u64()?,
-        until_ms: r.u64()?,
-        below: position(r)?,
-        rows: r.u32()?,
-    })
+    take(r)
 }
 
 pub fn put_history_page(w: &mut Writer<'_>, version: u16, page: &HistoryPage) {
@@ -42,7 +24,7 @@ pub fn put_history_page(w: &mut Writer<'_>, version: u16, page: &HistoryPage) {
     w.u32(page.tenures.len() as u32);
     let put = if version >= VERSION_DETAILS { Tenure::encode } else { Tenure::encode_without_details };
     page.tenures.iter().for_each(|tenure| put(tenure, w));
-    w.optional(page.next, put_position);
+    page.next.put(w);
     w.u32(page.gaps.len() as u32);
     for gap in &page.gaps {
         w.u64(gap.from_ms);
@@ -56,11 +38,11 @@ pub fn put_history_page(w: &mut Writer<'_>, version: u16, page: &HistoryPage) {
 
 pub fn history_page(r: &mut Reader<'_>) -> Result<HistoryPage, DecodeError> {
     Ok(HistoryPage {
-        cluster: ClusterIdentity(r.u64()?),
-        node: NodeId(r.u32()?),
-        tenures: list(r, Tenure::decode)?,
-        next: r.optional(position)?,
-        gaps: list(r, gap)?,
+        cluster: take(r)?,
+        node: take(r)?,
+        tenures: take(r)?,
+        next: take(r)?,
+        gaps: (0..r.u32()?).map(|_| gap(r)).collect::<Result<_, _>>()?,
         unlisted: r.u32()?,
     })
 }

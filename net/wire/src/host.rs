@@ -1,14 +1,13 @@
 //! The status of a host. Before version 6 it ends behind the way to the disk, and before version 7 behind TLS.
 //! From version 8 on its settings may follow, and from version 9 on the state of its history.
 
-use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::history::{HistoryStatus, HistoryStop};
+use palisade_types::layout::{Field, put_text, take_text};
 use palisade_types::limits::SETTINGS_BYTES_MAX;
-use palisade_types::reply::{Difference, HostStatus, LinkStatus, TlsStatus};
-use palisade_types::{DecodeError, NodeId, Reader, Writer};
+use palisade_types::reply::{Difference, HostStatus, TlsStatus};
+use palisade_types::{DecodeError, Reader, Writer};
 
-use crate::parts::{plain, put_text, text};
+use crate::parts::take;
 use crate::{LISTED_NODES_MAX, VERSION_ACCESS, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
 
 pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
@@ -17,14 +16,10 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     let (Some(tls), VERSION_ACCESS..) = (&host.tls, version) else { return };
     put_text(w, &tls.mode);
     w.u64(tls.plain_clients);
-    w.optional(tls.soonest_expiry.as_ref(), put_expiry);
+    tls.soonest_expiry.put(w);
     let (Some(links), VERSION_STANDBYS..) = (&host.links, version) else { return };
-    put_rows(w, links, |w, link| {
-        w.u32(link.node.0);
-        w.bool(link.has_tls);
-        w.optional(link.down.as_deref(), put_text);
-    });
-    put_rows(w, &tls.due, put_expiry);
+    put_rows(w, links, |w, link| link.put(w));
+    put_rows(w, &tls.due, |w, expiry| expiry.put(w));
     // A part of a configuration would pass for the whole.
     let settings = host.settings.as_deref().filter(|text| text.len() <= SETTINGS_BYTES_MAX);
     let history = host.history.filter(|_| version >= VERSION_SHARED_HISTORY);
@@ -39,29 +34,8 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     });
     w.optional(settings, Writer::name);
     if let Some(history) = history {
-        [history.bytes, history.reach_s, history.notable_reach_s]
-            .into_iter()
-            .for_each(|number| w.u64(number));
-        w.bool(history.is_copying);
-        w.optional(history.stopped, |w, why| w.u8(why as u8));
+        history.put(w);
     }
-}
-
-fn history(r: &mut Reader<'_>) -> Result<HistoryStatus, DecodeError> {
-    let mut history = HistoryStatus::default();
-    (history.bytes, history.reach_s, history.notable_reach_s) = (r.u64()?, r.u64()?, r.u64()?);
-    history.is_copying = r.bool("copying")?;
-    history.stopped = r.optional(|r| {
-        let number = r.u8()?;
-        HistoryStop::numbered(number)
-            .ok_or(DecodeError::Unknown { what: "history stop", value: number.into() })
-    })?;
-    Ok(history)
-}
-
-fn put_expiry(w: &mut Writer<'_>, (which, seconds): &(String, i64)) {
-    put_text(w, which);
-    w.u64(seconds.cast_unsigned());
 }
 
 fn put_rows<T>(w: &mut Writer<'_>, rows: &[T], put: impl Fn(&mut Writer<'_>, &T)) {
@@ -70,9 +44,9 @@ fn put_rows<T>(w: &mut Writer<'_>, rows: &[T], put: impl Fn(&mut Writer<'_>, &T)
     rows.iter().for_each(|row| put(w, row));
 }
 
-fn rows<T>(
-    r: &mut Reader<'_>,
-    row: fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+fn rows<'a, T>(
+    r: &mut Reader<'a>,
+    row: fn(&mut Reader<'a>) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
     match usize::from(r.u8()?) {
         count @ ..=LISTED_NODES_MAX => (0..count).map(|_| row(r)).collect(),
@@ -80,39 +54,29 @@ fn rows<T>(
     }
 }
 
-fn link(r: &mut Reader<'_>) -> Result<LinkStatus, DecodeError> {
-    let mut link = LinkStatus::up(NodeId(r.u32()?), r.bool("TLS")?);
-    link.down = r.optional(text)?;
-    Ok(link)
-}
-
-fn expiry(r: &mut Reader<'_>) -> Result<(String, i64), DecodeError> {
-    Ok((text(r)?, r.u64()?.cast_signed()))
-}
-
 fn difference(r: &mut Reader<'_>) -> Result<Difference, DecodeError> {
-    Ok(Difference::new(text(r)?, rows(r, |r| r.u32().map(NodeId))?, text(r)?))
+    Ok(Difference::new(take(r)?, rows(r, take)?, take(r)?))
 }
 
-pub(crate) fn host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
-    let host = HostStatus::new(text(r)?, text(r)?);
+pub(crate) fn take_host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
+    let host = HostStatus::new(take(r)?, take(r)?);
     if r.remaining() == 0 {
         return Ok(host);
     }
-    let (mode, plain_clients) = (text(r)?, r.u64()?);
-    let mut tls = TlsStatus::new(mode, plain_clients, r.optional(expiry)?);
+    let (mode, plain_clients) = (take(r)?, r.u64()?);
+    let mut tls = TlsStatus::new(mode, plain_clients, take(r)?);
     if r.remaining() == 0 {
         return Ok(host.with_tls(Some(tls)));
     }
-    let links = rows(r, link)?;
-    tls.due = rows(r, expiry)?;
+    let links = rows(r, take)?;
+    tls.due = rows(r, take)?;
     let mut host = host.with_tls(Some(tls)).with_links(links);
     if r.remaining() > 0 {
         host.differences = rows(r, difference)?;
-        host.settings = r.optional(|r| plain(r, "settings", SETTINGS_BYTES_MAX))?;
+        host.settings = r.optional(|r| take_text(r, "settings", SETTINGS_BYTES_MAX))?;
     }
     if r.remaining() > 0 {
-        host.history = Some(history(r)?);
+        host.history = Some(take(r)?);
     }
     Ok(host)
 }

@@ -7,15 +7,12 @@
 
 extern crate alloc;
 
-mod findings;
 mod frame;
 mod health;
 mod hello;
 mod history;
 mod host;
 mod kind;
-mod members;
-mod once;
 mod parts;
 mod properties;
 mod push;
@@ -24,16 +21,13 @@ mod refusal;
 mod reply;
 mod request;
 mod rows;
-mod search;
-mod service;
 mod signed;
 mod table;
-mod waits;
 
-pub use findings::{overview, put_overview};
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use health::{
-    health_for, nodes, overview_with_problems, problems, put_nodes, put_overview_with_problems, put_problems,
+    health_for, nodes, overview, overview_with_problems, problems, put_nodes, put_overview,
+    put_overview_with_problems, put_problems,
 };
 pub use hello::{
     ClientHello, Errand, HelloRefused, LogPosition, MAGIC, Member, PeerHello, ProtocolError, RefusedReason,
@@ -75,7 +69,7 @@ pub const ATTACH_SESSIONS_MAX: usize = 500;
 /// The most tickets that one [`Request::Await`] names.
 pub const AWAIT_TICKETS_MAX: usize = 1_000;
 /// The longest explaining text in a message, in bytes; longer ones are cut when they are encoded.
-pub const TEXT_BYTES_MAX: usize = 512;
+pub const TEXT_BYTES_MAX: usize = palisade_types::layout::TEXT_BYTES_MAX;
 /// The longest credentials a client shows, in bytes.
 pub const CREDENTIALS_BYTES_MAX: usize = 8 * 1024;
 /// The most nodes in a list within a message. This bounds the format; a cluster has at most

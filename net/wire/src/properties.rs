@@ -3,7 +3,9 @@
 use palisade_types::access::Verb::{Access, Backup, Lock, Operate, Read};
 use palisade_types::access::{Ask, Document, Need};
 use palisade_types::write::WriteRef;
-use palisade_types::{ClusterVersion as V, Name, OperatorAct, Selector, SessionId, SessionToken, Ticket};
+use palisade_types::{
+    ClusterVersion as V, Name, OperatorAct, Selector, SessionId, SessionToken, Ticket, row,
+};
 
 use crate::table::with_requests;
 use crate::{Kind, Query, Request};
@@ -125,7 +127,7 @@ macro_rules! properties {
             }
         }
 
-        #[allow(unused_variables, reason = "a row binds the fields that any of its columns needs")]
+        #[allow(unused_variables, reason = "a row binds all fields, and a column needs only some")]
         impl Request {
             /// The kind of frame that carries the request.
             #[inline]
@@ -140,7 +142,7 @@ macro_rules! properties {
             #[inline]
             pub fn cluster_version(&self) -> Option<V> {
                 match self {
-                    $(Request::$request $fields => $cluster,)*
+                    $(row!(pattern Request::$request $fields) => $cluster,)*
                     Request::Read { .. } => None,
                 }
             }
@@ -157,8 +159,8 @@ macro_rules! properties {
             #[inline]
             pub fn find_session(&self, is_meant: impl Fn(&SessionId) -> bool) -> Option<SessionId> {
                 match self.inner() {
-                    $(Request::$request $fields => find($sessions, is_meant),)*
-                    $(Request::Read { query: Query::$query $query_fields, .. } => find($named, is_meant),)*
+                    $(row!(pattern Request::$request $fields) => find($sessions, is_meant),)*
+                    $(Request::Read { query: row!(pattern Query::$query $query_fields), .. } => find($named, is_meant),)*
                 }
             }
 
@@ -166,7 +168,7 @@ macro_rules! properties {
             #[inline]
             pub fn session(&self) -> Option<SessionId> {
                 match self.inner() {
-                    $(Request::$request $fields => match Role::$role {
+                    $(row!(pattern Request::$request $fields) => match Role::$role {
                         Role::Uses | Role::Writes => find($sessions, |_| true),
                         Role::Names | Role::Opens => None,
                     },)*
@@ -178,7 +180,7 @@ macro_rules! properties {
             #[inline]
             pub fn keys(&self) -> Keys<'_> {
                 match self.inner() {
-                    $(Request::$request $fields => Keys::$keys $(($($key),*))?,)*
+                    $(row!(pattern Request::$request $fields) => Keys::$keys $(($($key),*))?,)*
                     Request::Read { query, .. } => Keys::IfAny(query.routed_by()),
                 }
             }
@@ -186,7 +188,7 @@ macro_rules! properties {
             /// What the access policy must allow.
             pub fn permission(&self) -> Permission<'_> {
                 match self {
-                    $(Request::$request $fields => Permission::$permission $(($($what),*))?,)*
+                    $(row!(pattern Request::$request $fields) => Permission::$permission $(($($what),*))?,)*
                     Request::Read { query, .. } => query.need().map_or(Permission::None, Permission::OfCaller),
                 }
             }
@@ -195,13 +197,13 @@ macro_rules! properties {
             #[inline]
             pub fn log(&self) -> Log<'_> {
                 match self {
-                    $(Request::$request $fields => Log::$log $(($($which),*))?,)*
+                    $(row!(pattern Request::$request $fields) => Log::$log $(($($which),*))?,)*
                     Request::Read { .. } => Log::None,
                 }
             }
         }
 
-        #[allow(unused_variables, reason = "a row binds the fields that any of its columns needs")]
+        #[allow(unused_variables, reason = "a row binds all fields, and a column needs only some")]
         impl Query {
             /// The kind of frame that asks for the read.
             pub(crate) fn kind(&self) -> Kind {
@@ -213,21 +215,21 @@ macro_rules! properties {
             /// The shards that must answer.
             pub fn shards(&self) -> Shards<'_> {
                 match self {
-                    $(Query::$query $query_fields => Shards::$shards $(($of))?,)*
+                    $(row!(pattern Query::$query $query_fields) => Shards::$shards $(($of))?,)*
                 }
             }
 
             /// The permission that the read needs, if any.
             pub fn need(&self) -> Option<Need<'_>> {
                 match self {
-                    $(Query::$query $query_fields => $need,)*
+                    $(row!(pattern Query::$query $query_fields) => $need,)*
                 }
             }
 
             /// The rows asked for, where the answer is a page.
             pub fn rows(&self) -> Option<u32> {
                 match self {
-                    $(Query::$query $query_fields => $rows,)*
+                    $(row!(pattern Query::$query $query_fields) => $rows,)*
                 }
             }
         }

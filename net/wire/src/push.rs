@@ -3,16 +3,16 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
+use palisade_types::layout::{Custom, Field, Variants};
 use palisade_types::{
-    Cause, DecodeError, Events, Fence, Key, LogIndex, Name, NodeId, NotedGrant, Outcome, Reader, RequestId,
-    SessionId, Signature, SlotRun, Term, Ticket, Writer,
+    Cause, DecodeError, Events, Fence, Key, LogIndex, Name, NodeId, NotedGrant, Outcome, RequestId,
+    SessionId, Signature, SlotRun, Term, Ticket, Writer, layout, variants,
 };
 
 use crate::frame::{Frame, begin};
 use crate::hello::{members, put_members};
-use crate::once::{noted_grant, put_noted_grant, put_run, run};
-use crate::parts::{claim, fence, outcome, put_claim, put_fence, put_outcome};
-use crate::signed::{put_signature, signature};
+use crate::parts::{Versioned, decode_body, take};
+use crate::signed::{BeforeSignature, put_signature};
 use crate::{
     Group, Kind, LogPosition, Member, MessageError, VERSION_ACCESS, VERSION_MAX, VERSION_MEMBERS_AT,
     VERSION_NOTES, VERSION_REGISTERING, VERSION_SIGNED, VERSION_STANDBYS,
@@ -160,89 +160,11 @@ impl Push {
     }
 
     fn encode_signed(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
-        let kind = match self {
-            Push::Granted { .. } => Kind::PushGranted,
-            Push::GrantedWithNote(_) => Kind::PushGrantedWithNote,
-            Push::Offered { .. } => Kind::PushOffered,
-            Push::AwaitedElsewhere { .. } => Kind::PushAwaitedElsewhere,
-            Push::Registering => Kind::PushRegistering,
-            Push::Conflict(_) => Kind::PushConflict,
-            Push::SlotOver { .. } => Kind::PushSlotOver,
-            Push::Finished { .. } => Kind::PushFinished,
-            Push::SessionEnded { .. } => Kind::PushSessionEnded,
-            Push::LeaderChanged { .. } => Kind::PushLeaderChanged,
-            Push::Dismissed { .. } => Kind::PushDismissed,
-            Push::MembersChanged { .. } => Kind::PushMembersChanged,
-            Push::Events { .. } => Kind::PushEvents,
-            Push::Progress { .. } => Kind::PushProgress,
-            Push::WatchEnded { .. } => Kind::PushWatchEnded,
-        };
-        let open = begin(out, kind, RequestId(0));
+        let open = begin(out, Pushes(version).tag(self), RequestId(0));
         let mut w = Writer(out);
-        match self {
-            Push::Granted { session, ticket, fence } => {
-                put_claim(&mut w, *session, *ticket);
-                put_fence(&mut w, fence);
-                put_signature(&mut w, signature);
-            }
-            Push::GrantedWithNote(grant) => {
-                put_noted_grant(&mut w, grant);
-                put_signature(&mut w, signature);
-            }
-            Push::Offered { session, ticket } => put_claim(&mut w, *session, *ticket),
-            Push::SlotOver { session, ticket, run } => {
-                put_claim(&mut w, *session, *ticket);
-                put_run(&mut w, run);
-            }
-            Push::Finished { session, ticket, outcome } => {
-                put_claim(&mut w, *session, *ticket);
-                put_outcome(&mut w, *outcome);
-            }
-            Push::SessionEnded { session, cause } => {
-                w.session(*session);
-                cause.encode(&mut w);
-            }
-            Push::LeaderChanged { leader, term } => {
-                w.opt_node(*leader);
-                if version >= VERSION_STANDBYS && *term != Term(0) {
-                    w.u64(term.0);
-                }
-            }
-            Push::AwaitedElsewhere { session } => w.session(*session),
-            Push::Registering => {}
-            Push::Conflict(conflict) => {
-                put_claim(&mut w, conflict.session, conflict.ticket);
-                w.name(&conflict.key);
-                w.name(&conflict.resource);
-                w.u32(conflict.keys);
-                w.name(&conflict.other);
-            }
-            Push::Dismissed { retry_after_ms } => w.u32(*retry_after_ms),
-            Push::MembersChanged { members, at } => {
-                put_members(&mut w, members);
-                if let Some(at) = at.filter(|_| version >= VERSION_MEMBERS_AT) {
-                    at.encode(&mut w);
-                }
-            }
-            Push::Events { watch, present, coalesced, continued, upto, events } => {
-                w.u64(*watch);
-                let flag = |set: bool, bit: u8| if set { bit } else { 0 };
-                w.u8(flag(*present, PRESENT) | flag(*coalesced, COALESCED) | flag(*continued, CONTINUED));
-                w.u64(upto.0);
-                w.u32(events.count());
-                w.0.extend_from_slice(events.bytes());
-            }
-            Push::Progress { watch, upto } => {
-                w.u64(*watch);
-                w.u64(upto.0);
-            }
-            Push::WatchEnded { watch, why, oldest } => {
-                w.u64(*watch);
-                w.u8(match why {
-                    WatchEnd::Resync => 1,
-                });
-                w.u64(oldest.0);
-            }
+        Pushes(version).put_fields(&mut w, self);
+        if matches!(self, Push::Granted { .. } | Push::GrantedWithNote(_)) {
+            put_signature(&mut w, signature);
         }
         open.finish(out);
     }
@@ -256,76 +178,88 @@ impl Push {
         if kind.group() != Group::Push {
             return Err(MessageError::Unexpected { found: kind });
         }
-        decode_body(kind, frame.body).map_err(|error| MessageError::Body { kind, error })
+        decode_body(kind, frame.body, Pushes(VERSION_MAX))
     }
 }
 
-fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
-    let mut r = Reader::new(body);
-    let push = match kind {
-        Kind::PushGranted => {
-            let (session, ticket) = claim(&mut r)?;
-            let fence = fence(&mut r)?;
-            // Whoever wants it asks for it by itself.
-            signature(&mut r)?;
-            Push::Granted { session, ticket, fence }
-        }
-        Kind::PushGrantedWithNote => Push::GrantedWithNote(noted_grant(&mut r)?),
-        Kind::PushOffered => claim(&mut r).map(|(session, ticket)| Push::Offered { session, ticket })?,
-        Kind::PushSlotOver => {
-            let (session, ticket) = claim(&mut r)?;
-            Push::SlotOver { session, ticket, run: Box::new(run(&mut r)?) }
-        }
-        Kind::PushFinished => {
-            let (session, ticket) = claim(&mut r)?;
-            Push::Finished { session, ticket, outcome: outcome(&mut r)? }
-        }
-        Kind::PushSessionEnded => Push::SessionEnded { session: r.session()?, cause: Cause::decode(&mut r)? },
-        Kind::PushLeaderChanged => Push::LeaderChanged {
-            leader: r.opt_node()?,
-            term: Term(if r.remaining() >= size_of::<u64>() { r.u64()? } else { 0 }),
-        },
-        Kind::PushAwaitedElsewhere => Push::AwaitedElsewhere { session: r.session()? },
-        Kind::PushRegistering => Push::Registering,
-        Kind::PushConflict => {
-            let (session, ticket) = claim(&mut r)?;
-            let (key, resource, keys, other) = (r.name()?, r.name()?, r.u32()?, r.name()?);
-            Push::Conflict(Box::new(ClaimConflict { session, ticket, key, resource, keys, other }))
-        }
-        Kind::PushDismissed => Push::Dismissed { retry_after_ms: r.u32()? },
-        Kind::PushMembersChanged => Push::MembersChanged {
-            members: members(&mut r)?,
-            at: (r.remaining() >= 2 * size_of::<u64>()).then(|| LogPosition::decode(&mut r)).transpose()?,
-        },
-        Kind::PushEvents => return events(r),
-        Kind::PushProgress => Push::Progress { watch: r.u64()?, upto: LogIndex(r.u64()?) },
-        Kind::PushWatchEnded => {
-            let watch = r.u64()?;
-            let why = match r.u8()? {
-                1 => WatchEnd::Resync,
-                other => return Err(DecodeError::Unknown { what: "end of a watch", value: other.into() }),
-            };
-            Push::WatchEnded { watch, why, oldest: LogIndex(r.u64()?) }
-        }
-        _ => return Err(DecodeError::Unknown { what: "push kind", value: u64::from(kind.number()) }),
-    };
-    r.finish()?;
-    Ok(push)
+/// The pushes of a protocol version. Only the encoder depends on the version.
+struct Pushes(u16);
+
+variants! {
+    impl Pushes(version) for Push: Kind, "push kind" {
+        Kind::PushGranted => Granted { session, ticket, fence as BeforeSignature },
+        Kind::PushGrantedWithNote => GrantedWithNote(grant as BeforeSignature),
+        Kind::PushOffered => Offered { session, ticket },
+        Kind::PushSlotOver => SlotOver { session, ticket, run },
+        Kind::PushFinished => Finished { session, ticket, outcome },
+        Kind::PushSessionEnded => SessionEnded { session, cause },
+        Kind::PushAwaitedElsewhere => AwaitedElsewhere { session },
+        Kind::PushRegistering => Registering,
+        Kind::PushConflict => Conflict(conflict),
+        Kind::PushDismissed => Dismissed { retry_after_ms },
+        Kind::PushLeaderChanged => LeaderChanged { leader, term as trailing_term(version) },
+        Kind::PushMembersChanged => MembersChanged { members as MEMBERS, at as trailing_position(version) },
+        Kind::PushEvents => Events { watch, present | coalesced | continued as FLAGS, upto, events as EVENTS },
+        Kind::PushProgress => Progress { watch, upto },
+        Kind::PushWatchEnded => WatchEnded { watch, why, oldest },
+    }
 }
 
-fn events(mut r: Reader<'_>) -> Result<Push, DecodeError> {
-    let watch = r.u64()?;
-    let flags = r.u8()?;
-    if flags & !(PRESENT | COALESCED | CONTINUED) != 0 {
-        return Err(DecodeError::Unknown { what: "flags of events", value: flags.into() });
-    }
-    let upto = LogIndex(r.u64()?);
-    let count = r.u32()?;
-    let bytes = Bytes::copy_from_slice(r.take(r.remaining())?);
-    let events = Events::new(count, bytes);
-    // Whoever reads them later need not fear what they hold.
-    events.decode_all()?;
-    let has = |bit: u8| flags & bit != 0;
-    let (present, coalesced, continued) = (has(PRESENT), has(COALESCED), has(CONTINUED));
-    Ok(Push::Events { watch, present, coalesced, continued, upto, events })
+layout! {
+    struct ClaimConflict { session, ticket, key, resource, keys, other }
+    enum WatchEnd: u8, "end of a watch" { 1 => Resync, }
 }
+
+const MEMBERS: Custom<Vec<Member>> = Custom(|w, all| put_members(w, all), members);
+
+fn trailing_term(version: u16) -> Versioned<Term> {
+    Versioned(
+        version,
+        |w, version, term| {
+            if version >= VERSION_STANDBYS && *term != Term(0) {
+                term.put(w);
+            }
+        },
+        |r| if r.remaining() >= size_of::<u64>() { take(r) } else { Ok(Term(0)) },
+    )
+}
+
+fn trailing_position(version: u16) -> Versioned<Option<LogPosition>> {
+    Versioned(
+        version,
+        |w, version, at| {
+            if let Some(at) = at.filter(|_| version >= VERSION_MEMBERS_AT) {
+                at.put(w);
+            }
+        },
+        |r| (r.remaining() >= 2 * size_of::<u64>()).then(|| take(r)).transpose(),
+    )
+}
+
+const FLAGS: Custom<(bool, bool, bool)> = Custom(
+    |w, &(present, coalesced, continued)| {
+        let flag = |set: bool, bit: u8| if set { bit } else { 0 };
+        w.u8(flag(present, PRESENT) | flag(coalesced, COALESCED) | flag(continued, CONTINUED));
+    },
+    |r| {
+        let flags = r.u8()?;
+        if flags & !(PRESENT | COALESCED | CONTINUED) != 0 {
+            return Err(DecodeError::Unknown { what: "flags of events", value: flags.into() });
+        }
+        Ok((flags & PRESENT != 0, flags & COALESCED != 0, flags & CONTINUED != 0))
+    },
+);
+
+/// A count, and then events up to the end of the body.
+const EVENTS: Custom<Events> = Custom(
+    |w, events| {
+        w.u32(events.count());
+        w.0.extend_from_slice(events.bytes());
+    },
+    |r| {
+        let events = Events::new(r.u32()?, Bytes::copy_from_slice(r.take(r.remaining())?));
+        // Validating the events here lets later readers trust them.
+        events.decode_all()?;
+        Ok(events)
+    },
+);

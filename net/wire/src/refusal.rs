@@ -3,130 +3,97 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use palisade_types::layout::{Custom, Field, Variants, put_text};
 use palisade_types::older::labels::NAMED_TICKETS_MAX;
 use palisade_types::{
-    BadRequestKind, Cause, ClusterVersion, DecodeError, Epoch, LimitKind, LogIndex, NodeId, Reader, Refusal,
-    Term, Ticket, Writer,
+    BadRequestKind, DecodeError, LimitKind, MembersError, NodeId, Reader, Refusal, Ticket, Writer, variants,
 };
 
-use crate::members::{members_error, put_members_error};
-use crate::parts::{class, outcome, put_class, put_outcome, put_text, text};
+use crate::parts::take;
 use crate::{LISTED_NODES_MAX, VERSION_LIMIT_KINDS, VERSION_PROBLEMS};
 
-pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
-    let kind = refusal.limit_kind().filter(|_| version >= VERSION_LIMIT_KINDS);
-    match refusal {
-        Refusal::NotLeader { leader } => {
-            w.u16(1);
-            w.opt_node(*leader);
-        }
-        Refusal::Busy { retry_after_ms } => {
-            w.u16(2);
-            w.u32(*retry_after_ms);
-        }
-        Refusal::QuotaExceeded { what, limit } => put_limit(w, [3, 41], kind, *limit, what),
-        Refusal::SessionEnded { session, cause } => {
-            w.u16(4);
-            w.session(*session);
-            cause.encode(w);
-        }
-        Refusal::NotAttached { session } => {
-            w.u16(5);
-            w.session(*session);
-        }
-        Refusal::SessionFull { what, limit } => put_limit(w, [6, 42], kind, *limit, what),
-        Refusal::ClassMismatch { has } => {
-            w.u16(7);
-            put_class(w, *has);
-        }
-        Refusal::TicketMismatch { ticket } => {
-            w.u16(8);
-            w.u64(ticket.0);
-        }
-        Refusal::TicketFinished { ticket, outcome } => {
-            w.u16(9);
-            w.u64(ticket.0);
-            put_outcome(w, *outcome);
-        }
-        Refusal::BadRequest { reason } => put_bad_request(w, version, refusal, reason),
-        Refusal::Interrupted { leader } => {
-            w.u16(11);
-            w.opt_node(*leader);
-        }
-        Refusal::NotHeld { asked, last } => {
-            w.u16(12);
-            w.u64(asked.0);
-            w.u64(last.0);
-        }
-        Refusal::InUse => w.u16(13),
-        Refusal::Compacted { oldest } => {
-            w.u16(16);
-            w.u64(oldest.0);
-        }
-        Refusal::ClusterReset => w.u16(17),
-        Refusal::DiskFull { node } => {
-            w.u16(18);
-            w.u32(node.0);
-        }
-        Refusal::OwnedByOther { session, owner } => {
-            w.u16(14);
-            w.session(*session);
-            w.opt_name(owner.as_deref());
-        }
-        Refusal::NotAtEpoch { asked, last } => {
-            w.u16(20);
-            w.u64(asked.0);
-            w.u64(last.0);
-        }
-        Refusal::NotAVoter { node } => {
-            w.u16(24);
-            w.u32(node.0);
-        }
-        Refusal::OtherTerm { asked, term, leader } => {
-            w.u16(25);
-            w.u64(asked.0);
-            w.u64(term.0);
-            w.u32(leader.0);
-        }
-        Refusal::NotHandedOver { leader } => {
-            w.u16(26);
-            w.u32(leader.0);
-        }
-        Refusal::Members(error) => {
-            w.u16(27);
-            put_members_error(w, *error);
-        }
-        Refusal::NotCaughtUp { node, behind, answers } => put_not_caught_up(w, *node, *behind, *answers),
-        Refusal::NotYet { needed, present, held_by } => put_not_yet(w, *needed, *present, held_by),
+struct Refusals;
+
+variants! {
+    impl Refusals for Refusal: u16, "refusal" {
+        1 => NotLeader { leader },
+        2 => Busy { retry_after_ms },
+        3 => QuotaExceeded { limit, what },
+        4 => SessionEnded { session, cause },
+        5 => NotAttached { session },
+        6 => SessionFull { limit, what },
+        7 => ClassMismatch { has },
+        8 => TicketMismatch { ticket },
+        9 => TicketFinished { ticket, outcome },
+        10 => BadRequest { reason },
+        11 => Interrupted { leader },
+        12 => NotHeld { asked, last },
+        13 => InUse,
+        14 => OwnedByOther { session, owner },
+        16 => Compacted { oldest },
+        17 => ClusterReset,
+        18 => DiskFull { node },
+        20 => NotAtEpoch { asked, last },
+        24 => NotAVoter { node },
+        25 => OtherTerm { asked, term, leader },
+        26 => NotHandedOver { leader },
+        27 => Members(error as Custom(put_members_error, members_error)),
+        28 => NotCaughtUp { node, behind, answers },
+        40 => NotYet { needed, present, held_by as MEMBERS },
     }
 }
 
-fn put_bad_request(w: &mut Writer<'_>, version: u16, refusal: &Refusal, reason: &str) {
+// Later versions send the rows 3, 6 and 10 with their kind, under these numbers.
+const QUOTA_OF_KIND: u16 = 41;
+const SESSION_FULL_OF_KIND: u16 = 42;
+const NOT_ALLOWED: u16 = 43;
+const BAD_REQUEST_OF_KIND: u16 = 44;
+const HOLDS_QUARANTINE: u16 = 45;
+
+pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
     if let Some(why) = refusal.why_not_allowed().filter(|_| version >= VERSION_LIMIT_KINDS) {
-        w.u16(43);
+        w.u16(NOT_ALLOWED);
         return put_text(w, why);
     }
-    match refusal.bad_request_kind().filter(|_| version >= VERSION_PROBLEMS) {
-        None => w.u16(10),
+    let limit_kind = refusal.limit_kind().filter(|_| version >= VERSION_LIMIT_KINDS);
+    let request_kind = refusal.bad_request_kind().filter(|_| version >= VERSION_PROBLEMS);
+    match (refusal, limit_kind, request_kind) {
+        (Refusal::QuotaExceeded { .. }, Some(kind), _) => (QUOTA_OF_KIND, kind.number()).put(w),
+        (Refusal::SessionFull { .. }, Some(kind), _) => (SESSION_FULL_OF_KIND, kind.number()).put(w),
         // The tickets replace the text only if the text says nothing else.
-        Some(BadRequestKind::HoldsQuarantine)
+        (_, _, Some(BadRequestKind::HoldsQuarantine))
             if *refusal == Refusal::holds_quarantine(refusal.tickets_to_release()) =>
         {
-            w.u16(45);
+            w.u16(HOLDS_QUARANTINE);
             w.u16(refusal.tickets_to_release().count() as u16);
             return refusal.tickets_to_release().for_each(|ticket| w.u64(ticket.0));
         }
-        Some(kind) => {
-            w.u16(44);
-            w.u16(kind.number());
-        }
+        (Refusal::BadRequest { .. }, _, Some(kind)) => (BAD_REQUEST_OF_KIND, kind.number()).put(w),
+        _ => w.u16(Refusals.tag(refusal)),
     }
-    put_text(w, reason);
+    Refusals.put_fields(w, refusal);
+}
+
+pub(crate) fn take_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
+    match r.u16()? {
+        QUOTA_OF_KIND => limit_of_kind(r).map(|(limit, what)| Refusal::QuotaExceeded { what, limit }),
+        SESSION_FULL_OF_KIND => limit_of_kind(r).map(|(limit, what)| Refusal::SessionFull { what, limit }),
+        NOT_ALLOWED => Ok(Refusal::not_allowed(&take::<String>(r)?)),
+        BAD_REQUEST_OF_KIND => bad_request_of_kind(r),
+        HOLDS_QUARANTINE => holds_quarantine(r),
+        number => Refusals.take_fields(number, r),
+    }
+}
+
+/// The number decides the kind, whatever the text says.
+fn limit_of_kind(r: &mut Reader<'_>) -> Result<(u64, String), DecodeError> {
+    let kind = LimitKind::from_number(r.u16()?);
+    Ok((r.u64()?, kind.labelled(take::<String>(r)?)))
 }
 
 /// The number decides the kind, whatever the text says. Later builds may add kinds.
 fn bad_request_of_kind(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
-    Ok(match (BadRequestKind::from_number(r.u16()?), text(r)?) {
+    Ok(match (BadRequestKind::from_number(r.u16()?), take::<String>(r)?) {
         (Some(kind), reason) => kind.labelled(reason),
         (None, reason) => Refusal::BadRequest { reason },
     })
@@ -141,85 +108,57 @@ fn holds_quarantine(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
     Ok(Refusal::holds_quarantine(tickets.into_iter()))
 }
 
-/// A refusal for a limit has one number without its kind, and one with it.
-fn put_limit(w: &mut Writer<'_>, [without, with]: [u16; 2], kind: Option<LimitKind>, limit: u64, what: &str) {
-    match kind {
-        None => w.u16(without),
-        Some(kind) => {
-            w.u16(with);
-            w.u16(kind.number());
-        }
-    }
-    w.u64(limit);
-    put_text(w, what);
-}
+/// The count takes two bytes, and the encoder cuts a list that is too long.
+const MEMBERS: Custom<Vec<NodeId>> = Custom(
+    |w, nodes| {
+        w.u16(nodes.len().min(LISTED_NODES_MAX) as u16);
+        nodes.iter().take(LISTED_NODES_MAX).for_each(|node| node.put(w));
+    },
+    |r| match usize::from(r.u16()?) {
+        count @ ..=LISTED_NODES_MAX => (0..count).map(|_| take(r)).collect(),
+        _ => Err(DecodeError::TooLong { what: "the list of members", max: LISTED_NODES_MAX }),
+    },
+);
 
-/// The number decides the kind, whatever the text says.
-fn limit_of_kind(r: &mut Reader<'_>) -> Result<(u64, String), DecodeError> {
-    let kind = LimitKind::from_number(r.u16()?);
-    Ok((r.u64()?, kind.labelled(text(r)?)))
-}
-
-fn put_not_caught_up(w: &mut Writer<'_>, node: NodeId, behind: u64, answers: bool) {
-    w.u16(28);
+/// A code, and the node that it is about, or 0.
+fn put_members_error(w: &mut Writer<'_>, error: &MembersError) {
+    let (code, node) = match *error {
+        MembersError::Used(highest) => (1, highest),
+        MembersError::Twin(node) => (2, node),
+        MembersError::Unknown(node) => (3, node),
+        MembersError::Votes(node) => (4, node),
+        MembersError::UnderWay => (5, NodeId(0)),
+        MembersError::LastVoter(node) => (6, node),
+        MembersError::TooMany => (7, NodeId(0)),
+        MembersError::NoMajority(node) => (8, node),
+    };
+    w.u8(code);
     w.u32(node.0);
-    w.u64(behind);
-    w.bool(answers);
 }
 
-fn put_not_yet(w: &mut Writer<'_>, needed: ClusterVersion, present: ClusterVersion, held_by: &[NodeId]) {
-    w.u16(40);
-    w.u16(needed.0);
-    w.u16(present.0);
-    w.u16(held_by.len().min(LISTED_NODES_MAX) as u16);
-    held_by.iter().take(LISTED_NODES_MAX).for_each(|node| w.u32(node.0));
-}
-
-pub(crate) fn refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
-    Ok(match r.u16()? {
-        1 => Refusal::NotLeader { leader: r.opt_node()? },
-        2 => Refusal::Busy { retry_after_ms: r.u32()? },
-        3 => {
-            let limit = r.u64()?;
-            Refusal::QuotaExceeded { what: text(r)?, limit }
+fn members_error(r: &mut Reader<'_>) -> Result<MembersError, DecodeError> {
+    let (code, node) = (r.u8()?, NodeId(r.u32()?));
+    Ok(match code {
+        // These concern no node.
+        5 | 7 if node.0 > 0 => {
+            return Err(DecodeError::Unknown {
+                what: "the node of a membership change",
+                value: node.0.into(),
+            });
         }
-        4 => Refusal::SessionEnded { session: r.session()?, cause: Cause::decode(r)? },
-        5 => Refusal::NotAttached { session: r.session()? },
-        6 => {
-            let limit = r.u64()?;
-            Refusal::SessionFull { what: text(r)?, limit }
+        1 => MembersError::Used(node),
+        2 => MembersError::Twin(node),
+        3 => MembersError::Unknown(node),
+        4 => MembersError::Votes(node),
+        5 => MembersError::UnderWay,
+        6 => MembersError::LastVoter(node),
+        7 => MembersError::TooMany,
+        8 => MembersError::NoMajority(node),
+        _ => {
+            return Err(DecodeError::Unknown {
+                what: "the reason for refusing a membership change",
+                value: u64::from(code),
+            });
         }
-        7 => Refusal::ClassMismatch { has: class(r)? },
-        8 => Refusal::TicketMismatch { ticket: Ticket(r.u64()?) },
-        9 => Refusal::TicketFinished { ticket: Ticket(r.u64()?), outcome: outcome(r)? },
-        10 => Refusal::BadRequest { reason: text(r)? },
-        11 => Refusal::Interrupted { leader: r.opt_node()? },
-        12 => Refusal::NotHeld { asked: Epoch(r.u64()?), last: Epoch(r.u64()?) },
-        13 => Refusal::InUse,
-        14 => Refusal::OwnedByOther { session: r.session()?, owner: r.opt_name()? },
-        20 => Refusal::NotAtEpoch { asked: Epoch(r.u64()?), last: Epoch(r.u64()?) },
-        24 => Refusal::NotAVoter { node: NodeId(r.u32()?) },
-        25 => Refusal::OtherTerm { asked: Term(r.u64()?), term: Term(r.u64()?), leader: NodeId(r.u32()?) },
-        26 => Refusal::NotHandedOver { leader: NodeId(r.u32()?) },
-        27 => Refusal::Members(members_error(r)?),
-        28 => Refusal::NotCaughtUp { node: NodeId(r.u32()?), behind: r.u64()?, answers: r.bool("answers")? },
-        16 => Refusal::Compacted { oldest: LogIndex(r.u64()?) },
-        17 => Refusal::ClusterReset,
-        40 => {
-            let (needed, present) = (ClusterVersion(r.u16()?), ClusterVersion(r.u16()?));
-            let count = usize::from(r.u16()?);
-            if count > LISTED_NODES_MAX {
-                return Err(DecodeError::TooLong { what: "the list of members", max: LISTED_NODES_MAX });
-            }
-            let held_by = (0..count).map(|_| Ok(NodeId(r.u32()?))).collect::<Result<_, DecodeError>>()?;
-            Refusal::NotYet { needed, present, held_by }
-        }
-        18 => Refusal::DiskFull { node: NodeId(r.u32()?) },
-        41 => limit_of_kind(r).map(|(limit, what)| Refusal::QuotaExceeded { what, limit })?,
-        42 => limit_of_kind(r).map(|(limit, what)| Refusal::SessionFull { what, limit })?,
-        43 => Refusal::not_allowed(&text(r)?),
-        44 => bad_request_of_kind(r)?,
-        45 => holds_quarantine(r)?,
-        other => return Err(DecodeError::Unknown { what: "refusal", value: u64::from(other) }),
     })
 }

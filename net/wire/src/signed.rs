@@ -1,6 +1,7 @@
 //! The signature of a grant. It is no part of the values: a server adds it when it encodes a grant, behind the fence, and a
 //! client looks for it there. Where nothing is signed a grant has the same bytes as in version 1.
 
+use palisade_types::layout::{Field, Layout};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{DecodeError, Note, Reader, Signature, Writer};
 
@@ -13,8 +14,25 @@ pub(crate) fn put_signature(w: &mut Writer<'_>, signature: Option<&Signature>) {
     }
 }
 
+/// The last field of a grant. The decoder skips a signature after it, which only [`signature_of`] returns.
+pub(crate) struct BeforeSignature;
+
+impl<'a, T: Field<'a>> Layout<'a, T> for BeforeSignature {
+    #[inline]
+    fn put(self, w: &mut Writer<'_>, value: &T) {
+        value.put(w);
+    }
+
+    #[inline]
+    fn take(self, r: &mut Reader<'a>) -> Result<T, DecodeError> {
+        let value = T::take(r, "grant")?;
+        signature(r)?;
+        Ok(value)
+    }
+}
+
 /// Takes the signature that follows a fence, if one does.
-pub(crate) fn signature(r: &mut Reader<'_>) -> Result<Option<Signature>, DecodeError> {
+fn signature(r: &mut Reader<'_>) -> Result<Option<Signature>, DecodeError> {
     // Fewer bytes are none: whoever ends the body complains.
     if r.remaining() < SIGNATURE_BYTES {
         return Ok(None);

@@ -1,5 +1,9 @@
-//! The properties of every request. A request without a row does not compile, and neither does a row that lacks a
-//! column. `kind.rs` and `properties.rs` turn the table into code, and the latter defines the values of the columns.
+//! The layout and the properties of every request. A request without a row does not compile, and neither does a row that
+//! lacks a field or a column.
+//!
+//! A row begins with the fields in the order of their bytes (see [`mod@palisade_types::layout`]), from which
+//! `request/bytes.rs` derives the encoder and the decoder. `kind.rs` and `properties.rs` turn the columns into code, and
+//! the latter defines their values.
 //!
 //! | Column | Meaning |
 //! |---|---|
@@ -18,27 +22,27 @@ macro_rules! with_requests {
         $consumer! {
             requests {
                 // Sessions.
-                OpenSession { token, .. } = 0x0101 {
+                OpenSession { token, ttl_ms, owner, incarnation } = 0x0101 {
                     wire: 1, cluster: None, sender: Program, session: Opens [], key: None,
                     permission: ToOpen(*token, None), log: Grows,
                 }
-                OpenSessionFor { token, name, .. } = 0x01a0 {
+                OpenSessionFor { name, token, ttl_ms, tags } = 0x01a0 {
                     wire: 6, cluster: Some(V::ACCESS), sender: Program, session: Opens [], key: None,
                     permission: ToOpen(*token, Some(name)), log: Grows,
                 }
-                Attach { session, .. } = 0x0102 {
+                Attach { token, session } = 0x0102 {
                     wire: 1, cluster: None, sender: Program, session: Names [*session], key: None, permission: None,
                     log: None,
                 }
-                AttachMany { sessions } = 0x01a1 {
+                AttachMany { sessions as TOKENS } = 0x01a1 {
                     wire: 6, cluster: None, sender: Program, session: Names sessions.iter().map(|(_, id)| *id),
                     key: None, permission: None, log: None,
                 }
-                Renew { sessions } = 0x0103 {
+                Renew { sessions as SESSIONS } = 0x0103 {
                     wire: 1, cluster: None, sender: Program, session: Names sessions.iter().copied(), key: None,
                     permission: None, log: None,
                 }
-                RenewWithTokens { sessions } = 0x01c1 {
+                RenewWithTokens { sessions as TOKENS } = 0x01c1 {
                     wire: 7, cluster: Some(V::LIMITS), sender: Program,
                     session: Names sessions.iter().map(|(_, id)| *id), key: None, permission: None, log: None,
                 }
@@ -47,50 +51,50 @@ macro_rules! with_requests {
                     log: Frees,
                 }
                 // The request inside is checked in its turn, once the token is known to be good.
-                WithToken { .. } = 0x01c0 {
+                WithToken { token, request as INNER } = 0x01c0 {
                     wire: 7, cluster: Some(V::LIMITS), sender: Program, session: Names [], key: None,
                     permission: None, log: None,
                 }
 
                 // Locks, pools and elections.
-                Acquire { session, ticket, key, resource, .. } = 0x0110 {
+                Acquire { session, ticket, class as LOCK_CLASS, mode, on_death, wait, key, resource } = 0x0110 {
                     wire: 1, cluster: None, sender: Program, session: Uses [*session],
                     key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
-                AcquirePlace { session, ticket, key, resource, .. } = 0x01f2 {
+                AcquirePlace { session, ticket, class as LOCK_CLASS, on_death, wait, size, key, resource } = 0x01f2 {
                     wire: 7, cluster: Some(V::POOLS), sender: Program, session: Uses [*session],
                     key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
-                Campaign { session, ticket, key, .. } = 0x0114 {
+                Campaign { session, ticket, wait, key, value } = 0x0114 {
                     wire: 1, cluster: None, sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Value,
                 }
-                Proclaim { session, ticket, leads, .. } = 0x0115 {
+                Proclaim { session, ticket, leads, value } = 0x0115 {
                     wire: 1, cluster: None, sender: Program, session: Writes [*session], key: None,
                     permission: OfSession(*session, *ticket, Ask::AsHolder(*leads)), log: Value,
                 }
-                Downgrade { session, ticket, holds, .. } = 0x0113 {
+                Downgrade { session, ticket, holds } = 0x0113 {
                     wire: 1, cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: OfSession(*session, *ticket, Ask::AsHolder(*holds)), log: Grows,
                 }
-                Release { session, ticket, .. } = 0x0111 {
+                Release { session, ticket } = 0x0111 {
                     wire: 1, cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),
                 }
                 // A cluster of an earlier version logs it as a plain release.
-                ReleaseOverheld { session, ticket, .. } = 0x01ea {
+                ReleaseOverheld { session, ticket } = 0x01ea {
                     wire: 9, cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),
                 }
-                Cancel { session, ticket, .. } = 0x0112 {
+                Cancel { session, ticket } = 0x0112 {
                     wire: 1, cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),
                 }
-                Await { session, .. } = 0x01c2 {
+                Await { session, tickets as TICKETS } = 0x01c2 {
                     wire: 8, cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: RateOnly, log: None,
                 }
-                ExplainWait { session, .. } = 0x01c9 {
+                ExplainWait { session, ticket, holding } = 0x01c9 {
                     wire: 8, cluster: Some(V::EXPLAINED_WAITS), sender: Program, session: Uses [*session], key: None,
                     permission: RateOnly, log: Grows,
                 }
@@ -101,29 +105,29 @@ macro_rules! with_requests {
                 }
 
                 // Jobs. If a full log refused the end of a successful run, the slot would run again.
-                Once { session, ticket, key, .. } = 0x0193 {
+                Once { session, ticket, wait, tries, key, slot } = 0x0193 {
                     wire: 5, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
-                OnceOnOffer { session, ticket, key, .. } = 0x01f0 {
+                OnceOnOffer { session, ticket, wait, tries, key, slot } = 0x01f0 {
                     wire: 7, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
-                FinishRun { session, holds, .. } = 0x0194 {
+                FinishRun { session, ticket, holds, status } = 0x0194 {
                     wire: 5, cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
                     permission: ToEnd(*session, *holds), log: Ends(*session, *holds),
                 }
-                StopRun { session, holds, .. } = 0x01f1 {
+                StopRun { session, ticket, holds, status } = 0x01f1 {
                     wire: 7, cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
                     permission: ToEnd(*session, *holds), log: Ends(*session, *holds),
                 }
 
                 // Values.
-                Put { session, ticket, key, .. } = 0x0140 {
+                Put { session, ticket, key, value } = 0x0140 {
                     wire: 1, cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Put(key)), log: Value,
                 }
-                Delete { session, ticket, key, .. } = 0x0141 {
+                Delete { session, ticket, key } = 0x0141 {
                     wire: 1, cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Delete(key)), log: Frees,
                 }
@@ -132,17 +136,17 @@ macro_rules! with_requests {
                     key: Written(write.as_ref()),
                     permission: OfSession(*session, *ticket, Ask::Write(write.as_ref())), log: Value,
                 }
-                SetNote { session, ticket, holds, .. } = 0x0190 {
+                SetNote { session, ticket, holds, release, value } = 0x0190 {
                     wire: 5, cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
                     permission: OfSession(*session, *ticket, Ask::AsHolder(*holds)), log: Value,
                 }
 
                 // Operators. A new policy or new limits pass a full log, because they stop a tenant that fills it.
-                Operate { act, .. } = 0x0130 {
+                Operate { by, reason, act } = 0x0130 {
                     wire: 1, cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
                     permission: ToAct(act), log: Act(act),
                 }
-                ResizePool { key, .. } = 0x01f3 {
+                ResizePool { from, to, key } = 0x01f3 {
                     wire: 7, cluster: Some(V::POOLS), sender: Operator, session: Names [], key: One(key),
                     permission: OfCaller(Need::Key(Operate, key)), log: Grows,
                 }
@@ -150,11 +154,11 @@ macro_rules! with_requests {
                     wire: 8, cluster: Some(V::SERVICE), sender: Operator, session: Names [], key: One(&order.key),
                     permission: OfCaller(Need::Key(Operate, &order.key)), log: Grows,
                 }
-                SetAccess { document, .. } = 0x01a2 {
+                SetAccess { if_revision, document } = 0x01a2 {
                     wire: 6, cluster: Some(document.version()), sender: Operator, session: Names [], key: None,
                     permission: ToAdminister(Some(document)), log: Frees,
                 }
-                SetLimits { changes, .. } = 0x01d0 {
+                SetLimits { if_revision, changes } = 0x01d0 {
                     wire: 7, cluster: Some(changes.min_version()), sender: Operator, session: Names [], key: None,
                     permission: ToAdminister(None), log: Frees,
                 }
@@ -164,11 +168,11 @@ macro_rules! with_requests {
                     wire: 1, cluster: None, sender: Operator, session: Names [], key: None,
                     permission: OfCaller(Need::Status), log: None,
                 }
-                Watch { selector, .. } = 0x0150 {
+                Watch { watch, selector, present, cursor } = 0x0150 {
                     wire: 1, cluster: None, sender: Program, session: Names [], key: IfAny(key_of_watch(selector)),
                     permission: OfCaller(need_of_watch(selector)), log: None,
                 }
-                Unwatch { .. } = 0x0151 {
+                Unwatch { watch } = 0x0151 {
                     wire: 1, cluster: None, sender: Program, session: Names [], key: None, permission: None,
                     log: None,
                 }
@@ -176,7 +180,7 @@ macro_rules! with_requests {
                     wire: 7, cluster: None, sender: Program, session: Names [], key: None, permission: None,
                     log: None,
                 }
-                Unreached { .. } = 0x01e1 {
+                Unreached { leader, client } = 0x01e1 {
                     wire: 7, cluster: None, sender: Program, session: Names [], key: None, permission: None,
                     log: None,
                 }
@@ -207,11 +211,11 @@ macro_rules! with_requests {
                     wire: 8, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }
-                ListRuns { key, rows, .. } as ListRuns = 0x0195 {
+                ListRuns { key, before as ZeroIsNone, rows } as ListRuns = 0x0195 {
                     wire: 5, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: Some(*rows),
                 }
-                TakenBy { key, session, .. } as TakenBy = 0x01aa {
+                TakenBy { key, session, epoch } as TakenBy = 0x01aa {
                     wire: 8, sender: Program, sessions: [*session], shards: Key(key),
                     need: Some(Need::Key(Read, key)), rows: None,
                 }
@@ -221,31 +225,31 @@ macro_rules! with_requests {
                 }
 
                 // Lists of keys. They show only the keys that the caller may read.
-                ListLocks { rows, .. } as ListLocks = 0x0121 {
+                ListLocks { after, rows } as ListLocks = 0x0121 {
                     wire: 1, sender: Program, sessions: [], shards: All, need: Some(Need::Some(Read, "")),
                     rows: Some(*rows),
                 }
-                ListValues { prefix, rows, .. } as ListValues = 0x0143 {
+                ListValues { prefix, after, rows } as ListValues = 0x0143 {
                     wire: 1, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
-                ListNotes { prefix, rows, .. } as ListNotes = 0x0192 {
+                ListNotes { prefix, after, rows } as ListNotes = 0x0192 {
                     wire: 5, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
-                ListJobs { prefix, rows, .. } as ListJobs = 0x0196 {
+                ListJobs { prefix, after, rows } as ListJobs = 0x0196 {
                     wire: 5, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
-                ListJobResults { prefix, rows, .. } as ListJobResults = 0x01fa {
+                ListJobResults { failed, prefix, after, rows } as ListJobResults = 0x01fa {
                     wire: 7, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
-                ListPools { prefix, rows, .. } as ListPools = 0x01f5 {
+                ListPools { prefix, after, rows } as ListPools = 0x01f5 {
                     wire: 7, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
-                FindLocks { prefix, rows, .. } as FindLocks = 0x01f9 {
+                FindLocks { state, prefix, rows } as FindLocks = 0x01f9 {
                     wire: 7, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
@@ -253,17 +257,17 @@ macro_rules! with_requests {
                     wire: 8, sender: Program, sessions: [], shards: Prefix(or_all(&search.prefix)),
                     need: Some(Need::Some(Read, or_all(&search.prefix))), rows: Some(search.rows),
                 }
-                ListWaits { also, .. } as ListWaits = 0x01c8 {
+                ListWaits { also, from } as ListWaits = 0x01c8 {
                     wire: 8, sender: Program, sessions: [], shards: Named,
                     need: Some(also.as_ref().map_or(Need::Some(Read, ""), |key| Need::Key(Read, key))), rows: None,
                 }
-                ListResources { rows, .. } as ListResources = 0x0161 {
+                ListResources { conflicts, after, rows } as ListResources = 0x0161 {
                     wire: 1, sender: Program, sessions: [], shards: All, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
 
                 // Sessions. A page of them asks all shards, so that the revisions of all pages are sums of the same shards.
-                ListSessions { rows, .. } as ListSessions = 0x0122 {
+                ListSessions { after as ZeroIsNone, rows } as ListSessions = 0x0122 {
                     wire: 1, sender: Operator, sessions: [], shards: All, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
@@ -271,7 +275,7 @@ macro_rules! with_requests {
                     wire: 7, sender: Program, sessions: [*session], shards: Session(*session),
                     need: Some(Need::All(Read)), rows: None,
                 }
-                SessionActors { sessions } as SessionActors = 0x01a6 {
+                SessionActors { sessions as SESSIONS } as SessionActors = 0x01a6 {
                     wire: 6, sender: Operator, sessions: [], shards: Sessions(sessions), need: Some(Need::All(Read)),
                     rows: Some(sessions.len() as u32),
                 }
@@ -279,7 +283,7 @@ macro_rules! with_requests {
                     wire: 7, sender: Operator, sessions: [*session], shards: Session(*session),
                     need: Some(Need::All(Operate)), rows: None,
                 }
-                PartByToken { .. } as PartByToken = 0x01fd {
+                PartByToken { token } as PartByToken = 0x01fd {
                     wire: 7, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Operate)),
                     rows: None,
                 }
@@ -306,15 +310,15 @@ macro_rules! with_requests {
                 Access {} as Access = 0x01a3 {
                     wire: 6, sender: Operator, sessions: [], shards: Any, need: Some(Need::All(Access)), rows: None,
                 }
-                ListOperatorActs { rows, .. } as ListOperatorActs = 0x0131 {
+                ListOperatorActs { after, rows } as ListOperatorActs = 0x0131 {
                     wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
-                ListActions { rows, .. } as ListActions = 0x01e9 {
+                ListActions { after, rows } as ListActions = 0x01e9 {
                     wire: 9, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
-                Audit { rows, .. } as Audit = 0x01a7 {
+                Audit { after, skip, rows } as Audit = 0x01a7 {
                     wire: 6, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
@@ -323,10 +327,10 @@ macro_rules! with_requests {
                 PlanBackup {} as PlanBackup = 0x0170 {
                     wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
-                ReadSnapshot { .. } as ReadSnapshot = 0x0171 {
+                ReadSnapshot { id, chunk } as ReadSnapshot = 0x0171 {
                     wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
-                ReadBlocks { .. } as ReadBlocks = 0x0172 {
+                ReadBlocks { after, upto } as ReadBlocks = 0x0172 {
                     wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
             }

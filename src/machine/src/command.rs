@@ -1,4 +1,4 @@
-//! The commands of the log. Their bytes are in `bytes.rs`, and their meaning is told in `owned.rs`.
+//! The commands of the log. A new command needs a variant here, and a row for its bytes in `bytes.rs`.
 //!
 //! A command is encoded once, by the leader, into its block. Every replica decodes it again when it
 //! applies it, borrowing the names from the block ([`CommandRef`]), so that an acquire of a known
@@ -8,90 +8,94 @@
 mod bytes;
 mod owned;
 
+use alloc::vec::Vec;
 use core::num::NonZeroU16;
 
 use palisade_types::history::Outage;
-use palisade_types::write::WriteRef;
+use palisade_types::write::{Write, WriteRef};
 use palisade_types::{
-    ActRef, Cause, Class, ClusterVersion, Mode, OnDeath, PoolSize, SessionId, SessionToken, Ticket,
+    ActRef, Cause, Class, ClusterVersion, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, PoolSize,
+    SessionId, SessionToken, Ticket, Value,
 };
 
-pub use owned::Command;
+use owned::{Lend, commands};
 
-/// A [`Command`] whose names are borrowed from its bytes. Those of an acquire are not yet checked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommandRef<'a> {
-    /// See [`Command::OpenSession`].
+// A field has its type in `Command`, and after `as` its type in `CommandRef`, if that differs.
+commands! {
+    /// Opens a session, or finds the live one with this token.
     OpenSession {
         /// Drawn by the client.
         token: SessionToken,
         /// TTL in milliseconds; 0 asks for the default.
         ttl_ms: u32,
         /// Free tag.
-        owner: Option<&'a str>,
+        owner: Option<Name> as Option<&'a str>,
         /// Free tag.
-        incarnation: Option<&'a str>,
+        incarnation: Option<Name> as Option<&'a str>,
     },
-    /// See [`Command::EndSession`].
+    /// Ends a session.
     EndSession {
         session: SessionId,
+        /// Why; never [`Cause::Forgotten`].
         cause: Cause,
-        /// How many of its keys to release in this same entry.
+        /// How many of its keys to release in this same entry; the rest joins the backlog.
         release_now: u32,
+        /// The outage that may have caused an expiry. It is only for the history.
         outage: Option<Outage>,
     },
-    /// See [`Command::Sweep`].
+    /// Releases keys of ended sessions from the backlog.
     Sweep { releases: u32 },
-    /// See [`Command::Acquire`].
+    /// Claims a key.
     Acquire {
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
-        /// What is claimed: a name, or not.
-        key: &'a [u8],
+        /// What is claimed.
+        key: Key as &'a [u8],
         /// What the lock is for.
         class: Class,
-        /// What it protects: a name, or not.
-        resource: Option<&'a [u8]>,
+        /// What it protects; a fenced claim must say.
+        resource: Option<Name> as Option<&'a [u8]>,
         /// Alone, or with others of this mode.
         mode: Mode,
-        /// Whether to stand in the queue.
+        /// Whether to stand in the queue when the key is held.
         wait: bool,
         /// What becomes of the key should the session die with it.
         on_death: OnDeath,
-        /// Whether to put the resource on record.
+        /// Whether to put the resource on record, if the claim is granted or queued. The leader decides, because only it
+        /// knows the resource's shard.
         registers: bool,
     },
-    /// See [`Command::Release`].
+    /// Gives a claim up, whether it holds or waits.
     Release {
         session: SessionId,
         /// The ticket of its acquire.
         ticket: Ticket,
     },
-    /// See [`Command::ReleaseOverheld`].
+    /// A release after the maximum hold time. Only the history tells it from another release.
     ReleaseOverheld { session: SessionId, ticket: Ticket },
-    /// See [`Command::ExpectOffer`].
+    /// Makes the turn of a queued claim an offer, if the claim is for a leadership or has quarantine.
     ExpectOffer { session: SessionId, ticket: Ticket },
-    /// See [`Command::WithdrawOffer`].
+    /// Takes such an offer back, unless it was accepted. The ticket can be used for the same claim again.
     WithdrawOffer { session: SessionId, ticket: Ticket },
-    /// See [`Command::Cancel`].
+    /// Gives a claim up unless it holds.
     Cancel {
         session: SessionId,
         /// The ticket of its acquire.
         ticket: Ticket,
-        /// Its time to wait ran out.
+        /// Its time to wait ran out, rather than its client's patience.
         timeout: bool,
     },
-    /// See [`Command::Operator`].
+    /// An operator acts on another's session or key, and is put on record.
     Operator {
-        by: &'a str,
-        reason: &'a str,
+        by: Name as &'a str,
+        reason: Name as &'a str,
         /// What is to be done.
-        act: ActRef<'a>,
-        /// How many keys to release in this same entry.
+        act: OperatorAct as ActRef<'a>,
+        /// Where a session is ended: how many of its keys to release in this same entry.
         release_now: u32,
     },
-    /// See [`Command::Downgrade`].
+    /// Turns an exclusive grant into a shared one, as a new grant under a new ticket.
     Downgrade {
         session: SessionId,
         /// The ticket that takes over the claim.
@@ -99,19 +103,19 @@ pub enum CommandRef<'a> {
         /// The ticket that holds it.
         holds: Ticket,
     },
-    /// See [`Command::Campaign`].
+    /// Claims an election, with a value.
     Campaign {
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
-        /// The election: a name, or not.
-        key: &'a [u8],
-        /// What observers are shown.
-        value: &'a [u8],
-        /// Whether to stand in the queue.
+        /// The election.
+        key: Key as &'a [u8],
+        /// What observers are shown once the campaign has won.
+        value: Value as &'a [u8],
+        /// Whether to stand in the queue when somebody leads.
         wait: bool,
     },
-    /// See [`Command::Proclaim`].
+    /// Changes the value of a leader.
     Proclaim {
         session: SessionId,
         /// The number of this command.
@@ -119,49 +123,47 @@ pub enum CommandRef<'a> {
         /// The ticket of the campaign that won.
         leads: Ticket,
         /// The new value.
-        value: &'a [u8],
+        value: Value as &'a [u8],
     },
-    /// See [`Command::Put`].
+    /// Gives an ephemeral key of the session a value.
     Put {
         session: SessionId,
         /// The number of the command.
         ticket: Ticket,
-        key: &'a str,
-        /// Its bytes.
-        value: &'a [u8],
+        key: Key as &'a str,
+        /// At most [`palisade_types::limits::VALUE_BYTES_MAX`] bytes.
+        value: Value as &'a [u8],
     },
-    /// See [`Command::Delete`].
+    /// Removes an ephemeral key of the session.
     Delete {
         session: SessionId,
         /// The number of the command.
         ticket: Ticket,
-        key: &'a str,
+        key: Key as &'a str,
     },
-    /// See [`Command::Write`].
-    Write { session: SessionId, ticket: Ticket, write: WriteRef<'a> },
-    /// See [`Command::ClaimResource`].
+    /// Puts a key's claim to a resource on record, or makes it the newest.
     ClaimResource {
         /// What is protected.
-        resource: &'a str,
+        resource: Name as &'a str,
         /// By which lock.
-        key: &'a str,
+        key: Key as &'a str,
     },
-    /// See [`Command::RaiseVersion`].
+    /// Raises the version of the cluster: commands and semantics up to it may be used from the next command on.
     RaiseVersion {
-        /// To this one: known to this build, or not.
+        /// To this one, which this build may not know. A lower one than the present changes nothing.
         version: ClusterVersion,
     },
-    /// See [`Command::Heard`].
+    /// Says that sessions were heard under the present leadership, which may acknowledge their renewals from here on.
     Heard {
-        /// The revisions at which they were opened.
-        sessions: &'a [[u8; 8]],
+        /// The revisions at which they were opened, each as its bytes, at most [`crate::HEARD_MAX`]. None: all that live.
+        sessions: Vec<[u8; 8]> as &'a [[u8; 8]],
     },
-    /// See [`Command::Leaderships`].
+    /// Says how long ago leaderships began, at least; those that are not named are forgotten.
     Leaderships {
-        /// Each with its age.
-        began: &'a [[u8; 16]],
+        /// Each as [`crate::Leadership::to_bytes`] has it, in order, at most [`crate::LEADERSHIPS_MAX`].
+        began: Vec<[u8; 16]> as &'a [[u8; 16]],
     },
-    /// See [`Command::SetNote`].
+    /// Writes the note of a key that the session holds exclusively.
     SetNote {
         session: SessionId,
         /// The number of this command.
@@ -169,18 +171,18 @@ pub enum CommandRef<'a> {
         /// The ticket of the grant.
         holds: Ticket,
         /// The note. No bytes remove it.
-        value: &'a [u8],
+        value: Value as &'a [u8],
         /// Whether to release the key in the same step.
         release: bool,
     },
-    /// See [`Command::Once`].
+    /// Claims the key of a job, to run a slot.
     Once {
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
         /// The job.
-        key: &'a str,
-        slot: &'a str,
+        key: Key as &'a str,
+        slot: Name as &'a str,
         /// The slot runs only if it has had fewer tries than this.
         tries: NonZeroU16,
         /// Whether to stand in the queue while the job runs.
@@ -188,7 +190,7 @@ pub enum CommandRef<'a> {
         /// A grant from the queue is only an offer, which a repetition of this command takes.
         on_offer: bool,
     },
-    /// See [`Command::FinishRun`].
+    /// Records the result of a run, and releases the key of its job.
     FinishRun {
         session: SessionId,
         /// The number of this command.
@@ -200,34 +202,67 @@ pub enum CommandRef<'a> {
         /// It was told to stop from outside.
         stopped: bool,
     },
-    /// See [`Command::AcquirePlace`].
+    /// Claims any free place of a pool.
     AcquirePlace {
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
         /// The pool.
-        key: &'a str,
+        key: Key as &'a str,
         /// What the lock is for.
         class: Class,
-        /// What it protects.
-        resource: Option<&'a str>,
-        /// That of a new pool.
+        /// What it protects; a fenced claim must say.
+        resource: Option<Name> as Option<&'a str>,
+        /// That of a new pool. One that exists keeps its own.
         size: PoolSize,
-        /// Whether to stand in the queue.
+        /// Whether to stand in the queue when no place is free.
         wait: bool,
         /// What becomes of the place should the session die with it.
         on_death: OnDeath,
     },
-    /// See [`Command::PinResource`].
-    PinResource { resource: &'a str, key: &'a str, pinned: bool },
-    /// See [`Command::Date`].
+    /// Changes keys together, if all guards are true.
+    Write { session: SessionId, ticket: Ticket, write: Write as WriteRef<'a> },
+    /// Keeps the claim of a key to a resource on record because the key is held, or ends that. It has no answer.
+    PinResource { resource: Name as &'a str, key: Key as &'a str, pinned: bool },
+    /// Says what the leader's wall clock shows. It dates records, and decides nothing.
     Date {
         /// Since 1970.
         ms: u64,
     },
-    /// See [`Command::Named`].
+    /// A command that names its caller.
     Named {
-        /// Not yet checked.
-        bytes: &'a [u8],
+        /// See [`crate::Named`]. A [`CommandRef`] has not checked these bytes yet.
+        bytes: Vec<u8> as &'a [u8],
     },
+}
+
+impl Command {
+    /// No command has more bytes than this, not counting a caller that it names.
+    pub const BYTES_MAX: usize = bytes::WRITE_BYTES_MAX;
+    /// No command but those that carry a value, and those of roll calls, has more bytes than this.
+    pub const PLAIN_BYTES_MAX: usize = bytes::OPERATOR_BYTES_MAX;
+    /// No command of a roll call has more bytes than this.
+    pub const ROLL_BYTES_MAX: usize = bytes::ROLL_BYTES_MAX;
+
+    /// Appends the bytes of the command.
+    ///
+    /// # Panics
+    /// On [`Cause::Forgotten`]: nothing ever ends for that reason; and on the causes that are
+    /// operators', whose command is another.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        self.as_ref().encode(out);
+    }
+
+    /// The command of these bytes.
+    ///
+    /// # Errors
+    /// When they are not exactly one command.
+    pub fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
+        CommandRef::decode(bytes)?.to_command()
+    }
+
+    /// The version that a command raises the cluster to, if it is one that does, whatever build knows it.
+    pub fn raises_to(bytes: &[u8]) -> Option<ClusterVersion> {
+        bytes::raises_to(bytes)
+    }
 }

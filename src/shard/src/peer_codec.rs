@@ -11,10 +11,11 @@ use palisade_raft::{
     VoteReply,
 };
 use palisade_types::block::{Block, BlockError};
+use palisade_types::layout::{Custom, Field, Implied, Present, Usual, Variants};
 use palisade_types::overview::Overview;
 use palisade_types::time::nanos;
 use palisade_types::{
-    DecodeError, LogIndex, NodeId, Reader, SNAPSHOT_CHUNK_MAX, ShardId, SnapshotId, Term, Writer,
+    DecodeError, LogIndex, NodeId, Reader, SNAPSHOT_CHUNK_MAX, ShardId, SnapshotId, Term, Writer, variants,
 };
 
 use crate::input::Input;
@@ -22,30 +23,44 @@ use crate::replica::agreement::{Compared, StateReport};
 use crate::replica::fitness::{Fact, Profile};
 use crate::replica::reports::HealthReport;
 
-const PRE_VOTE: u8 = 1;
-const PRE_VOTE_REPLY: u8 = 2;
-const VOTE: u8 = 3;
-const VOTE_REPLY: u8 = 4;
+struct RaftMessages;
+
+variants! {
+    impl RaftMessages for Message: u8, "peer message kind" {
+        1 => PreVote(PreVote { term, last_term, last_index }),
+        2 => PreVoteReply(PreVoteReply { term, asked, granted as BOOLEAN }),
+        3 => Vote(Vote { term, last_term, last_index, invited as BOOLEAN }),
+        4 => VoteReply(VoteReply { term, granted as BOOLEAN }),
+        8 => ReadIndex(ReadIndex { term, ask as ASK }),
+        9 => ReadIndexReply(ReadIndexReply { term, ask as ASK, index as Present }) if index.is_some(),
+        10 => ReadIndexReply(ReadIndexReply { term, ask as ASK, index as Implied(None) }),
+        12 => SnapshotReply(SnapshotReply { term, round, id, have }),
+        16 => TimeoutNow(TimeoutNow { term, last_index }),
+        25 => Mended(Mended { term, start, index }),
+        26 => Doubt(Doubt { start, term, index }),
+        27 => DoubtReply(DoubtReply { start, holds as BOOLEAN }),
+    }
+    // These share the bytes of their frame, or have a kind for each protocol version.
+    except Append, AppendReply, Snapshot, Mending;
+}
+
+const BOOLEAN: Usual = Usual("boolean");
+const ASK: Custom<AskId> =
+    Custom(|w, ask| (ask.boot, ask.count).put(w), |r| Ok(AskId { boot: r.u64()?, count: r.u64()? }));
+
+// The kinds that have no row.
 const APPEND: u8 = 5;
 const APPEND_ACCEPTED: u8 = 6;
 const APPEND_REJECTED: u8 = 7;
-const READ_INDEX: u8 = 8;
-const READ_INDEX_GIVEN: u8 = 9;
-const READ_INDEX_REFUSED: u8 = 10;
 const SNAPSHOT: u8 = 11;
-const SNAPSHOT_REPLY: u8 = 12;
 // The kinds 5 to 7 as version 7 of the protocol has them.
 const APPEND_7: u8 = 13;
 const APPEND_ACCEPTED_7: u8 = 14;
 const APPEND_REJECTED_7: u8 = 15;
-const TIMEOUT_NOW: u8 = 16;
 // The kinds 14 and 15 from a node that has watchers.
 const APPEND_ACCEPTED_WATCHED: u8 = 17;
 const APPEND_REJECTED_WATCHED: u8 = 18;
 const MENDING: u8 = 24;
-const MENDED: u8 = 25;
-const DOUBT: u8 = 26;
-const DOUBT_REPLY: u8 = 27;
 const REPORT: u8 = 32;
 const DATE: u8 = 33;
 const OVERVIEW: u8 = 34;
@@ -83,39 +98,8 @@ pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>
     let mut w = Writer(out);
     w.u32(shard.0);
     match message {
-        Message::PreVote(m) => {
-            w.u8(PRE_VOTE);
-            position(&mut w, m.term, m.last_term, m.last_index);
-        }
-        Message::PreVoteReply(m) => {
-            w.u8(PRE_VOTE_REPLY);
-            w.u64(m.term.0);
-            w.u64(m.asked.0);
-            w.bool(m.granted);
-        }
-        Message::Vote(m) => {
-            w.u8(VOTE);
-            position(&mut w, m.term, m.last_term, m.last_index);
-            w.bool(m.invited);
-        }
-        Message::VoteReply(m) => {
-            w.u8(VOTE_REPLY);
-            w.u64(m.term.0);
-            w.bool(m.granted);
-        }
         Message::Append(m) => encode_append(&mut w, m, version >= VERSION_CONDITION),
         Message::AppendReply(m) => encode_append_reply(&mut w, m, version),
-        Message::ReadIndex(m) => {
-            w.u8(READ_INDEX);
-            put_ask(&mut w, m.term, m.ask);
-        }
-        Message::ReadIndexReply(m) => {
-            w.u8(if m.index.is_some() { READ_INDEX_GIVEN } else { READ_INDEX_REFUSED });
-            put_ask(&mut w, m.term, m.ask);
-            if let Some(index) = m.index {
-                w.u64(index.0);
-            }
-        }
         Message::Snapshot(m) => {
             w.u8(SNAPSHOT);
             w.u64(m.term.0);
@@ -124,59 +108,24 @@ pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>
             w.u32(m.chunk);
             w.bytes(&m.data);
         }
-        Message::SnapshotReply(m) => {
-            w.u8(SNAPSHOT_REPLY);
-            w.u64(m.term.0);
-            w.u64(m.round);
-            m.id.encode(&mut w);
-            w.u32(m.have);
-        }
-        Message::TimeoutNow(m) => {
-            w.u8(TIMEOUT_NOW);
-            w.u64(m.term.0);
-            w.u64(m.last_index.0);
-        }
         Message::Mending(m) => {
             w.u8(MENDING);
             w.u64(m.start);
             encode_append_reply(&mut w, &m.reply, version);
         }
-        Message::Mended(m) => {
-            w.u8(MENDED);
-            w.u64(m.term.0);
-            w.u64(m.start);
-            w.u64(m.index.0);
-        }
-        Message::Doubt(m) => {
-            w.u8(DOUBT);
-            w.u64(m.start);
-            w.u64(m.term.0);
-            w.u64(m.index.0);
-        }
-        Message::DoubtReply(m) => {
-            w.u8(DOUBT_REPLY);
-            w.u64(m.start);
-            w.bool(m.holds);
+        _ => {
+            w.u8(RaftMessages.tag(message));
+            RaftMessages.put_fields(&mut w, message);
         }
     }
-}
-
-fn position(w: &mut Writer<'_>, term: Term, last_term: Term, last_index: LogIndex) {
-    w.u64(term.0);
-    w.u64(last_term.0);
-    w.u64(last_index.0);
-}
-
-fn put_ask(w: &mut Writer<'_>, term: Term, ask: AskId) {
-    w.u64(term.0);
-    w.u64(ask.boot);
-    w.u64(ask.count);
 }
 
 fn encode_append(w: &mut Writer<'_>, m: &Append, is_7: bool) {
     let promise = m.promise.filter(|_| is_7);
     w.u8(if promise.is_some() { APPEND_7 } else { APPEND });
-    position(w, m.term, m.prev_term, m.prev_index);
+    w.u64(m.term.0);
+    w.u64(m.prev_term.0);
+    w.u64(m.prev_index.0);
     w.u64(m.commit.0);
     w.u64(m.round);
     if let Some(promise) = promise {
@@ -254,7 +203,7 @@ pub fn encode_health(shard: ShardId, report: &HealthReport, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
     w.u8(HEALTH);
-    report.encode(&mut w);
+    report.put(&mut w);
 }
 
 /// Appends how this node is configured. Only for a peer that speaks [`palisade_wire::VERSION_SETTINGS`].
@@ -294,7 +243,7 @@ pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), Pee
     } else if kind == SETTINGS {
         Input::Fact(Fact::Settings { from, profile: decode_profile(&mut r)? })
     } else if kind == HEALTH {
-        Input::Health { from, report: HealthReport::decode(&mut r)?.into() }
+        Input::Health { from, report: Field::take(&mut r, "report")? }
     } else if kind == OVERVIEW_WITH_PROBLEMS {
         Input::Overview(palisade_wire::overview_with_problems(&mut r)?.into())
     } else if kind == OVERVIEW {
@@ -316,20 +265,6 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
     let shard = ShardId(r.u32()?);
     let kind = r.u8()?;
     let message = match kind {
-        PRE_VOTE => {
-            let (term, last_term, last_index) = read_position(&mut r)?;
-            Message::PreVote(PreVote { term, last_term, last_index })
-        }
-        PRE_VOTE_REPLY => Message::PreVoteReply(PreVoteReply {
-            term: Term(r.u64()?),
-            asked: Term(r.u64()?),
-            granted: r.bool("boolean")?,
-        }),
-        VOTE => {
-            let (term, last_term, last_index) = read_position(&mut r)?;
-            Message::Vote(Vote { term, last_term, last_index, invited: r.bool("boolean")? })
-        }
-        VOTE_REPLY => Message::VoteReply(VoteReply { term: Term(r.u64()?), granted: r.bool("boolean")? }),
         APPEND | APPEND_7 => return Ok((shard, Message::Append(decode_append(kind, shard, bytes, r)?))),
         APPEND_ACCEPTED
         | APPEND_REJECTED
@@ -341,36 +276,8 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
             let (start, kind) = (r.u64()?, r.u8()?);
             Message::Mending(Mending { start, reply: decode_append_reply(kind, &mut r)? })
         }
-        MENDED => {
-            Message::Mended(Mended { term: Term(r.u64()?), start: r.u64()?, index: LogIndex(r.u64()?) })
-        }
-        DOUBT => Message::Doubt(Doubt { start: r.u64()?, term: Term(r.u64()?), index: LogIndex(r.u64()?) }),
-        DOUBT_REPLY => Message::DoubtReply(DoubtReply { start: r.u64()?, holds: r.bool("boolean")? }),
-        READ_INDEX => {
-            let (term, ask) = read_ask(&mut r)?;
-            Message::ReadIndex(ReadIndex { term, ask })
-        }
-        READ_INDEX_GIVEN | READ_INDEX_REFUSED => {
-            let (term, ask) = read_ask(&mut r)?;
-            let index = if kind == READ_INDEX_GIVEN { Some(LogIndex(r.u64()?)) } else { None };
-            Message::ReadIndexReply(ReadIndexReply { term, ask, index })
-        }
         SNAPSHOT => Message::Snapshot(decode_snapshot(bytes, &mut r)?),
-        SNAPSHOT_REPLY => {
-            let (term, round) = (Term(r.u64()?), r.u64()?);
-            Message::SnapshotReply(SnapshotReply {
-                term,
-                round,
-                id: SnapshotId::decode(&mut r)?,
-                have: r.u32()?,
-            })
-        }
-        TIMEOUT_NOW => {
-            Message::TimeoutNow(TimeoutNow { term: Term(r.u64()?), last_index: LogIndex(r.u64()?) })
-        }
-        other => {
-            return Err(DecodeError::Unknown { what: "peer message kind", value: u64::from(other) }.into());
-        }
+        _ => RaftMessages.take_fields(kind, &mut r)?,
     };
     r.finish()?;
     Ok((shard, message))
@@ -397,14 +304,6 @@ fn decode_append_reply(kind: u8, r: &mut Reader<'_>) -> Result<AppendReply, Deco
     Ok(AppendReply { term, round, condition, result })
 }
 
-fn read_position(r: &mut Reader<'_>) -> Result<(Term, Term, LogIndex), DecodeError> {
-    Ok((Term(r.u64()?), Term(r.u64()?), LogIndex(r.u64()?)))
-}
-
-fn read_ask(r: &mut Reader<'_>) -> Result<(Term, AskId), DecodeError> {
-    Ok((Term(r.u64()?), AskId { boot: r.u64()?, count: r.u64()? }))
-}
-
 fn decode_snapshot(bytes: &Bytes, r: &mut Reader<'_>) -> Result<Snapshot, DecodeError> {
     let (term, round) = (Term(r.u64()?), r.u64()?);
     let (id, chunk) = (SnapshotId::decode(r)?, r.u32()?);
@@ -418,7 +317,7 @@ fn decode_append(
     bytes: &Bytes,
     mut r: Reader<'_>,
 ) -> Result<Append, PeerCodecError> {
-    let (term, prev_term, prev_index) = read_position(&mut r)?;
+    let (term, prev_term, prev_index) = (Term(r.u64()?), Term(r.u64()?), LogIndex(r.u64()?));
     let (commit, round) = (LogIndex(r.u64()?), r.u64()?);
     let (leader_commit, promise) = match kind {
         APPEND_7 => (LogIndex(r.u64()?), Some(Duration::from_nanos(r.u64()?))),

@@ -8,14 +8,11 @@
 //! ```
 
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{AccessReport, Bounds, DOCUMENT_BYTES_MAX, Document, Limit, Rule, Verb};
-use crate::api::caller::Caller;
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::LogIndex;
-use crate::changes::audit::Actor;
+use crate::layout;
 
 /// A count that does not fit belongs to a document that is refused for its size.
 fn put_list<T>(w: &mut Writer<'_>, items: &[T], put: impl Fn(&mut Writer<'_>, &T)) {
@@ -96,24 +93,6 @@ impl Document {
     }
 }
 
-impl AccessReport {
-    /// Appends the report.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        self.caller.encode(w);
-        w.u64(self.revision.0);
-        w.optional(self.document.as_ref(), |w, (document, by)| {
-            document.encode(w);
-            by.encode(w);
-        });
-    }
-
-    /// Reads a report.
-    ///
-    /// # Errors
-    /// When the bytes do not begin with one.
-    pub fn decode(r: &mut Reader<'_>) -> Result<AccessReport, DecodeError> {
-        let (caller, revision) = (Caller::decode(r)?, LogIndex(r.u64()?));
-        let document = r.optional(|r| Ok((Arc::new(Document::decode(r)?), Actor::decode(r)?)))?;
-        Ok(AccessReport { caller, revision, document })
-    }
+layout! {
+    pub struct AccessReport { caller, revision, document }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod bad_request;
 pub mod caller;
 pub mod findings;
+mod layouts;
 pub mod refusal;
 pub mod reply;
 pub(crate) mod rows;

@@ -4,6 +4,7 @@ pub mod address;
 pub mod codec;
 pub mod hash;
 pub mod ids;
+pub mod layout;
 pub mod lease_clock;
 pub mod name;
 pub mod random;

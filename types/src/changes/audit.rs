@@ -9,6 +9,7 @@ use crate::base::ids::{Epoch, LogIndex, SessionId, ShardId};
 use crate::base::name::{Key, NAME_BYTES_MAX, Name, NameError};
 use crate::changes::event::AnyEvent;
 use crate::changes::happened::Happened;
+use crate::layout;
 
 /// Begins the actor behind an encoded event. No event has this kind.
 const ACTOR_FOLLOWS: u8 = 0xff;
@@ -33,20 +34,6 @@ impl Actor {
         Actor { name: caller.name().clone(), from: caller.address().cloned() }
     }
 
-    /// Appends the actor.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.name(&self.name);
-        w.opt_name(self.from.as_deref());
-    }
-
-    /// Reads an actor.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<Actor, DecodeError> {
-        Ok(Actor { name: r.name()?, from: r.opt_name()? })
-    }
-
     /// The encoded actor, in the form that follows each event of the actor's session.
     pub fn trailer(&self) -> Vec<u8> {
         let mut bytes = Vec::from([ACTOR_FOLLOWS]);
@@ -58,6 +45,10 @@ impl Actor {
     pub(crate) fn follows(r: &mut Reader<'_>) -> bool {
         r.rest().first() == Some(&ACTOR_FOLLOWS) && r.u8().is_ok()
     }
+}
+
+layout! {
+    pub struct Actor { name, from }
 }
 
 /// One entry in the audit log. Entries never contain values or notes.

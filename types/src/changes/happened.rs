@@ -8,9 +8,10 @@ use core::fmt;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::{Epoch, LogIndex};
+use crate::base::layout::Variants;
 use crate::base::value::Value;
-use crate::capacity::limits::VALUE_BYTES_MAX;
 use crate::locks::cause::{Cause, TransitionKind};
+use crate::variants;
 
 const HELD: u8 = 1;
 const FREE: u8 = 2;
@@ -231,105 +232,41 @@ impl Happened {
     }
 
     pub(crate) fn kind(&self) -> u8 {
-        match self {
-            Happened::Held { .. } => HELD,
-            Happened::Free { .. } => FREE,
-            Happened::Granted { .. } => GRANTED,
-            Happened::Released { .. } => RELEASED,
-            Happened::Retired { .. } => RETIRED,
-            Happened::SessionLives { .. } => SESSION_LIVES,
-            Happened::SessionOpened { .. } => SESSION_OPENED,
-            Happened::SessionEnded { .. } => SESSION_ENDED,
-            Happened::Leads { .. } => LEADS,
-            Happened::Elected { .. } => ELECTED,
-            Happened::Proclaimed { .. } => PROCLAIMED,
-            Happened::Stands { .. } => STANDS,
-            Happened::Put { .. } => PUT,
-            Happened::Deleted => DELETED,
-            Happened::Vanished { .. } => VANISHED,
-        }
+        Kinds.tag(self)
     }
 
     /// Appends what its kind carries.
     pub(crate) fn encode(&self, w: &mut Writer<'_>) {
-        match self {
-            Happened::Held { epoch, barrier, ending } => {
-                w.u64(epoch.0);
-                w.u64(barrier.0);
-                w.bool(*ending);
-            }
-            Happened::Granted { epoch, barrier } => {
-                w.u64(epoch.0);
-                w.u64(barrier.0);
-            }
-            Happened::Free { epoch } | Happened::Retired { epoch } => w.u64(epoch.0),
-            Happened::Released { epoch, barrier, how } => {
-                w.u64(epoch.0);
-                w.u64(barrier.0);
-                how.encode(w);
-            }
-            Happened::SessionLives { ttl_ms } | Happened::SessionOpened { ttl_ms } => w.u32(*ttl_ms),
-            Happened::SessionEnded { cause } | Happened::Vanished { cause } => cause.encode(w),
-            Happened::Leads { epoch, ending, value } => {
-                w.u64(epoch.0);
-                w.bool(*ending);
-                w.bytes(value);
-            }
-            Happened::Elected { epoch, value } | Happened::Proclaimed { epoch, value } => {
-                w.u64(epoch.0);
-                w.bytes(value);
-            }
-            Happened::Stands { created, modified, ending, value } => {
-                w.u64(created.0);
-                w.u64(modified.0);
-                w.bool(*ending);
-                w.bytes(value);
-            }
-            Happened::Put { created, value } => {
-                w.u64(created.0);
-                w.bytes(value);
-            }
-            Happened::Deleted => {}
-        }
+        Kinds.put_fields(w, self);
     }
 
     /// Reads what a kind carries.
     pub(crate) fn decode(kind: u8, r: &mut Reader<'_>) -> Result<Happened, DecodeError> {
-        Ok(match kind {
-            HELD => {
-                let (epoch, barrier) = (Epoch(r.u64()?), Epoch(r.u64()?));
-                Happened::Held { epoch, barrier, ending: r.bool("ending")? }
-            }
-            FREE => Happened::Free { epoch: Epoch(r.u64()?) },
-            GRANTED => Happened::Granted { epoch: Epoch(r.u64()?), barrier: Epoch(r.u64()?) },
-            RELEASED => {
-                let (epoch, barrier) = (Epoch(r.u64()?), Epoch(r.u64()?));
-                Happened::Released { epoch, barrier, how: TransitionKind::decode(r)? }
-            }
-            RETIRED => Happened::Retired { epoch: Epoch(r.u64()?) },
-            SESSION_LIVES => Happened::SessionLives { ttl_ms: r.u32()? },
-            SESSION_OPENED => Happened::SessionOpened { ttl_ms: r.u32()? },
-            SESSION_ENDED => Happened::SessionEnded { cause: Cause::decode(r)? },
-            LEADS => {
-                let (epoch, ending) = (Epoch(r.u64()?), r.bool("ending")?);
-                Happened::Leads { epoch, ending, value: value(r)? }
-            }
-            ELECTED => Happened::Elected { epoch: Epoch(r.u64()?), value: value(r)? },
-            PROCLAIMED => Happened::Proclaimed { epoch: Epoch(r.u64()?), value: value(r)? },
-            STANDS => {
-                let (created, modified) = (LogIndex(r.u64()?), LogIndex(r.u64()?));
-                Happened::Stands { created, modified, ending: r.bool("ending")?, value: value(r)? }
-            }
-            PUT => Happened::Put { created: LogIndex(r.u64()?), value: value(r)? },
-            DELETED => Happened::Deleted,
-            VANISHED => Happened::Vanished { cause: Cause::decode(r)? },
-            other => return Err(DecodeError::Unknown { what: "event", value: other.into() }),
-        })
+        Kinds.take_fields(kind, r)
     }
 }
 
-fn value(r: &mut Reader<'_>) -> Result<Value, DecodeError> {
-    Ok(Value::from(r.bytes("value", VALUE_BYTES_MAX)?))
+/// An event stores the kind before its common fields, and these fields after them.
+struct Kinds;
+
+variants! {
+    impl Kinds for Happened: u8, "event" {
+        HELD => Held { epoch, barrier, ending },
+        FREE => Free { epoch },
+        GRANTED => Granted { epoch, barrier },
+        RELEASED => Released { epoch, barrier, how },
+        RETIRED => Retired { epoch },
+        SESSION_LIVES => SessionLives { ttl_ms },
+        SESSION_OPENED => SessionOpened { ttl_ms },
+        SESSION_ENDED => SessionEnded { cause },
+        LEADS => Leads { epoch, ending, value },
+        ELECTED => Elected { epoch, value },
+        PROCLAIMED => Proclaimed { epoch, value },
+        STANDS => Stands { created, modified, ending, value },
+        PUT => Put { created, value },
+        DELETED => Deleted,
+        VANISHED => Vanished { cause },
+    }
 }
 
 impl fmt::Display for Happened {

@@ -1,7 +1,9 @@
 //! What the history says about a grant beyond who held it and when. An ordinary grant has none of it, and pays no byte.
 
 use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::layout::Field;
 use crate::base::name::Name;
+use crate::layout;
 use crate::locks::cause::Cause;
 use crate::locks::once::RunState;
 
@@ -76,35 +78,27 @@ impl TenureDetails {
     /// Appends the fields that the flags announce.
     pub(crate) fn encode(&self, w: &mut Writer<'_>) {
         if let Some(run) = &self.run {
-            w.name(&run.slot);
-            w.u16(run.state.number());
+            run.put(w);
         }
         if let Some(quarantine) = self.quarantine {
-            quarantine.cause.encode(w);
-            w.optional(quarantine.since_ms, Writer::u64);
+            quarantine.put(w);
         }
         if let Some(outage) = self.outage {
-            w.u64(outage.from_ms);
-            w.u64(outage.until_ms);
+            outage.put(w);
         }
     }
 
     pub(crate) fn decode(flags: u8, r: &mut Reader<'_>) -> Result<TenureDetails, DecodeError> {
         let has = |bit| flags & bit != 0;
         let (is_election, is_overheld) = (has(flag::ELECTION), has(flag::OVERHELD));
-        let mut details = TenureDetails { is_election, is_overheld, ..TenureDetails::default() };
-        if has(flag::RUN) {
-            let (slot, number) = (r.name()?, r.u16()?);
-            let unknown = DecodeError::Unknown { what: "state of a run", value: number.into() };
-            details.run = Some(TenureRun { slot, state: RunState::of_number(number).ok_or(unknown)? });
-        }
-        if has(flag::QUARANTINE) {
-            details.quarantine =
-                Some(Quarantine { cause: Cause::decode(r)?, since_ms: r.optional(Reader::u64)? });
-        }
-        if has(flag::OUTAGE) {
-            details.outage = Some(Outage { from_ms: r.u64()?, until_ms: r.u64()? });
-        }
-        Ok(details)
+        let run = has(flag::RUN).then(|| Field::take(r, "run")).transpose()?;
+        let quarantine = has(flag::QUARANTINE).then(|| Field::take(r, "quarantine")).transpose()?;
+        let outage = has(flag::OUTAGE).then(|| Field::take(r, "outage")).transpose()?;
+        Ok(TenureDetails { is_election, is_overheld, run, quarantine, outage })
     }
+}
+
+layout! {
+    struct TenureRun { slot, state }
+    struct Quarantine { cause, since_ms }
 }

@@ -8,6 +8,7 @@ use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::hash::hash128;
 use crate::base::ids::{ClusterId, Incarnation, LogIndex, ShardId};
 use crate::base::name::{Key, Name, NameError};
+use crate::layout;
 
 /// The longest cursor, in bytes.
 pub const CURSOR_BYTES_MAX: usize = 1 + 8 + 2 + CURSOR_SHARDS_MAX * 12;
@@ -45,33 +46,14 @@ impl Selector {
     pub fn prefix(prefix: &str) -> Result<Selector, NameError> {
         if prefix.is_empty() { Ok(Selector::Keys) } else { Ok(Selector::Prefix(Name::new(prefix)?)) }
     }
+}
 
-    /// Appends the selector.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        let (kind, name) = match self {
-            Selector::Key(key) => (1, Some(key)),
-            Selector::Prefix(prefix) => (2, Some(prefix)),
-            Selector::Keys => (3, None),
-            Selector::Sessions => (4, None),
-        };
-        w.u8(kind);
-        if let Some(name) = name {
-            w.name(name);
-        }
-    }
-
-    /// Reads a selector.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<Selector, DecodeError> {
-        Ok(match r.u8()? {
-            1 => Selector::Key(r.name()?),
-            2 => Selector::Prefix(r.name()?),
-            3 => Selector::Keys,
-            4 => Selector::Sessions,
-            other => return Err(DecodeError::Unknown { what: "selector", value: other.into() }),
-        })
+layout! {
+    pub enum Selector: u8, "selector" {
+        1 => Key(key),
+        2 => Prefix(prefix),
+        3 => Keys,
+        4 => Sessions,
     }
 }
 

@@ -1,9 +1,9 @@
 //! All that is on record of what operators did: their acts on sessions, keys and members, and pauses and drains.
 
-use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::LogIndex;
 use crate::base::name::{Key, Name};
 use crate::cluster::operator::{OperatorAct, OperatorRow};
+use crate::layout;
 
 /// What an operator did.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,39 +72,10 @@ impl From<OperatorRow> for ActionRow {
     }
 }
 
-impl ActionRow {
-    /// Appends the row.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.u64(self.revision.0);
-        w.u64(self.ago_ms);
-        w.name(&self.by);
-        w.name(&self.reason);
-        w.bool(self.action.act().is_none());
-        match &self.action {
-            Action::Act(act) => act.as_ref().encode(w),
-            Action::Service { key, place, in_service } => {
-                w.name(key);
-                w.optional(*place, Writer::u16);
-                w.bool(*in_service);
-            }
-        }
-    }
-
-    /// Reads a row.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<ActionRow, DecodeError> {
-        let (revision, ago_ms, by, reason) = (LogIndex(r.u64()?), r.u64()?, r.name()?, r.name()?);
-        let action = if r.bool("is_service")? {
-            Action::Service {
-                key: r.name()?,
-                place: r.optional(Reader::u16)?,
-                in_service: r.bool("in_service")?,
-            }
-        } else {
-            Action::Act(OperatorAct::decode(r)?)
-        };
-        Ok(ActionRow { revision, action, by, reason, ago_ms })
+layout! {
+    pub struct ActionRow { revision, ago_ms, by, reason, action }
+    enum Action: bool, "is_service" {
+        false => Act(act),
+        true => Service { key, place, in_service },
     }
 }

@@ -8,6 +8,7 @@ use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::{ClusterId, Incarnation, NodeId};
 use crate::base::name::Name;
 use crate::capacity::limits::ClusterLimits;
+use crate::layout;
 
 /// The most members, learners included, also while a change is under way.
 pub const MEMBERS_MAX: usize = 31;
@@ -60,30 +61,9 @@ pub struct MemberRecord {
     pub suffrage: Suffrage,
 }
 
-impl MemberRecord {
-    /// Appends the fields.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.u32(self.node.0);
-        w.u128(self.incarnation.0);
-        w.u8(self.suffrage as u8);
-        w.name(&self.address);
-    }
-
-    /// Reads the fields.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<MemberRecord, DecodeError> {
-        let (node, incarnation) = (NodeId(r.u32()?), Incarnation(r.u128()?));
-        let suffrage = match r.u8()? {
-            1 => Suffrage::Learner,
-            2 => Suffrage::Voter,
-            3 => Suffrage::Incoming,
-            4 => Suffrage::Outgoing,
-            other => return Err(DecodeError::Unknown { what: "suffrage", value: other.into() }),
-        };
-        Ok(MemberRecord { node, incarnation, suffrage, address: r.name()? })
-    }
+layout! {
+    pub struct MemberRecord { node, incarnation, suffrage, address }
+    enum Suffrage: u8, "suffrage" { 1 => Learner, 2 => Voter, 3 => Incoming, 4 => Outgoing, }
 }
 
 /// What all members of a cluster agree on for ever.

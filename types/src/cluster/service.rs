@@ -2,9 +2,11 @@
 
 use crate::api::bad_request::BadRequestKind;
 use crate::api::refusal::Refusal;
-use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::codec::{DecodeError, Reader};
 use crate::base::ids::LogIndex;
+use crate::base::layout::{Custom, Field};
 use crate::base::name::{Key, Name};
+use crate::layout;
 use crate::locks::pool::PoolSize;
 
 /// Who drained a place or paused a job, and why.
@@ -45,27 +47,19 @@ impl ServiceOrder {
     pub fn overtaken() -> Refusal {
         BadRequestKind::Overtaken.into()
     }
-
-    /// Appends the order. Its bytes are the same in the protocol and in the log.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.name(&self.key);
-        w.optional(self.place, Writer::u16);
-        w.bool(self.in_service);
-        w.u64(self.as_of.0);
-        w.name(&self.by);
-        w.name(&self.reason);
-    }
-
-    /// Reads an order.
-    ///
-    /// # Errors
-    /// When the bytes do not begin with one.
-    pub fn decode(r: &mut Reader<'_>) -> Result<ServiceOrder, DecodeError> {
-        let (key, place) = (r.name()?, r.optional(Reader::u16)?);
-        if let Some(place) = place.filter(|place| *place >= PoolSize::MAX.get()) {
-            return Err(DecodeError::Unknown { what: "place of a pool", value: place.into() });
-        }
-        let (in_service, as_of) = (r.bool("in_service")?, LogIndex(r.u64()?));
-        Ok(ServiceOrder { key, place, in_service, as_of, by: r.name()?, reason: r.name()? })
-    }
 }
+
+// The bytes are the same in the protocol and in the log.
+layout! {
+    pub struct ServiceOrder { key, place as PLACE, in_service, as_of, by, reason }
+}
+
+const PLACE: Custom<Option<u16>> = Custom(
+    |w, place| place.put(w),
+    |r| match r.optional(Reader::u16)? {
+        Some(place) if place >= PoolSize::MAX.get() => {
+            Err(DecodeError::Unknown { what: "place of a pool", value: place.into() })
+        }
+        place => Ok(place),
+    },
+);

@@ -4,7 +4,9 @@ use core::fmt;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::LogIndex;
+use crate::base::layout::Field;
 use crate::base::time::Span;
+use crate::layout;
 
 /// The reason why a session ended. Log it to explain a lost lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -45,17 +47,7 @@ impl fmt::Display for Cause {
 impl Cause {
     /// Appends the cause.
     pub fn encode(self, w: &mut Writer<'_>) {
-        let (code, number) = match self {
-            Cause::Closed => (1, None),
-            Cause::Expired { silent_ms } => (2, Some(silent_ms)),
-            Cause::Forgotten => (3, None),
-            Cause::ReportedDead { action } => (4, Some(action.0)),
-            Cause::Evicted { action } => (5, Some(action.0)),
-        };
-        w.u8(code);
-        if let Some(number) = number {
-            w.u64(number);
-        }
+        self.put(w);
     }
 
     /// Reads a cause.
@@ -63,14 +55,7 @@ impl Cause {
     /// # Errors
     /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Cause, DecodeError> {
-        Ok(match r.u8()? {
-            1 => Cause::Closed,
-            2 => Cause::Expired { silent_ms: r.u64()? },
-            3 => Cause::Forgotten,
-            4 => Cause::ReportedDead { action: LogIndex(r.u64()?) },
-            5 => Cause::Evicted { action: LogIndex(r.u64()?) },
-            other => return Err(DecodeError::Unknown { what: "cause", value: other.into() }),
-        })
+        Field::take(r, "cause")
     }
 }
 
@@ -92,16 +77,7 @@ pub enum TransitionKind {
 impl TransitionKind {
     /// Appends the kind, and the cause if it has one.
     pub fn encode(self, w: &mut Writer<'_>) {
-        match self {
-            TransitionKind::Granted => w.u8(1),
-            TransitionKind::Released => w.u8(2),
-            TransitionKind::SessionEnded(cause) => {
-                w.u8(3);
-                cause.encode(w);
-            }
-            TransitionKind::Forced => w.u8(4),
-            TransitionKind::Downgraded => w.u8(5),
-        }
+        self.put(w);
     }
 
     /// Reads a kind.
@@ -109,13 +85,23 @@ impl TransitionKind {
     /// # Errors
     /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<TransitionKind, DecodeError> {
-        Ok(match r.u8()? {
-            1 => TransitionKind::Granted,
-            2 => TransitionKind::Released,
-            3 => TransitionKind::SessionEnded(Cause::decode(r)?),
-            4 => TransitionKind::Forced,
-            5 => TransitionKind::Downgraded,
-            other => return Err(DecodeError::Unknown { what: "transition", value: other.into() }),
-        })
+        Field::take(r, "transition")
+    }
+}
+
+layout! {
+    enum Cause: u8, "cause" {
+        1 => Closed,
+        2 => Expired { silent_ms },
+        3 => Forgotten,
+        4 => ReportedDead { action },
+        5 => Evicted { action },
+    }
+    enum TransitionKind: u8, "transition" {
+        1 => Granted,
+        2 => Released,
+        3 => SessionEnded(cause),
+        4 => Forced,
+        5 => Downgraded,
     }
 }

@@ -2,9 +2,11 @@
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::{Epoch, LogIndex, SessionId, Ticket};
+use crate::base::layout::Blob;
 use crate::base::name::{Key, Name};
 use crate::base::value::Value;
 use crate::capacity::limits::VALUE_BYTES_MAX;
+use crate::layout;
 use crate::locks::fence::Fence;
 
 /// Data that the holder of a key stored for later holders. Read the note to continue where the previous holder stopped.
@@ -17,20 +19,8 @@ pub struct Note {
     pub epoch: Epoch,
 }
 
-impl Note {
-    /// Appends the epoch and the value.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.u64(self.epoch.0);
-        w.bytes(&self.value);
-    }
-
-    /// Reads a note.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<Note, DecodeError> {
-        Ok(Note { epoch: Epoch(r.u64()?), value: Value::from(r.bytes("note", VALUE_BYTES_MAX)?) })
-    }
+layout! {
+    pub struct Note { epoch, value as Blob("note", VALUE_BYTES_MAX) }
 }
 
 /// A key and its note, in a listing of notes. Use the listing to find notes that are no longer needed.

@@ -3,10 +3,12 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::codec::{DecodeError, Reader};
 use crate::base::ids::digits;
+use crate::base::layout::{Custom, Field, Implied};
 use crate::base::name::{Key, NameError};
 use crate::cluster::service::OutOfService;
+use crate::layout;
 
 /// Stands between a pool's key and the number of a place.
 pub const PLACE_MARK: char = '#';
@@ -34,8 +36,7 @@ impl PoolSize {
     /// # Errors
     /// When the bytes do not begin with one.
     pub fn decode(r: &mut Reader<'_>) -> Result<PoolSize, DecodeError> {
-        let places = r.u16()?;
-        PoolSize::new(places).ok_or(DecodeError::Unknown { what: "size of a pool", value: places.into() })
+        Field::take(r, "size")
     }
 }
 
@@ -75,23 +76,13 @@ impl PoolRow {
     pub fn new(key: Key, size: PoolSize, held: u16, waiting: u32) -> PoolRow {
         PoolRow { key, size: size.0, held, waiting, drained: Vec::new() }
     }
-
-    /// Appends the row, without its drained places.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.name(&self.key);
-        w.u16(self.size);
-        w.u16(self.held);
-        w.u32(self.waiting);
-    }
-
-    /// Reads a row.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<PoolRow, DecodeError> {
-        Ok(PoolRow::new(r.name()?, PoolSize::decode(r)?, r.u16()?, r.u32()?))
-    }
 }
+
+layout! {
+    pub struct PoolRow { key, size as SIZE, held, waiting, drained as Implied(Vec::new()) }
+}
+
+const SIZE: Custom<u16> = Custom(|w, size| w.u16(*size), |r| PoolSize::decode(r).map(PoolSize::get));
 
 #[cfg(test)]
 mod tests {

@@ -1,10 +1,11 @@
 //! The parts of a backup of a running cluster. One node names them. They are then fetched from that node, or
 //! from any other that still has them.
 
-use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::{ClusterId, LogIndex, NodeId, ShardId};
+use crate::base::layout::{Custom, Field};
 use crate::base::name::Name;
 use crate::capacity::limits::ClusterLimits;
+use crate::layout;
 use crate::log::snapshot::{Edge, SnapshotId};
 
 /// The most bytes of blocks in one answer, unless a single block is longer.
@@ -38,38 +39,12 @@ impl BackupPlan {
     pub fn start(&self) -> LogIndex {
         self.snapshot.map_or(LogIndex(0), |id| id.last)
     }
-
-    /// Appends the encoding.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.u32(self.node.0);
-        w.u128(self.cluster.0);
-        w.name(&self.name);
-        w.u32(self.shards);
-        w.u32(self.shard.0);
-        self.limits.encode(w.0);
-        self.end.encode(w);
-        w.bool(self.snapshot.is_some());
-        if let Some(id) = &self.snapshot {
-            id.encode(w);
-        }
-        w.u64(self.blocks);
-    }
-
-    /// Reads what [`BackupPlan::encode`] wrote.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<BackupPlan, DecodeError> {
-        Ok(BackupPlan {
-            node: NodeId(r.u32()?),
-            cluster: ClusterId(r.u128()?),
-            name: r.name()?,
-            shards: r.u32()?,
-            shard: ShardId(r.u32()?),
-            limits: ClusterLimits::decode(r)?,
-            end: Edge::decode(r)?,
-            snapshot: if r.bool("a snapshot")? { Some(SnapshotId::decode(r)?) } else { None },
-            blocks: r.u64()?,
-        })
-    }
 }
+
+layout! {
+    pub struct BackupPlan { node, cluster, name, shards, shard, limits, end, snapshot as SNAPSHOT, blocks }
+}
+
+/// A usual option, except for its name in errors.
+const SNAPSHOT: Custom<Option<SnapshotId>> =
+    Custom(|w, id| id.put(w), |r| r.bool("a snapshot")?.then(|| SnapshotId::decode(r)).transpose());

@@ -7,6 +7,7 @@
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::{LogIndex, Term};
+use crate::layout;
 
 /// The most bytes of one chunk.
 pub const SNAPSHOT_CHUNK_MAX: usize = 128 << 10;
@@ -24,22 +25,8 @@ pub struct Edge {
     pub clock_ms: u64,
 }
 
-impl Edge {
-    /// Appends the encoding.
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        w.u64(self.index.0);
-        w.u64(self.term.0);
-        w.u128(self.chain);
-        w.u64(self.clock_ms);
-    }
-
-    /// Reads what [`Edge::encode`] wrote.
-    ///
-    /// # Errors
-    /// [`DecodeError`] for bytes that end too soon.
-    pub fn decode(r: &mut Reader<'_>) -> Result<Edge, DecodeError> {
-        Ok(Edge { index: LogIndex(r.u64()?), term: Term(r.u64()?), chain: r.u128()?, clock_ms: r.u64()? })
-    }
+layout! {
+    pub struct Edge { index, term, chain, clock_ms }
 }
 
 /// Names a snapshot: equal values, equal bytes.

@@ -5,7 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_types::history::{TenureHead, TenureRef};
-use palisade_types::{ClusterIdentity, DecodeError, LogIndex, Reader, ShardId, Writer};
+use palisade_types::layout::{Blob, Custom, Field, Layout};
+use palisade_types::{ClusterIdentity, DecodeError, LogIndex, Reader, ShardId, Writer, layout};
 
 use super::source::Omitted;
 use super::stream::Stream;
@@ -53,24 +54,22 @@ impl Span {
     pub(super) fn contains(&self, revision: LogIndex) -> bool {
         self.after < revision && revision <= self.upto
     }
-
-    pub(super) fn encode(self, w: &mut Writer<'_>) {
-        let Span { after, upto, after_ms, upto_ms, earliest_ms } = self;
-        [after.0, upto.0, after_ms, upto_ms, earliest_ms].into_iter().for_each(|number| w.u64(number));
-    }
-
-    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Span, DecodeError> {
-        let (after, upto) = (LogIndex(r.u64()?), LogIndex(r.u64()?));
-        Ok(Span { after, upto, after_ms: r.u64()?, upto_ms: r.u64()?, earliest_ms: r.u64()? })
-    }
 }
 
-pub(super) fn stream(r: &mut Reader<'_>) -> Result<Stream, DecodeError> {
+layout! {
+    struct Span { after, upto, after_ms, upto_ms, earliest_ms }
+    struct Piece { span, stream as STREAM, omitted as OMITTED, rows as Blob("rows", usize::MAX) }
+}
+
+pub(super) const STREAM: Custom<Stream> = Custom(|w, stream| w.u8(stream.index() as u8), stream);
+const OMITTED: Custom<Omitted> = Custom(|w, omitted| w.0.extend_from_slice(&omitted.0), omitted);
+
+fn stream(r: &mut Reader<'_>) -> Result<Stream, DecodeError> {
     let number = r.u8()?;
     Stream::numbered(number).ok_or(DecodeError::Unknown { what: "history stream", value: number.into() })
 }
 
-pub(super) fn omitted(r: &mut Reader<'_>) -> Result<Omitted, DecodeError> {
+fn omitted(r: &mut Reader<'_>) -> Result<Omitted, DecodeError> {
     r.take(Omitted::BYTES)?.try_into().map(Omitted).map_err(|_| DecodeError::Short)
 }
 
@@ -134,11 +133,11 @@ impl Header {
         let mut w = Writer(&mut bytes);
         w.u64(self.cluster.0);
         w.u32(self.shard.0);
-        self.span.encode(&mut w);
+        self.span.put(&mut w);
         w.u32(self.len);
         if !self.is_first_format {
-            w.u8(self.stream.index() as u8);
-            w.0.extend_from_slice(&self.omitted.0);
+            STREAM.put(&mut w, &self.stream);
+            OMITTED.put(&mut w, &self.omitted);
         }
         let checksum = crc32fast::hash(w.0);
         w.u32(checksum);
@@ -150,7 +149,7 @@ impl Header {
         let is_first_format = file.starts_with(FIRST_MAGIC);
         let read = |r: &mut Reader<'_>| -> Result<(Header, u32), DecodeError> {
             let (cluster, shard) = (ClusterIdentity(r.u64()?), ShardId(r.u32()?));
-            let (span, len) = (Span::decode(r)?, r.u32()?);
+            let (span, len) = (Span::take(r, "span")?, r.u32()?);
             let (stream, omitted) =
                 if is_first_format { (Stream::ALL, Omitted::NONE) } else { (stream(r)?, omitted(r)?) };
             Ok((Header { cluster, shard, span, len, stream, omitted, is_first_format }, r.u32()?))

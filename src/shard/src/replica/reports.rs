@@ -8,11 +8,11 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use palisade_types::layout::Blob;
 use palisade_types::overview::Overview;
 use palisade_types::problem::Problem;
 use palisade_types::time::millis;
-use palisade_types::{DecodeError, NodeId, Reader, Time, Writer};
-use palisade_wire::{nodes, problems, put_nodes, put_problems};
+use palisade_types::{NodeId, Time, layout};
 
 use crate::replica::Replica;
 use crate::replica::lag::MISSED_AFTER;
@@ -43,34 +43,9 @@ pub struct HealthReport {
     pub padding: Vec<u8>,
 }
 
-impl HealthReport {
-    pub(crate) fn encode(&self, w: &mut Writer<'_>) {
-        let put_stamp = |w: &mut Writer<'_>, it: Stamp| [it.boot, it.ms].into_iter().for_each(|n| w.u64(n));
-        put_stamp(w, self.sent);
-        w.u32(self.echoes.len() as u32);
-        for &(node, stamp) in &self.echoes {
-            w.u32(node.0);
-            put_stamp(w, stamp);
-        }
-        w.optional(self.date_ms, Writer::u64);
-        put_nodes(w, &self.reaches);
-        put_problems(w, &self.problems);
-        w.bytes(&self.padding);
-    }
-
-    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<HealthReport, DecodeError> {
-        let stamp = |r: &mut Reader<'_>| Ok::<_, DecodeError>(Stamp { boot: r.u64()?, ms: r.u64()? });
-        Ok(HealthReport {
-            sent: stamp(r)?,
-            echoes: (0..r.u32()?)
-                .map(|_| Ok((NodeId(r.u32()?), stamp(r)?)))
-                .collect::<Result<_, DecodeError>>()?,
-            date_ms: r.optional(Reader::u64)?,
-            reaches: nodes(r)?,
-            problems: problems(r)?,
-            padding: r.bytes("padding", u16::MAX.into())?.to_vec(),
-        })
-    }
+layout! {
+    struct HealthReport { sent, echoes, date_ms, reaches, problems, padding as Blob("padding", u16::MAX.into()) }
+    struct Stamp { boot, ms }
 }
 
 pub(crate) struct Received {

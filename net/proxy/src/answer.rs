@@ -40,6 +40,13 @@ impl Part {
         serde_json::to_writer(&mut body, what).expect("answers have only strings as keys");
         Part(status, body)
     }
+
+    /// The response to a request that is not in a batch. The body ends with a line break, for terminals.
+    pub(crate) fn respond(self, media_type: &'static str) -> Response {
+        let Part(status, mut body) = self;
+        body.push(b'\n');
+        response(status, media_type, body)
+    }
 }
 
 pub(crate) trait Answer: Sized {
@@ -58,18 +65,21 @@ pub(crate) fn response(status: StatusCode, media_type: &'static str, body: impl 
     response
 }
 
-/// The body ends with a line break, for terminals.
 pub(crate) fn json(status: StatusCode, media_type: &'static str, what: &impl Serialize) -> Response {
-    let Part(status, mut body) = Part::new(status, what);
-    body.push(b'\n');
-    response(status, media_type, body)
+    Part::new(status, what).respond(media_type)
 }
 
 /// Status 200 with an object.
 pub(crate) struct Json<T>(pub(crate) T);
 
+impl<T: Serialize> Json<T> {
+    pub(crate) fn part(self) -> Part {
+        Part::new(StatusCode::OK, &self.0)
+    }
+}
+
 impl<T: Serialize + JsonSchema> Answer for Json<T> {
-    const PART: Option<fn(Self) -> Part> = Some(|Json(what)| Part::new(StatusCode::OK, &what));
+    const PART: Option<fn(Self) -> Part> = Some(Json::part);
 
     fn respond(self) -> Response {
         json(StatusCode::OK, JSON, &self.0)

@@ -47,15 +47,26 @@ impl Asker {
     }
 
     /// The same, and waits so long for the end of a claim that is queued.
-    pub(crate) async fn claim(&self, request: Request, wait: Duration) -> Result<Answer, Problem> {
-        let shard = self.shard_for(&request).await?;
-        let upstream = self.upstreams.of_request(&request)?.for_caller(self.caller);
-        upstream.call(shard, request, wait).await.map_err(|failure| self.problem(failure))
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` has room for each argument twice"
+    )]
+    pub(crate) fn claim(
+        &self,
+        request: Request,
+        wait: Duration,
+    ) -> impl Future<Output = Result<Answer, Problem>> {
+        async move {
+            let shard = self.shard_for(&request).await?;
+            let answer = self.upstreams.of_request(&request)?.call_for(self.caller, shard, request, wait);
+            answer.await.map_err(|failure| self.problem(failure))
+        }
     }
 
     pub(crate) async fn call_at(&self, shard: ShardId, request: Request) -> Result<Answer, Problem> {
-        let upstream = self.upstreams.of_request(&request)?.for_caller(self.caller);
-        upstream.call(shard, request, Duration::ZERO).await.map_err(|failure| self.problem(failure))
+        let answer =
+            self.upstreams.of_request(&request)?.call_for(self.caller, shard, request, Duration::ZERO);
+        answer.await.map_err(|failure| self.problem(failure))
     }
 
     /// Whether the nodes accept the identity now.

@@ -76,13 +76,21 @@ async fn read(body: Body, bytes_max: usize, mut take: impl FnMut(&[u8])) -> Resu
 pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-    // Keeping track of the path costs allocations, so only a bad body is read that way.
-    serde_json::from_slice(body).map(|Object(request)| request).map_err(|error| {
-        let again =
-            serde_path_to_error::deserialize::<_, Object<T>>(&mut serde_json::Deserializer::from_slice(body));
-        let path = again.err().map(|error| error.path().to_string());
-        explain(&error, path.as_deref().unwrap_or_default().trim_end_matches(['.', '?']))
-    })
+    // Text is faster to parse than bytes, whose strings are validated one by one. Keeping track of the path costs
+    // allocations, so only a bad body is read that way.
+    match str::from_utf8(body).map(serde_json::from_str) {
+        Ok(Ok(Object(request))) => Ok(request),
+        _ => parse_with_path(body),
+    }
+}
+
+#[cold]
+fn parse_with_path<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
+    let mut json = serde_json::Deserializer::from_slice(body);
+    let Object(request) = serde_path_to_error::deserialize(&mut json)
+        .map_err(|error| explain(error.inner(), error.path().to_string().trim_end_matches(['.', '?'])))?;
+    json.end().map_err(|error| explain(&error, ""))?;
+    Ok(request)
 }
 
 fn explain(error: &serde_json::Error, path: &str) -> Problem {
@@ -133,6 +141,13 @@ mod tests {
             parse("\u{feff} {\"key\": \"ä\", \"inner\": {\"count\": 3.0}}\r\n".as_bytes()).unwrap();
         assert_eq!((key.0.as_str(), inner.unwrap().0.count.0), ("ä", 3));
         assert!(parse::<Outer>(br#"{"key": "k", "inner": null}"#).unwrap().inner.is_none());
+    }
+
+    #[test]
+    fn a_body_that_is_not_utf8_is_refused_with_its_field() {
+        let problem = serde_json::to_value(parse::<Outer>(b"{\"key\": \"\xe4\"}").err().unwrap()).unwrap();
+        assert_eq!(problem["field"], "key");
+        assert!(problem["detail"].as_str().unwrap().contains("UTF-8"), "{problem}");
     }
 
     #[tokio::test]

@@ -1,15 +1,16 @@
 //! A row of the table of routes: a handler, and what its types say about it.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::http::Method;
 use axum::response::Response;
-use bytes::Bytes;
 use futures_util::TryFutureExt;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::answer::{Answer, Part, Shape};
+use crate::answer::{Answer, Json, Part, Shape};
 use crate::call::{Arrival, Call};
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
@@ -18,15 +19,29 @@ use crate::{body, echo, pin};
 
 pub(crate) type Handling<T = Response> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send>>;
 /// Parses the body of an admitted call, and starts the handler.
-type Start<T> = dyn Fn(Call, &[u8]) -> Result<Handling<T>, Problem> + Send + Sync;
+type Start<C, T> = Arc<dyn Fn(C, &[u8]) -> Result<Handling<T>, Problem> + Send + Sync>;
 type Shapes = fn(&mut SchemaGenerator) -> Vec<Shape>;
-type Read = dyn Fn(Reader, Bytes) -> Handling + Send + Sync;
 
 pub(crate) enum Handle {
-    /// A call of the API, which is admitted first.
-    Call(Box<Start<Response>>),
+    /// A call of the API whose answer is a JSON object. The same handler serves a request and a call in a batch.
+    Json(Start<Call, Part>),
+    /// Any other call of the API. Like the former, it is admitted first.
+    Call(Start<Call, Response>),
     /// A page, which admits its caller itself if it needs to.
     Page(Box<dyn Fn(Arrival) -> Handling + Send + Sync>),
+}
+
+fn start<C, R, A, F, T>(
+    handler: impl Fn(C, R) -> Result<F, Problem> + Send + Sync + 'static,
+    finish: fn(A) -> T,
+) -> Start<C, T>
+where
+    R: DeserializeOwned,
+    F: Future<Output = Result<A, Problem>> + Send + 'static,
+    A: 'static,
+    T: 'static,
+{
+    Arc::new(move |caller, body| Ok(Box::pin(handler(caller, body::parse(body)?)?.map_ok(finish))))
 }
 
 pub(crate) struct Operation {
@@ -46,14 +61,21 @@ pub(crate) struct Operation {
     pub(crate) shapes: Shapes,
     pub(crate) handle: Handle,
     /// Of one that only reads: the same for any reader.
-    pub(crate) read: Option<Box<Read>>,
-    /// Of one that can be in a batch: the same for a call that is admitted already.
-    pub(crate) batched: Option<Box<Start<Part>>>,
+    pub(crate) read: Option<Start<Reader, Part>>,
+    /// It must not be in a batch.
+    is_alone: bool,
 }
 
 pub(crate) struct RequestBody {
     pub(crate) schema: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) is_required: bool,
+}
+
+impl RequestBody {
+    fn of<R: DeserializeOwned + JsonSchema>() -> Option<RequestBody> {
+        let is_required = body::parse::<R>(b"").is_err();
+        Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required })
+    }
 }
 
 impl Operation {
@@ -68,19 +90,28 @@ impl Operation {
         A: Answer + 'static,
         F: Future<Output = Result<A, Problem>> + Send + 'static,
     {
-        let start: Box<Start<Response>> = Box::new(move |call, body| {
-            let request = body::parse(body)?;
-            Ok(Box::pin(handler(call, request).map_ok(A::respond)))
-        });
-        let batched = A::PART.map(|part| -> Box<Start<Part>> {
-            Box::new(move |call, body| {
-                let request = body::parse(body)?;
-                Ok(Box::pin(handler(call, request).map_ok(part)))
-            })
-        });
-        let is_required = body::parse::<R>(b"").is_err();
-        let request = Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required });
-        Operation { request, batched, ..Operation::admitting(path, summary, A::shapes, start) }
+        Operation::checked(path, summary, move |call, request| Ok(handler(call, request)))
+    }
+
+    /// A call of the API whose handler checks the request first, so that its future need not hold the request.
+    pub(crate) fn checked<R, A, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: impl Fn(Call, R) -> Result<F, Problem> + Send + Sync + 'static,
+    ) -> Operation
+    where
+        R: DeserializeOwned + JsonSchema,
+        A: Answer + 'static,
+        F: Future<Output = Result<A, Problem>> + Send + 'static,
+    {
+        let handle = match A::PART {
+            Some(part) => Handle::Json(start(handler, part)),
+            None => Handle::Call(start(handler, A::respond)),
+        };
+        Operation {
+            request: RequestBody::of::<R>(),
+            ..Operation::admitting(path, summary, A::shapes, handle)
+        }
     }
 
     /// A call of the API whose handler parses the body itself, because `R` borrows from the body.
@@ -92,45 +123,51 @@ impl Operation {
     where
         F: Future<Output = Result<A, Problem>> + Send + 'static,
     {
-        let start: Box<Start<Response>> =
-            Box::new(move |call, body| Ok(Box::pin(handler(call, body.to_vec()).map_ok(A::respond))));
+        let start: Start<Call, Response> =
+            Arc::new(move |call, body| Ok(Box::pin(handler(call, body.to_vec()).map_ok(A::respond))));
         let request = Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required: true });
-        Operation { request, ..Operation::admitting(path, summary, A::shapes, start) }
+        Operation { request, ..Operation::admitting(path, summary, A::shapes, Handle::Call(start)) }
     }
 
     /// The part of [`Operation::post`] that is not generic, and so is compiled once instead of for each route.
-    fn admitting(
-        path: &'static str,
-        summary: &'static str,
-        shapes: Shapes,
-        start: Box<Start<Response>>,
-    ) -> Operation {
+    fn admitting(path: &'static str, summary: &'static str, shapes: Shapes, handle: Handle) -> Operation {
         Operation {
             method: Method::POST,
             lane: Lane::Ordinary,
             refusals: vec![Code::ClusterReset, Code::OtherCluster, Code::NotYet],
             headers: vec![echo::DESCRIPTION, pin::DESCRIPTION],
-            ..Operation::new(path, summary, shapes, Handle::Call(start))
+            ..Operation::new(path, summary, shapes, handle)
         }
     }
 
     /// A call that only reads. The live page may make it.
-    pub(crate) fn read<R, A, F>(
+    pub(crate) fn read<R, T, F>(
         path: &'static str,
         summary: &'static str,
         handler: fn(Reader, R) -> F,
     ) -> Operation
     where
-        R: DeserializeOwned + JsonSchema + Send + 'static,
-        A: Answer + 'static,
-        F: Future<Output = Result<A, Problem>> + Send + 'static,
+        R: DeserializeOwned + JsonSchema + 'static,
+        T: Serialize + JsonSchema + 'static,
+        F: Future<Output = Result<Json<T>, Problem>> + Send + 'static,
     {
-        let read = move |reader, body: Bytes| -> Handling {
-            Box::pin(async move { handler(reader, body::parse(&body)?).await.map(A::respond) })
-        };
-        let post =
-            Operation::post(path, summary, move |call, request| handler(Reader::Cluster(call), request));
-        Operation { read: Some(Box::new(read)), ..post }.refuses(&[Code::OtherShard])
+        let read = start(move |reader, request| Ok(handler(reader, request)), Json::part);
+        Operation {
+            request: RequestBody::of::<R>(),
+            ..Operation::reading(path, summary, Json::<T>::shapes, read)
+        }
+    }
+
+    fn reading(
+        path: &'static str,
+        summary: &'static str,
+        shapes: Shapes,
+        read: Start<Reader, Part>,
+    ) -> Operation {
+        let start = Arc::clone(&read);
+        let handle = Handle::Json(Arc::new(move |call, body| start(Reader::Cluster(call), body)));
+        Operation { read: Some(read), ..Operation::admitting(path, summary, shapes, handle) }
+            .refuses(&[Code::OtherShard])
     }
 
     /// A page about the proxy itself.
@@ -160,7 +197,7 @@ impl Operation {
             headers: Vec::new(),
             request: None,
             read: None,
-            batched: None,
+            is_alone: false,
             shapes,
             handle,
         }
@@ -172,7 +209,15 @@ impl Operation {
 
     /// Keeps it out of batches, because it must not wait for other calls, or they for it.
     pub(crate) fn alone(self) -> Operation {
-        Operation { batched: None, ..self }
+        Operation { is_alone: true, ..self }
+    }
+
+    /// Its handler, if it can be in a batch.
+    pub(crate) fn batched(&self) -> Option<&Start<Call, Part>> {
+        match &self.handle {
+            Handle::Json(start) if !self.is_alone => Some(start),
+            _ => None,
+        }
     }
 
     /// Frees the headers before the handler waits for the cluster.

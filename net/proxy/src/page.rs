@@ -6,7 +6,7 @@ use axum::response::Response;
 use palisade_types::{Refusal, Reply, ShardId};
 use palisade_wire::Query;
 
-use crate::answer::response;
+use crate::answer::{JSON, response};
 use crate::precheck::Ingress;
 use crate::problem::{Code, Problem};
 use crate::reader::{Answering, Reader};
@@ -119,7 +119,8 @@ where
         )
     };
     let answered = async {
-        read(Reader::Node(host, Box::new(ask)), body::receive(body, body::BODY_BYTES_MAX).await?).await
+        let body = body::receive(body, body::BODY_BYTES_MAX).await?;
+        Ok(read(Reader::Node(host, Box::new(ask)), &body)?.await?.respond(JSON))
     };
     Some(answered.await.unwrap_or_else(|problem: Problem| problem.respond()))
 }

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use palisade_client::upstream::ClusterPin;
 use palisade_listener::{Peer, Serving};
 
-use crate::call::{Arrival, Origin};
+use crate::answer::{JSON, Part};
+use crate::call::{Arrival, Call, Origin};
 use crate::operation::{Handle, Handling, Operation};
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
@@ -25,6 +26,12 @@ enum Target<'a> {
     Operation(&'a Operation, Option<Arc<Entry>>),
 }
 
+/// A handler that has started.
+enum Begun {
+    Json(Handling<Part>),
+    Other(Handling),
+}
+
 pub(crate) async fn answer(
     shared: &Arc<Shared>,
     origin: &Origin,
@@ -35,7 +42,8 @@ pub(crate) async fn answer(
     let parsed = pin::of(request.headers());
     let pin = parsed.as_ref().ok().copied().flatten();
     let mut result = match begin(shared, operation, origin, serving, parsed, request).await {
-        Ok(handling) => handling.await,
+        Ok(Begun::Json(handling)) => handling.await.map(|part| part.respond(JSON)),
+        Ok(Begun::Other(handling)) => handling.await,
         Err(problem) => Err(problem),
     };
     let (known, status) =
@@ -80,7 +88,7 @@ async fn begin(
     serving: Serving,
     pin: Result<Option<ClusterPin>, Problem>,
     request: Request,
-) -> Result<Handling, Problem> {
+) -> Result<Begun, Problem> {
     let (head, body) = request.into_parts();
     let (operation, entry, body) = match target(shared, operation, origin, serving.link.peer, &head).await {
         Ok(Target::Operation(operation, Some(entry))) => {
@@ -93,7 +101,7 @@ async fn begin(
         other => {
             Box::pin(body::discard(body)).await;
             match other? {
-                Target::File(file) => return Ok(Box::pin(std::future::ready(Ok(file)))),
+                Target::File(file) => return Ok(Begun::Other(Box::pin(std::future::ready(Ok(file))))),
                 Target::Operation(operation, _) => (operation, None, Bytes::new()),
             }
         }
@@ -101,15 +109,18 @@ async fn begin(
     let (shared, lane, headers) = (Arc::clone(shared), operation.lane, head.headers);
     let arrival = Arrival { shared, serving, entry, lane, pin, headers };
     match &operation.handle {
-        Handle::Page(start) => Ok(start(arrival)),
-        Handle::Call(start) => {
-            let mut call = arrival.admit().await?;
-            if !operation.keeps_headers {
-                call.headers = HeaderMap::new();
-            }
-            start(call, &body)
-        }
+        Handle::Page(start) => Ok(Begun::Other(start(arrival))),
+        Handle::Json(start) => start(admit(operation, arrival).await?, &body).map(Begun::Json),
+        Handle::Call(start) => start(admit(operation, arrival).await?, &body).map(Begun::Other),
     }
+}
+
+async fn admit(operation: &Operation, arrival: Arrival) -> Result<Call, Problem> {
+    let mut call = arrival.admit().await?;
+    if !operation.keeps_headers {
+        call.headers = HeaderMap::new();
+    }
+    Ok(call)
 }
 
 async fn target<'a>(

@@ -1,6 +1,8 @@
 //! All operations, with one module for each family.
 
 mod batch;
+mod claim;
+mod claimed;
 mod claims;
 mod cluster;
 mod deadlocks;

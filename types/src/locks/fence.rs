@@ -99,7 +99,9 @@ impl Fence {
     /// If the key is ASCII, the result is the normal text form. Otherwise the whole fence is percent-encoded, including
     /// the `@`, so the two forms cannot be confused.
     pub fn to_ascii(&self) -> String {
-        let text = self.to_string();
+        // The `@`, the `/` and two numbers fit, so the text is allocated once.
+        let mut text = String::with_capacity(self.key.len() + 42);
+        let _ = fmt::Write::write_fmt(&mut text, format_args!("{self}"));
         if text.is_ascii() { text } else { utf8_percent_encode(&text, ESCAPED).to_string() }
     }
 

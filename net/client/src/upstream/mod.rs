@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use palisade_client_core::Conflict;
 use palisade_client_core::upstream::{self as core, Action, CallId, Route};
 pub use palisade_client_core::upstream::{Answer, Awaited, CallerId, PATIENCE, Renewal};
@@ -146,11 +147,25 @@ impl Upstream {
     /// # Errors
     /// Returns a [`Failure`] if the call gets no answer or is refused.
     pub async fn call(&self, shard: ShardId, request: Request, wait: Duration) -> Result<Answer, Failure> {
-        let Action::Answered { result, .. } = self.ask(shard, Work::Call(self.1, request, wait)).await?
-        else {
-            return Err(Failure::Unavailable("an await is not an ordinary call".to_owned()));
-        };
-        result.map_err(|failure| self.explain(shard, failure))
+        self.call_for(self.1, shard, request, wait).await
+    }
+
+    /// Like [`Upstream::call`], for one of several callers. The call begins before the future is polled, so the future
+    /// does not hold the request.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if the call gets no answer or is refused.
+    pub fn call_for(
+        &self,
+        caller: CallerId,
+        shard: ShardId,
+        request: Request,
+        wait: Duration,
+    ) -> impl Future<Output = Result<Answer, Failure>> {
+        self.ask(shard, Work::Call(caller, request, wait)).map(move |ended| match ended? {
+            Action::Answered { result, .. } => result.map_err(|failure| self.explain(shard, failure)),
+            _ => Err(Failure::Unavailable("an await is not an ordinary call".to_owned())),
+        })
     }
 
     /// Returns the conflict of the claim that this upstream has just reported as granted or queued, if one is known.

@@ -120,7 +120,7 @@ impl Running {
                 format!("{} cannot be in a batch; hint: send it as a separate request", operation.path),
             )
         };
-        let handler = operation.batched.as_ref().ok_or_else(alone)?;
+        let handler = operation.batched().ok_or_else(alone)?;
         let part = handler(self.call.admit_part(operation.lane, self.began)?, call.body())?.await?;
         let bytes = part.1.len();
         if operation.read.is_some()

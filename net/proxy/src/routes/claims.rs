@@ -1,32 +1,21 @@
-//! Asks for locks, leaderships and runs of jobs. A wait is a long poll: the claim keeps its place between requests.
+//! The requests for locks, leaderships and runs of jobs.
 
 use std::num::NonZeroU16;
-use std::time::Duration;
 
-use axum::http::StatusCode;
-use axum::response::Response;
-use palisade_client::upstream;
-use palisade_types::pool::place_of;
-use palisade_types::reply::Consistency;
-use palisade_types::{Class, Fence, Key, Mode, OnDeath, PoolSize, Reply, RunState, SessionId};
-use palisade_wire::{Query, Request, Wait};
-use schemars::{JsonSchema, SchemaGenerator};
-use serde::{Deserialize, Serialize};
+use palisade_types::{Class, Mode, OnDeath, PoolSize};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
-use super::sessions::{Open, Opened, Untold};
-use super::tickets::ask_for_key;
-use crate::answer::{self, Answer, JSON, Part, Shape};
+use super::claim::{Claim, Owner, WaitMs, Wanted};
+use super::claimed::Claimed;
+use super::sessions::Open;
 use crate::call::Call;
-use crate::fields::{Digits, Hex, Name, Object, Session, Text, Ticket, Whole, given};
+use crate::fields::{Hex, Name, Object, Session, Text, Ticket, Whole, given};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
-use crate::resources::Conflict;
-use crate::rows::{Holder, Note, Run};
 use crate::rules;
 
 const TRIES_DEFAULT: NonZeroU16 = NonZeroU16::new(2).expect("not zero");
-/// How long the answer to a claim waits for the size of a pool that has only just been created.
-const SIZE_WAIT: Duration = Duration::from_secs(1);
 /// Those of all claims.
 const REFUSALS: &[Code] = JOB_REFUSALS.split_at(1).1;
 const JOB_REFUSALS: &[Code] = &[
@@ -42,12 +31,16 @@ const JOB_REFUSALS: &[Code] = &[
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::post("/v1/locks/acquire", "Acquire a lock, or a place in a pool.", acquire)
+        Operation::checked("/v1/locks/acquire", "Acquire a lock, or a place in a pool.", acquire)
             .ignores_headers()
             .refuses(REFUSALS),
-        Operation::post("/v1/elections/campaign", "Campaign to become the leader of an election.", campaign)
-            .refuses(REFUSALS),
-        Operation::post("/v1/jobs/once", "Claim a slot of a job, so that the slot runs once.", once)
+        Operation::checked(
+            "/v1/elections/campaign",
+            "Campaign to become the leader of an election.",
+            campaign,
+        )
+        .refuses(REFUSALS),
+        Operation::checked("/v1/jobs/once", "Claim a slot of a job, so that the slot runs once.", once)
             .refuses(JOB_REFUSALS),
     ]
 }
@@ -70,17 +63,15 @@ macro_rules! claim_request {
             open: Option<Object<Open>>,
             /// How long to wait for the key, in milliseconds. If absent or 0, the claim does not join the queue.
             /// Otherwise, the claim stays queued after this time.
-            wait_ms: Option<Whole<0, 60_000>>,
+            wait_ms: Option<WaitMs>,
             /// The key of the lock, pool, election or job.
             key: Name,
             $($fields)*
         }
 
         impl $name {
-            fn claim(&mut self) -> Result<Claim, Problem> {
-                let wait = Duration::from_millis(self.wait_ms.map_or(0, |ms| ms.0));
-                let owner = Owner::of(self.session.take(), self.ticket, self.open.take(), &self.key)?;
-                Ok(Claim { owner, key: self.key.0.clone(), wait })
+            fn owner(&mut self) -> Result<Owner, Problem> {
+                Owner::of(self.session.take(), self.ticket, self.open.take(), &self.key)
             }
         }
     };
@@ -122,9 +113,12 @@ claim_request! {
     }
 }
 
-async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
-    let claim = request.claim()?;
-    let (key, resource) = (request.key.0, request.resource.map(|name| name.0));
+fn acquire(
+    call: Call,
+    mut request: Acquire,
+) -> Result<impl Future<Output = Result<Claimed, Problem>>, Problem> {
+    let owner = request.owner()?;
+    let resource = request.resource.map(|name| name.0);
     let class = match (&resource, request.advisory == Some(true)) {
         (Some(_), false) => Class::Fenced,
         (None, true) => Class::Advisory,
@@ -147,331 +141,25 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
         ));
     }
     let on_death = if request.quarantine == Some(true) { OnDeath::Quarantine } else { OnDeath::Release };
-    let Some(size) = size else {
-        let request = move |session, ticket, wait| Request::Acquire {
-            session,
-            ticket,
-            key,
-            class,
-            resource,
-            mode,
-            wait,
-            on_death,
-        };
-        return claim.send(&call, request).await.map_err(|problem| name_quarantine(problem, on_death));
+    let wanted = match size {
+        None => Wanted::Lock { class, resource, mode, on_death },
+        Some(size) => Wanted::Place { class, resource, size, on_death },
     };
-    let pool = key.clone();
-    let request = move |session, ticket, wait| Request::AcquirePlace {
-        session,
-        ticket,
-        key,
-        class,
-        resource,
-        size,
-        wait,
-        on_death,
-    };
-    // Rare paths are boxed, because every request allocates and copies the whole future of its handler.
-    let placed = Box::pin(acquire_place(&call, pool, size, claim.send(&call, request)));
-    placed.await.map_err(|problem| name_quarantine(problem, on_death))
+    Ok(Claim::new(owner, request.key, wanted, request.wait_ms).answer(call))
 }
 
-/// The cluster's refusal does not say which part of a claim is too new.
-fn name_quarantine(mut problem: Problem, on_death: OnDeath) -> Problem {
-    if problem.code == Code::NotYet && on_death == OnDeath::Quarantine {
-        problem.detail = format!("cannot use `quarantine` before all nodes are upgraded: {}", problem.detail);
-    }
-    problem
+fn campaign(
+    call: Call,
+    mut request: Campaign,
+) -> Result<impl Future<Output = Result<Claimed, Problem>>, Problem> {
+    let owner = request.owner()?;
+    let value = given(request.value, request.value_hex)?.unwrap_or_default();
+    Ok(Claim::new(owner, request.key, Wanted::Leadership { value }, request.wait_ms).answer(call))
 }
 
-/// Completes the claim `asked`, and adds the place and the actual size of the pool to its answer.
-async fn acquire_place(
-    call: &Call,
-    pool: Key,
-    size: PoolSize,
-    asked: impl Future<Output = Result<Claimed, Problem>>,
-) -> Result<Claimed, Problem> {
-    let mut has = None;
-    // A stale read needs no quorum, so its answer comes before that of the claim.
-    let compare = async {
-        has = size_of_pool(call, pool.clone(), Consistency::Stale).await;
-        std::future::pending().await
-    };
-    let mut claimed = tokio::select! {
-        biased;
-        never = compare => never,
-        claimed = asked => claimed?,
-    };
-    if has.is_none() {
-        // There was no pool. Another caller may have created it just before this claim arrived. This thread's
-        // upstream may be at a follower, which has not yet applied the claim.
-        let read = size_of_pool(call, pool, Consistency::Linearizable);
-        has = tokio::time::timeout(SIZE_WAIT, read).await.ok().flatten();
-    }
-    if let State::Granted { key, place, .. } = &mut claimed.state {
-        *place = place_of(&key.0).map(|(_, place)| place);
-    }
-    Ok(Claimed { of: has.filter(|has| *has != size.get()), ..claimed })
-}
-
-async fn size_of_pool(call: &Call, key: Key, consistency: Consistency) -> Option<u16> {
-    let read = Request::Read { consistency, query: Query::Pool { key } };
-    let Reply::Pools { rows, .. } = call.entry.call(read).await.ok()?.reply else { return None };
-    rows.first().map(|pool| pool.size)
-}
-
-async fn campaign(call: Call, mut request: Campaign) -> Result<Claimed, Problem> {
-    let claim = request.claim()?;
-    let (key, value) = (request.key.0, given(request.value, request.value_hex)?.unwrap_or_default());
-    claim.send(&call, |session, ticket, wait| Request::Campaign { session, ticket, key, value, wait }).await
-}
-
-async fn once(call: Call, mut request: Once) -> Result<Claimed, Problem> {
-    let claim = request.claim()?;
-    let (key, slot) = (request.key.0, request.slot.0);
+fn once(call: Call, mut request: Once) -> Result<impl Future<Output = Result<Claimed, Problem>>, Problem> {
+    let owner = request.owner()?;
     let tries = request.tries.and_then(|tries| NonZeroU16::new(tries.0 as u16)).unwrap_or(TRIES_DEFAULT);
-    claim
-        .send(&call, |session, ticket, wait| Request::OnceOnOffer { session, ticket, key, slot, tries, wait })
-        .await
-}
-
-enum Owner {
-    Known(Session, palisade_types::Ticket),
-    New(Open),
-}
-
-impl Owner {
-    fn of(
-        session: Option<Session>,
-        ticket: Option<Ticket>,
-        open: Option<Object<Open>>,
-        key: &Name,
-    ) -> Result<Owner, Problem> {
-        match (session, ticket, open) {
-            (Some(session), Some(ticket), None) => {
-                Ok(Owner::Known(session, palisade_types::Ticket(ticket.0)))
-            }
-            (None, None, open) => {
-                Ok(Owner::New(Open { key: Some(key.clone()), ..open.map(|open| open.0).unwrap_or_default() }))
-            }
-            (_, _, Some(_)) => {
-                Err(Problem::bad_field("open", "send either `open`, or `session` and `ticket`"))
-            }
-            (Some(_), None, None) => Err(Problem::bad_field(
-                "ticket",
-                "this field is missing; hint: number the claims of a session 1, 2, 3 and so on",
-            )),
-            (None, Some(_), None) => Err(Problem::bad_field(
-                "session",
-                "this field is missing; hint: add `session`, or remove `ticket`",
-            )),
-        }
-    }
-}
-
-fn can_be_offered(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Campaign { .. }
-            | Request::Acquire { on_death: OnDeath::Quarantine, .. }
-            | Request::AcquirePlace { on_death: OnDeath::Quarantine, .. }
-    )
-}
-
-/// Keeps the key from going to a waiter that has gone. If this fails, the claim is granted as usual.
-async fn ask_for_offer(
-    call: &Call,
-    handle: (palisade_types::SessionToken, SessionId),
-    ticket: palisade_types::Ticket,
-) {
-    if let Ok(upstream) = call.entry.upstreams.of_session(handle.0) {
-        let upstream = upstream.for_caller(call.entry.caller);
-        let _ = upstream.await_any(handle.1.shard, handle, vec![ticket], Duration::ZERO).await;
-    }
-}
-
-struct Claim {
-    owner: Owner,
-    key: Key,
-    wait: Duration,
-}
-
-impl Claim {
-    async fn send(
-        self,
-        call: &Call,
-        request: impl FnOnce(SessionId, palisade_types::Ticket, Wait) -> Request + Clone,
-    ) -> Result<Claimed, Problem> {
-        let (mut wait, mut untold) = (self.wait, None);
-        let (session, ticket, opened) = match self.owner {
-            Owner::Known(session, ticket) => (session, ticket, None),
-            Owner::New(open) => {
-                let has_secret = open.secret.is_some();
-                let opened = Box::pin(open.send(call)).await?;
-                untold = (!has_secret).then(|| Untold::new(&call.entry, opened.session.clone()));
-                // The caller cannot renew before it has the answer.
-                wait = wait.min(Duration::from_millis(opened.ttl_ms.into()) / 3);
-                (opened.session.clone(), palisade_types::Ticket(1), Some(opened))
-            }
-        };
-        let queues = if wait.is_zero() { Wait::No } else { Wait::Forever };
-        let wait = if call.is_batched { Duration::ZERO } else { wait };
-        let again = (!wait.is_zero()).then(|| request.clone());
-        let mut is_job = false;
-        let request = |part| {
-            let request = request(part, ticket, queues);
-            is_job = matches!(request, Request::OnceOnOffer { .. });
-            request
-        };
-        let answer = tokio::select! {
-            biased;
-            answer = ask_for_key(&call.entry, &session, ticket, &self.key, request, wait) => answer,
-            () = async { Box::pin(call.stopping()).await }, if !wait.is_zero() => return Err(Problem::stopping()),
-            // The caller has probably gone, so the wait ends. One that has only closed its sending side gets an answer.
-            Some(again) = async { Box::pin(call.serving.link.stopped_sending()).await; again }, if !wait.is_zero() => {
-                let mut wants_offer = false;
-                let request = |part| {
-                    let request = again(part, ticket, Wait::Forever);
-                    wants_offer = can_be_offered(&request);
-                    request
-                };
-                let asked = ask_for_key(&call.entry, &session, ticket, &self.key, request, Duration::ZERO);
-                let answer = Box::pin(asked).await;
-                if untold.is_some() && matches!(answer, Ok(upstream::Answer { reply: Reply::Queued { .. }, .. })) {
-                    let why = "cannot wait for the key on a half-closed connection; hint: keep the \
-                               connection open in both directions, or set `open.secret`";
-                    return Err(Problem::new(Code::BadRequest, why));
-                }
-                if wants_offer && let Ok(upstream::Answer { reply: Reply::Queued { session: part, .. }, .. }) = answer {
-                    Box::pin(ask_for_offer(call, (session.token(), part), ticket)).await;
-                }
-                answer
-            }
-        };
-        let upstream = call.entry.upstreams.of_session(session.token());
-        let conflict = answer.as_ref().ok().and_then(|answer| Conflict::of(upstream.ok()?, &answer.reply));
-        let state = match answer {
-            Err(problem) if is_job && problem.is_done(ticket) => State::Done { run: None },
-            answer => State::of(answer?)?,
-        };
-        untold.into_iter().for_each(Untold::told);
-        Ok(Claimed { state, opened, ticket: ticket.0, of: None, conflict })
-    }
-}
-
-/// The result of a claim. The session fields are present only if this request opened the session.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Claimed {
-    #[serde(flatten)]
-    state: State,
-    /// The ticket of the claim.
-    ticket: u64,
-    /// The actual size of the pool, if it differs from the requested size.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    of: Option<u16>,
-    /// Present if the proxy knows that another key protects the same resource.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    conflict: Option<Box<Conflict>>,
-    #[serde(flatten)]
-    opened: Option<Opened>,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[serde(tag = "state", rename_all = "snake_case")]
-enum State {
-    /// You hold the key. The grant is valid only while the session is alive.
-    Granted {
-        /// The fencing token, in ASCII. Send it to the resource with every write.
-        fence: String,
-        /// The key.
-        key: Name,
-        /// The epoch of the grant.
-        epoch: Digits,
-        /// Every grant of the key with an epoch below this number has ended.
-        barrier: Digits,
-        /// The place that you hold in the pool, starting at 0.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        place: Option<u16>,
-        /// The signature of the fence, if the cluster signs fences.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        signature: Option<String>,
-        /// The note that an earlier holder left.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        note: Option<Note>,
-    },
-    /// The claim is waiting in the queue.
-    Queued {
-        /// The number of waiters ahead of this claim.
-        place: u32,
-        holder: Holder,
-    },
-    /// The slot has already succeeded.
-    Done {
-        #[serde(skip_serializing_if = "Option::is_none")]
-        run: Option<Run>,
-    },
-    /// The slot has used all its attempts.
-    GivenUp { run: Run },
-}
-
-impl State {
-    fn of(upstream::Answer { reply, signature }: upstream::Answer) -> Result<State, Problem> {
-        let granted = |fence: Fence, note| State::Granted {
-            fence: fence.to_ascii(),
-            key: Name(fence.key().clone()),
-            epoch: Digits(fence.epoch().0),
-            barrier: Digits(fence.barrier().0),
-            place: None,
-            signature: signature.map(|signature| signature.to_string()),
-            note,
-        };
-        match reply {
-            Reply::Granted { fence, .. } => Ok(granted(fence, None)),
-            Reply::GrantedWithNote(grant) => Ok(granted(grant.fence, Some(grant.note.into()))),
-            Reply::Queued { place, holder, .. } => Ok(State::Queued { place, holder: (*holder).into() }),
-            Reply::SlotOver { run, .. } if run.state == RunState::Done => {
-                Ok(State::Done { run: Some((*run).into()) })
-            }
-            Reply::SlotOver { run, .. } => Ok(State::GivenUp { run: (*run).into() }),
-            Reply::Denied { holder, waiting, .. } => Err(Problem::held(*holder, waiting)),
-            _ => Err(Problem::unexpected()),
-        }
-    }
-}
-
-impl Claimed {
-    /// For a claim of a session that was open before.
-    pub(super) fn of(
-        upstream: &upstream::Upstream,
-        ticket: palisade_types::Ticket,
-        answer: upstream::Answer,
-    ) -> Result<Claimed, Problem> {
-        let conflict = Conflict::of(upstream, &answer.reply);
-        Ok(Claimed { state: State::of(answer)?, ticket: ticket.0, of: None, conflict, opened: None })
-    }
-
-    fn status(&self) -> StatusCode {
-        if matches!(self.state, State::Queued { .. }) { StatusCode::ACCEPTED } else { StatusCode::OK }
-    }
-}
-
-impl Answer for Claimed {
-    const PART: Option<fn(Self) -> Part> = Some(|claimed| Part::new(claimed.status(), &claimed));
-
-    fn respond(self) -> Response {
-        answer::json(self.status(), JSON, &self)
-    }
-
-    fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {
-        let queued = "The claim is `queued`. To keep waiting, repeat the request with the same session and \
-                      ticket. To leave the queue, release the ticket.";
-        vec![
-            Shape::json::<Claimed>(
-                StatusCode::OK,
-                "The claim is `granted`, or the job's slot is `done` or `given_up`.",
-                generator,
-            ),
-            Shape::json::<Claimed>(StatusCode::ACCEPTED, queued, generator),
-        ]
-    }
+    let wanted = Wanted::Run { slot: request.slot.0, tries };
+    Ok(Claim::new(owner, request.key, wanted, request.wait_ms).answer(call))
 }

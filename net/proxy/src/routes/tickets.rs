@@ -18,22 +18,36 @@ use crate::rows::Outcome;
 
 /// Sends a claim or a write to the part in the shard of its key, once its ticket is spent in all others. So a ticket is
 /// never open in two parts, whatever its caller does, and what [`ask_all`] sends acts in one at most.
-pub(super) async fn ask_for_key(
+#[expect(clippy::manual_async_fn, reason = "the future of an `async fn` has room for each argument twice")]
+pub(super) fn ask_for_key(
     entry: &Asker,
     session: &Session,
     ticket: Ticket,
     key: &str,
     request: impl FnOnce(SessionId) -> Request,
     wait: Duration,
-) -> Result<Answer, Problem> {
-    let mut own = session.id();
-    if has_several_parts(session) {
-        // Without a part there, the first gets the refusal.
-        own = session.part_in(shard_of(key, entry.shards().await?)).unwrap_or(own);
-        let others = session.parts().filter(|part| *part != own);
-        try_join_all(others.map(|part| spend(entry, session.token(), part, ticket))).await?;
+) -> impl Future<Output = Result<Answer, Problem>> {
+    async move {
+        let own = match has_several_parts(session) {
+            true => Box::pin(spend_in_other_parts(entry, session, ticket, key)).await?,
+            false => session.id(),
+        };
+        entry.claim(with_token(session.token(), request(own)), wait).await
     }
-    entry.claim(with_token(session.token(), request(own)), wait).await
+}
+
+/// Returns the part in the shard of the key.
+async fn spend_in_other_parts(
+    entry: &Asker,
+    session: &Session,
+    ticket: Ticket,
+    key: &str,
+) -> Result<SessionId, Problem> {
+    // Without a part there, the first gets the refusal.
+    let own = session.part_in(shard_of(key, entry.shards().await?)).unwrap_or(session.id());
+    let others = session.parts().filter(|part| *part != own);
+    try_join_all(others.map(|part| spend(entry, session.token(), part, ticket))).await?;
+    Ok(own)
 }
 
 fn has_several_parts(session: &Session) -> bool {
@@ -79,7 +93,7 @@ pub(super) async fn ask_all(
     if !has_several_parts(session) {
         return ask(session.id()).await.map(|answer| answer.reply);
     }
-    let answers = join_all(session.parts().map(ask)).await;
+    let answers = Box::pin(join_all(session.parts().map(ask))).await;
     combine(answers.into_iter().map(|answer| answer.map(|answer| answer.reply)), ticket)
 }
 

@@ -7,7 +7,7 @@ use palisade_wire::AWAIT_TICKETS_MAX;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::claims::Claimed;
+use super::claimed::Claimed;
 use crate::answer::Json;
 use crate::call::Call;
 use crate::fields::{Session, Ticket, Whole};

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import palisade.aio
-
 SECONDS = float(sys.argv[2])
 BATCH_LOCKS = 32
+URL = urlsplit(os.environ["PALISADE_URL"])
+TLS = ssl.create_default_context(cafile=os.environ["PALISADE_AUTHORITIES"]) if URL.scheme == "https" else None
 
 
 def rounds() -> Iterator[int]:
@@ -54,12 +54,10 @@ class Connection:
 
     @classmethod
     async def open(cls) -> "Connection":
-        url = urlsplit(os.environ["PALISADE_URL"].split(",")[0])
-        tls, headers = None, f"Host: {url.netloc}\r\nContent-Type: application/json\r\n"
-        if url.scheme == "https":
-            tls = ssl.create_default_context(cafile=os.environ["PALISADE_AUTHORITIES"])
+        headers = f"Host: {URL.netloc}\r\nContent-Type: application/json\r\n"
+        if TLS:
             headers += f"Authorization: Bearer {Path(os.environ['PALISADE_TOKEN_FILE']).read_text().strip()}\r\n"
-        return cls(*await asyncio.open_connection(url.hostname, url.port, ssl=tls), headers)
+        return cls(*await asyncio.open_connection(URL.hostname, URL.port, ssl=TLS), headers)
 
     async def send(self, line: str, header: str, body: str) -> bytes:
         self.writer.write(
@@ -116,6 +114,9 @@ async def batch_caller(_: int) -> None:
 
 async def library() -> None:
     """Locks, waiters, writes, reads and watches of one client, which gathers its calls into batches."""
+    # Only this workload spends time on the import.
+    import palisade.aio
+
     async with palisade.aio.Client() as client:
 
         async def lock(caller: int) -> None:

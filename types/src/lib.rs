@@ -32,6 +32,8 @@ pub use base::ids::{
 pub use base::lease_clock::{LeaseClock, Moment, SystemClock};
 pub use base::name::{Key, Name, NameError};
 pub use base::random::Rng;
+#[doc(hidden)]
+pub use base::sort::CompactSort;
 pub use base::time::Time;
 pub use base::value::Value;
 pub use capacity::cluster_limit::{ClusterLimit, LimitChanges, LimitRow, LimitsReport, OutOfBounds};

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{LogIndex, Mutant, Mutants};
+use palisade_types::{CompactSort, LogIndex, Mutant, Mutants};
 
 use crate::archive::{
     ChunkSink, LogStart, SnapshotHeader, chunk_offset, is_our_leftover, read_chunks, read_header,
@@ -122,7 +122,7 @@ impl Files {
             files.snapshots.iter_mut().filter(before).for_each(|h| h.log_start = renewal);
         }
         files.log_starts = files.snapshots.iter().map(|h| h.log_start).collect();
-        files.log_starts.sort_unstable_by_key(|p| p.segment);
+        files.log_starts.compact_sort_by_key(|p| p.segment);
         Ok(files)
     }
 

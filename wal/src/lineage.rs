@@ -7,7 +7,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use palisade_types::{Mutant, Mutants, STARTS_MAX, Start, StartNonce, Starts};
+use palisade_types::{CompactSort, Mutant, Mutants, STARTS_MAX, Start, StartNonce, Starts};
 
 use crate::boot::{BootRecord, read_boot};
 use crate::error::RecoverError;
@@ -132,7 +132,7 @@ impl Archive {
     /// The offsets of a page's two copies. The unreadable or shorter copy is first.
     fn copies(&self, bytes: &[u8], at: usize) -> [usize; 2] {
         let mut copies = [at, at + PAGE];
-        copies.sort_by_key(|at| self.decode(bytes, *at).map(|starts| starts.len()));
+        copies.compact_sort_by_key(|at| self.decode(bytes, *at).map(|starts| starts.len()));
         copies
     }
 

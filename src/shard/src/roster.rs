@@ -11,8 +11,8 @@ use core::time::Duration;
 
 use palisade_types::older::hello::OLD_COPY;
 use palisade_types::{
-    Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, Holding, Incarnation, LogIndex,
-    MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
+    Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, CompactSort, Holding, Incarnation,
+    LogIndex, MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
 };
 use palisade_wal::slots::Staged;
 use palisade_wal::{
@@ -348,7 +348,7 @@ impl Roster {
                 self.wanted.known.retain(|k| k.node != node);
                 self.forget_newcomers();
                 self.wanted.known.push(Acquaintance { node, start });
-                self.wanted.known.sort_by_key(|k| k.node);
+                self.wanted.known.compact_sort_by_key(|k| k.node);
                 return Ok(Met::Wait);
             }
             Ok(Showing::Same)

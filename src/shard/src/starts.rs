@@ -24,7 +24,7 @@
 //! it from a node that was killed. What it holds does: see `high_water.rs`.
 
 use palisade_types::older::hello::OLD_COPY;
-use palisade_types::{Start, Starts};
+use palisade_types::{CompactSort, Start, Starts};
 
 /// What to do about the start that a peer shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ pub(crate) const QUESTIONS_MAX: usize = 8;
 /// matters as much as a new one, which may be the copy's. The newest are left out first, because a hello shows them.
 pub fn questions(known: Option<Start>, heard: &[Start]) -> impl Iterator<Item = Start> + use<> {
     let mut heard = heard.to_vec();
-    heard.sort_by_key(|record| record.number);
+    heard.compact_sort_by_key(|record| record.number);
     heard.dedup_by_key(|record| record.number);
     heard.truncate(QUESTIONS_MAX - 1);
     heard.retain(|record| known.is_none_or(|known| known.number != record.number));

@@ -7,5 +7,6 @@ pub mod ids;
 pub mod lease_clock;
 pub mod name;
 pub mod random;
+pub(crate) mod sort;
 pub mod time;
 pub mod value;

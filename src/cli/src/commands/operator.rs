@@ -8,6 +8,7 @@ use std::fmt;
 use palisade_client::{
     ActionRow, CallError, Client, Cursor, Epoch, LogIndex, Operator, Refusal, SessionId, SessionRow, ShardId,
 };
+use palisade_types::CompactSort;
 use serde_json::Value;
 
 use super::lookalikes::Lookalikes;
@@ -346,7 +347,7 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
         }
     }
     if meant.len() > 1 {
-        all.sort_by_key(|(_, row)| Reverse(row.ago_ms));
+        all.compact_sort_by_key(|(_, row)| Reverse(row.ago_ms));
     }
     if !global.json && terminal::shows_stdout() {
         let skipped = usize::from(shards == 1);

@@ -9,6 +9,7 @@ use palisade_client::{
     NodeStatus, Overview, Problem, Reason, ShardId, Suffrage,
 };
 use palisade_os::clock;
+use palisade_types::CompactSort;
 use palisade_types::doubt;
 use palisade_types::older::health::problems_of_node;
 use palisade_types::older::unavailable::{at_endpoint, split_endpoint, split_shard};
@@ -210,7 +211,7 @@ impl Survey {
         for one in &mut self.seen {
             one.node = one.answer.as_ref().map_or_else(|_| at(&one.endpoint), |status| Some(status.node));
         }
-        self.seen.sort_by_key(|one| (one.node.is_none(), one.node));
+        self.seen.compact_sort_by_key(|one| (one.node.is_none(), one.node));
     }
 
     /// Whether a node was a member once, and has been removed.

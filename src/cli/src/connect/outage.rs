@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::CommandFactory;
-use palisade_types::ShardId;
 use palisade_types::older::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::all_shards;
+use palisade_types::{CompactSort, ShardId};
 
 use super::endpoint_status::{self, Survey, Surveyor};
 use crate::args::{Cli, Global};
@@ -83,7 +83,7 @@ async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
     let mut all = surveyor.ask_each(others).await?;
     all.insert(0, first);
     endpoint_status::compare(&mut all);
-    all.sort_by_key(|survey| (survey.trouble().is_none(), Some(survey.shard) != heard_of));
+    all.compact_sort_by_key(|survey| (survey.trouble().is_none(), Some(survey.shard) != heard_of));
     Ok(all.swap_remove(0))
 }
 

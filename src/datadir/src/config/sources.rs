@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use palisade_types::CompactSort;
 use serde::Deserialize;
 use toml::de::{DeTable, Deserializer};
 use toml::{Table, Value};
@@ -178,7 +179,7 @@ fn with_numbers(file: &Path, text: &str, table: &DeTable<'_>) -> Result<String, 
             numbers.push((value.span(), number(key, typed).map_err(|why| invalid(file, key, typed, &why))?));
         }
     }
-    numbers.sort_by_key(|(span, _)| span.start);
+    numbers.compact_sort_by_key(|(span, _)| span.start);
     let mut text = text.to_owned();
     numbers.into_iter().rev().for_each(|(span, number)| text.replace_range(span, &number.to_string()));
     Ok(text)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use palisade_types::NodeId;
+use palisade_types::{CompactSort, NodeId};
 
 use super::FILE;
 use super::keys::{Key, Section, spelled};
@@ -22,7 +22,7 @@ const HEAD: &str = "\
 pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, String>) -> String {
     let peers: String = peers.iter().map(|(id, address)| format!("{id} = \"{address}\"\n")).collect();
     let mut keys: Vec<&Key> = KEYS.iter().collect();
-    keys.sort_by_key(|key| position(key));
+    keys.compact_sort_by_key(|key| position(key));
     let mut text = HEAD.to_owned();
     for key in keys {
         text.extend(key.comment.iter().flat_map(|line| [*line, "\n"]));

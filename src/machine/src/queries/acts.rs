@@ -5,7 +5,7 @@ use core::ops::Bound;
 
 use palisade_types::actions::{Action, ActionRow};
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::{Key, LogIndex, OperatorAct, OperatorRow, SessionId, Ticket};
+use palisade_types::{CompactSort, Key, LogIndex, OperatorAct, OperatorRow, SessionId, Ticket};
 
 use crate::machine::Machine;
 use crate::queries::page::page;
@@ -81,7 +81,7 @@ impl Machine {
             page(self.service.acts.range((Bound::Excluded(after), Bound::Unbounded)), rows, row);
         let (acts, more_acts) = self.list_operator_acts(after, rows, now);
         all.extend(acts.into_iter().map(ActionRow::from));
-        all.sort_by_key(|row| row.revision);
+        all.compact_sort_by_key(|row| row.revision);
         let (rows, more) = page(all.into_iter(), rows, |row| row);
         (rows, more || more_orders || more_acts)
     }

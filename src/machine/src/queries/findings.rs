@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim, SessionKeys, SessionPart};
 use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::overview::Load;
-use palisade_types::{Epoch, Happened, Key, LogIndex, Name, SessionId, SessionToken};
+use palisade_types::{CompactSort, Epoch, Happened, Key, LogIndex, Name, SessionId, SessionToken};
 
 use crate::containers::prefix::with_prefix;
 use crate::containers::slab::{NONE, Slot};
@@ -122,7 +122,7 @@ impl Machine {
             epoch: (self.claims.records[claim].state != State::Queued).then(|| self.tenure_of(claim).0),
             for_ms: self.age_of(claim, now),
         }));
-        keys.claims.sort_by(|a, b| a.key.cmp(&b.key));
+        keys.claims.compact_sort_by(|a, b| a.key.cmp(&b.key));
         keys.values.extend(self.values.keys_of(session.opened).cloned());
         keys
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Rights, Verb};
 use palisade_types::limits::{PAGE_ROWS_MAX, RESOURCE_KEYS_SHOWN};
-use palisade_types::{Key, LogIndex, Name, Reply, ResourceRow, SessionId, Ticket};
+use palisade_types::{CompactSort, Key, LogIndex, Name, Reply, ResourceRow, SessionId, Ticket};
 
 use crate::containers::prefix::with_prefix;
 use crate::machine::Machine;
@@ -100,7 +100,7 @@ impl Machine {
                 count: 1,
                 keys: Vec::from([key]),
             }));
-            found.sort_by(|a, b| a.resource.cmp(&b.resource));
+            found.compact_sort_by(|a, b| a.resource.cmp(&b.resource));
         }
         page(found.into_iter(), rows, |row| row)
     }

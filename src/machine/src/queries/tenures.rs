@@ -11,7 +11,8 @@ use palisade_types::history::{
 use palisade_types::limits::TRANSITIONS_KEPT;
 use palisade_types::pool::place_of;
 use palisade_types::{
-    Cause, Epoch, Happened, Key, LogIndex, Mode, Name, OperatorAct, OperatorRow, SessionId, TransitionKind,
+    Cause, CompactSort, Epoch, Happened, Key, LogIndex, Mode, Name, OperatorAct, OperatorRow, SessionId,
+    TransitionKind,
 };
 
 use crate::containers::slab::Slot;
@@ -65,7 +66,7 @@ impl Machine {
             .map(|claim| (self.tenure_of(claim).0, claim))
             .filter(|(epoch, _)| *epoch < query.below.epoch)
             .collect();
-        found.sort_unstable_by_key(|(epoch, _)| Reverse(*epoch));
+        found.compact_sort_by_key(|(epoch, _)| Reverse(*epoch));
         let tenures = found.iter().take(most).map(|(_, claim)| self.held_tenure(*claim, undated));
         (tenures.collect(), self.shown_holding(slot).saturating_sub(HISTORY_HOLDERS_MAX as u32))
     }
@@ -94,7 +95,7 @@ impl Machine {
             tenure.to_tenure()
         });
         let mut all: Vec<Tenure> = held.chain(ended).collect();
-        all.sort_unstable_by_key(|tenure| Reverse(tenure.position()));
+        all.compact_sort_by_key(|tenure| Reverse(tenure.position()));
         all
     }
 

@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use palisade_types::LogIndex;
+use palisade_types::{CompactSort, LogIndex};
 
 use super::file::{Header, Piece};
 use super::stream::{Kind, Stream};
@@ -41,7 +41,7 @@ pub struct Catalog {
 impl Catalog {
     pub fn new(mut files: Vec<Header>, bytes_max: u64) -> Catalog {
         let mut catalog = Catalog { shelves: Default::default(), bytes_max };
-        files.sort_unstable_by_key(|file| (file.span.after, file.span.upto));
+        files.compact_sort_by_key(|file| (file.span.after, file.span.upto));
         files.into_iter().for_each(|file| catalog.insert(file));
         // Floors are not stored. In a full history, older files of the large streams would be the next to be deleted.
         if catalog.bytes() > bytes_max / 8 * 7 {

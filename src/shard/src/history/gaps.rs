@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::LogIndex;
 use palisade_types::history::GapCause;
+use palisade_types::{CompactSort, LogIndex};
 
 use super::file::Span;
 use super::stream::Kind;
@@ -52,7 +52,7 @@ pub(super) fn gaps(covers: &[(Span, Cover)], end: LogIndex, end_ms: u64) -> Vec<
     });
     let mut edges: Vec<_> = edges.filter(|(revision, ..)| *revision <= end).collect();
     edges.push((end, end_ms, Cover::Damaged, 0));
-    edges.sort_unstable_by_key(|&(revision, ms, ..)| (revision, ms));
+    edges.compact_sort_by_key(|&(revision, ms, ..)| (revision, ms));
     let (mut gaps, mut depth) = (Vec::<(Span, GapCause)>::new(), Depth::default());
     let (mut after, mut after_ms) = (LogIndex(0), 0);
     for same in edges.chunk_by(|a, b| a.0 == b.0) {

@@ -6,7 +6,7 @@ use core::cmp::Reverse;
 
 use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, Tenure};
 use palisade_types::reply::ReadMark;
-use palisade_types::{ConnId, Key, LogIndex, Reader, Reply, RequestId};
+use palisade_types::{CompactSort, ConnId, Key, LogIndex, Reader, Reply, RequestId};
 
 use super::file::{Header, Load, Span, tenures};
 use super::gaps::{Cover, gaps};
@@ -72,7 +72,7 @@ impl Search {
 /// Replaces those of the `lacking` tenures that are in the files. The smallest files are tried first.
 fn find_owners(known: &mut [Tenure], mut lacking: Vec<usize>, key: &str, files: &[Header], load: Load<'_>) {
     let mut files: Vec<&Header> = files.iter().filter(|file| file.len > 0).collect();
-    files.sort_unstable_by_key(|file| file.len);
+    files.compact_sort_by_key(|file| file.len);
     for file in files {
         if !lacking.iter().any(|at| file.span.contains(known[*at].position().revision)) {
             continue;
@@ -134,7 +134,7 @@ impl Question {
         let (below, sources) = (self.below(), Sources::of_search(&self.query.key));
         let top = |file: &Header| HistoryPosition::above(file.span.upto).min(below);
         let mut files: Vec<&Header> = files.iter().collect();
-        files.sort_unstable_by_key(|file| (Reverse(top(file)), file.stream));
+        files.compact_sort_by_key(|file| (Reverse(top(file)), file.stream));
         // All of the key's grants of each kind are found down to this revision. So the selections spare a search for a
         // quiet key the large stream of all grants.
         let mut found_after = [LogIndex(u64::MAX); Kind::ALL.len()];
@@ -178,7 +178,7 @@ impl Question {
                     && self.overlaps(head.from_ms, head.until_ms)
             }));
         });
-        found.sort_unstable_by_key(|(head, _)| Reverse(head.position));
+        found.compact_sort_by_key(|(head, _)| Reverse(head.position));
         let decoded = found.iter().filter_map(|(_, bytes)| Tenure::decode(&mut Reader::new(bytes)).ok());
         // One more than the page holds tells whether another page follows.
         page.add(decoded.take(rows + 1), rows);

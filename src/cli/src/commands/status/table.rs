@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_client::{
     ClusterReport, HealthStatus, MemberState, NodeId, NodeStatus, Overview, RestartAdvice, ShardId,
 };
+use palisade_types::CompactSort;
 
 use super::lines::{host_texts, plain_links, recovery};
 use super::{problems, restart};
@@ -64,7 +65,7 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
 /// A line for each state that shards are in, the worst first.
 fn verdicts(shards: u32, surveys: &[Survey]) -> Vec<String> {
     let mut surveys: Vec<&Survey> = surveys.iter().collect();
-    surveys.sort_by_key(|survey| match survey.overview.as_ref().map(Overview::verdict) {
+    surveys.compact_sort_by_key(|survey| match survey.overview.as_ref().map(Overview::verdict) {
         Some(HealthStatus::Healthy) => 2,
         Some(HealthStatus::Degraded) => 1,
         _ => 0,
@@ -92,7 +93,7 @@ fn rows_of(survey: &Survey) -> Vec<(Option<NodeId>, Vec<String>)> {
     {
         rows.extend(survey.overview.as_ref().map(|it| (Some(member.node), row_by_hearsay(it, member))));
     }
-    rows.sort_by_key(|(node, _)| (node.is_none(), *node));
+    rows.compact_sort_by_key(|(node, _)| (node.is_none(), *node));
     rows
 }
 

@@ -8,5 +8,6 @@ pub mod layout;
 pub mod lease_clock;
 pub mod name;
 pub mod random;
+pub(crate) mod sort;
 pub mod time;
 pub mod value;

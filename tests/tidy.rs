@@ -1,162 +1,15 @@
 //! The rules of the house that the compiler does not know: who may import whom, what the pure crates
 //! may not name, and how large a file may grow. ARCHITECTURE.md states them; this test refuses.
 
+#[path = "tidy/layers.rs"]
+mod layers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use layers::{LAYERS, Layer};
 use palisade_types::Mutant;
-
-/// A crate: its folder, whether it is pure, and which of our crates it may import.
-struct Layer {
-    name: &'static str,
-    dir: &'static str,
-    pure: bool,
-    imports: &'static [&'static str],
-}
-
-const LAYERS: &[Layer] = &[
-    Layer { name: "palisade-types", dir: "types", pure: true, imports: &[] },
-    Layer { name: "palisade-raft", dir: "raft", pure: true, imports: &["palisade-types"] },
-    Layer { name: "palisade-wal", dir: "wal", pure: true, imports: &["palisade-types"] },
-    Layer { name: "palisade-machine", dir: "src/machine", pure: true, imports: &["palisade-types"] },
-    Layer { name: "palisade-wire", dir: "net/wire", pure: true, imports: &["palisade-types"] },
-    Layer {
-        name: "palisade-client-core",
-        dir: "net/client-core",
-        pure: true,
-        imports: &["palisade-types", "palisade-wire"],
-    },
-    Layer {
-        name: "palisade-shard",
-        dir: "src/shard",
-        pure: true,
-        imports: &["palisade-types", "palisade-raft", "palisade-wal", "palisade-machine", "palisade-wire"],
-    },
-    Layer {
-        name: "palisade-client",
-        dir: "net/client",
-        pure: false,
-        imports: &[
-            "palisade-types",
-            "palisade-wire",
-            "palisade-client-core",
-            "palisade-dial",
-            "palisade-tls",
-        ],
-    },
-    Layer { name: "palisade-dial", dir: "net/dial", pure: false, imports: &[] },
-    Layer { name: "palisade-tls", dir: "net/tls", pure: false, imports: &["palisade-types"] },
-    Layer { name: "palisade-listener", dir: "net/listener", pure: false, imports: &["palisade-tls"] },
-    Layer { name: "palisade-fence", dir: "net/fence", pure: false, imports: &["palisade-types"] },
-    Layer {
-        name: "palisade-gate",
-        dir: "net/gate",
-        pure: false,
-        imports: &["palisade-dial", "palisade-fence", "palisade-listener", "palisade-tls"],
-    },
-    Layer {
-        name: "palisade-proxy",
-        dir: "net/proxy",
-        pure: false,
-        imports: &["palisade-types", "palisade-wire", "palisade-client", "palisade-listener", "palisade-tls"],
-    },
-    Layer {
-        name: "palisade-sim",
-        dir: "tests/sim",
-        pure: false,
-        imports: &[
-            "palisade-types",
-            "palisade-raft",
-            "palisade-wal",
-            "palisade-machine",
-            "palisade-shard",
-            "palisade-wire",
-            "palisade-client-core",
-        ],
-    },
-    Layer {
-        name: "palisade-fuzz",
-        dir: "tests/fuzz",
-        pure: false,
-        imports: &["palisade-types", "palisade-wal", "palisade-machine", "palisade-shard", "palisade-wire"],
-    },
-    Layer { name: "palisade-disk-faults", dir: "tests/disk", pure: false, imports: &["palisade-types"] },
-    Layer {
-        name: "palisade-bench",
-        dir: "bench",
-        pure: false,
-        imports: &["palisade-types", "palisade-wire", "palisade-client", "palisade-tuning", "palisade-tls"],
-    },
-    Layer { name: "palisade-tuning", dir: "tuning", pure: false, imports: &[] },
-    Layer { name: "palisade-os", dir: "src/os", pure: false, imports: &["palisade-types"] },
-    Layer {
-        name: "palisade-datadir",
-        dir: "src/datadir",
-        pure: false,
-        imports: &["palisade-types", "palisade-wal", "palisade-shard", "palisade-tuning"],
-    },
-    Layer {
-        name: "palisade-backup",
-        dir: "src/backup",
-        pure: false,
-        imports: &[
-            "palisade-types",
-            "palisade-wal",
-            "palisade-shard",
-            "palisade-client",
-            "palisade-os",
-            "palisade-datadir",
-        ],
-    },
-    Layer {
-        name: "palisade-server",
-        dir: "src/server",
-        pure: false,
-        imports: &[
-            "palisade-types",
-            "palisade-raft",
-            "palisade-wal",
-            "palisade-wire",
-            "palisade-shard",
-            "palisade-client",
-            "palisade-proxy",
-            "palisade-listener",
-            "palisade-fence",
-            "palisade-tls",
-            "palisade-tuning",
-            "palisade-os",
-            "palisade-datadir",
-        ],
-    },
-    Layer {
-        name: "palisade-cli",
-        dir: "src/cli",
-        pure: false,
-        imports: &[
-            "palisade-types",
-            "palisade-wal",
-            "palisade-shard",
-            "palisade-client",
-            "palisade-dial",
-            "palisade-fence",
-            "palisade-gate",
-            "palisade-proxy",
-            "palisade-tls",
-            "palisade-tuning",
-            "palisade-os",
-            "palisade-datadir",
-            "palisade-backup",
-            "palisade-server",
-        ],
-    },
-    Layer {
-        name: "palisade",
-        dir: ".",
-        pure: false,
-        imports: &["palisade-os", "palisade-datadir", "palisade-backup", "palisade-server", "palisade-cli"],
-    },
-];
 
 /// The most lines of a source file, tests included.
 const FILE_LINES_MAX: usize = 700;
@@ -457,7 +310,7 @@ fn every_crate_of_the_workspace_is_in_a_layer() {
     let dirs: BTreeSet<&str> = LAYERS.iter().map(|l| l.dir).collect();
     for member in members {
         let member = member.as_str().unwrap_or_default().to_owned();
-        assert!(dirs.contains(member.as_str()), "{member} is in no layer of tests/tidy.rs");
+        assert!(dirs.contains(member.as_str()), "{member} is in no layer of tests/tidy/layers.rs");
     }
 }
 

@@ -137,7 +137,8 @@ impl Claim {
         if let State::Granted { key, place, .. } = &mut claimed.state {
             *place = place_of(&key.0).map(|(_, place)| place);
         }
-        Ok(Claimed { of: has.filter(|has| *has != size.get()), ..claimed })
+        claimed.of = has.filter(|has| *has != size.get());
+        Ok(claimed)
     }
 
     async fn send(&self, call: &Call) -> Result<Claimed, Problem> {
@@ -152,9 +153,10 @@ impl Claim {
         let untold = open.secret.is_none().then(|| Untold::new(&call.entry, opened.session.clone()));
         // The caller cannot renew before it has the answer.
         let wait = self.wait.min(Duration::from_millis(opened.ttl_ms.into()) / 3);
-        let claimed = self.send_in(call, &opened.session, Ticket(1), wait).await?;
+        let mut claimed = self.send_in(call, &opened.session, Ticket(1), wait).await?;
         untold.into_iter().for_each(Untold::told);
-        Ok(Claimed { opened: Some(Box::new(opened)), ..claimed })
+        claimed.opened = Some(Box::new(opened));
+        Ok(claimed)
     }
 
     async fn send_in(

@@ -42,7 +42,5 @@ pub use palisade_listener::Address;
 pub use problem_row::ProblemRow;
 #[doc(hidden)]
 pub use rows::{Drained, OutOfService, Outage, Pool};
-pub use serve::Proxy;
-#[expect(deprecated, reason = "it was released")]
-pub use serve::block_on;
+pub use serve::{Proxy, block_on};
 pub use shared::CurrentTls;

@@ -137,8 +137,8 @@ impl Proxy {
     }
 }
 
-/// Calls [`Runtime::block_on`].
-#[deprecated(note = "use `Runtime::block_on`")]
+/// Calls [`Runtime::block_on`], so that the scheduler's loop is compiled in this crate instead of in the caller's.
+#[inline(never)]
 pub fn block_on(runtime: &Runtime, task: LocalBoxFuture<'_, ()>) {
     runtime.block_on(task);
 }

@@ -159,7 +159,6 @@ fn run(cli: Cli) -> Result<u8, Failure> {
             };
             // The scheduler's loop runs for each request to a proxy or gate, so it comes from a fully optimized crate.
             let mut end = Ok(0);
-            #[expect(deprecated, reason = "`Runtime::block_on` would be compiled in this crate")]
             palisade_proxy::block_on(&runtime, Box::pin(async { end = task.await }));
             // A name look-up may still sit in a thread of the runtime; nobody waits for it.
             runtime.shutdown_background();

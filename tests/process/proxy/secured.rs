@@ -53,7 +53,7 @@ fn readiness(proxy: &Proxy, path: &str) -> String {
 
 fn with_policy() -> Cluster {
     let mut cluster = Cluster::format_steady(SETTINGS);
-    std::fs::write(cluster.path("access.toml"), DOCUMENT).unwrap();
+    std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("the policy is written");
     cluster.prints(
         "palisade certs init ca
         for name in node front next; do palisade certs node --ca ca --host 127.0.0.1 $name; done

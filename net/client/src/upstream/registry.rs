@@ -155,7 +155,9 @@ impl Registrations {
 
     /// The pair has no conflict that this identity may know of.
     fn forget(&mut self, pair: u64, claim: Claim) {
-        if self.found.remove(&pair).is_some() {
+        if let Some((Conflict { resource, other, .. }, _)) = self.found.remove(&pair) {
+            // The other key was probably retired, so the cluster must be told if a client still uses that key.
+            self.registry.state().sent.remove(self.hasher.hash_one((&resource, &other)));
             self.warnings.change(|claims| claims.remove(&claim));
         }
     }
@@ -256,6 +258,20 @@ mod tests {
             assert!(!acquire(&mut one, later + RECHECK, 4));
             assert!(!is_grant_warned(&one, 2) && !is_grant_warned(&one, 4));
         }
+    }
+
+    #[test]
+    fn a_retired_key_that_is_used_again_is_registered_again() {
+        let (mut one, later) = (Registrations::new(Registry::new(|_, _| ())), Time::ZERO + RECHECK);
+        let retired = |by: &mut Registrations| {
+            by.begin(later, CallId(2), claim(9), &name("db"), &name("one")).is_some()
+        };
+        assert_eq!([retired(&mut one), retired(&mut one)], [true, false]);
+        acquire(&mut one, Time::ZERO, 1);
+        one.end(Time::ZERO, CallId(1), registered(Some("one")));
+        acquire(&mut one, later, 2);
+        one.end(later, CallId(1), registered(None));
+        assert_eq!([retired(&mut one), retired(&mut one)], [true, false]);
     }
 
     #[test]

@@ -332,6 +332,11 @@ mod tests {
     }
 
     #[test]
+    fn a_saturated_thread_also_explains_the_wait_for_a_batch() {
+        names(THREAD_SATURATED, |i, o| (i.busy, i.queue, o.round_trip) = (0.95, 0.08, 0.05));
+    }
+
+    #[test]
     fn without_metrics_only_the_generator_can_be_named() {
         let outside = Outside { late: 0.03, ..Outside::default() };
         assert_eq!(find(None, outside).get("cause"), "unknown");

@@ -66,6 +66,20 @@ pub enum RecoverError {
     Source(#[from] SourceError),
 }
 
+impl RecoverError {
+    /// Whether the files are the node's own and of a known format, but cannot all be read.
+    pub fn is_damage(&self) -> bool {
+        !matches!(self, RecoverError::Foreign { .. } | RecoverError::Newer { .. })
+    }
+
+    /// The message without its hint, which is for a node that refuses to start.
+    pub fn cause(&self) -> String {
+        let mut text = self.to_string();
+        text.truncate(text.find("; hint: ").unwrap_or(text.len()));
+        text
+    }
+}
+
 /// Checks that a record is ours.
 pub(crate) fn check_owner(file: &str, found: &Owner, ours: &Owner) -> Result<(), RecoverError> {
     let whose = if found.cluster != ours.cluster {

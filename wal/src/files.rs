@@ -53,7 +53,7 @@ pub(crate) struct Files {
     /// The log is to be begun anew, and is not yet.
     pub(crate) anew: bool,
     /// Where it was, or is to be.
-    renewal: Option<LogStart>,
+    pub(crate) renewal: Option<LogStart>,
     /// Set aside by a repair under way.
     pub(crate) aside: Vec<String>,
     /// Segments that an earlier run kept to use them again.

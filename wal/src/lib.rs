@@ -38,7 +38,7 @@
 //! 4. Recovery: `recover`, with `files`, `scan` and `diagnosis`. It reports through `note` and `error`.
 //! 5. Snapshots: `archive`, `snapshots`, `writer/snapshot_api`.
 //! 6. Damage: `scrub`, `repair`, `inspect`.
-//! 7. Backups: `backup`, `first`.
+//! 7. Backups: `backup`, `salvage`, `first`.
 //!
 //! `disk` is the simulated disk of the tests.
 
@@ -69,6 +69,7 @@ pub mod op;
 pub mod page;
 pub mod recover;
 mod repair;
+mod salvage;
 mod scan;
 mod scrub;
 pub mod segment;
@@ -100,6 +101,7 @@ pub use recover::{Recovered, Tail, recover_shard, recover_with};
 pub use repair::{
     Preparation, Repair, RepairKind, prepare_shard, prepare_shard_into, repair_file, reseed_steps,
 };
+pub use salvage::{Intact, salvage_shard};
 pub use scrub::{Scrub, ScrubFile, scrub_files};
 pub use segment::{DATA_START, segment_file};
 pub use slots::{SLOTS_BYTES, SlotValue, Slots, Staged};

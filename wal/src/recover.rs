@@ -402,7 +402,7 @@ pub(crate) fn read_header(
 }
 
 impl Segment {
-    fn new(file: String, header: SegmentHeader) -> Segment {
+    pub(crate) fn new(file: String, header: SegmentHeader) -> Segment {
         Segment {
             file,
             header,

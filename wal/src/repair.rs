@@ -168,6 +168,12 @@ pub(crate) fn is_aside(name: &str) -> bool {
     name.starts_with(ASIDE)
 }
 
+/// For a file that was set aside: the segment with which its repair began the new log, and the file's earlier name.
+pub(crate) fn aside_name(name: &str) -> Option<(u64, &str)> {
+    let (segment, earlier) = name.strip_prefix(ASIDE)?.split_once('-')?;
+    Some((segment.parse().ok()?, earlier))
+}
+
 /// Reads the marker; `None` if there is none. Two unreadable copies are a marker nonetheless: it says
 /// that everything is in doubt.
 pub(crate) fn read(source: &dyn Source, owner: Owner) -> Result<Option<Repair>, RecoverError> {
@@ -310,12 +316,7 @@ pub(crate) fn foresee(
     let owner = identity.owner(shard);
     let (file, offset, what) = match fault {
         RecoverError::Damaged { file, offset, what } => (file, *offset, what.clone()),
-        RecoverError::Missing { file } | RecoverError::Hole { file, .. } => {
-            // The hint is for a node that refuses to start, and this node repairs itself.
-            let mut what = fault.to_string();
-            what.truncate(what.find("; hint: ").unwrap_or(what.len()));
-            (file, 0, what)
-        }
+        RecoverError::Missing { file } | RecoverError::Hole { file, .. } => (file, 0, fault.cause()),
         RecoverError::Source(SourceError::Io { file, reason }) => (file, 0, reason.clone()),
         _ => return Err(fault.clone()),
     };

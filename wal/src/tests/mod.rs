@@ -13,6 +13,7 @@ mod repair;
 mod restarts;
 mod reuse;
 mod rot;
+mod salvage;
 mod scrub;
 mod slots;
 mod snapshots;

@@ -16,14 +16,14 @@ fn prepare(disk: &SimDisk) -> Result<Preparation, RecoverError> {
     prepare_shard(disk, &identity(), SHARD, Mutants::NONE)
 }
 
-fn perform(disk: &mut SimDisk, op: DiskOp) {
+pub(super) fn perform(disk: &mut SimDisk, op: DiskOp) {
     let id = op.id();
     disk.begin(op);
     disk.complete(id).unwrap();
 }
 
 /// Performs all that a start has to do first; how many operations that were.
-fn make_ready(disk: &mut SimDisk) -> Result<(Recovered, usize), RecoverError> {
+pub(super) fn make_ready(disk: &mut SimDisk) -> Result<(Recovered, usize), RecoverError> {
     let mut done = 0;
     for _ in 0..6 {
         match prepare(disk)? {
@@ -38,7 +38,7 @@ fn make_ready(disk: &mut SimDisk) -> Result<(Recovered, usize), RecoverError> {
 }
 
 /// A log of several segments, with a snapshot in its midst, or without one.
-fn log(with_snapshot: bool) -> Run {
+pub(super) fn log(with_snapshot: bool) -> Run {
     let mut run = Run::fresh();
     for round in 0..6 {
         for len in [900, 3000, 40] {
@@ -54,7 +54,7 @@ fn log(with_snapshot: bool) -> Run {
 }
 
 /// A bit in the body of the first batch of the second segment.
-fn rot(disk: &mut SimDisk) {
+pub(super) fn rot(disk: &mut SimDisk) {
     assert!(disk.flip(&segment_file(SHARD, 2), (DATA_START + 300) * 8));
 }
 
@@ -62,7 +62,7 @@ fn names(disk: &SimDisk) -> Vec<String> {
     disk.files().into_iter().filter_map(|f| f.strip_prefix("shard-0000/").map(ToString::to_string)).collect()
 }
 
-fn open(disk: SimDisk, recovered: Recovered, seed: u64) -> Run {
+pub(super) fn open(disk: SimDisk, recovered: Recovered, seed: u64) -> Run {
     let log = recovered.blocks;
     let wal = Wal::open(config(seed), recovered.tail, Time::ZERO);
     Run { disk, wal, now: Time::ZERO, log, persist: 0, open_ops: Default::default() }

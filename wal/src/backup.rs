@@ -16,7 +16,8 @@ use palisade_types::hash::Xxh3;
 use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
 use palisade_types::{
-    BackupPlan, Block, ClusterId, ClusterLimits, DecodeError, LogIndex, Name, Reader, ShardId, Writer,
+    BackupPlan, Block, ClusterId, ClusterIdentity, ClusterLimits, DecodeError, LogIndex, Name, Reader,
+    ShardId, Writer,
 };
 
 use crate::archive::Sum;
@@ -34,6 +35,8 @@ const CHUNK: u32 = u32::from_le_bytes(*b"CHNK");
 const BLOCK: u32 = u32::from_le_bytes(*b"BLCK");
 const SETTINGS: u32 = u32::from_le_bytes(*b"SETS");
 const END: u32 = u32::from_le_bytes(*b"PEND");
+/// Begins the first line of the settings, if they record the cluster ID. Earlier releases take that line for a comment.
+const IDENTITY: &str = "# cluster ID: ";
 /// The bytes of the trailer behind its kind and length: digest u128.
 const TRAILER: usize = 16;
 
@@ -162,6 +165,15 @@ impl BackupWriter {
         if text.len() > SETTINGS_BYTES_MAX { Vec::new() } else { self.part(SETTINGS, text.as_bytes()) }
     }
 
+    /// Like [`BackupWriter::settings`], and also records the cluster ID. Call only one of the two.
+    pub fn origin(&mut self, identity: Option<ClusterIdentity>, settings: Option<&str>) -> Vec<u8> {
+        let line = identity.map(|identity| format!("{IDENTITY}{identity}"));
+        let both = line.as_ref().zip(settings).map(|(line, settings)| format!("{line}\n{settings}"));
+        let choices = [both.as_deref(), settings, line.as_deref()];
+        let text = choices.into_iter().flatten().find(|text| text.len() <= SETTINGS_BYTES_MAX);
+        text.map(|text| self.settings(text)).unwrap_or_default()
+    }
+
     /// The end.
     pub fn finish(mut self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(PART + TRAILER);
@@ -202,7 +214,10 @@ pub struct BackupReader<'a> {
     blocks: u64,
     /// Where what was read so far ends.
     edge: Edge,
+    /// The text of the part `SETS`.
     settings: Option<String>,
+    /// Whether the backups of the later shards follow this one.
+    is_in_stream: bool,
 }
 
 impl<'a> BackupReader<'a> {
@@ -211,10 +226,45 @@ impl<'a> BackupReader<'a> {
     /// # Errors
     /// [`BackupError`].
     pub fn begin(pull: Pull<'a>) -> Result<BackupReader<'a>, BackupError> {
-        let mut bytes = vec![0; PREFIX];
-        fill(pull, 0, &mut bytes)?;
+        BackupReader::begin_at(pull, 0, &[], false)
+    }
+
+    /// Reads the first header of a stream, which has the backups of all shards one after another.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn begin_stream(pull: Pull<'a>) -> Result<BackupReader<'a>, BackupError> {
+        BackupReader::begin_at(pull, 0, &[], true)
+    }
+
+    /// After the end of one shard's backup, reads the next header. Returns `None` if the input ends here.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn next_shard(self) -> Result<Option<BackupReader<'a>>, BackupError> {
+        let mut first = [0];
+        if !self.has_successor() || (self.pull)(&mut first).map_err(BackupError::Unreadable)? == 0 {
+            return Ok(None);
+        }
+        BackupReader::begin_at(self.pull, self.offset + (PART + TRAILER) as u64, &first, true).map(Some)
+    }
+
+    fn has_successor(&self) -> bool {
+        self.is_in_stream && self.header.shard.0.saturating_add(1) < self.header.shards
+    }
+
+    /// `begun` has the bytes at `start` that were already read.
+    fn begin_at(
+        pull: Pull<'a>,
+        start: u64,
+        begun: &[u8],
+        is_in_stream: bool,
+    ) -> Result<BackupReader<'a>, BackupError> {
+        let mut bytes = begun.to_vec();
+        bytes.resize(PREFIX, 0);
+        fill(pull, start + begun.len() as u64, &mut bytes[begun.len()..])?;
         let word = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
-        let damaged = |what: &str| BackupError::Damaged { offset: 0, what: what.to_string() };
+        let damaged = |what: &str| damaged(start, what);
         if word(0) != MAGIC {
             return Err(damaged("the file is not a Palisade backup"));
         }
@@ -223,7 +273,7 @@ impl<'a> BackupReader<'a> {
             return Err(damaged("the header is too long"));
         }
         bytes.resize(PREFIX + len + 4, 0);
-        fill(pull, PREFIX as u64, &mut bytes[PREFIX..])?;
+        fill(pull, start + PREFIX as u64, &mut bytes[PREFIX..])?;
         let (body, crc) = bytes.split_at(PREFIX + len);
         if crc32fast::hash(body).to_le_bytes() != *crc {
             return Err(damaged("the header's checksum does not match"));
@@ -236,7 +286,7 @@ impl<'a> BackupReader<'a> {
         let mut digest = Xxh3::default();
         digest.update(&bytes);
         let edge = header.snapshot.map_or(Edge::default(), |id| id.edge());
-        let offset = bytes.len() as u64;
+        let offset = start + bytes.len() as u64;
         Ok(BackupReader {
             pull,
             offset,
@@ -246,6 +296,7 @@ impl<'a> BackupReader<'a> {
             blocks: 0,
             edge,
             settings: None,
+            is_in_stream,
         })
     }
 
@@ -256,7 +307,21 @@ impl<'a> BackupReader<'a> {
 
     /// The configuration of a node of the cluster, as TOML, if the backup has one. It is known at the end.
     pub fn settings(&self) -> Option<&str> {
-        self.settings.as_deref()
+        self.origin().1
+    }
+
+    /// The cluster ID, if the backup records it. It is known at the end.
+    pub fn identity(&self) -> Option<ClusterIdentity> {
+        self.origin().0
+    }
+
+    fn origin(&self) -> (Option<ClusterIdentity>, Option<&str>) {
+        let Some(text) = self.settings.as_deref() else { return (None, None) };
+        let (line, rest) = text.split_once('\n').map_or((text, None), |(line, rest)| (line, Some(rest)));
+        match line.strip_prefix(IDENTITY).and_then(|digits| digits.parse().ok()) {
+            Some(identity) => (Some(identity), rest),
+            None => (None, Some(text)),
+        }
     }
 
     /// The next part; `None` at the end, where everything has been checked. Build on nothing before.
@@ -359,8 +424,7 @@ impl<'a> BackupReader<'a> {
         if self.blocks != self.header.blocks || self.edge != self.header.end {
             return Err(damaged(at, "the log entries do not end at the index given in the header"));
         }
-        let after = (self.pull)(&mut [0]).map_err(BackupError::Unreadable)?;
-        if after > 0 {
+        if !self.has_successor() && (self.pull)(&mut [0]).map_err(BackupError::Unreadable)? > 0 {
             return Err(damaged(at + (PART + TRAILER) as u64, "unexpected data after the trailer"));
         }
         Ok(())

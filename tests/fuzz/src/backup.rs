@@ -3,7 +3,7 @@
 use palisade_machine::Restore;
 use palisade_shard::first_state;
 use palisade_types::hash::hash128;
-use palisade_types::{ClusterId, Edge, Epoch, Mutants, ShardId, Term};
+use palisade_types::{ClusterId, ClusterIdentity, Edge, Epoch, Mutants, ShardId, Term};
 use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, BackupWriter, snapshot_of};
 
 use crate::checksums::{length_at, seal, seal_blocks};
@@ -47,7 +47,7 @@ fn write(header: &BackupHeader, parts: &[BackupPart]) -> Vec<u8> {
         });
     }
     if header.blocks == 1 {
-        file.extend(writer.settings("lease_reads = true\n"));
+        file.extend(writer.origin(Some(ClusterIdentity(9)), Some("lease_reads = true\n")));
     }
     [file, writer.finish()].concat()
 }
@@ -62,6 +62,16 @@ fn read(file: &[u8]) -> Result<(BackupHeader, Vec<BackupPart>), BackupError> {
         let parts = std::iter::from_fn(|| reader.next_part().transpose()).collect::<Result<_, _>>()?;
         Ok((reader.header().clone(), parts))
     })?
+}
+
+fn count_shards(mut stream: &[u8]) -> Result<usize, BackupError> {
+    let mut pull = |to: &mut [u8]| std::io::Read::read(&mut stream, to).map_err(|error| error.to_string());
+    let (mut next, mut count) = (Some(BackupReader::begin_stream(&mut pull)?), 0);
+    while let Some(mut reader) = next {
+        while reader.next_part()?.is_some() {}
+        (next, count) = (reader.next_shard()?, count + 1);
+    }
+    Ok(count)
 }
 
 /// Seals the header, the parts and the whole, as far as their lengths lead.
@@ -85,6 +95,9 @@ pub(crate) fn restore(input: &[u8]) -> bool {
     let mut file = input.to_vec();
     seal_all(&mut file);
     let Ok((header, parts)) = read(&file) else { return false };
+    assert_eq!(count_shards(&file), Ok(1));
+    let has_successor = u64::from(header.shard.0) + 1 < u64::from(header.shards);
+    assert_eq!(count_shards(&file.repeat(2)).ok(), has_successor.then_some(2));
     let again = write(&header, &parts);
     assert_eq!(read(&again).map(|(header, parts)| write(&header, &parts)), Ok(again));
     assert!(read(&file[..file.len() - 1]).is_err() && read(&[&file[..], &[0]].concat()).is_err());

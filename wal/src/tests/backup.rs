@@ -1,7 +1,10 @@
 //! The file of a backup: it says what was put in, or is refused; and the directory that begins with a state.
 
 use super::*;
+use alloc::string::String;
+use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::snapshot::Edge;
+use palisade_types::{ClusterIdentity, ShardId};
 
 fn sample(blocks: usize, chunks: &[Vec<u8>]) -> (BackupHeader, Vec<Block>, Vec<u8>) {
     let mut log = Vec::new();
@@ -43,14 +46,17 @@ fn written(header: &BackupHeader, chunks: &[Vec<u8>], log: &[Block]) -> Vec<u8> 
 
 type Read = (BackupHeader, Vec<Vec<u8>>, Vec<Block>);
 
-fn read(bytes: &[u8]) -> Result<Read, BackupError> {
-    let mut rest = bytes;
-    let mut pull = |to: &mut [u8]| {
+fn pull_from(mut rest: &[u8]) -> impl FnMut(&mut [u8]) -> Result<usize, String> {
+    move |to| {
         let n = to.len().min(rest.len());
         to[..n].copy_from_slice(&rest[..n]);
         rest = &rest[n..];
         Ok(n)
-    };
+    }
+}
+
+fn read(bytes: &[u8]) -> Result<Read, BackupError> {
+    let mut pull = pull_from(bytes);
     let mut reader = BackupReader::begin(&mut pull)?;
     let (mut chunks, mut log) = (Vec::new(), Vec::new());
     while let Some(part) = reader.next_part()? {
@@ -132,6 +138,60 @@ fn settings_come_once_and_last_and_are_covered_by_the_checksums() {
         let mut bad = good.clone();
         bad[at] ^= 1;
         assert!(read(&bad).is_err(), "byte {at}");
+    }
+}
+
+/// Reads a stream to its end. Returns the shard, the cluster ID and the settings of each backup in it.
+fn read_stream(bytes: &[u8]) -> Result<Vec<Origin>, BackupError> {
+    let mut pull = pull_from(bytes);
+    let (mut next, mut all) = (Some(BackupReader::begin_stream(&mut pull)?), Vec::new());
+    while let Some(mut reader) = next {
+        while reader.next_part()?.is_some() {}
+        all.push((reader.header().shard.0, reader.identity(), reader.settings().map(String::from)));
+        next = reader.next_shard()?;
+    }
+    Ok(all)
+}
+
+type Origin = (u32, Option<ClusterIdentity>, Option<String>);
+
+fn with_origin(shards: u32, (shard, identity, settings): &Origin) -> Vec<u8> {
+    let header = BackupHeader { shards, shard: ShardId(*shard), ..sample(0, &[]).0 };
+    let (mut writer, bytes) = BackupWriter::begin(&header);
+    [bytes, writer.origin(*identity, settings.as_deref()), writer.finish()].concat()
+}
+
+#[test]
+fn the_cluster_id_and_the_settings_are_read_back_each_with_or_without_the_other() {
+    for identity in [None, Some(ClusterIdentity(0)), Some(ClusterIdentity(u64::MAX))] {
+        for settings in [None, Some(""), Some("a = 1\n"), Some("# cluster ID: unknown\nb = 2")] {
+            let origin = (0, identity, settings.map(String::from));
+            assert_eq!(read_stream(&with_origin(1, &origin)), Ok(vec![origin]));
+        }
+    }
+    let (id, text) = (Some(ClusterIdentity(7)), |len| Some("#".repeat(len)));
+    let read = |len| read_stream(&with_origin(1, &(0, id, text(len)))).unwrap();
+    assert_eq!(read(SETTINGS_BYTES_MAX), [(0, None, text(SETTINGS_BYTES_MAX))]);
+    assert_eq!(read(SETTINGS_BYTES_MAX + 1), [(0, id, None)]);
+}
+
+#[test]
+fn a_stream_gives_all_shards_and_no_damaged_stream_does() {
+    let all: Vec<Origin> = (0..3).map(|shard| (shard, Some(ClusterIdentity(7)), None)).collect();
+    let good: Vec<u8> = all.iter().flat_map(|origin| with_origin(3, origin)).collect();
+    assert_eq!(read_stream(&good), Ok(all));
+    assert!(read(&good).is_err(), "the file of one shard has nothing after its trailer");
+    assert!(read_stream(&[&good[..], &[0]].concat()).is_err());
+    for at in 0..good.len() {
+        match read_stream(&good[..at]) {
+            Ok(some) => assert_eq!(at, some.len() * good.len() / 3),
+            Err(error) => {
+                assert!(matches!(error, BackupError::Damaged { offset, .. } if offset == at as u64))
+            }
+        }
+        let mut bad = good.clone();
+        bad[at] ^= 1;
+        assert!(read_stream(&bad).is_err(), "byte {at}");
     }
 }
 

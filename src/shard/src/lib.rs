@@ -50,6 +50,7 @@ mod request;
 mod restored;
 pub mod roster;
 mod shard;
+mod split_writes;
 pub mod starts;
 mod status;
 mod table;
@@ -72,8 +73,9 @@ pub use replica::lag::LAG_MAX;
 pub use replica::reports::{HealthReport, Stamp};
 pub use replica::snapshot::load::{StateError, StateLoader, read_state};
 pub use replica::versions::version_needed;
-pub use restored::{FirstState, FirstStates, Restoration, RestoreError, check_growth, first_state};
+pub use restored::{Contents, FirstState, FirstStates, Restoration, RestoreError, check_growth, first_state};
 pub use shard::Shard;
+pub use split_writes::SplitWrites;
 pub use starts::{Astray, Showing};
 pub use watch::{WatchConfig, WatchCounters};
 

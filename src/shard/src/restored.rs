@@ -12,11 +12,13 @@ use palisade_types::hash::hash128;
 use palisade_types::limits::TTL_DEFAULT;
 use palisade_types::shards::{SHARDS_MAX, all_shards};
 use palisade_types::{
-    Block, ClusterId, ClusterLimits, Edge, Epoch, LogIndex, Mutants, Name, ShardId, SnapshotId, Writer,
+    Block, ClusterId, ClusterIdentity, ClusterLimits, Edge, Epoch, LogIndex, Mutants, Name, ShardId,
+    SnapshotId, Writer,
 };
 use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot_of};
 
 use crate::floors::Floors;
+use crate::split_writes::SplitWrites;
 
 /// Who is on record for a restore: the same on every node, whoever typed the command.
 const BY: &str = "palisade restore";
@@ -68,6 +70,22 @@ pub struct FirstStates {
     pub unlike: Vec<ShardId>,
     /// The configuration of a node of the old cluster, from the first file that has one.
     pub settings: Option<String>,
+    /// The ID of the old cluster, if a file records it.
+    pub identity: Option<ClusterIdentity>,
+    /// What each old shard had.
+    pub contents: Vec<Contents>,
+    /// The writes in the backup's log that the new shards would refuse. Nothing is checked unless shards are added.
+    pub split_writes: SplitWrites,
+}
+
+/// How much the backup of one shard has of what a restore keeps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Contents {
+    pub lasting_keys: u64,
+    pub jobs: u64,
+    /// The records of locks, whether held or free.
+    pub locks: u64,
 }
 
 impl FirstStates {
@@ -84,6 +102,8 @@ pub struct Restoration {
     shards: u32,
     old: Vec<OldShard>,
     settings: Option<String>,
+    identity: Option<ClusterIdentity>,
+    split_writes: SplitWrites,
 }
 
 /// A backup that was read, and what has become of it.
@@ -92,6 +112,7 @@ struct OldShard {
     floors: Floors,
     digest: u128,
     longest_ttl_ms: u32,
+    contents: Contents,
     rules: (Option<Arc<Document>>, ClusterLimits),
     /// The new shards, with their chunks.
     heirs: Vec<(ShardId, Restored, Vec<Vec<u8>>)>,
@@ -100,7 +121,15 @@ struct OldShard {
 impl Restoration {
     /// For a cluster of so many shards. Every epoch there is above `floor`. Epochs and revisions are above all in the backup.
     pub fn new(floor: Epoch, shards: u32) -> Restoration {
-        Restoration { floor, as_of: None, shards, old: Vec::new(), settings: None }
+        Restoration {
+            floor,
+            as_of: None,
+            shards,
+            old: Vec::new(),
+            settings: None,
+            identity: None,
+            split_writes: SplitWrites::default(),
+        }
     }
 
     /// The same at this time, in seconds since 1970. Epochs and revisions are also above those used since the backup.
@@ -115,13 +144,32 @@ impl Restoration {
     pub fn add(&mut self, reader: &mut BackupReader<'_>) -> Result<(), RestoreError> {
         let header = reader.header().clone();
         self.check(&header).map_err(RestoreError::Unfit)?;
-        let mut machine = replay(reader, &header)?;
+        let mut machine = replay(reader, &header, |block| {
+            if self.shards > header.shards {
+                self.split_writes.check(block, self.shards);
+            }
+        })?;
+        if let Some((first, this)) =
+            self.identity.zip(reader.identity()).filter(|(first, this)| first != this)
+        {
+            return Err(RestoreError::Unfit(alloc::format!(
+                "the backup of shard {} is from cluster {this}, but an earlier shard's is from cluster {first}; \
+                 hint: take all files from a backup of one cluster",
+                header.shard
+            )));
+        }
+        self.identity = self.identity.or(reader.identity());
         self.settings = self.settings.take().or_else(|| reader.settings().map(String::from));
         let document = machine.access().map(|in_force| Arc::clone(&in_force.document));
         let mut old = OldShard {
             floors: Floors { asked: self.floor, taken: header.taken_ms / 1_000, as_of: self.as_of },
             digest: reader.digest(),
             longest_ttl_ms: machine.longest_ttl_ms(),
+            contents: Contents {
+                lasting_keys: machine.lasting_counts().keys,
+                jobs: machine.note_and_job_counts().jobs,
+                locks: machine.counts().keys,
+            },
             rules: (document, machine.limits_in_force()),
             heirs: Vec::new(),
             header,
@@ -183,6 +231,7 @@ impl Restoration {
         let longest_ttl_ms =
             self.old.iter().map(|old| old.longest_ttl_ms).fold(TTL_DEFAULT.as_millis() as u32, u32::max);
         let cluster = cluster_of(formatted, &self.old);
+        let contents = self.old.iter().map(|old| old.contents).collect();
         let mut shards = BTreeMap::new();
         for OldShard { header, floors, digest, heirs, .. } in self.old {
             let end = header.end;
@@ -200,6 +249,9 @@ impl Restoration {
             longest_ttl_ms,
             unlike,
             settings: self.settings,
+            identity: self.identity,
+            contents,
+            split_writes: self.split_writes,
         })
     }
 }
@@ -262,8 +314,12 @@ fn chunks_of(machine: &mut Machine) -> Vec<Vec<u8>> {
     core::iter::from_fn(|| machine.next_chunk()).collect()
 }
 
-/// The machine after everything in the backup.
-fn replay(reader: &mut BackupReader<'_>, header: &BackupHeader) -> Result<Machine, RestoreError> {
+/// The machine after everything in the backup. `applied` is called with each block.
+fn replay(
+    reader: &mut BackupReader<'_>,
+    header: &BackupHeader,
+    mut applied: impl FnMut(&Block),
+) -> Result<Machine, RestoreError> {
     let mut restore = header.snapshot.map(|_| Restore::new(header.limits, header.shard, 0, Mutants::NONE));
     let mut machine = Machine::new(header.limits, header.shard, 0, Mutants::NONE);
     while let Some(part) = reader.next_part()? {
@@ -279,6 +335,7 @@ fn replay(reader: &mut BackupReader<'_>, header: &BackupHeader) -> Result<Machin
                     machine = finished(restore, header)?;
                 }
                 apply(&mut machine, &block)?;
+                applied(&block);
             }
         }
     }

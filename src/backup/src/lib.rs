@@ -1,5 +1,5 @@
 //! Backups: [`take`] writes one of a running cluster or of a stopped node, and [`restore`] makes the directory of a
-//! new cluster's node from it. That of one shard is a file, and that of several a directory with a file for each.
+//! new cluster's node from it. That of one shard is a file, and that of several a stream or a directory.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]

@@ -14,8 +14,7 @@ use palisade_types::shards::all_shards;
 use palisade_types::{Epoch, SHARDS_MAX};
 use palisade_wal::{BackupHeader, BackupReader, FirstFile, Identity, first_files};
 
-use crate::files::{file_of, header_of, shards_in};
-use crate::take::pull_from;
+use crate::files::{file_of, header_of, pull_from, shards_in};
 use crate::wait::Wait;
 
 /// How far ahead of this host's clock a restore may be dated, in seconds.
@@ -106,8 +105,8 @@ pub fn restore(
     Ok((identity, first.shards.swap_remove(0)))
 }
 
-/// The same for any number of shards, which `start` names in place of `spec`. `backup` is a file, or the directory with
-/// the files of several shards.
+/// The same for any number of shards, which `start` names in place of `spec`. `backup` is a file or a stream with
+/// all shards, or the directory with the files of several shards.
 ///
 /// `wait` is called before the node's files are written, with the longest TTL that clients of the old cluster are assumed
 /// to have. It must not return until their TTL has passed since the old cluster stopped, or a key can have two holders.
@@ -154,7 +153,15 @@ pub fn verify(file: &Path) -> Result<FirstState, MakeError> {
 /// # Errors
 /// As [`verify`].
 pub fn verify_shards(backup: &Path) -> Result<FirstStates, MakeError> {
-    let (restoration, old) = replay(backup, Epoch(0), None, None)?;
+    verify_growth(backup, None)
+}
+
+/// The same for a restore into this many shards. [`FirstStates::split_writes`] has the writes that would then fail.
+///
+/// # Errors
+/// As [`verify`], and if the backup's shards cannot be split into that many.
+pub fn verify_growth(backup: &Path, shards: Option<u32>) -> Result<FirstStates, MakeError> {
+    let (restoration, old) = replay(backup, Epoch(0), shards, None)?;
     restoration.finish(old.cluster).map_err(bad(backup))
 }
 
@@ -166,18 +173,8 @@ fn replay(
     as_of: Option<u64>,
 ) -> Result<(Restoration, BackupHeader), MakeError> {
     let mut begun = None;
-    for file in files_of(backup)? {
-        let mut pull = pull_from(open(&file).map_err(failed(&file, "open")).map_err(FormatError::from)?);
-        let mut reader = BackupReader::begin(&mut pull).map_err(bad(&file))?;
+    let mut add = |reader: &mut BackupReader<'_>, file: &Path| {
         let header = reader.header();
-        if file == backup && header.shards > 1 {
-            let BackupHeader { shard, shards, .. } = header;
-            let why = format!(
-                "the file contains only shard {shard} of {shards}; hint: give the directory that contains \
-                 the files of all shards"
-            );
-            return Err(unfit(backup, why));
-        }
         let as_of = as_of.unwrap_or(header.taken_ms / 1_000);
         if as_of < header.taken_ms / 1_000 {
             return Err(MakeError::Early { as_of, taken: header.taken_ms / 1_000 });
@@ -190,11 +187,41 @@ fn replay(
                 begun.insert((Restoration::at(as_of, floor, shards), header.clone()))
             }
         };
-        restoration.add(&mut reader).map_err(bad(&file))?;
+        restoration.add(reader).map_err(bad(file))
+    };
+    for file in files_of(backup)? {
+        let mut pull = pull_from(open(&file).map_err(failed(&file, "open")).map_err(FormatError::from)?);
+        if file != backup {
+            add(&mut BackupReader::begin(&mut pull).map_err(bad(&file))?, &file)?;
+            continue;
+        }
+        let mut reader = BackupReader::begin_stream(&mut pull).map_err(bad(&file))?;
+        let BackupHeader { shard: first, shards: count, .. } = *reader.header();
+        if first.0 > 0 {
+            return Err(incomplete(backup, &format!("begins with shard {first} of {count}")));
+        }
+        loop {
+            add(&mut reader, &file)?;
+            let last = reader.header().shard;
+            match reader.next_shard().map_err(bad(&file))? {
+                Some(next) => reader = next,
+                None if last.0 + 1 < count => {
+                    let has =
+                        if last == first { "shard 0".to_owned() } else { format!("shards 0 to {last}") };
+                    return Err(incomplete(backup, &format!("contains only {has} of {count}")));
+                }
+                None => break,
+            }
+        }
     }
     begun.ok_or_else(|| {
         unfit(backup, "the directory is not a backup (it has no file such as `shard-0.backup`)".to_owned())
     })
+}
+
+fn incomplete(file: &Path, fault: &str) -> MakeError {
+    let hint = "give the directory that contains the files of all shards, or a whole stream with the shards in order";
+    unfit(file, format!("the file {fault}; hint: {hint}"))
 }
 
 /// In the order of their shards. What is missing is said before anything is replayed.

@@ -2,26 +2,28 @@
 //! a stopped node has on its disk, and what may be missing from it.
 
 mod draft;
+mod earlier;
 mod encoder;
 mod running;
 mod shards;
 mod staging;
+mod stopped;
 
-use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use palisade_client::CallError;
-use palisade_datadir::config::inherit::Inherited;
-use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
-use palisade_datadir::shards::ShardDir;
-use palisade_os::clock;
-use palisade_types::{Block, LogIndex, NodeId, ShardId};
-use palisade_wal::{BackupError, BackupHeader, Note, Recovered, read_snapshot, recover_shard};
+use palisade_client::{CallError, Client};
+use palisade_datadir::directory::{self, DirectoryError};
+use palisade_datadir::shards::{ShardDir, shard_dirs};
+use palisade_types::shards::all_shards;
+use palisade_types::{LogIndex, NodeId, ShardId};
+use palisade_wal::{BackupError, BackupHeader, Note};
 
-use draft::{Draft, Target};
+use draft::{Draft, Overwrite, Target};
+use earlier::Extent;
 use encoder::Encoder;
+use stopped::{Stopped, is_damage};
 
-pub use running::take_running;
+pub use earlier::SetAside;
 pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_shards};
 
 /// Why there is no backup.
@@ -92,113 +94,128 @@ pub struct Taken {
     pub notes: Vec<Note>,
 }
 
+/// How to back up a stopped node.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct OfflineOptions {
+    /// Replace an existing backup. One that has other data than the new backup is renamed: see [`SetAside`].
+    pub force: bool,
+    /// If the node is damaged, back up everything before the damage instead of failing.
+    pub salvage: bool,
+}
+
+/// Backs up everything that a running cluster has acknowledged before this call.
+///
+/// `path` becomes a file if the cluster has one shard, and otherwise a directory. A pipe, a device or `-` for stdout
+/// gets all shards in one stream. `force` is as in [`OfflineOptions`].
+///
+/// # Errors
+/// [`ShardsError`]; then an earlier backup is intact.
+pub async fn back_up_cluster(client: &Client, path: &Path, force: bool) -> Result<TakenShards, ShardsError> {
+    let (target, shards) = (Target::of(path), client.shards().await.map_err(TakeError::from)?);
+    if shards > 1 && matches!(target, Target::File(_)) {
+        return take_running_shards(client, path, force).await;
+    }
+    let clients: Vec<Client> = all_shards(shards).map(|shard| client.shard(shard)).collect();
+    let (all, extents) = from_cluster(&clients, path, force).await?;
+    shards::of_one_cluster(&extents, path).map(|()| all)
+}
+
+/// Like [`back_up_cluster`], for the directory of a stopped node. Nothing in that directory is changed.
+///
+/// # Errors
+/// As [`back_up_cluster`].
+pub fn back_up_node(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
+    from_directory(dir, path, options).map_err(|error| match error {
+        ShardsError::Take(TakeError::Directory(DirectoryError::Recover { dir, error }))
+            if is_damage(&dir, &error) =>
+        {
+            ShardsError::Damaged { dir, error, can_salvage: !options.salvage }
+        }
+        error => error,
+    })
+}
+
+fn from_directory(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
+    let has_shards = directory::peek_identity(dir).is_ok_and(|node| node.shards > 1);
+    let target = Target::of(path);
+    if has_shards && matches!(target, Target::File(_)) {
+        return shards::merge(dir, path, options);
+    }
+    target.check(options.force)?;
+    let _lock = directory::lock(dir)?;
+    let shards = shard_dirs(dir)?;
+    let count = shards[0].identity.shards;
+    if shards.len() < count as usize {
+        return Err(ShardsError::Partial { dir: dir.to_owned(), has: shards.len(), shards: count });
+    }
+    Ok(from_node(dir, &shards, path, options)?)
+}
+
+/// Takes a backup of the cluster that a client reaches, or of the shard that it names: everything acknowledged to
+/// anybody before this was called is in it. When this returns, the file is durable and was read again. A pipe or a
+/// device gets the bytes, as does stdout under the name `-`.
+///
+/// `force` can [rename an earlier backup](SetAside). Only [`back_up_cluster`] reports that.
+///
+/// # Errors
+/// [`TakeError`]; then there is no new file.
+pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<Taken, TakeError> {
+    Ok(from_cluster(std::slice::from_ref(client), file, force).await?.0.files.swap_remove(0).1)
+}
+
 /// Takes a backup of the directory of a node that does not run. Changes nothing in it. When this returns,
 /// the file is durable and was read again. A pipe or a device gets the bytes, as does stdout under the name `-`.
+///
+/// `force` can [rename an earlier backup](SetAside). Only [`back_up_node`] reports that, and any warnings.
 ///
 /// # Errors
 /// [`TakeError`]; then there is no new file.
 pub fn take_offline(dir: &Path, file: &Path, force: bool) -> Result<Taken, TakeError> {
-    let target = Target::of(file);
-    target.check(force)?;
+    Target::of(file).check(force)?;
     let _lock = directory::lock(dir)?;
     let identity = directory::peek_identity(dir)?;
     if identity.shards != 1 {
         return Err(TakeError::Shards(identity.shards));
     }
-    Stopped::read(&ShardDir { shard: ShardId(0), dir: dir.to_owned(), identity })?.write(dir, &target, force)
+    let shard = ShardDir { shard: ShardId(0), dir: dir.to_owned(), identity };
+    Ok(from_node(dir, &[shard], file, OfflineOptions { force, salvage: false })?.files.swap_remove(0).1)
 }
 
-/// What a shard of a stopped node has. The caller has locked its directory.
-struct Stopped<'a> {
-    of: &'a ShardDir,
-    recovered: Recovered,
-    header: BackupHeader,
-}
-
-impl Stopped<'_> {
-    fn read(of: &ShardDir) -> Result<Stopped<'_>, TakeError> {
-        let ShardDir { shard, dir, identity } = of;
-        let recovered = recover_shard(&DirectorySource::new(dir), identity, *shard)
-            .map_err(|error| DirectoryError::Recover { dir: dir.clone(), error })?;
-        let blocks = behind_snapshot(&recovered);
-        let Some(end) = blocks.last().map(Block::edge).or(recovered.snapshot.map(|id| id.edge())) else {
-            return Err(TakeError::Empty(dir.clone()));
-        };
-        let header = BackupHeader {
-            cluster: identity.cluster,
-            name: identity.cluster_name.clone(),
-            shards: identity.shards,
-            shard: *shard,
-            limits: identity.limits,
-            end,
-            committed: recovered.hard_state.commit.min(end.index),
-            taken_ms: clock::wall_ms(),
-            snapshot: recovered.snapshot,
-            blocks: blocks.len() as u64,
-        };
-        Ok(Stopped { of, recovered, header })
+/// Writes one shard into a file, or any number into a stream.
+async fn from_cluster(
+    shards: &[Client],
+    path: &Path,
+    force: bool,
+) -> Result<(TakenShards, Vec<Extent>), TakeError> {
+    let target = Target::of(path);
+    target.check(force)?;
+    let (mut draft, mut all, mut extents) = (Draft::begin(&target)?, TakenShards::default(), Vec::new());
+    for client in shards {
+        let (taken, extent) = running::write(client, &mut draft).await?;
+        all.files.push((path.to_owned(), taken));
+        extents.push(extent);
     }
-
-    /// `node` is the directory of the whole node. A configuration that cannot be read there must not cost the backup.
-    fn write(self, node: &Path, target: &Target, force: bool) -> Result<Taken, TakeError> {
-        let Stopped { of: ShardDir { shard, dir, identity }, recovered, header } = self;
-        let blocks = behind_snapshot(&recovered);
-        let mut draft = Draft::begin(target)?;
-        let settings = Inherited::read(node).ok().map(|settings| settings.text());
-        write(&mut draft, &header, blocks, settings.as_deref(), |each| match recovered.snapshot {
-            Some(id) => read_snapshot(&DirectorySource::new(dir), identity, *shard, id, each)
-                .map_err(|error| DirectoryError::Recover { dir: dir.clone(), error }),
-            None => Ok(()),
-        })?;
-        let bytes = draft.finish(&header, force)?;
-        let unsure = blocks.iter().filter(|b| b.last() > header.committed);
-        let unsure = unsure.map(|b| (b.first(), b.last(), b.term().0)).collect();
-        let to_stdout = *target == Target::Stdout;
-        Ok(Taken { header, node: identity.node, unsure, bytes, to_stdout, notes: recovered.notes })
-    }
+    all.set_aside = draft.finish(&extents, Overwrite::asked(force))?;
+    Ok((all, extents))
 }
 
-fn behind_snapshot(recovered: &Recovered) -> &[Block] {
-    let end = recovered.snapshot.map_or(LogIndex(0), |id| id.last);
-    let from = recovered.blocks.partition_point(|b| b.last() <= end);
-    &recovered.blocks[from..]
-}
-
-fn write(
-    draft: &mut Draft<'_>,
-    header: &BackupHeader,
-    blocks: &[Block],
-    settings: Option<&str>,
-    chunks: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<(), DirectoryError>,
-) -> Result<(), TakeError> {
-    let (mut writer, begin) = Encoder::begin(header);
-    let mut done = draft.write(&begin);
-    chunks(&mut |chunk: &[u8]| {
-        let bytes = writer.chunk(chunk);
-        if done.is_ok() {
-            done = draft.write(&bytes);
-        }
-    })?;
-    for block in blocks {
-        done = done.and_then(|()| draft.write(&writer.block(block)));
+/// The same from a stopped node. The caller has locked `node`, the directory of the whole node.
+fn from_node(
+    node: &Path,
+    shards: &[ShardDir],
+    path: &Path,
+    options: OfflineOptions,
+) -> Result<TakenShards, TakeError> {
+    let target = Target::of(path);
+    let (mut draft, mut all, mut extents) = (Draft::begin(&target)?, TakenShards::default(), Vec::new());
+    for of in shards {
+        let _shard = (of.dir != node).then(|| directory::lock(&of.dir)).transpose()?;
+        let stopped = Stopped::read(of, options.salvage)?;
+        all.files.push((path.to_owned(), stopped.write(node, &mut draft)?));
+        all.warnings.extend(stopped.warnings);
+        extents.push(stopped.extent);
     }
-    done.and_then(|()| draft.write(&writer.finish(settings)))
-}
-
-/// Reads a file as [`palisade_wal::BackupReader`] wants it.
-pub(crate) fn pull_from(file: impl Read) -> impl FnMut(&mut [u8]) -> Result<usize, String> {
-    let mut file = BufReader::with_capacity(1 << 20, file);
-    move |to| {
-        let mut read = 0;
-        while read < to.len() {
-            match file.read(&mut to[read..]) {
-                Ok(0) => break,
-                Ok(n) => read += n,
-                Err(e) if e.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(e.to_string()),
-            }
-        }
-        crate::tally::READ.add(read);
-        Ok(read)
-    }
+    all.set_aside = draft.finish(&extents, Overwrite::asked(options.force))?;
+    Ok(all)
 }

@@ -316,6 +316,15 @@ fn data_is_opened(release: Release) {
         cluster.prints(
             "./old backup running; ./old backup --offline node-1 stopped; palisade log verify node-1",
         );
+        cluster.prints("palisade backup ours; palisade backup --force --offline node-1 ours-stopped");
+        // The backup before an upgrade may be taken with the new program, and restored after a rollback.
+        for backup in ["ours", "ours-stopped"].into_iter().filter(|_| release >= Seventh) {
+            let node = "--no-wait --cluster test --node 1 --peers 1=127.0.0.1:7401";
+            has(
+                &cluster.prints(&format!("./old restore {backup} {backup}.node {node} 2>&1")),
+                "copied these settings",
+            );
+        }
         cluster.kill_all();
         cluster.start_all();
         everybody_caught_up(&cluster).await;

@@ -154,7 +154,6 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     assert_eq!(cluster.prints("ls -d saved* saved/*"), "saved\nsaved/shard-0.backup\nsaved/shard-1.backup");
     has(&cluster.prints("palisade backup --verify saved"), "can be restored: shard 1 of test");
     cluster.ends("palisade backup saved", 1, "--force");
-    cluster.ends("palisade backup -", 64, "its backup is a directory");
     cluster.ends("palisade backup --force node-1", 1, "not part of a backup");
     let whole = async {
         palisade_client::Client::connect(ClientConfig::new(cluster.endpoints())).unwrap().backup().await
@@ -203,4 +202,77 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     waiting.kill();
     assert!(!cluster.path("new/IDENTITY").exists());
     has(&cluster.prints(&format!("{} --shards 4 --no-wait", new("saved"))), "restored into 4 shards");
+}
+
+#[test]
+fn a_backup_of_several_shards_goes_through_pipes_and_is_refused_if_it_is_cut_short() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_sharded(4);
+    for key in keys("kept") {
+        cluster.prints(&format!("palisade --timeout 1m set {key} saved"));
+    }
+    cluster.until_applied("");
+    cluster.prints("palisade backup - | gzip >running.gz; palisade backup files");
+    cluster.prints("mkfifo pipe; gzip <pipe >named.gz & palisade backup pipe; wait");
+    cluster.kill_all();
+    let rows = cluster
+        .prints("palisade --json backup --offline node-1 - 2>&1 >stopped | grep '^{'; gzip -k stopped");
+    let bytes =
+        |row: &str| serde_json::from_str::<serde_json::Value>(row).unwrap()["bytes"].as_u64().unwrap();
+    let sizes: Vec<u64> = rows.lines().map(bytes).collect();
+    assert_eq!((sizes.len(), sizes.iter().sum()), (4, cluster.path("stopped").metadata().unwrap().len()));
+    let two = sizes[0] + sizes[1];
+    for (stream, words) in [
+        (format!("head -c {two} stopped"), "only shards 0 to 1 of 4"),
+        (format!("head -c {} stopped", two + sizes[2]), "only shards 0 to 2 of 4"),
+        (format!("head -c {} stopped", two + 1), "truncated"),
+        ("cat stopped stopped".to_owned(), "unexpected data after the trailer"),
+        ("cat files/shard-[023].backup".to_owned(), "not shard 1"),
+    ] {
+        cluster.ends(&format!("{stream} | palisade backup --verify -"), 78, words);
+    }
+    cluster.ends("palisade backup --offline node-1/2 -", 1, "has only 1 of the 4 shards");
+    for stream in ["running", "named", "stopped"] {
+        let said = cluster.prints(&format!("gunzip <{stream}.gz | palisade backup --verify -"));
+        assert_eq!(said.matches(" 1 lasting keys").count(), 4, "{said}");
+    }
+    cluster.prints("gunzip running.gz");
+    restore(&mut cluster, "- <running");
+    for key in keys("kept") {
+        assert_eq!(cluster.prints(&format!("palisade --timeout 1m get {key}")), "saved");
+    }
+}
+
+#[test]
+fn before_and_during_growth_the_writes_that_would_span_shards_are_named() {
+    let _one = one_cluster();
+    let cluster = Cluster::start_sharded(1);
+    let (locks, values) = (keys("lock"), keys("value"));
+    let write = |lock: &str, key: &str| {
+        cluster.prints(&format!(
+            "palisade --timeout 1m lock --advisory {lock} -- palisade set --if-held {key} 1"
+        ))
+    };
+    write(&locks[0], &values[0]);
+    write(&locks[0], &format!("'{{{}}}/checkpoint'", locks[0]));
+    let said =
+        cluster.prints("palisade backup saved >/dev/null; palisade backup --verify saved --shards 4 2>&1");
+    has(&said, "none of the 2 recent writes");
+    assert!(!said.contains("warning") && said.matches("can be restored").count() == 1, "{said}");
+
+    // Only the first pair stays together in two shards.
+    for value in [2, 2, 1] {
+        write(&locks[0], &values[value]);
+    }
+    cluster.prints("palisade backup --force saved");
+    let split =
+        |shards: &str| cluster.object(&format!("backup --verify saved {shards}"))["split_writes"].as_u64();
+    assert_eq!(["", "--shards 1", "--shards 2", "--shards 4"].map(split), [None, None, Some(1), Some(3)]);
+    let restore = "palisade restore saved --no-wait --cluster test --node 1 --peers 1=127.0.0.1:7401";
+    let said = cluster.prints(&format!("{restore} --shards 4 new 2>&1"));
+    has(&said, "warning: with 4 shards, 3 of the 5 recent writes in the backup would fail");
+    for value in &values[1..3] {
+        assert_eq!(said.matches(&format!("{value:?} and {:?}", locks[0])).count(), 1, "{said}");
+    }
+    assert!(!cluster.prints(&format!("{restore} same 2>&1")).contains("recent writes"));
 }

@@ -1,6 +1,7 @@
 //! Data directories: snapshots, repairs, backups and restores.
 
 pub(crate) mod backup;
+mod backup_checks;
 mod backup_places;
 mod identity;
 mod recovery;

@@ -175,6 +175,15 @@ fn a_torn_write_can_be_given_up_if_the_awaited_node_is_lost() {
 }
 
 #[test]
+fn a_node_with_a_torn_write_is_backed_up_with_a_warning() {
+    let _one = one_cluster();
+    let mut cluster = waiting_for_the_third();
+    cluster.kill_all();
+    let said = cluster.prints("palisade backup --offline node-1 saved 2>&1 >/dev/null");
+    has(&said, "this node may have lost its log entries from index");
+}
+
+#[test]
 fn damage_cannot_be_given_up_as_a_torn_write() {
     let _one = one_cluster();
     let mut cluster = stopped_cluster("");

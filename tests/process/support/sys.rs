@@ -60,3 +60,32 @@ pub(crate) fn enter_network(namespace: &std::fs::File) -> std::io::Result<()> {
     let result = unsafe { libc::setns(std::os::fd::AsRawFd::as_raw_fd(namespace), libc::CLONE_NEWNET) };
     (result == 0).then_some(()).ok_or_else(std::io::Error::last_os_error)
 }
+
+/// Runs a command, and kills it just before its main thread makes one of these system calls, once it has made `allowed`
+/// of them. Returns the status if the command ends before that.
+pub(crate) fn kill_before(command: &mut Command, calls: &[libc::c_long], mut allowed: u32) -> Option<i32> {
+    // SAFETY: the closure runs between fork and exec, makes one system call and allocates nothing.
+    unsafe { command.pre_exec(|| Ok(_ = libc::ptrace(libc::PTRACE_TRACEME, 0, 0_usize, 0_usize))) };
+    let pid = command.spawn().expect("a process").id().cast_signed();
+    let (mut status, mut is_first) = (0, true);
+    // SAFETY: the calls write only to `status` and `info`, which outlive them. Zeros are a valid `info`.
+    unsafe {
+        while libc::waitpid(pid, &raw mut status, 0) == pid && libc::WIFSTOPPED(status) {
+            if std::mem::take(&mut is_first) {
+                let options = libc::PTRACE_O_TRACESYSGOOD | libc::PTRACE_O_EXITKILL;
+                libc::ptrace(libc::PTRACE_SETOPTIONS, pid, 0_usize, options as usize);
+            }
+            let mut info: libc::ptrace_syscall_info = std::mem::zeroed();
+            libc::ptrace(libc::PTRACE_GET_SYSCALL_INFO, pid, size_of_val(&info), &raw mut info);
+            if info.op == libc::PTRACE_SYSCALL_INFO_ENTRY && calls.contains(&info.u.entry.nr.cast_signed()) {
+                let Some(left) = allowed.checked_sub(1) else {
+                    libc::kill(pid, libc::SIGKILL);
+                    continue;
+                };
+                allowed = left;
+            }
+            libc::ptrace(libc::PTRACE_SYSCALL, pid, 0_usize, 0_usize);
+        }
+    }
+    libc::WIFEXITED(status).then(|| libc::WEXITSTATUS(status))
+}

@@ -2,18 +2,20 @@
 //! into a pipe or a device, piece by piece as it comes.
 
 use std::fs::{File, OpenOptions, Permissions, TryLockError};
-use std::io::{self, BufWriter, ErrorKind, IsTerminal, Read, Write};
+use std::io::{self, BufWriter, ErrorKind, IsTerminal, Seek, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use palisade_datadir::directory::{self, PRIVATE, failed, is_named};
 use palisade_os::bulk::{PIECE, Pace};
 use palisade_os::stdio::Stdout;
-use palisade_wal::{BackupError, BackupHeader, BackupReader};
+use palisade_wal::BackupError;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use super::{TakeError, pull_from};
+use super::TakeError;
+use super::earlier::{self, Extent, SetAside};
+use crate::files::parent;
 
 /// The bytes of one write. Smaller pieces would make a backup to a network file system slow.
 const WRITE_BYTES: usize = 4 * PIECE;
@@ -65,6 +67,11 @@ impl Target {
     pub(super) fn check(&self, force: bool) -> Result<(), TakeError> {
         match self {
             Target::File(path) if !force && path.exists() => Err(TakeError::Exists(path.clone())),
+            Target::File(path) if path.is_dir() => {
+                let why = "it is a directory, but the backup of one shard is a file; hint: give a file name";
+                Err(failed(path, "replace")(io::Error::new(ErrorKind::IsADirectory, why)).into())
+            }
+            Target::File(path) => Ok(earlier::refuse_mount_point(path)?),
             Target::Stdout if io::stdout().is_terminal() => Err(TakeError::Terminal),
             _ => Ok(()),
         }
@@ -78,8 +85,20 @@ impl Target {
     }
 }
 
-pub(super) fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+/// What to do about a file that already has the backup's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Overwrite {
+    Never,
+    /// Overwrite it if the new backup has all its data, and otherwise rename it.
+    Superseded,
+    /// The caller has compared the two.
+    Always,
+}
+
+impl Overwrite {
+    pub(super) fn asked(force: bool) -> Overwrite {
+        if force { Overwrite::Superseded } else { Overwrite::Never }
+    }
 }
 
 /// A backup that is being written. What is not finished is removed.
@@ -145,6 +164,26 @@ impl<'a> Draft<'a> {
         })
     }
 
+    /// How many bytes were written.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn is_stdout(&self) -> bool {
+        *self.target == Target::Stdout
+    }
+
+    /// Empties the file. A pipe or a device cannot give its bytes back.
+    pub(super) fn start_over(&mut self) -> Result<(), TakeError> {
+        let Some(beside) = &self.beside else { return Err(TakeError::CutShort) };
+        self.out.flush().map_err(failed(beside, "write"))?;
+        if let Out::File(file) = self.out.get_mut() {
+            file.set_len(0).and_then(|()| file.rewind()).map_err(failed(beside, "truncate"))?;
+        }
+        (self.bytes, self.pace) = (0, Pace::beside_unknown_log());
+        Ok(())
+    }
+
     /// Writes the next piece.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), TakeError> {
         let name = self.beside.as_deref().unwrap_or(self.target.name());
@@ -158,8 +197,12 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Makes it durable; a file is read again, and only then gets its name. Returns how many bytes it has.
-    pub(super) fn finish(mut self, header: &BackupHeader, force: bool) -> Result<u64, TakeError> {
+    /// Makes it durable. A file is read again and only then gets its name.
+    pub(super) fn finish(
+        mut self,
+        new: &[Extent],
+        overwrite: Overwrite,
+    ) -> Result<Option<SetAside>, TakeError> {
         let name = self.beside.as_deref().unwrap_or(self.target.name());
         self.out.flush().map_err(failed(name, "write"))?;
         let synced = match self.out.get_ref() {
@@ -170,13 +213,17 @@ impl<'a> Draft<'a> {
             (Err(error), None) if cannot_be_synced(&error) => {}
             (synced, _) => synced.map_err(failed(name, "fsync"))?,
         }
-        if let (Target::File(file), Some(beside)) = (self.target, &self.beside) {
-            verify(beside, header)?;
-            publish(beside, file, force)?;
-            self.beside = None;
-            directory::sync_dir(parent(file))?;
-        }
-        Ok(self.bytes)
+        let (Target::File(file), Some(beside)) = (self.target, &self.beside) else { return Ok(None) };
+        verify(beside, new)?;
+        let publish = || publish(beside, file, overwrite != Overwrite::Never);
+        // A file never replaces a directory, whatever that contains.
+        let aside = match overwrite == Overwrite::Superseded && file.is_file() {
+            true => earlier::replace(file, new, publish)?,
+            false => publish().map(|()| None)?,
+        };
+        self.beside = None;
+        directory::sync_dir(parent(file))?;
+        Ok(aside)
     }
 }
 
@@ -250,29 +297,11 @@ fn publish(beside: &Path, file: &Path, force: bool) -> Result<(), TakeError> {
     Ok(renamed.map_err(failed(file, "rename"))?)
 }
 
-/// A new backup has left the page cache, so reading it back is bulk I/O too.
-struct PacedFile {
-    file: File,
-    pace: Pace,
-    piece: Vec<u8>,
-}
-
-impl Read for PacedFile {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        self.piece.clear();
-        let read = self.pace.read(&self.file, to.len().min(PIECE), &mut self.piece)?;
-        to[..read].copy_from_slice(&self.piece);
-        Ok(read)
-    }
-}
-
-fn verify(path: &Path, header: &BackupHeader) -> Result<(), TakeError> {
-    let unverified = |error| TakeError::Unverified { path: path.to_owned(), error };
-    let file = File::open(path).map_err(failed(path, "open"))?;
-    let mut pull = pull_from(PacedFile { file, pace: Pace::beside_unknown_log(), piece: Vec::new() });
-    let mut reader = BackupReader::begin(&mut pull).map_err(unverified)?;
-    while reader.next_part().map_err(unverified)?.is_some() {}
-    if reader.header() != header {
+fn verify(path: &Path, written: &[Extent]) -> Result<(), TakeError> {
+    let (unverified, mut found) =
+        (|error| TakeError::Unverified { path: path.to_owned(), error }, Vec::new());
+    earlier::read(path, &mut found).map_err(unverified)?;
+    if !found.iter().map(|extent| &extent.header).eq(written.iter().map(|extent| &extent.header)) {
         let what = "the header differs from the header that was written".to_owned();
         return Err(unverified(BackupError::Damaged { offset: 0, what }));
     }
@@ -333,17 +362,17 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_read_back_whole_and_piece_by_piece() {
+    fn a_file_can_start_over_and_a_device_cannot() {
         let dir = tempfile::tempdir().unwrap();
-        let bytes: Vec<u8> = (0..2 * PIECE + 5).map(|n| (n % 251) as u8).collect();
-        std::fs::write(dir.path().join("file"), &bytes).unwrap();
-        let file = File::open(dir.path().join("file")).unwrap();
-        let mut paced = PacedFile { file, pace: Pace::beside_unknown_log(), piece: Vec::new() };
-        let mut read = vec![0; bytes.len()];
-        assert_eq!(paced.read(&mut read).unwrap(), PIECE);
-        read.truncate(PIECE);
-        paced.read_to_end(&mut read).unwrap();
-        assert!(read == bytes && paced.pace.moved() >= bytes.len() as u64);
+        let (file, device) = (Target::of(&dir.path().join("file")), Target::of(Path::new("/dev/null")));
+        let mut draft = Draft::begin(&file).unwrap();
+        for bytes in [vec![1; WRITE_BYTES + 1], vec![2; 9], vec![3; 5]] {
+            draft.start_over().unwrap();
+            draft.write(&bytes).unwrap();
+        }
+        draft.out.flush().unwrap();
+        assert_eq!((draft.bytes(), std::fs::read(dir.path().join("file.tmp")).unwrap()), (5, vec![3; 5]));
+        assert!(matches!(Draft::begin(&device).unwrap().start_over(), Err(TakeError::CutShort)));
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! The bytes of a backup, with the settings of a node at the end unless an earlier release could restore the file.
+//! The bytes of a backup. They end with the cluster ID and a node's settings, unless a release that cannot read those
+//! could otherwise restore the file.
 
 use palisade_shard::version_needed;
-use palisade_types::{Block, ClusterVersion};
+use palisade_types::{Block, ClusterIdentity, ClusterVersion};
 use palisade_wal::{BackupHeader, BackupWriter};
 
 /// The first version of the cluster whose builds all read the settings in a backup.
@@ -34,8 +35,8 @@ impl Encoder {
         self.writer.block(block)
     }
 
-    pub(super) fn finish(mut self, settings: Option<&str>) -> Vec<u8> {
-        let settings = settings.filter(|_| self.takes_settings).map(|text| self.writer.settings(text));
-        [settings.unwrap_or_default(), self.writer.finish()].concat()
+    pub(super) fn finish(mut self, identity: Option<ClusterIdentity>, settings: Option<&str>) -> Vec<u8> {
+        let origin = if self.takes_settings { self.writer.origin(identity, settings) } else { Vec::new() };
+        [origin, self.writer.finish()].concat()
     }
 }

@@ -1,55 +1,37 @@
-//! `palisade backup`: everything a running cluster has acknowledged, in one file.
+//! The backup of one shard of a running cluster.
 
-use std::path::Path;
-
-use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
+use palisade_client::{BackupPiece, CallError, Client, Refusal};
 use palisade_os::clock;
 use palisade_wal::BackupHeader;
 
-use super::{Draft, Encoder, TakeError, Taken, Target};
+use super::earlier::Extent;
+use super::{Draft, Encoder, TakeError, Taken};
 
 /// How often a backup is begun anew because no node has the rest of it any more.
 const ATTEMPTS: u32 = 10;
 
-/// Takes a backup of the cluster that a client reaches, or of the shard that it names: everything acknowledged to anybody before this was
-/// called is in it. When this returns, the file is durable and was read again. A pipe or a device gets the bytes, as does
-/// stdout under the name `-`.
-///
-/// # Errors
-/// [`TakeError`]; then there is no new file.
-pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<Taken, TakeError> {
-    let target = Target::of(file);
-    target.check(force)?;
+/// Writes everything that the client's shard has acknowledged to anybody before this call.
+pub(super) async fn write(client: &Client, draft: &mut Draft<'_>) -> Result<(Taken, Extent), TakeError> {
     for _ in 0..ATTEMPTS {
-        let mut backup = client.backup().await?;
-        let header = BackupHeader::of_plan(backup.plan(), clock::wall_ms());
-        let mut draft = Draft::begin(&target)?;
-        match fetch(client, &mut backup, &header, &mut draft).await {
-            Ok(()) => {
-                let bytes = draft.finish(&header, force)?;
-                let (node, to_stdout) = (backup.plan().node, target == Target::Stdout);
-                return Ok(Taken { header, node, unsure: Vec::new(), bytes, to_stdout, notes: Vec::new() });
-            }
+        match attempt(client, draft).await {
             // It was outrun: another snapshot has taken the place of the one it began with.
-            Err(TakeError::Call(CallError::Refused(Refusal::Compacted { .. }))) => {
-                if !matches!(target, Target::File(_)) {
-                    return Err(TakeError::CutShort);
-                }
-            }
-            Err(error) => return Err(error),
+            Err(TakeError::Call(CallError::Refused(Refusal::Compacted { .. }))) => draft.start_over()?,
+            outcome => return outcome,
         }
     }
     Err(TakeError::Outrun(ATTEMPTS))
 }
 
-async fn fetch(
-    client: &Client,
-    backup: &mut Backup,
-    header: &BackupHeader,
-    draft: &mut Draft<'_>,
-) -> Result<(), TakeError> {
-    let (mut writer, begin) = Encoder::begin(header);
-    let mut bytes = begin;
+async fn attempt(client: &Client, draft: &mut Draft<'_>) -> Result<(Taken, Extent), TakeError> {
+    let mut backup = client.backup().await?;
+    let header = BackupHeader::of_plan(backup.plan(), clock::wall_ms());
+    let identity = match client.members().await {
+        Ok(members) => Some(members.value.charter.identity()),
+        // The nodes run an early release.
+        Err(CallError::Refused(_)) => None,
+        Err(error) => return Err(error.into()),
+    };
+    let (start, (mut writer, mut bytes)) = (draft.bytes(), Encoder::begin(&header));
     loop {
         draft.write(&bytes)?;
         bytes = match backup.next().await? {
@@ -60,5 +42,14 @@ async fn fetch(
     }
     // The state is whole by now, and is worth more than the settings. A restore says if they are missing.
     let host = if writer.takes_settings { client.host_status().await.ok() } else { None };
-    draft.write(&writer.finish(host.and_then(|host| host.settings).as_deref()))
+    draft.write(&writer.finish(identity, host.and_then(|host| host.settings).as_deref()))?;
+    let taken = Taken {
+        header: header.clone(),
+        node: backup.plan().node,
+        unsure: Vec::new(),
+        bytes: draft.bytes() - start,
+        to_stdout: draft.is_stdout(),
+        notes: Vec::new(),
+    };
+    Ok((taken, Extent { header, identity }))
 }

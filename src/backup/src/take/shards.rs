@@ -1,17 +1,20 @@
-//! The backup of several shards. They need no common moment, because a restore ends all sessions.
+//! The backup of several shards in a directory.
 
 use std::path::{Path, PathBuf};
+use std::slice;
 
 use palisade_client::Client;
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_types::ShardId;
 use palisade_types::shards::all_shards;
-use palisade_wal::{BackupHeader, Identity};
+use palisade_wal::{BackupError, RecoverError};
 
+use super::earlier::{self, Extent, SetAside};
 use super::staging::Staging;
-use super::{Stopped, TakeError, Taken, Target, take_running};
-use crate::files::{file_of, header_of, shards_in};
+use super::stopped::{cluster_identity, is_damage};
+use super::{Draft, OfflineOptions, Overwrite, Stopped, TakeError, Taken, Target, running};
+use crate::files::{file_of, shards_in};
 
 /// Why there is no backup of several shards.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +37,33 @@ pub enum ShardsError {
         .0.display()
     )]
     OtherCluster(PathBuf),
+    /// The node's files are damaged, or the node has not finished a repair.
+    #[error("{}: {}; hint: {}", dir.display(), error.cause(), match can_salvage {
+        true => "back up an intact node. If there is none, add --salvage to save everything before the damage",
+        false => "use another node or an earlier backup",
+    })]
+    Damaged { dir: PathBuf, error: RecoverError, can_salvage: bool },
+    /// The shards were read from different clusters.
+    #[error(
+        "cannot complete the backup {}, because the cluster was replaced meanwhile; hint: check that the endpoints \
+         belong to one cluster, and run the backup again",
+        .0.display()
+    )]
+    Replaced(PathBuf),
+    /// A file of the backup that was to be completed cannot be used.
+    #[error(
+        "cannot add to the backup, because {} is unusable ({error}); hint: copy the file again, or delete it \
+         and repeat this command for every stopped node",
+        file.display()
+    )]
+    Unusable { file: PathBuf, error: BackupError },
+    /// A stream cannot be completed later by other nodes.
+    #[error(
+        "cannot write a complete backup to a stream, because {} has only {has} of the {shards} shards; hint: \
+         write the backup to a directory, to which the other nodes can add their shards",
+        dir.display()
+    )]
+    Partial { dir: PathBuf, has: usize, shards: u32 },
 }
 
 impl From<DirectoryError> for ShardsError {
@@ -42,11 +72,11 @@ impl From<DirectoryError> for ShardsError {
     }
 }
 
-/// What was done for a backup of several shards.
+/// What was done for a backup of any number of shards.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct TakenShards {
-    /// The files that were written.
+    /// The shards that were written, each with its file or stream.
     pub files: Vec<(PathBuf, Taken)>,
     /// Shards whose file was there, and has all that the node has.
     pub kept: Vec<ShardId>,
@@ -54,6 +84,12 @@ pub struct TakenShards {
     pub behind: Vec<ShardId>,
     /// Shards that have no file yet. Until other nodes have added them, it cannot be restored.
     pub missing: Vec<ShardId>,
+    /// Whether the backup is a directory with a file for each shard.
+    pub is_directory: bool,
+    /// The earlier backup of the same name, if it was renamed.
+    pub set_aside: Option<SetAside>,
+    /// What the operator should know, such as why a stopped node lacks data.
+    pub warnings: Vec<String>,
 }
 
 /// Takes a backup of all shards of a running cluster, into a directory that is there whole or not at all.
@@ -67,16 +103,25 @@ pub async fn take_running_shards(
 ) -> Result<TakenShards, ShardsError> {
     let shards = client.shards().await.map_err(TakeError::from)?;
     let backup = directory_named(backup, shards)?;
-    let (staging, mut taken) = (Staging::begin(&backup, force)?, TakenShards::default());
+    let staging = Staging::begin(&backup, force)?;
+    let (mut all, mut extents) = (TakenShards { is_directory: true, ..TakenShards::default() }, Vec::new());
     for shard in all_shards(shards) {
-        let one = take_running(&client.shard(shard), &file_of(&staging.dir, shard), false).await?;
-        // A client follows a cluster that was replaced meanwhile.
-        if taken.files.first().is_some_and(|(_, first)| first.header.cluster != one.header.cluster) {
-            return Err(ShardsError::OtherCluster(file_of(&backup, shard)));
-        }
-        taken.files.push((file_of(&backup, shard), one));
+        let target = Target::File(file_of(&staging.dir, shard));
+        let mut draft = Draft::begin(&target)?;
+        let (taken, extent) = running::write(&client.shard(shard), &mut draft).await?;
+        draft.finish(slice::from_ref(&extent), Overwrite::Never)?;
+        all.files.push((file_of(&backup, shard), taken));
+        extents.push(extent);
     }
-    staging.publish().map(|()| taken)
+    of_one_cluster(&extents, &backup)?;
+    staging.publish(&extents, &mut all).map(|()| all)
+}
+
+/// A client follows a cluster that was replaced during the backup.
+pub(super) fn of_one_cluster(shards: &[Extent], backup: &Path) -> Result<(), ShardsError> {
+    let is_mixed =
+        shards.windows(2).any(|pair| pair[0].differs_from(pair[1].header.cluster, pair[1].identity));
+    if is_mixed { Err(ShardsError::Replaced(backup.to_owned())) } else { Ok(()) }
 }
 
 /// Takes a backup of the shards that a stopped node has. If the directory is a backup of the same cluster already, the
@@ -86,48 +131,76 @@ pub async fn take_running_shards(
 /// # Errors
 /// [`ShardsError`]; then a new directory is not there, and each file of an earlier one is whole.
 pub fn take_offline_shards(dir: &Path, backup: &Path, force: bool) -> Result<TakenShards, ShardsError> {
+    merge(dir, backup, OfflineOptions { force, salvage: false })
+}
+
+pub(super) fn merge(dir: &Path, backup: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
     let _node = directory::lock(dir)?;
     let (identity, shards) = (directory::peek_identity(dir)?, shard_dirs(dir)?);
     let backup = directory_named(backup, identity.shards)?;
     // Also with `force`, which is how one merges: it must not cost a backup that a slip of the name has met.
-    let earlier = headers_in(&backup, &identity)?;
-    let staging = earlier.is_empty().then(|| Staging::begin(&backup, force)).transpose()?;
+    let earlier = extents_in(&backup, &shards[0])?;
+    let staging = earlier.is_empty().then(|| Staging::begin(&backup, options.force)).transpose()?;
     let into = staging.as_ref().map_or(&backup, |staging| &staging.dir);
-    let mut taken = TakenShards::default();
+    let (mut all, mut extents) = (TakenShards { is_directory: true, ..TakenShards::default() }, Vec::new());
+    let mut failure = TakeError::Empty(dir.to_owned());
     for of @ ShardDir { shard, .. } in &shards {
         let _shard = (of.dir != dir).then(|| directory::lock(&of.dir)).transpose()?;
-        let stopped = match Stopped::read(of) {
+        let stopped = match Stopped::read(of, options.salvage) {
             // It has only just been added.
             Err(TakeError::Empty(_)) => continue,
+            // Another node may still have this shard.
+            Err(TakeError::Directory(DirectoryError::Recover { dir, error }))
+                if options.salvage && is_damage(&dir, &error) =>
+            {
+                all.warnings.push(format!(
+                    "{}: nothing of this shard can be salvaged ({})",
+                    dir.display(),
+                    error.cause()
+                ));
+                failure = DirectoryError::Recover { dir, error }.into();
+                continue;
+            }
             read => read?,
         };
-        // As an election compares two logs.
-        let reach = |header: &BackupHeader| (header.end.term, header.end.index);
-        match earlier.iter().find(|header| header.shard == *shard) {
-            Some(there) if reach(there) >= reach(&stopped.header) => taken.kept.push(*shard),
-            Some(_) if !force => taken.behind.push(*shard),
-            _ => {
-                let one = stopped.write(dir, &Target::File(file_of(into, *shard)), force)?;
-                taken.files.push((file_of(&backup, *shard), one));
+        all.warnings.extend_from_slice(&stopped.warnings);
+        match earlier.iter().find(|there| there.header.shard == *shard) {
+            Some(there) if there.reach() >= stopped.extent.reach() => all.kept.push(*shard),
+            Some(_) if !options.force => all.behind.push(*shard),
+            there => {
+                let target = Target::File(file_of(into, *shard));
+                let mut draft = Draft::begin(&target)?;
+                all.files.push((file_of(&backup, *shard), stopped.write(dir, &mut draft)?));
+                draft.finish(
+                    slice::from_ref(&stopped.extent),
+                    there.map_or(Overwrite::Never, |_| Overwrite::Always),
+                )?;
+                extents.push(stopped.extent);
             }
         }
     }
-    let there = shards_in(into)?;
-    if there.is_empty() {
-        return Err(TakeError::Empty(dir.to_owned()).into());
+    if all.files.is_empty() && all.kept.is_empty() && all.behind.is_empty() {
+        return Err(failure.into());
     }
-    taken.missing = all_shards(identity.shards).filter(|shard| !there.contains(shard)).collect();
-    staging.map_or(Ok(()), Staging::publish).map(|()| taken)
+    let there = shards_in(into)?;
+    all.missing = all_shards(identity.shards).filter(|shard| !there.contains(shard)).collect();
+    staging.map_or(Ok(()), |staging| staging.publish(&extents, &mut all)).map(|()| all)
 }
 
-/// The headers of the files that are there, all of which must be of this node's cluster.
-fn headers_in(backup: &Path, node: &Identity) -> Result<Vec<BackupHeader>, ShardsError> {
-    let header = |shard| {
-        let file = file_of(backup, shard);
-        let header = header_of(&file).ok().filter(|it| (it.cluster, it.shard) == (node.cluster, shard));
-        header.ok_or(ShardsError::OtherCluster(file))
+/// Reads the files that are there, all of which must be intact backups of this node's cluster.
+fn extents_in(backup: &Path, node: &ShardDir) -> Result<Vec<Extent>, ShardsError> {
+    let identity = cluster_identity(node);
+    let extent = |shard| {
+        let (file, mut found) = (file_of(backup, shard), Vec::new());
+        let read = earlier::read(&file, &mut found);
+        let is_other =
+            |it: &Extent| it.header.shard != shard || it.differs_from(node.identity.cluster, identity);
+        if found.iter().any(is_other) {
+            return Err(ShardsError::OtherCluster(file));
+        }
+        read.map(|()| found.swap_remove(0)).map_err(|error| ShardsError::Unusable { file, error })
     };
-    if backup.is_dir() { shards_in(backup)?.into_iter().map(header).collect() } else { Ok(Vec::new()) }
+    if backup.is_dir() { shards_in(backup)?.into_iter().map(extent).collect() } else { Ok(Vec::new()) }
 }
 
 /// The directory that a name on the command line means, in a spelling to which `.tmp` can be added.

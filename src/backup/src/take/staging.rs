@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use palisade_datadir::directory::{DirectoryError, failed, is_named, sync_dir};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::draft::{beside, parent};
-use super::{ShardsError, TakeError};
-use crate::files::{names, shard_named};
+use super::draft::beside;
+use super::earlier::{self, Extent};
+use super::{ShardsError, TakeError, TakenShards};
+use crate::files::{names, parent, shard_named};
 
 /// What is not published is removed.
 pub(super) struct Staging {
@@ -24,6 +25,7 @@ impl Staging {
     /// Takes over what a dead backup has left.
     pub(super) fn begin(target: &Path, force: bool) -> Result<Staging, ShardsError> {
         may_replace(target, force)?;
+        earlier::refuse_mount_point(target)?;
         let dir = beside(target);
         match DirBuilder::new().mode(0o700).create(&dir) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists && !dir.is_symlink() => {}
@@ -40,21 +42,35 @@ impl Staging {
         Ok(Staging { dir, target: target.to_owned(), force, _lock: lock })
     }
 
-    /// An earlier backup stays whole until the new one has taken its place.
-    pub(super) fn publish(mut self) -> Result<(), ShardsError> {
+    /// An earlier backup stays whole until the new one has durably taken its place.
+    pub(super) fn publish(mut self, new: &[Extent], all: &mut TakenShards) -> Result<(), ShardsError> {
         may_replace(&self.target, self.force)?;
-        let is_exchanged =
-            self.force && renameat_with(CWD, &self.dir, CWD, &self.target, RenameFlags::EXCHANGE).is_ok();
-        if !is_exchanged {
-            // Not every file system can exchange. Without `force`, a rename replaces only an empty directory.
-            if self.force && self.target.exists() {
-                remove(&self.target)?;
-            }
-            fs::rename(&self.dir, &self.target).map_err(failed(&self.target, "rename"))?;
-            // The name is free for the next backup, whose files are not ours to remove.
-            self.dir.clear();
+        let target = self.target.clone();
+        all.set_aside = earlier::replace(&target, new, || self.take_the_name(&mut all.warnings))?;
+        Ok(())
+    }
+
+    fn take_the_name(&mut self, warnings: &mut Vec<String>) -> Result<(), DirectoryError> {
+        let (dir, target) = (&self.dir, &self.target);
+        let rename = || fs::rename(dir, target).map_err(failed(target, "rename"));
+        let earlier = if !self.force || !target.exists() {
+            // A rename replaces only an empty directory.
+            rename().map(|()| None)?
+        } else if renameat_with(CWD, dir, CWD, target, RenameFlags::EXCHANGE).is_ok() {
+            Some(dir.clone())
+        } else {
+            // Not every file system can exchange.
+            Some(earlier::set_aside(target, rename)?)
+        };
+        // The name is free for the next backup, whose files are not ours to remove.
+        self.dir.clear();
+        sync_dir(parent(&self.target))?;
+        if let Some(Err(error)) = earlier.map(|earlier| remove(&earlier)) {
+            warnings.push(format!(
+                "the earlier backup was replaced, but not deleted ({error}); hint: delete it by hand"
+            ));
         }
-        Ok(sync_dir(parent(&self.target))?)
+        Ok(())
     }
 }
 
@@ -122,11 +138,11 @@ mod tests {
 
         fs::create_dir(beside(&target)).unwrap();
         fs::write(beside(&target).join("shard-9.backup.tmp"), "of one that was killed").unwrap();
-        staged(&target, false, "shard-1.backup").unwrap().publish().unwrap();
+        staged(&target, false, "shard-1.backup").unwrap().publish(&[], &mut TakenShards::default()).unwrap();
         assert!(matches!(Staging::begin(&target, false), Err(ShardsError::Take(TakeError::Exists(_)))));
         drop(staged(&target, true, "shard-2.backup").unwrap());
         assert_eq!(names(&target).unwrap(), ["shard-1.backup"]);
-        staged(&target, true, "shard-3.backup").unwrap().publish().unwrap();
+        staged(&target, true, "shard-3.backup").unwrap().publish(&[], &mut TakenShards::default()).unwrap();
         assert_eq!([names(dir.path()).unwrap(), names(&target).unwrap()], [["saved"], ["shard-3.backup"]]);
 
         fs::write(target.join("thesis.tex"), "x").unwrap();

@@ -161,7 +161,15 @@ pub(crate) struct BackupArgs {
     /// data.
     #[arg(long, value_name = "DIR")]
     pub(crate) offline: Option<PathBuf>,
+    /// If the node is damaged, back up the data before the damage, instead of failing.
+    ///
+    /// The backup can then lack changes that the cluster has acknowledged. Use this option only if no intact node is left.
+    #[arg(long, requires = "offline", conflicts_with = "verify")]
+    pub(crate) salvage: bool,
     /// Overwrite FILE if it exists.
+    ///
+    /// An earlier backup of another cluster, or with data that the new backup lacks, is not deleted. The command renames
+    /// that backup to FILE.kept-N, except when --offline adds to a directory.
     #[arg(long)]
     pub(crate) force: bool,
     /// Verify the backup in FILE, instead of creating a backup.
@@ -170,10 +178,14 @@ pub(crate) struct BackupArgs {
     /// nothing. The exit status is 78 if the backup cannot be restored.
     #[arg(long, conflicts_with_all = ["offline", "force"])]
     pub(crate) verify: bool,
+    /// With --verify, check a restore into this many shards, and list the writes that would then fail.
+    #[arg(long, value_name = "N", requires = "verify", conflicts_with_all = ["offline", "force"])]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
+    pub(crate) shards: Option<u32>,
     /// The backup file, or `-` for stdout.
     ///
-    /// The file is created so that only its owner can read it. FILE can also be a pipe or a device. With several
-    /// shards, FILE is a directory that contains one file per shard.
+    /// The file is created so that only its owner can read it. With several shards, FILE is a directory that
+    /// contains one file per shard. FILE can also be a pipe or a device, which gets all shards in one stream.
     pub(crate) file: PathBuf,
 }
 

@@ -4,11 +4,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use palisade_backup::take::{
-    ShardsError, TakeError, Taken, TakenShards, take_offline, take_offline_shards, take_running,
-    take_running_shards,
+    OfflineOptions, SetAside, ShardsError, TakeError, Taken, TakenShards, back_up_cluster, back_up_node,
 };
 use palisade_backup::tally::{READ, WRITTEN};
-use palisade_datadir::directory::{DirectoryError, peek_identity};
+use palisade_datadir::directory::DirectoryError;
 use palisade_os::stdio;
 use palisade_types::LogIndex;
 use palisade_wal::BackupHeader;
@@ -18,82 +17,87 @@ use crate::args::{BackupArgs, Global};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::progress::Progress;
-use crate::output::row::{self, Brief, merged, rows};
-use crate::output::{self, Output};
+use crate::output::row::{self, Brief, in_shard, merged, rows};
+use crate::output::{self, Output, remark};
 
 /// How many blocks are named that were not known to be committed.
 const NAMED: usize = 20;
+
+/// Describes what was written to a file.
+type Text = fn(&str, &Taken) -> String;
 
 /// Writes what the cluster has acknowledged into a file; or what a stopped node has, and then says what may be
 /// missing.
 pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Failure> {
     if args.verify {
-        return super::restore::verify(global, &args.file);
+        return super::restore::verify(global, &args.file, args.shards);
     }
     let progress = Progress::show(|| match (WRITTEN.get(), READ.get()) {
         (written, 0) => format!("backup: {} MiB written", written >> 20),
-        (written, read) => format!("backup: {} of {} MiB verified", read >> 20, written >> 20),
+        (written, read) => format!("backup: {} of {} MiB verified", read.min(written) >> 20, written >> 20),
     });
     let taken = take(global, args).await;
     drop(progress);
-    let text = if args.offline.is_some() { taken_text } else { acknowledged_text };
-    let taken = match taken? {
-        Written::File(taken) => taken,
-        Written::Directory(taken) => return say_shards(global, &args.file, &taken, text),
+    let text: Text = match args.offline {
+        Some(_) if args.salvage => |file, taken| taken_text(file, taken, "the intact data"),
+        Some(_) => |file, taken| taken_text(file, taken, "all data"),
+        None => acknowledged_text,
     };
-    let file = if taken.to_stdout { "stdout".to_owned() } else { args.file.display().to_string() };
-    let (row, text) = (TakenJson::new(&file, &taken), text(&file, &taken));
-    match taken.to_stdout {
-        true => stdio::say(if global.json { row::json(row) } else { text }),
-        false => output::print(global, row, text)?,
+    let all = taken?;
+    all.warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    if let Some(SetAside { path, why, .. }) = &all.set_aside {
+        remark(&format!(
+            "warning: the earlier backup was renamed to {}, because {why}; hint: if you did not expect that, check \
+             both backups with `palisade backup --verify`",
+            path.display()
+        ));
+    }
+    if all.is_directory {
+        return say_shards(global, &args.file, &all, text);
+    }
+    for (_, taken @ Taken { header, .. }) in &all.files {
+        let file = if taken.to_stdout { "stdout".to_owned() } else { args.file.display().to_string() };
+        let row = in_shard(TakenJson::new(&file, taken, &all), header.shard, header.shards);
+        let text =
+            text(&if header.shards > 1 { format!("{file}, shard {}", header.shard) } else { file }, taken);
+        match taken.to_stdout {
+            true => stdio::say(if global.json { row::json(row) } else { text }),
+            false => output::print(global, row, text)?,
+        }
     }
     Ok(0)
 }
 
-enum Written {
-    File(Box<Taken>),
-    Directory(TakenShards),
-}
-
-async fn take(global: &Global, args: &BackupArgs) -> Result<Written, Failure> {
+async fn take(global: &Global, args: &BackupArgs) -> Result<TakenShards, Failure> {
     let BackupArgs { file, force, .. } = args;
-    let one = |taken: Result<Taken, TakeError>| {
-        taken.map(|taken| Written::File(taken.into())).map_err(|e| failure(&e))
-    };
-    let several = match &args.offline {
-        Some(dir) if peek_identity(dir).is_ok_and(|node| node.shards > 1) => {
-            take_offline_shards(dir, file, *force)
+    let taken = match &args.offline {
+        Some(dir) => {
+            let mut options = OfflineOptions::default();
+            (options.force, options.salvage) = (*force, args.salvage);
+            back_up_node(dir, file, options)
         }
-        Some(dir) => return one(take_offline(dir, file, *force)),
         None => {
             let client = connect::client(global)?;
             // That needs no cluster to be told.
             if !force && file.is_file() && file.read_link().is_err() && file != Path::new("-") {
-                return one(Err(TakeError::Exists(file.clone())));
+                return Err(failure(&TakeError::Exists(file.clone())));
             }
-            if client.shards().await? == 1 {
-                return one(take_running(&client, file, *force).await);
-            }
-            take_running_shards(&client, file, *force).await
+            back_up_cluster(&client, file, *force).await
         }
     };
-    several.map(Written::Directory).map_err(|error| match &error {
+    taken.map_err(|error| match &error {
+        ShardsError::Damaged { .. } => Failure::new(exit::CONFIG, error.to_string()),
         ShardsError::Take(error) => failure(error),
         _ => Failure::new(exit::REFUSED, error.to_string()),
     })
 }
 
 /// A line for each file that was written, and one for the whole.
-fn say_shards(
-    global: &Global,
-    dir: &Path,
-    taken: &TakenShards,
-    text: fn(&str, &Taken) -> String,
-) -> Result<u8, Failure> {
+fn say_shards(global: &Global, dir: &Path, taken: &TakenShards, text: Text) -> Result<u8, Failure> {
     let mut out = Output::new(global.json);
     for (file, one) in &taken.files {
         let file = file.display().to_string();
-        let row = merged(TakenJson::new(&file, one), Brief::Shard { shard: one.header.shard.0 });
+        let row = merged(TakenJson::new(&file, one, taken), Brief::Shard { shard: one.header.shard.0 });
         out.line(row, || text(&file, one))?;
     }
     let TakenShards { kept, behind, missing, .. } = taken;
@@ -152,7 +156,7 @@ fn acknowledged_text(file: &str, taken: &Taken) -> String {
 }
 
 rows! {
-    struct TakenJson(file: &str, taken: &Taken) {
+    struct TakenJson(file: &str, taken: &Taken, all: &TakenShards) {
         bytes: u64 = taken.bytes,
         node: u32 = taken.node.0,
         snapshot: Option<u64> = taken.header.snapshot.map(|id| id.last.0),
@@ -160,6 +164,8 @@ rows! {
         committed: u64 = taken.header.committed.0,
         unsure: Vec<BlockJson> = taken.unsure.iter().map(|it| BlockJson::new(it.0, it.1, it.2)).collect(),
         notes: Vec<String> = taken.notes.iter().map(ToString::to_string).collect(),
+        warnings: Vec<String> = all.warnings.clone(),
+        ?earlier_renamed_to: Option<String> = all.set_aside.as_ref().map(|it| it.path.display().to_string()),
         ..backup: BackupJson = BackupJson::new(file, &taken.header),
     }
 
@@ -179,10 +185,10 @@ rows! {
     }
 }
 
-fn taken_text(file: &str, taken: &Taken) -> String {
+fn taken_text(file: &str, taken: &Taken, what: &str) -> String {
     let h = &taken.header;
     let mut text = format!(
-        "{file}: {} bytes, with all data of node {} of cluster {} (up to index {} of term {})\n\
+        "{file}: {} bytes, with {what} of node {} of cluster {} (up to index {} of term {})\n\
          may be missing: anything that was acknowledged after index {} or in a later term than {}",
         taken.bytes, taken.node, h.name, h.end.index, h.end.term, h.end.index, h.end.term
     );

@@ -3,14 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
-use palisade_backup::restore::{MakeError, Start, restore_shards, verify_shards};
+use palisade_backup::restore::{MakeError, Start, restore_shards, verify_growth};
 use palisade_backup::tally::READ;
 use palisade_backup::wait::Wait;
 use palisade_os::clock::wall_ms;
-use palisade_shard::{FirstState, FirstStates, Restored};
+use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites};
 use palisade_tls::span;
 use palisade_types::Epoch;
 use palisade_types::time::Span;
+use palisade_wal::BackupError;
 
 use super::backup::BackupJson;
 use super::each_shard::named;
@@ -22,37 +23,51 @@ use crate::exit::{self, Failure};
 use crate::forming::shards_asked;
 use crate::output::progress::Progress;
 use crate::output::row::{in_shard, rows};
+use crate::output::time::TimeOfDay;
 use crate::output::{Output, remark};
 
 /// Files that were taken further apart than so many milliseconds may be of different backups.
 const APART_MS: u64 = 3_600_000;
 
-pub(crate) fn verify(global: &Global, backup: &Path) -> Result<u8, Failure> {
+pub(crate) fn verify(global: &Global, backup: &Path, shards: Option<u32>) -> Result<u8, Failure> {
     let progress = reading("verify", backup);
-    let first = verify_shards(backup).map_err(|e| not_made(&e))?;
+    let first = verify_growth(backup, shards).map_err(|e| not_made(&e))?;
     drop(progress);
     warn(&first);
     let (file, mut out) = (backup.display().to_string(), Output::new(global.json));
-    for state @ FirstState { header: h, restored, .. } in &first.shards {
+    let cluster = first.identity.map_or("no recorded cluster ID".to_owned(), |id| format!("cluster ID {id}"));
+    for (state @ FirstState { header: h, restored, .. }, contents) in
+        first.of_old_shards().zip(&first.contents)
+    {
         let of = if h.shards > 1 { format!("shard {} of {}", h.shard, h.name) } else { h.name.to_string() };
         let text = format!(
-            "{file}: can be restored: {of} up to index {} of term {}, with {} sessions, taken {} ago",
+            "{file}: can be restored: {of} up to index {} of term {}, with {} sessions, taken {} ago ({}), \
+             {cluster}, {} lasting keys, {} jobs, {} lock records",
             h.end.index,
             h.end.term,
             restored.sessions,
-            span(wall_ms().saturating_sub(h.taken_ms) / 1_000)
+            span(wall_ms().saturating_sub(h.taken_ms) / 1_000),
+            TimeOfDay::of_seconds(h.taken_ms / 1_000).local(),
+            contents.lasting_keys,
+            contents.jobs,
+            contents.locks
         );
-        out.line(in_shard(VerifiedJson::new(&file, state, &first), h.shard, h.shards), || text)?;
+        out.line(in_shard(VerifiedJson::new(&file, state, contents, &first), h.shard, h.shards), || text)?;
     }
     out.flush()?;
     Ok(0)
 }
 
 rows! {
-    struct VerifiedJson(file: &str, state: &FirstState, all: &FirstStates) {
+    struct VerifiedJson(file: &str, state: &FirstState, contents: &Contents, all: &FirstStates) {
         sessions: u64 = state.restored.sessions,
         longest_ttl_ms: u32 = all.longest_ttl_ms,
         settings: Option<String> = all.settings.clone(),
+        identity: Option<String> = all.identity.map(|id| id.to_string()),
+        lasting_keys: u64 = contents.lasting_keys,
+        jobs: u64 = contents.jobs,
+        locks: u64 = contents.locks,
+        ?split_writes: Option<u64> = adds_shards(all).then_some(all.split_writes.count),
         ..backup: BackupJson = BackupJson::new(file, &state.header),
     }
 }
@@ -128,11 +143,17 @@ fn not_made(error: &MakeError) -> Failure {
     match error {
         MakeError::Format(error) => format_failure(error),
         MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error.to_string()),
+        MakeError::File { error: RestoreError::Backup(BackupError::Damaged { offset: 0, .. }), .. } => {
+            Failure::new(
+                exit::CONFIG,
+                format!("{error}; hint: if the file is compressed or encrypted, unpack it first"),
+            )
+        }
         MakeError::File { .. } => Failure::new(exit::CONFIG, error.to_string()),
     }
 }
 
-/// Neither is refused: after a disaster, such files may be all that there is.
+/// None of these is refused: after a disaster, such files may be all that there is.
 fn warn(first: &FirstStates) {
     let newest = first.of_old_shards().map(|old| old.header.taken_ms).max().unwrap_or(0);
     for FirstState { header, .. } in
@@ -153,6 +174,29 @@ fn warn(first: &FirstStates) {
             named(&first.unlike)
         ));
     }
+    if adds_shards(first) {
+        remark(&split_writes_text(&first.split_writes, first.shards.len()));
+    }
+}
+
+fn adds_shards(first: &FirstStates) -> bool {
+    first.shards.len() > first.contents.len()
+}
+
+fn split_writes_text(SplitWrites { checked, count, examples, .. }: &SplitWrites, shards: usize) -> String {
+    if *count == 0 {
+        return format!(
+            "none of the {checked} recent writes in the backup would fail with {shards} shards. Earlier writes \
+             cannot be checked\n\
+             hint: give all keys and locks of a write the same {{tag}}, so that they stay in one shard"
+        );
+    }
+    let pairs: String = examples.iter().map(|(key, other)| format!("\n  {key:?} and {other:?}")).collect();
+    format!(
+        "warning: with {shards} shards, {count} of the {checked} recent writes in the backup would fail, because \
+         their keys or locks are in different shards, such as:{pairs}\n\
+         hint: give all keys and locks of a write the same {{tag}}. Shards cannot be removed again"
+    )
 }
 
 /// The counts of all old shards together, and the lowest of their floors.

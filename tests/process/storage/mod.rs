@@ -5,6 +5,7 @@ mod backup_checks;
 mod backup_places;
 mod identity;
 mod recovery;
+mod recovery_storm;
 pub(crate) mod repair;
 mod reset;
 mod restarts;

@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use palisade_types::NodeId;
+use palisade_types::{LogIndex, NodeId};
 
 use crate::node::{Raft, State};
 use crate::progress::{Progress, ProgressState};
@@ -53,6 +53,12 @@ impl Raft {
     pub fn is_full(&self, node: NodeId) -> bool {
         (node == self.config.id && self.full)
             || self.led().any(|(id, peer)| id == node && peer.condition.is_full)
+    }
+
+    /// Keeps this node from standing until a leader has brought its log up to this index. The node still votes. Call it
+    /// before the first tick.
+    pub fn stand_only_from(&mut self, index: LogIndex) {
+        self.stands_from = index;
     }
 
     /// Says how this node stands with its clients. Until then it is fit, and nobody is stranded.

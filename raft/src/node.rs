@@ -109,6 +109,8 @@ pub struct Raft {
     pub(crate) chunks_received: Vec<ChunkReceived>,
     /// Until this replica is whole.
     pub(crate) repair: Option<Repair>,
+    /// See [`Raft::stand_only_from`].
+    pub(crate) stands_from: LogIndex,
     /// The disk is full.
     pub(crate) full: bool,
     /// Clients watch at this node.
@@ -178,6 +180,7 @@ impl Raft {
             repair: restored
                 .in_doubt
                 .map(|in_doubt| Repair::new(in_doubt, TailQuery::new(config.boot, last, now))),
+            stands_from: LogIndex(0),
             full: false,
             is_watched: false,
             standing: Standing::default(),

@@ -105,6 +105,7 @@ impl Raft {
     pub(crate) fn may_stand(&self) -> bool {
         let forgets_tails = self.config.mutants.has(Mutant::StandWithLostTail);
         match self.in_doubt() {
+            _ if self.log.last().index < self.stands_from => false,
             None => true,
             Some(InDoubt::Tail { .. }) => forgets_tails,
             Some(InDoubt::Everything) => false,

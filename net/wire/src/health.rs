@@ -14,18 +14,30 @@ use crate::parts::take;
 /// The health status for a client of this protocol version. A client fails on a reason that it does not know, so it gets
 /// `degraded` with the same text.
 pub fn health_for(version: u16, mut health: Health) -> Health {
+    for trouble in [&mut health.node, &mut health.cluster, &mut health.warning].into_iter().flatten() {
+        trouble.reason = reason_for(version, trouble.reason);
+    }
+    reduce_problems(version, &mut health.problems);
+    health
+}
+
+/// Does the same to a list of problems, for a client or a peer.
+pub fn reduce_problems(version: u16, problems: &mut [Problem]) {
+    // Older versions get no such list.
+    for problem in problems.iter_mut().filter(|_| version >= VERSION_PROBLEMS) {
+        problem.reason = reason_for(version, problem.reason);
+    }
+}
+
+fn reason_for(version: u16, reason: Reason) -> Reason {
     let last_known = match version {
         ..8 => Reason::Degraded,
         8 => Reason::Tokens,
         9 | 10 => Reason::Limit,
-        _ => return health,
+        11 => Reason::TailInDoubt,
+        _ => return reason,
     };
-    for trouble in [&mut health.node, &mut health.cluster, &mut health.warning].into_iter().flatten() {
-        if trouble.reason as u8 > last_known as u8 {
-            trouble.reason = Reason::Degraded;
-        }
-    }
-    health
+    if reason as u8 > last_known as u8 { Reason::Degraded } else { reason }
 }
 
 pub(crate) fn has_problems(version: u16, health: &Health) -> bool {
@@ -89,6 +101,13 @@ pub fn put_overview_with_problems(w: &mut Writer<'_>, overview: &Overview) {
     put_overview(w, overview);
     overview.members.iter().for_each(|member| member.reaches.put(w));
     put_problems(w, &overview.problems);
+}
+
+/// The same with only the reasons that this protocol version knows.
+pub fn put_overview_in(w: &mut Writer<'_>, version: u16, overview: &Overview) {
+    let mut overview = overview.clone();
+    reduce_problems(version, &mut overview.problems);
+    put_overview_with_problems(w, &overview);
 }
 
 /// Reads what [`put_overview_with_problems`] wrote.

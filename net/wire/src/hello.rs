@@ -19,7 +19,7 @@ use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, Me
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
-pub const VERSION: u16 = 11;
+pub const VERSION: u16 = 12;
 /// The oldest version this build speaks.
 pub const VERSION_MIN: u16 = 1;
 /// From this version on a grant may carry a signature, and a node's status the identity of its cluster.
@@ -55,6 +55,8 @@ pub const VERSION_MEMBERS_AT: u16 = 10;
 pub const VERSION_PROXY_QUARANTINE: u16 = 10;
 /// From this version on, problems and the causes of refusals travel as data.
 pub const VERSION_PROBLEMS: u16 = 11;
+/// From this version on, a peer's hello has [`PeerExtras`], and a backup can hold writes.
+pub const VERSION_RECOVERY: u16 = 12;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 
@@ -176,6 +178,20 @@ pub struct PeerHello {
     pub holds: Option<Holding>,
     /// The highest version of the cluster that it supports; the first, where it does not say what it holds.
     pub supports: ClusterVersion,
+}
+
+/// The fields that later versions have added to a [`PeerHello`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PeerExtras {
+    /// The receiver's rejoin token.
+    pub token: Option<u128>,
+    /// The sender only asks whether it would be admitted, so the receiver records nothing.
+    pub is_probe: bool,
+    /// The index that the sender has applied, if its cluster has had a leader in the last few seconds.
+    pub serving: Option<LogIndex>,
+    /// The sender's own address in its list of members. Empty before [`VERSION_RECOVERY`].
+    pub address: String,
 }
 
 /// Why a server will not talk.
@@ -528,6 +544,11 @@ impl PeerHello {
 
     /// Appends the message as one frame, with the receiver's rejoin token.
     pub fn encode_with_token(&self, token: Option<u128>, out: &mut Vec<u8>) {
+        self.encode_with(&PeerExtras { token, ..PeerExtras::default() }, out);
+    }
+
+    /// Appends the message as one frame, with the fields of later versions.
+    pub fn encode_with(&self, extras: &PeerExtras, out: &mut Vec<u8>) {
         let open = begin(out, Kind::PeerHello, RequestId(0));
         let mut w = Writer(out);
         w.u32(MAGIC);
@@ -555,8 +576,13 @@ impl PeerHello {
                 put_shard(&mut w, self.shard, self.shards);
             }
             if self.version_max >= VERSION_REJOIN {
-                w.bool(token.is_some());
-                token.into_iter().for_each(|token| w.u128(token));
+                w.bool(extras.token.is_some());
+                extras.token.into_iter().for_each(|token| w.u128(token));
+            }
+            if self.version_max >= VERSION_RECOVERY {
+                w.bool(extras.is_probe);
+                extras.serving.put(&mut w);
+                w.name(&extras.address[..extras.address.floor_char_boundary(ADDRESS_BYTES_MAX)]);
             }
         }
         open.finish(out);
@@ -575,6 +601,14 @@ impl PeerHello {
     /// # Errors
     /// As [`PeerHello::decode`].
     pub fn decode_with_token(frame: &Frame<'_>) -> Result<(PeerHello, Option<u128>), MessageError> {
+        PeerHello::decode_with_extras(frame).map(|(hello, extras)| (hello, extras.token))
+    }
+
+    /// Reads the message, and the fields of later versions.
+    ///
+    /// # Errors
+    /// As [`PeerHello::decode`].
+    pub fn decode_with_extras(frame: &Frame<'_>) -> Result<(PeerHello, PeerExtras), MessageError> {
         let mut r = body(frame, Kind::PeerHello)?;
         let mut read = || {
             magic(&mut r)?;
@@ -592,6 +626,7 @@ impl PeerHello {
                 holds: None,
                 supports: ClusterVersion::FIRST,
             };
+            let mut extras = PeerExtras::default();
             // The first versions ended here.
             if r.remaining() > 0 {
                 hello.starts.nonces = nonces(&mut r)?;
@@ -604,10 +639,14 @@ impl PeerHello {
                     hello.shard = shard(&mut r, hello.shards)?;
                 }
                 if hello.version_max >= VERSION_REJOIN && r.bool("rejoin token")? {
-                    return Ok((hello, Some(r.u128()?)));
+                    extras.token = Some(r.u128()?);
+                }
+                if hello.version_max >= VERSION_RECOVERY {
+                    (extras.is_probe, extras.serving) = (r.bool("probe")?, take(&mut r)?);
+                    extras.address = take_text(&mut r, "address", ADDRESS_BYTES_MAX)?;
                 }
             }
-            Ok((hello, None))
+            Ok((hello, extras))
         };
         read().map_err(|error| MessageError::Body { kind: frame.kind, error })
     }

@@ -26,15 +26,16 @@ mod table;
 
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use health::{
-    health_for, nodes, overview, overview_with_problems, problems, put_nodes, put_overview,
-    put_overview_with_problems, put_problems,
+    health_for, nodes, overview, overview_with_problems, problems, put_nodes, put_overview, put_overview_in,
+    put_overview_with_problems, put_problems, reduce_problems,
 };
 pub use hello::{
-    ClientHello, Errand, HelloRefused, LogPosition, MAGIC, Member, PeerHello, ProtocolError, RefusedReason,
-    ServerHello, TLS_REQUIRED, VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX,
-    VERSION_MEMBERS, VERSION_MEMBERS_AT, VERSION_MIN, VERSION_NOTES, VERSION_PROBLEMS,
-    VERSION_PROXY_QUARANTINE, VERSION_REGISTERING, VERSION_REJOIN, VERSION_RELAYS, VERSION_SETTINGS,
-    VERSION_SHARDS, VERSION_SHARED_HISTORY, VERSION_SIGNED, VERSION_STANDBYS, common_version,
+    ClientHello, Errand, HelloRefused, LogPosition, MAGIC, Member, PeerExtras, PeerHello, ProtocolError,
+    RefusedReason, ServerHello, TLS_REQUIRED, VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS,
+    VERSION_MAX, VERSION_MEMBERS, VERSION_MEMBERS_AT, VERSION_MIN, VERSION_NOTES, VERSION_PROBLEMS,
+    VERSION_PROXY_QUARANTINE, VERSION_RECOVERY, VERSION_REGISTERING, VERSION_REJOIN, VERSION_RELAYS,
+    VERSION_SETTINGS, VERSION_SHARDS, VERSION_SHARED_HISTORY, VERSION_SIGNED, VERSION_STANDBYS,
+    common_version,
 };
 pub use history::{history_page, history_query, put_history_page, put_history_query};
 pub use kind::{Group, Kind};

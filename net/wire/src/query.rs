@@ -169,6 +169,16 @@ pub enum Query {
     TakenBy { key: Key, session: SessionId, epoch: Epoch },
     /// What a backup is to be made of.
     PlanBackup,
+    /// Makes the leader defer all new commands of clients, so that the plans of several shards show the same moment.
+    /// The answer is an empty list of blocks.
+    HoldWrites {
+        /// A random number that names the hold.
+        hold: u64,
+        /// The hold ends after this time at the latest.
+        ms: u32,
+    },
+    /// Plans a backup, and ends this hold. The leader refuses if the hold has already ended.
+    PlanHeldBackup { hold: u64 },
     /// A chunk of a snapshot that a plan has named.
     ReadSnapshot {
         id: SnapshotId,

@@ -10,7 +10,7 @@ use palisade_types::{
 
 use crate::frame::{Frame, begin};
 use crate::health::{
-    has_problems, has_reports, overview, overview_with_problems, put_overview, put_overview_with_problems,
+    has_problems, has_reports, overview, overview_with_problems, put_overview, put_overview_in,
 };
 use crate::history::{history_page, put_history_page};
 use crate::host::{put_host, take_host};
@@ -94,7 +94,7 @@ variants! {
         Kind::HostIs => Host(host as Boxed(Versioned(version, put_host, take_host))),
         Kind::HealthWithProblems => Health(health as Boxed(HEALTH_WITH_PROBLEMS)) if has_problems(version, health),
         Kind::HealthIs => Health(health),
-        Kind::OverviewWithProblems => Overview(it as Boxed(Custom(put_overview_with_problems, overview_with_problems)))
+        Kind::OverviewWithProblems => Overview(it as Boxed(Versioned(version, put_overview_in, overview_with_problems)))
             if has_reports(version, it),
         Kind::OverviewIs => Overview(it as Boxed(Custom(put_overview, overview))),
         Kind::Watching => Watching { watch, cluster, shard, revision },

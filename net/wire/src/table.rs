@@ -327,6 +327,12 @@ macro_rules! with_requests {
                 PlanBackup {} as PlanBackup = 0x0170 {
                     wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
+                HoldWrites { hold, ms } as HoldWrites = 0x0173 {
+                    wire: 12, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
+                }
+                PlanHeldBackup { hold } as PlanHeldBackup = 0x0174 {
+                    wire: 12, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
+                }
                 ReadSnapshot { id, chunk } as ReadSnapshot = 0x0171 {
                     wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }

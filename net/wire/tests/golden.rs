@@ -55,6 +55,7 @@ fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
     compare("messages-9.txt", 9, samples::version_9());
     compare("messages-10.txt", 10, samples::version_10());
     compare("messages-11.txt", 11, samples::version_11());
+    compare("messages-12.txt", 12, samples::version_12());
 }
 
 fn compare(file: &str, version: u16, samples: Vec<(String, Message)>) {

@@ -285,6 +285,39 @@ fn a_rejoin_token_follows_the_fields_of_a_peer_hello_that_earlier_versions_read(
 }
 
 #[test]
+fn version_12_appends_the_probe_the_index_and_the_address_to_a_peer_hello() {
+    let Message::PeerHello(sample) = sample("peer hello, of shard 2") else { panic!("a hello") };
+    let mut extras = palisade_wire::PeerExtras::default();
+    (extras.is_probe, extras.serving) = (true, Some(palisade_types::LogIndex(9)));
+    extras.address = "a:1".to_owned();
+    let end = [&[0, 1, 1][..], &9_u64.to_le_bytes(), &[3, 0], b"a:1"].concat();
+    for (version_max, read, end) in [(11, Default::default(), &[0][..]), (12, extras.clone(), &end)] {
+        let (hello, mut bytes) = (PeerHello { version_max, ..sample.clone() }, Vec::new());
+        hello.encode_with(&extras, &mut bytes);
+        assert!(only_frame(&bytes).body.ends_with(&[&[2, 0, 0, 0], end].concat()));
+        assert_eq!(PeerHello::decode_with_extras(&only_frame(&bytes)).unwrap(), (hello, read));
+    }
+}
+
+#[test]
+fn version_11_gets_problems_only_with_reasons_that_it_knows() {
+    use palisade_types::health::{Health, Reason};
+    let Message::Reply(id, Reply::Overview(mut overview)) = sample("reply overview, with problems") else {
+        panic!("no overview")
+    };
+    for reason in Reason::ALL.iter().copied() {
+        overview.problems[0].reason = reason;
+        for version in [11, 12] {
+            let known = if version == 11 && reason as u8 > 27 { Reason::Degraded } else { reason };
+            let got = sent(version, &Message::Reply(id, Reply::Overview(overview.clone())));
+            assert!(matches!(got, Message::Reply(_, Reply::Overview(it)) if it.problems[0].reason == known));
+            let health = palisade_wire::health_for(version, Health::of(overview.problems.clone()));
+            assert_eq!(health.problems[0].reason, known);
+        }
+    }
+}
+
+#[test]
 fn a_bad_request_keeps_its_kind_in_every_version_and_has_a_number_from_11_on() {
     let kinds = BadRequestKind::ALL[1..]
         .iter()

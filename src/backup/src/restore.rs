@@ -3,16 +3,16 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use palisade_datadir::directory::{DirectoryError, create_private, failed, sync_dir};
-use palisade_datadir::format::{self, Cluster, FormatError, FormatSpec, read_random};
+use palisade_datadir::directory::failed;
+use palisade_datadir::first;
+use palisade_datadir::format::{self, Cluster, FormatError, FormatSpec};
 use palisade_shard::{FirstState, FirstStates, Restoration, RestoreError, check_growth};
 use palisade_types::shards::all_shards;
 use palisade_types::{Epoch, SHARDS_MAX};
-use palisade_wal::{BackupHeader, BackupReader, FirstFile, Identity, first_files};
+use palisade_wal::{BackupHeader, BackupReader, Identity};
 
 use crate::files::{file_of, header_of, pull_from, shards_in};
 use crate::wait::Wait;
@@ -67,12 +67,21 @@ pub struct Start {
     pub epoch_floor: Epoch,
     /// A multiple of the backup's number of shards. `None` keeps that.
     pub shards: Option<u32>,
+    /// The new cluster raises its floors to the time at which it first has a leader. `as_of` is then only a minimum,
+    /// and may differ between the nodes.
+    pub is_provisional: bool,
 }
 
 impl Start {
     /// At this time, with the shards of the backup.
     pub fn at(as_of: u64) -> Start {
-        Start { as_of, epoch_floor: Epoch(0), shards: None }
+        Start { as_of, epoch_floor: Epoch(0), shards: None, is_provisional: false }
+    }
+
+    /// When the new cluster first has a leader, and not before this time. Prefer this to [`Start::at`], with which a
+    /// restore that is repeated with the same time grants the same fences again.
+    pub fn not_before(as_of: u64) -> Start {
+        Start { is_provisional: true, ..Start::at(as_of) }
     }
 }
 
@@ -100,7 +109,7 @@ pub fn restore(
         )
         .into());
     }
-    let start = Start { as_of, epoch_floor, shards: Some(1) };
+    let start = Start { epoch_floor, shards: Some(1), ..Start::at(as_of) };
     let (identity, mut first) = restore_shards(file, dir, spec, start, now, |ttl| Wait::begin(ttl).sleep())?;
     Ok((identity, first.shards.swap_remove(0)))
 }
@@ -121,11 +130,11 @@ pub fn restore_shards(
     now: u64,
     wait: impl FnOnce(Duration),
 ) -> Result<(Identity, FirstStates), MakeError> {
-    let Start { as_of, epoch_floor, shards } = start;
+    let Start { as_of, shards, .. } = start;
     if as_of > now.saturating_add(AHEAD_MAX) {
         return Err(MakeError::Late { as_of, now });
     }
-    let (restoration, old) = replay(backup, epoch_floor, shards, Some(as_of))?;
+    let (restoration, old) = replay(backup, shards, Some(start))?;
     let spec = FormatSpec { limits: old.limits, shards: shards.unwrap_or(old.shards), ..spec.clone() };
     let first = restoration.finish(spec.cluster_id()).map_err(bad(backup))?;
     let mut wait = Some(wait);
@@ -134,8 +143,7 @@ pub fn restore_shards(
             // Only now, so that nobody waits to hear that the directory is in use.
             wait.take().into_iter().for_each(|wait| wait(Duration::from_millis(first.longest_ttl_ms.into())));
             let FirstState { id, chunks, .. } = &first.shards[made.shard.0 as usize];
-            let parts = first_files(&made.identity, made.shard, *id, chunks, [draw()?, draw()?]);
-            parts.into_iter().try_for_each(|part| write(&made.dir, part))
+            first::write_state(made, *id, chunks)
         })?;
     Ok((identity, first))
 }
@@ -161,21 +169,21 @@ pub fn verify_shards(backup: &Path) -> Result<FirstStates, MakeError> {
 /// # Errors
 /// As [`verify`], and if the backup's shards cannot be split into that many.
 pub fn verify_growth(backup: &Path, shards: Option<u32>) -> Result<FirstStates, MakeError> {
-    let (restoration, old) = replay(backup, Epoch(0), shards, None)?;
+    let (restoration, old) = replay(backup, shards, None)?;
     restoration.finish(old.cluster).map_err(bad(backup))
 }
 
-/// Reads all files of a backup. Returns the header of the first, too. Without `as_of`, the time is that of the backup.
+/// Reads all files of a backup. Returns the header of the first, too. Without `start`, the time is that of the backup.
 fn replay(
     backup: &Path,
-    floor: Epoch,
     shards: Option<u32>,
-    as_of: Option<u64>,
+    start: Option<Start>,
 ) -> Result<(Restoration, BackupHeader), MakeError> {
     let mut begun = None;
     let mut add = |reader: &mut BackupReader<'_>, file: &Path| {
         let header = reader.header();
-        let as_of = as_of.unwrap_or(header.taken_ms / 1_000);
+        let Start { as_of, epoch_floor, is_provisional, .. } =
+            start.unwrap_or(Start::at(header.taken_ms / 1_000));
         if as_of < header.taken_ms / 1_000 {
             return Err(MakeError::Early { as_of, taken: header.taken_ms / 1_000 });
         }
@@ -184,7 +192,8 @@ fn replay(
             None => {
                 let shards = shards.unwrap_or(header.shards);
                 check_growth(header.shards, shards).map_err(FormatError::Spec)?;
-                begun.insert((Restoration::at(as_of, floor, shards), header.clone()))
+                let begin = if is_provisional { Restoration::not_before } else { Restoration::at };
+                begun.insert((begin(as_of, epoch_floor, shards), header.clone()))
             }
         };
         restoration.add(reader).map_err(bad(file))
@@ -260,27 +269,4 @@ fn open(file: &Path) -> io::Result<File> {
         true => Ok(io::stdin().as_fd().try_clone_to_owned()?.into()),
         false => File::open(file),
     }
-}
-
-fn draw() -> Result<u128, DirectoryError> {
-    let mut bytes = [0; 16];
-    read_random(&mut bytes)?;
-    Ok(u128::from_le_bytes(bytes))
-}
-
-/// Makes a file durable under its name, whole or not at all.
-fn write(dir: &Path, part: FirstFile<'_>) -> Result<(), DirectoryError> {
-    let path = dir.join(&part.name);
-    let beside = dir.join(format!("{}.tmp", part.name));
-    let file = create_private(&beside).map_err(failed(&beside, "create"))?;
-    for (offset, buffers) in part.parts {
-        let mut at = offset;
-        for buffer in buffers {
-            file.write_all_at(&buffer, at).map_err(failed(&beside, "write"))?;
-            at += buffer.len() as u64;
-        }
-    }
-    file.sync_all().map_err(failed(&beside, "fsync"))?;
-    std::fs::rename(&beside, &path).map_err(failed(&path, "rename"))?;
-    sync_dir(path.parent().unwrap_or(dir))
 }

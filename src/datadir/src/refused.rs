@@ -1,9 +1,11 @@
 //! The file that marks a shard's directory as an old copy, once a peer has recognized it as one.
 
 use std::io::{ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::directory::{DirectoryError, create_private, failed, remove, sync_dir};
+use crate::shards::ShardDir;
+use crate::superseded;
 
 const FILE: &str = "REFUSED";
 
@@ -12,7 +14,11 @@ const FILE: &str = "REFUSED";
 /// # Errors
 /// When the system refuses.
 pub fn record(dir: &Path, why: &str) -> Result<(), DirectoryError> {
-    let path = dir.join(FILE);
+    mark(dir, FILE, why)
+}
+
+pub(crate) fn mark(dir: &Path, name: &str, why: &str) -> Result<(), DirectoryError> {
+    let path = dir.join(name);
     if !path.exists() {
         let mut file = create_private(&path).map_err(failed(&path, "create"))?;
         let _ = writeln!(file, "{why}");
@@ -26,16 +32,32 @@ pub fn record(dir: &Path, why: &str) -> Result<(), DirectoryError> {
 /// # Errors
 /// When it is unknown whether the file exists.
 pub fn verdict(dir: &Path) -> Result<Option<String>, DirectoryError> {
-    let path = dir.join(FILE);
-    match path.symlink_metadata() {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed(&path, "stat")(error)),
-        Ok(_) => Ok(Some(format!(
+    Ok(find_mark(dir, FILE)?.map(|path| {
+        format!(
             "at an earlier start, a peer refused this directory as an old copy (see {}); hint: put the \
              original back, or replace the node, using a new node ID. Only if this is the original, run \
              `palisade log vouch` on the node's data directory",
             path.display()
-        ))),
+        )
+    }))
+}
+
+/// Why a node with these shards must not start. A verdict on one shard applies to all, because a node's shards usually
+/// share one volume.
+///
+/// # Errors
+/// As [`verdict`].
+pub fn verdict_on_node(dir: &Path, shards: &[ShardDir]) -> Result<Option<String>, DirectoryError> {
+    let of_shards = shards.iter().map(|shard| verdict(&shard.dir));
+    of_shards.chain([superseded::verdict(dir)]).find_map(Result::transpose).transpose()
+}
+
+pub(crate) fn find_mark(dir: &Path, name: &str) -> Result<Option<PathBuf>, DirectoryError> {
+    let path = dir.join(name);
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(&path, "stat")(error)),
+        Ok(_) => Ok(Some(path)),
     }
 }
 

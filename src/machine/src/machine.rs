@@ -209,6 +209,8 @@ pub struct Machine {
     pub(crate) applied: LogIndex,
     /// Which commands and semantics are in use.
     pub(crate) version: ClusterVersion,
+    /// See [`Machine::provisional_since`].
+    pub(crate) provisional_since: Option<u64>,
     pub(crate) sessions: Sessions,
     pub(crate) ended: Ended,
     /// Of the sessions that were opened from [`ClusterVersion::REPEATS`] on.
@@ -269,6 +271,7 @@ impl Machine {
             mutants,
             applied: LogIndex(0),
             version: ClusterVersion::FIRST,
+            provisional_since: None,
             sessions: Sessions::new(hasher),
             ended: Ended::new(hasher),
             longest_ttl_opened_ms: 0,

@@ -114,7 +114,7 @@ impl Machine {
         self.applied = at.index;
         let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
         // They are those of the old cluster.
-        self.members = None;
+        (self.members, self.provisional_since) = (None, None);
         self.roll = Roll::default();
         // A record that loses its holder below is notable, and so is not packed again.
         self.locks.unpack_all();
@@ -136,6 +136,39 @@ impl Machine {
         self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
         self.clear_news();
         Ok(Restored { floor, sessions, released: held - quarantined, quarantined, waits, values })
+    }
+
+    /// Marks a state that was just restored as provisional. Its floors are those of this time, in milliseconds since 1970.
+    pub fn make_provisional(&mut self, as_of_ms: u64) {
+        self.provisional_since = Some(as_of_ms);
+    }
+
+    /// The time of this state's floors, if they are provisional. No command may be applied to such a state, because the
+    /// cluster's first leader has yet to [raise the floors](Machine::settle_floors) to its own time.
+    pub fn provisional_since(&self) -> Option<u64> {
+        self.provisional_since
+    }
+
+    /// Raises the epochs and the revision of a provisional state by this much, and makes the state final. Returns the floor
+    /// of epochs.
+    ///
+    /// # Errors
+    /// As [`Machine::restore_as_new`].
+    ///
+    /// # Panics
+    /// When the state is not provisional, or a snapshot is being taken.
+    pub fn settle_floors(&mut self, by: u64) -> Result<Epoch, FloorError> {
+        assert!(self.provisional_since.is_some() && !self.is_frozen(), "floors are settled once");
+        let floor = Epoch(self.locks.epoch_floor.0.saturating_add(by));
+        if floor > RESTORE_FLOOR_MAX {
+            return Err(FloorError::TooHigh(floor));
+        }
+        self.raise_epochs(floor);
+        if let Some(restore) = self.acts.0.back_mut() {
+            restore.act = OperatorAct::Restore { floor };
+        }
+        (self.applied.0, self.provisional_since) = (self.applied.0 + by, None);
+        Ok(floor)
     }
 
     /// The longest TTL of the live sessions, and of all that were opened at a version that records it, in milliseconds.

@@ -30,19 +30,12 @@ pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
     check_members(dir, &all.base, &identity)?;
     let shards = shard_dirs(dir)?;
     all.of_shards(dir, &shards)?;
-    let verdicts = shards.iter().filter_map(|shard| refused::verdict(&shard.dir).transpose());
-    let refusals: Vec<String> = verdicts.collect::<Result<_, _>>()?;
-    // A node starts as long as one of its shards may.
-    if let Some(why) = refusals.first().filter(|_| refusals.len() == shards.len()) {
+    if let Some(message) = refused::verdict_on_node(dir, &shards)? {
         // The released error types cannot get a new variant. This one has the exit status of a refused start.
-        return Err(palisade_datadir::config::ConfigError::Syntax {
-            file: dir.to_owned(),
-            message: why.clone(),
-        }
-        .into());
+        return Err(palisade_datadir::config::ConfigError::Syntax { file: dir.to_owned(), message }.into());
     }
     let warnings = check_new(dir, &all, identity.node)?;
-    Ok(warnings.into_iter().chain(lacking(dir, &identity, &shards)).chain(refusals).collect())
+    Ok(warnings.into_iter().chain(lacking(dir, &identity, &shards)).collect())
 }
 
 /// The same for a node that is yet to be formatted.

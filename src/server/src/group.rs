@@ -2,6 +2,7 @@
 
 mod config;
 mod endings;
+mod floors;
 mod gauges;
 mod notes;
 mod stages;
@@ -25,6 +26,7 @@ use palisade_wire::{Query, Request};
 use tokio::sync::oneshot;
 
 use self::endings::Endings;
+use self::floors::Floors;
 use self::stages::Stages;
 use crate::disk::Disk;
 use crate::exit::fatal;
@@ -45,7 +47,7 @@ pub(crate) struct Parts {
 }
 
 enum State {
-    /// The parts are missing only while [`Group::start`] runs.
+    /// The parts are missing only while [`Group::start`] runs, and while the floors of a restore are stored.
     Forming(Option<Box<Parts>>),
     Running(Box<Shard>),
 }
@@ -55,6 +57,8 @@ pub(crate) struct Group {
     pub(crate) disk: Disk,
     pub(crate) history: Keeper,
     state: State,
+    /// Only at the first leader of a restored cluster, until it starts.
+    floors: Option<Floors>,
     /// What the shard has asked for in this turn.
     actions: Actions,
     identity: Identity,
@@ -89,6 +93,7 @@ impl Group {
             dir,
             boot: parts.config.boot,
             lease_reads: parts.config.lease_reads,
+            floors: Floors::of(&parts),
             state: State::Forming(Some(Box::new(parts))),
             supported: BTreeMap::new(),
             stages: Stages::new(clock::now()),
@@ -129,6 +134,10 @@ impl Group {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
         if let State::Running(shard) = &mut self.state {
             shard.handle(now, input, &mut self.actions);
+        } else if let (Some(Floors::Waiting(first)), Input::Health { from, report }) =
+            (&mut self.floors, input)
+        {
+            first.on_report(now, from, &report);
         }
     }
 

@@ -45,8 +45,10 @@ pub(crate) fn access_problems(node: NodeId, shard: Option<&Shard>, guard: &Guard
 
 /// The health of a node that has no shard yet, because its cluster is not formed.
 pub(crate) fn forming(node: NodeId, mut problems: Vec<Problem>, missing: &[NodeId]) -> Health {
-    let text = format!("forming: waiting to connect to initial members {missing:?}");
-    problems.push(own(node, Severity::NotReady, Reason::Forming.because(text)));
+    if !missing.is_empty() || problems.iter().all(|it| it.reason != Reason::Forming) {
+        let text = format!("forming: waiting to connect to initial members {missing:?}");
+        problems.push(own(node, Severity::NotReady, Reason::Forming.because(text)));
+    }
     problems.iter_mut().for_each(|it| it.seen_by = Some(node));
     Health::of(problems)
 }
@@ -100,7 +102,11 @@ impl Journal {
             it.is_own()
                 && matches!(
                     it.reason,
-                    Reason::Starting | Reason::NoLeader | Reason::Repair | Reason::TailInDoubt
+                    Reason::Starting
+                        | Reason::Forming
+                        | Reason::NoLeader
+                        | Reason::Repair
+                        | Reason::TailInDoubt
                 )
         };
         self.has_been_ready |= !problems.iter().any(is_start);

@@ -19,7 +19,7 @@ use palisade_types::{ConnId, NodeId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
 use crate::clients::Clients;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Verdict};
 use crate::disk::probe::DiskProbe;
 use crate::fitness::FitnessMonitor;
 use crate::group::Group;
@@ -73,10 +73,7 @@ pub(crate) struct Context {
 pub(crate) struct Rejection {
     pub(crate) why: String,
     pub(crate) is_formed: bool,
-    /// An operator has removed this node, so nothing is wrong.
-    pub(crate) is_removal: bool,
-    /// The peer has recognized the directory as an old copy.
-    pub(crate) is_old_copy: bool,
+    pub(crate) verdict: Verdict,
 }
 
 pub(crate) struct Node {
@@ -127,18 +124,12 @@ impl Node {
     }
 
     fn take_rejection(&mut self) -> Option<Rejection> {
-        let (reason, why) = self.cluster.rejection.take()?;
-        let is_formed = self.cluster.members.is_formed();
-        let is_removal = is_formed && reason == RefusedReason::Removed;
-        let is_old_copy = is_formed && reason == RefusedReason::OldCopy;
-        Some(Rejection { why, is_formed, is_removal, is_old_copy })
+        let (verdict, why) = self.cluster.rejection.take()?;
+        Some(Rejection { why, is_formed: self.cluster.members.is_formed(), verdict })
     }
 
     /// Runs until told to stop, or until it is rejected.
     pub(crate) fn run(&mut self) -> io::Result<Option<Rejection>> {
-        if let Some(earlier) = self.take_rejection() {
-            return Ok(Some(earlier));
-        }
         // A node that is alone forms by itself.
         self.cluster.write_boot(&mut self.group);
         if !self.cluster.members.is_formed() {
@@ -327,7 +318,7 @@ impl Node {
             Event::Handshakes(all) => {
                 for finished in all {
                     if let Some(ended) = self.sockets.take_back(finished, now) {
-                        self.cluster.on_handshake(ended, now, &mut self.sockets);
+                        self.cluster.on_handshake(ended, now, &mut self.sockets, &self.group);
                     }
                 }
             }
@@ -353,7 +344,7 @@ impl Node {
                     Arrival::Requests => self.take_news(now),
                     Arrival::Frames(id, chunk) => self.take_frames(id, chunk, now),
                     Arrival::Dialled(id, node, result) => {
-                        self.cluster.on_dialled(id, node, result, now, &mut self.sockets)
+                        self.cluster.on_dialled(id, node, result, now, &mut self.sockets, &self.group)
                     }
                 }
             }
@@ -461,7 +452,7 @@ impl Node {
     }
 
     fn start_group_if_ready(&mut self, now: Time) {
-        if !self.cluster.start_if_ready(now, &mut self.group) {
+        if !self.cluster.start_if_ready(now, &mut self.sockets, &mut self.group) {
             return;
         }
         let identity = self.cluster.members.cluster_identity();
@@ -491,6 +482,7 @@ impl Node {
     fn follow_leader(&mut self, now: Time) {
         let leadership =
             self.group.shard().map_or((None, false), |shard| (shard.leader(), shard.is_serving()));
+        self.cluster.kin.follow_leader(now, leadership.0);
         if std::mem::replace(&mut self.leadership, leadership) != leadership {
             self.next_report = now;
         }
@@ -555,7 +547,7 @@ impl Node {
         ];
         all.extend(troubles.into_iter().flatten().map(|(severity, it)| health::own(node, severity, it)));
         all.extend(self.clients.host_status(&self.sockets, &self.group).problems(node));
-        all.extend(self.cluster.peers.lossy_links(node, now));
+        all.extend(self.cluster.problems(now, &self.group));
         all
     }
 

@@ -11,28 +11,28 @@ use std::sync::Arc;
 
 use palisade_client::upstream::AddressBook;
 use palisade_datadir::config::{Config, NodeConfig};
-use palisade_datadir::damage;
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::format::read_random;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
+use palisade_datadir::{damage, refused};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::roster::{Roster, holding};
-use palisade_shard::{Announcement, Machine, StateLoader, version_needed};
-use palisade_types::{Block, NodeId, ShardId, Term, Time};
+use palisade_shard::{Announcement, Machine, ShardConfig, StateLoader, version_needed};
+use palisade_types::{Block, NodeId, ShardId, Term};
 use palisade_wal::{BOOT_FILE, Identity, Recovered};
-use palisade_wire::{FRAME_BYTES_MAX, Member, RefusedReason, ServerHello, VERSION_MAX};
+use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
 use crate::check::{check_members, pass_trials, place};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
-use crate::cluster::Cluster;
 use crate::cluster::founders::SharedFounders;
 use crate::cluster::rejoin::Rejoin;
+use crate::cluster::{Cluster, NodeWide};
 use crate::disk::probe::DiskProbe;
 use crate::disk::{Disk, OpenError, Plan, await_earlier_writes};
 use crate::error::{CoreError, ServeError};
-use crate::exit::fatal;
+use crate::exit::{fatal, outdated};
 use crate::group::{Group, Parts, shard_config};
 use crate::history::{self, Keeper};
 use crate::node::{Context, Node};
@@ -78,6 +78,9 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let identity = directory::identity(dir)?;
     check_members(dir, config, &identity)?;
     let shards = shard_dirs(dir)?;
+    if let Some(why) = refused::verdict_on_node(dir, &shards)? {
+        outdated(&why);
+    }
     let configs = all.of_shards(dir, &shards)?;
     affinity::begin(&configs);
     let http_cpus = configs.first().unwrap_or(&all).cores.http.clone();
@@ -97,7 +100,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let dealt = startup.cores.deal(identity.node, shards.iter().map(|own| own.shard), identity.shards);
     dealt.map_err(|error| ServeError::Host { what: "cannot create an eventfd", error })?;
     let (mut shares, founders) = (Vec::new(), Arc::<SharedFounders>::default());
-    let addresses = AddressBook::default();
+    let (addresses, node_wide) = (AddressBook::default(), NodeWide::of(dir));
     for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {
         let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
         // A damaged copy of its identity is mended here.
@@ -119,6 +122,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
                 config,
                 signing_key,
                 founders,
+                node_wide: node_wide.clone(),
                 addresses,
                 room,
                 listener,
@@ -128,6 +132,8 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
             lock,
         ));
     }
+    // The probe ends when the last shard has dropped its clone.
+    drop(node_wide);
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
     let proxy = (for_http > 0)
@@ -135,7 +141,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
         .transpose()?;
     // The other nodes serve its callers while this one reads its log.
     let http = proxy.map(|proxy| http::Serving::start(proxy, http_cpus)).transpose()?;
-    let result = shard_threads::run(shares, startup.cores, startup.stops);
+    let result = shard_threads::run(dir, shares, startup.cores, startup.stops);
     drop((http, lock));
     result
 }
@@ -147,6 +153,7 @@ pub(crate) struct Share {
     pub(crate) config: NodeConfig,
     pub(crate) signing_key: Option<SigningKey>,
     pub(crate) founders: Arc<SharedFounders>,
+    pub(crate) node_wide: NodeWide,
     /// Where the HTTP threads look for the members.
     pub(crate) addresses: AddressBook,
     pub(crate) room: Room,
@@ -165,6 +172,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         config,
         signing_key,
         founders,
+        node_wide,
         addresses,
         room,
         listener,
@@ -179,14 +187,10 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     }
     await_earlier_writes(dir, id);
     let mut shard = shard_config(id, config, &identity, random_u64()?, random_u64()?);
-    let (mut loader, began) = (StateLoader::new(&shard), clock::now());
-    let recovered = repair::recover(dir, &identity, id, &mut |number, chunk| loader.push(number, chunk))?;
-    if let Some(what) = repair::damage_in(&recovered) {
-        repair::report_damage(dir, &view.metrics, &what);
-    }
+    let (recovered, state) =
+        load(dir, &identity, &shard, |what| repair::report_damage(dir, &view.metrics, &what))?;
     shard.authenticates = view.guard().has_files();
     shard.client_cores += cores.sockets.len() as u16;
-    let state = restore(dir, loader, began, &recovered)?;
     let (version, supports) = (version_needed(state.as_ref(), &recovered.blocks), shard.supports);
     if version > supports {
         return Err(DirectoryError::Ahead { dir: dir.to_owned(), version, supports }.into());
@@ -224,16 +228,15 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     let cluster_id = members.is_formed().then(|| members.cluster_identity());
     let hello = ServerHello { identity: cluster_id, ..hello(config, &identity, id) };
     let announcement = Announcement::at_start(&shard, hello.members.clone(), &recovered, state.as_ref());
-    let mut cluster = Cluster::new(
+    let cluster = Cluster::new(
         members,
-        hello.members.clone(),
+        (hello.members.clone(), announcement.members().to_vec()),
         Rejoin::load(&dir, &identity, shard.boot),
+        node_wide,
         clock::now(),
         random_u64()?,
-        Arc::clone(&inbox),
-        Arc::clone(&metrics),
+        view,
     );
-    cluster.rejection = palisade_datadir::refused::verdict(&dir)?.map(|why| (RefusedReason::Outdated, why));
     let mut clients = Clients::new(
         socket_cores,
         room.clients,
@@ -355,18 +358,22 @@ fn start_scrub(
     scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "cannot start the scrub thread", error })
 }
 
-/// The state that the newest snapshot holds, if there is one.
-fn restore(
+/// Recovers the log, and the state that the newest snapshot holds, if there is one.
+pub(crate) fn load(
     dir: &Path,
-    loader: StateLoader,
-    began: Time,
-    recovered: &Recovered,
-) -> Result<Option<Machine>, ServeError> {
-    let Some(id) = recovered.snapshot else { return Ok(None) };
+    identity: &Identity,
+    shard: &ShardConfig,
+    on_damage: impl FnMut(String),
+) -> Result<(Recovered, Option<Machine>), ServeError> {
+    let (mut loader, began) = (StateLoader::new(shard), clock::now());
+    let recovered =
+        repair::recover(dir, identity, shard.shard, &mut |number, chunk| loader.push(number, chunk))?;
+    repair::damage_in(&recovered).into_iter().for_each(on_damage);
+    let Some(id) = recovered.snapshot else { return Ok((recovered, None)) };
     let state = loader.finish(id).map_err(|error| DirectoryError::State { dir: dir.to_owned(), error })?;
     let took_ms = clock::now().since(began).as_millis() as u64;
     tracing::info!(snapshot = id.last.0, bytes = id.bytes, took_ms, "loaded the state from a snapshot");
-    Ok(Some(state))
+    Ok((recovered, Some(state)))
 }
 
 pub(crate) fn random_u64() -> Result<u64, ServeError> {

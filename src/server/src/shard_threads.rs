@@ -1,22 +1,25 @@
 //! Runs the shards of a node, each on a consensus core of its own, and ends them.
 //!
-//! A fault of a disk or of the state ends the process, which the cluster takes as the loss of a host. A shard that its
-//! peers reject ends alone, or moving one to another host would stop the rest.
+//! A fault of a disk or of the state ends the process, which the cluster takes as the loss of a host. So does the
+//! verdict that a shard is an old copy or belongs to a replaced cluster, because that says the same of the other shards.
+//! A shard that its peers reject for another reason ends alone, or moving one to another host would stop the rest.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use palisade_datadir::config::NodeConfig;
-use palisade_datadir::directory::DirectoryLock;
+use palisade_datadir::directory::{DirectoryError, DirectoryLock};
+use palisade_datadir::{refused, superseded};
 use palisade_os::stdio;
 use palisade_tuning::begin_heaps_whole;
 use palisade_wal::IDENTITY_FILE;
 
+use crate::cluster::Verdict;
 use crate::error::{CoreError, ServeError};
-use crate::exit::{EXIT_FATAL, fatal, removed};
+use crate::exit::{EXIT_FATAL, fatal, outdated, removed};
 use crate::inbox::Event;
 use crate::node::Rejection;
 use crate::process::affinity;
@@ -32,6 +35,8 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 struct ShardThreads {
+    /// The directory of the node, and those of its shards.
+    dirs: (PathBuf, Vec<PathBuf>),
     cores: Cores,
     stops: Stops,
     /// Where the threads of the shards meet before they start others.
@@ -47,6 +52,7 @@ struct ShardThreads {
 /// # Errors
 /// As soon as one cannot start.
 pub(crate) fn run(
+    dir: &Path,
     shares: Vec<(Share, Option<DirectoryLock>)>,
     cores: Cores,
     stops: Stops,
@@ -55,6 +61,7 @@ pub(crate) fn run(
     sys::install_wake_signal().map_err(refused("cannot install a signal handler"))?;
     let count = shares.len();
     let threads = Arc::new(ShardThreads {
+        dirs: (dir.to_owned(), shares.iter().map(|(share, _)| share.shard.dir.clone()).collect()),
         cores,
         stops,
         started: Barrier::new(count),
@@ -136,9 +143,15 @@ impl ShardThreads {
 
     /// Returns only if other shards go on.
     fn leave(&self, view: &CoreView, rejection: Rejection, dir: &Path) {
-        let Rejection { why, is_formed, is_removal, is_old_copy } = rejection;
-        if is_old_copy && let Err(error) = palisade_datadir::refused::record(dir, &why) {
-            tracing::error!(%error, "cannot mark the directory as an old copy; make sure that nothing restarts this node");
+        let Rejection { why, is_formed, verdict } = rejection;
+        let is_removal = is_formed && verdict == Verdict::Removed;
+        match verdict {
+            // Every shard is marked, so that deleting one of them does not let the others in.
+            Verdict::OldCopy if is_formed => {
+                stay_out(self.dirs.1.iter().map(|dir| refused::record(dir, &why)), &why)
+            }
+            Verdict::Superseded(by) => stay_out([superseded::record(&self.dirs.0, by, &why)], &why),
+            _ => {}
         }
         // A founder takes part in all shards or in none.
         if !is_formed || self.accepted.fetch_sub(1, Ordering::AcqRel) == 1 {
@@ -173,6 +186,14 @@ impl ShardThreads {
         }
         std::process::exit(EXIT_FATAL)
     }
+}
+
+/// Ends the process, once the verdict is written for all later starts.
+fn stay_out(marks: impl IntoIterator<Item = Result<(), DirectoryError>>, why: &str) -> ! {
+    for error in marks.into_iter().filter_map(Result::err) {
+        tracing::error!(%error, "cannot mark the data directory; make sure that nothing restarts this node");
+    }
+    outdated(why)
 }
 
 fn refused(what: &'static str) -> impl FnOnce(std::io::Error) -> ServeError {

@@ -88,6 +88,7 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
         config: all,
         signing_key,
         founders: Default::default(),
+        node_wide: Default::default(),
         room,
         listener,
         view: view.clone(),

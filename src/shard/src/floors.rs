@@ -15,15 +15,20 @@ const REVISIONS_END: u64 = 2 * ERA;
 /// More commands than a cluster applies between a backup and its restore: 12 days at a million a second.
 const REVISION_GAP: u64 = 1 << 40;
 
-/// The floors for one backup file. They depend on nothing that differs between the nodes of a restore.
+/// How far the floors rise in so many milliseconds.
+pub(crate) fn rise_in(ms: u64) -> u64 {
+    u64::try_from(u128::from(ms) * u128::from(PER_SECOND) / 1_000).unwrap_or(u64::MAX)
+}
+
+/// The floors for one backup file. Both rise with the time of the restore, by [`rise_in`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Floors {
     /// The floor of epochs that the caller has asked for.
     pub(crate) asked: Epoch,
-    /// When the backup was taken, in seconds since 1970.
-    pub(crate) taken: u64,
+    /// When the backup was taken, in milliseconds since 1970.
+    pub(crate) taken_ms: u64,
     /// The time of the restore. Without it, `asked` must be above all that was ever used.
-    pub(crate) as_of: Option<u64>,
+    pub(crate) as_of_ms: Option<u64>,
 }
 
 impl Floors {
@@ -39,15 +44,15 @@ impl Floors {
         if last.0 < floor && floor < REVISIONS_END {
             return LogIndex(floor);
         }
-        let elapsed = self.as_of.unwrap_or(0).saturating_sub(self.taken).saturating_mul(PER_SECOND);
+        let elapsed = rise_in(self.as_of_ms.unwrap_or(0)).saturating_sub(rise_in(self.taken_ms));
         LogIndex(last.0.saturating_add(REVISION_GAP).saturating_add(elapsed))
     }
 
     /// What a counter with this value in the backup cannot have reached by the time of the restore.
     fn above(self, known: u64) -> Option<u64> {
-        let now = self.as_of?.saturating_mul(PER_SECOND);
+        let now = rise_in(self.as_of_ms?);
         // The time of the backup decides, so that all restores of one backup are in one era.
-        let is_ahead = known % ERA >= self.taken.saturating_mul(PER_SECOND);
+        let is_ahead = known % ERA >= rise_in(self.taken_ms);
         Some((known / ERA + u64::from(is_ahead)).saturating_mul(ERA).saturating_add(now))
     }
 }
@@ -64,7 +69,7 @@ mod tests {
 
     /// The first epoch and revision after a restore of the backup that was taken then, with these.
     fn restore((taken, [epoch, revision]): (u64, [u64; 2]), asked: u64, as_of: u64) -> [u64; 2] {
-        let floors = Floors { asked: Epoch(asked), taken, as_of: Some(as_of) };
+        let floors = Floors { asked: Epoch(asked), taken_ms: taken * 1_000, as_of_ms: Some(as_of * 1_000) };
         [floors.epoch(Epoch(epoch)).0, floors.revision(LogIndex(revision)).0]
     }
 

@@ -191,7 +191,7 @@ pub fn encode_overview(shard: ShardId, overview: &Overview, version: u16, out: &
     w.u32(shard.0);
     if version >= palisade_wire::VERSION_PROBLEMS {
         w.u8(OVERVIEW_WITH_PROBLEMS);
-        palisade_wire::put_overview_with_problems(&mut w, overview);
+        palisade_wire::put_overview_in(&mut w, version, overview);
     } else {
         w.u8(OVERVIEW);
         palisade_wire::put_overview(&mut w, overview);

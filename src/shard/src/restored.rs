@@ -18,6 +18,7 @@ use palisade_types::{
 use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot_of};
 
 use crate::floors::Floors;
+use crate::kin;
 use crate::split_writes::SplitWrites;
 
 /// Who is on record for a restore: the same on every node, whoever typed the command.
@@ -99,6 +100,7 @@ impl FirstStates {
 pub struct Restoration {
     floor: Epoch,
     as_of: Option<u64>,
+    is_provisional: bool,
     shards: u32,
     old: Vec<OldShard>,
     settings: Option<String>,
@@ -110,6 +112,7 @@ pub struct Restoration {
 struct OldShard {
     header: BackupHeader,
     floors: Floors,
+    is_provisional: bool,
     digest: u128,
     longest_ttl_ms: u32,
     contents: Contents,
@@ -124,6 +127,7 @@ impl Restoration {
         Restoration {
             floor,
             as_of: None,
+            is_provisional: false,
             shards,
             old: Vec::new(),
             settings: None,
@@ -135,6 +139,21 @@ impl Restoration {
     /// The same at this time, in seconds since 1970. Epochs and revisions are also above those used since the backup.
     pub fn at(as_of: u64, floor: Epoch, shards: u32) -> Restoration {
         Restoration { as_of: Some(as_of), ..Restoration::new(floor, shards) }
+    }
+
+    /// The same with provisional floors, which the new cluster's first leader [raises](crate::first_leader) to its own
+    /// time. So the nodes of one cluster may be restored with different times.
+    pub fn not_before(as_of: u64, floor: Epoch, shards: u32) -> Restoration {
+        Restoration { is_provisional: true, ..Restoration::at(as_of, floor, shards) }
+    }
+
+    fn floors(&self, taken_ms: u64) -> Floors {
+        let (asked, as_of_ms) = (self.floor, self.as_of.map(|as_of| as_of.saturating_mul(1_000)));
+        match self.is_provisional {
+            // A backup from the first second of a restored cluster must not seem to be ahead of the time.
+            true => Floors { asked, taken_ms, as_of_ms: as_of_ms.max(Some(taken_ms.saturating_add(1))) },
+            false => Floors { asked, taken_ms: taken_ms - taken_ms % 1_000, as_of_ms },
+        }
     }
 
     /// Reads the whole backup of the next old shard, and replays it. New shard j comes of old shard j modulo their number.
@@ -162,7 +181,8 @@ impl Restoration {
         self.settings = self.settings.take().or_else(|| reader.settings().map(String::from));
         let document = machine.access().map(|in_force| Arc::clone(&in_force.document));
         let mut old = OldShard {
-            floors: Floors { asked: self.floor, taken: header.taken_ms / 1_000, as_of: self.as_of },
+            floors: self.floors(header.taken_ms),
+            is_provisional: self.is_provisional,
             digest: reader.digest(),
             longest_ttl_ms: machine.longest_ttl_ms(),
             contents: Contents {
@@ -230,7 +250,12 @@ impl Restoration {
             self.old.iter().filter(|old| old.rules != first.rules).map(|old| old.header.shard).collect();
         let longest_ttl_ms =
             self.old.iter().map(|old| old.longest_ttl_ms).fold(TTL_DEFAULT.as_millis() as u32, u32::max);
-        let cluster = cluster_of(formatted, &self.old);
+        let cluster = match self.is_provisional {
+            true => {
+                kin::heir_of(first.header.cluster, provisional_cluster_of(formatted, self.floor, &self.old))
+            }
+            false => cluster_of(formatted, &self.old),
+        };
         let contents = self.old.iter().map(|old| old.contents).collect();
         let mut shards = BTreeMap::new();
         for OldShard { header, floors, digest, heirs, .. } in self.old {
@@ -271,6 +296,9 @@ impl OldShard {
         let at = Applied { index: self.floors.revision(end.index), clock_ms: end.clock_ms };
         let floor = self.floors.epoch(machine.highest_epoch());
         let restored = machine.restore_share(at, floor, by, reason, share)?;
+        if let Some(as_of_ms) = self.floors.as_of_ms.filter(|_| self.is_provisional) {
+            machine.make_provisional(as_of_ms);
+        }
         self.heirs.push((machine.shard(), restored, chunks_of(&mut machine)));
         Ok(())
     }
@@ -309,7 +337,7 @@ pub fn first_state(
     Ok(restoration.finish(formatted)?.shards.swap_remove(0))
 }
 
-fn chunks_of(machine: &mut Machine) -> Vec<Vec<u8>> {
+pub(crate) fn chunks_of(machine: &mut Machine) -> Vec<Vec<u8>> {
     machine.freeze();
     core::iter::from_fn(|| machine.next_chunk()).collect()
 }
@@ -391,6 +419,16 @@ fn cluster_of(formatted: ClusterId, backups: &[OldShard]) -> ClusterId {
             w.u64(restored.floor.0);
         }
     }
+    ClusterId(hash128(&bytes))
+}
+
+/// The same without the time of the restore, which differs between the nodes.
+fn provisional_cluster_of(formatted: ClusterId, asked: Epoch, backups: &[OldShard]) -> ClusterId {
+    let mut bytes = b"palisade restored cluster, version 3\n".to_vec();
+    let mut w = Writer(&mut bytes);
+    w.u128(formatted.0);
+    w.u64(asked.0);
+    backups.iter().for_each(|old| w.u128(old.digest));
     ClusterId(hash128(&bytes))
 }
 

@@ -42,7 +42,7 @@ pub trait Founders: Send + Sync {
 }
 
 /// The members as this node knows them.
-#[cfg_attr(test, derive(Clone))]
+#[derive(Clone)]
 pub struct Roster {
     shard: ShardId,
     identity: Identity,
@@ -67,7 +67,7 @@ pub struct Roster {
     shown: BTreeMap<NodeId, (Starts, Vec<Start>)>,
 }
 
-#[cfg_attr(test, derive(Clone))]
+#[derive(Clone)]
 struct Storing {
     staged: Staged<BootRecord>,
     written: usize,
@@ -292,6 +292,22 @@ impl Roster {
         self.meet(hello, connected, high_water)
     }
 
+    /// Decides as [`Roster::judge`] would, but records nothing.
+    ///
+    /// A start that one peer has recorded shuts out every other directory of that node. So a starting node first probes
+    /// all peers, and a copy that any of them refuses leaves no trace that would keep the original out.
+    ///
+    /// # Errors
+    /// Why the peer would not be admitted.
+    pub fn probe(&self, hello: &PeerHello, connected: bool, shard: Option<&Shard>) -> Result<(), Refusal> {
+        Roster { founders: None, ..self.clone() }.judge(hello, connected, shard).map(drop)
+    }
+
+    /// What the directory held at this start.
+    pub fn holds(&self) -> Holding {
+        self.holds
+    }
+
     /// `high_water` is the least that the peer's directory must hold, by what its earlier starts have said.
     fn meet(&mut self, hello: &PeerHello, connected: bool, high_water: Holding) -> Result<Met, Refusal> {
         self.fits(hello)?;
@@ -399,7 +415,7 @@ impl Roster {
             let text = format!(
                 "node {} belongs to {cluster} ({}), but node {} was formatted for another cluster; hint: check \
                  `peers`, and which data directory each node was started with; nodes restored from a backup \
-                 form one cluster only if they all used the same --as-of, --epoch-floor and --peers",
+                 form one cluster only if they all used the same backup, --epoch-floor and --peers",
                 own.node, own.cluster_name, hello.node
             );
             return Err((RefusedReason::Cluster, text));

@@ -30,6 +30,8 @@ mod cleanup;
 mod deferral;
 #[path = "three_nodes/health.rs"]
 mod health;
+#[path = "three_nodes/holds.rs"]
+mod holds;
 #[path = "three_nodes/members.rs"]
 mod members;
 #[path = "three_nodes/offers.rs"]

@@ -9,5 +9,6 @@ mod recovery_storm;
 pub(crate) mod repair;
 mod reset;
 mod restarts;
+mod restore_again;
 mod ring;
 pub(crate) mod snapshots;

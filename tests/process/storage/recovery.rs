@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use crate::cli::readme::{Example, examples};
 use crate::cluster::forming::until_says;
 use crate::fencing::gate::{Resource, answer, get, send_with};
-use crate::storage::backup::now;
 use crate::support::shell::{has, line_with};
 use crate::support::tls_kit::{FILES, authority, certify, certify_client, configure};
 use crate::support::{Cluster, Process, finish, free_ports, one_cluster, until};
@@ -231,7 +230,6 @@ fn by_the_manual_one_shard_becomes_four_and_a_signed_gate_takes_only_new_holders
     };
     let best = (1..=3).max_by_key(reach).expect("a node");
     site.cluster.prints(&format!("mv {best}.backup best; for n in 1 2 3; do cp best $n.backup; done"));
-    site.exports = format!("export AS_OF={}\n", now());
     site.follow(&restore);
     old_gate.signal(Signal::TERM);
     assert!(old_gate.wait().success());

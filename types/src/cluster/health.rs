@@ -159,6 +159,8 @@ reasons! {
     History = 25, "history", "a node records no history";
     Members = 26, "members", "a membership change is under way";
     TailInDoubt = 27, "tail_in_doubt", "the node's last log write is unreadable";
+    Refused = 28, "refused", "a node's data directory was refused";
+    OtherCluster = 29, "other_cluster", "a cluster from before or after a restore is running too";
 }
 
 impl Reason {

@@ -210,9 +210,9 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::TakenBy { .. }, Reply::OperatorActs { read, .. })
         | (Query::Limits, Reply::Limits { read, .. })
         | (Query::Members, Reply::Members { read, .. })
-        | (Query::PlanBackup, Reply::BackupPlanned { read, .. })
+        | (Query::PlanBackup | Query::PlanHeldBackup { .. }, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })
-        | (Query::ReadBlocks { .. }, Reply::Blocks { read, .. }) => *read,
+        | (Query::ReadBlocks { .. } | Query::HoldWrites { .. }, Reply::Blocks { read, .. }) => *read,
         (Query::Host, Reply::Host(_))
         | (Query::Health, Reply::Health(_))
         | (Query::Overview, Reply::Overview(_)) => return true,

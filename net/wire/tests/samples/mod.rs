@@ -17,6 +17,7 @@ mod positions;
 mod problems;
 mod reasons;
 mod record;
+mod recovery;
 mod refusals;
 mod resources;
 mod search;
@@ -163,8 +164,13 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         version_9(),
         version_10(),
         version_11(),
+        version_12(),
     ]
     .concat()
+}
+
+pub(crate) fn version_12() -> Vec<(String, Message)> {
+    recovery::all()
 }
 
 pub(crate) fn version_11() -> Vec<(String, Message)> {

@@ -130,6 +130,14 @@ pub(crate) enum LogVerb {
     ///
     /// Never vouch for a directory that came from a file backup or a disk snapshot. The cluster could lose writes.
     Vouch(DirArgs),
+    /// Let a node start again that stopped because a restore has replaced its cluster.
+    ///
+    /// Use this command if the restore was only a drill or a mistake. Stop the restored cluster and its clients first,
+    /// because the node ignores that cluster from then on.
+    ///
+    /// If a resource has seen a fence of the restored cluster, the resource rejects all holders of this cluster. In that
+    /// case, restore this cluster's data instead.
+    Reinstate(DirArgs),
     /// Give up an unreadable last write, so that the node stops waiting for a lost node.
     ///
     /// Use this command only if `palisade status` says that the cluster is waiting for a node, and that node or its
@@ -191,15 +199,15 @@ pub(crate) struct BackupArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// Set the new cluster's start time, in Unix seconds or as a date with a time zone [default: now].
+    /// Derive the new cluster's first epoch from this time at the earliest, in Unix seconds or as a date with a time zone.
     ///
-    /// Use the same value on all nodes. The new cluster's first epoch is derived from this time, so the time must be
-    /// later than the old cluster's last grant.
+    /// The new cluster takes its first epoch from its nodes' clocks when it first has a leader. You need this option only
+    /// if all those clocks are behind the time of the old cluster's last grant.
     #[arg(long, value_name = "TIME", value_parser = super::when::absolute_seconds)]
     pub(crate) as_of: Option<u64>,
     /// Grant only epochs above this value.
     ///
-    /// Use this option if a resource has seen a higher epoch than the one derived from --as-of. Use the same value on
+    /// Use this option if a resource has seen a higher epoch than the one derived from the time. Use the same value on
     /// all nodes.
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epoch_floor: u64,

@@ -42,6 +42,7 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
         LogVerb::Inspect(at) => (at, false),
         LogVerb::Verify(at) => (at, true),
         LogVerb::Vouch(at) => return rescue::vouch(global, &at.dir),
+        LogVerb::Reinstate(at) => return rescue::reinstate(global, &at.dir),
         LogVerb::DropTail(at) => return rescue::drop_tail(global, &at.dir, at.force),
     };
     let mut dirs = Vec::new();
@@ -61,6 +62,9 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
         if let Some(text) = palisade_datadir::refused::verdict(dir).map_err(refused)? {
             remark(&format!("warning: {text}"));
         }
+    }
+    if let Some(text) = palisade_datadir::superseded::verdict(&at.dir).map_err(refused)? {
+        remark(&format!("warning: {text}"));
     }
     let (mut out, mut code) = (Output::new(global.json), 0);
     for view in &views {

@@ -28,6 +28,8 @@ use crate::output::{Output, remark};
 
 /// Files that were taken further apart than so many milliseconds may be of different backups.
 const APART_MS: u64 = 3_600_000;
+/// A restored cluster has no leader sooner than this, so such an `--as-of` value has no effect.
+const AHEAD_TOLERATED_S: u64 = palisade_shard::kin::QUIET.as_secs();
 
 pub(crate) fn verify(global: &Global, backup: &Path, shards: Option<u32>) -> Result<u8, Failure> {
     let progress = reading("verify", backup);
@@ -75,7 +77,7 @@ rows! {
 /// Makes the directory of one node of a new cluster.
 pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure> {
     let (spec, now) = (node::spec(&args.node)?, wall_ms() / 1_000);
-    let mut start = Start::at(args.as_of.unwrap_or(now));
+    let mut start = Start::not_before(args.as_of.unwrap_or(now));
     (start.epoch_floor, start.shards) = (Epoch(args.epoch_floor), shards_asked(args.node.shards)?);
     let given = args.settings.read()?;
     let mut progress = Some(reading("restore", &args.file));
@@ -96,6 +98,12 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let total = total(&first);
     out.line(RestoredJson::new(&first, &total, start), || made_text(&first, &total, start))?;
     out.flush()?;
+    if start.as_of > now + AHEAD_TOLERATED_S {
+        remark(
+            "warning: --as-of is ahead of this host's clock. Until that time, another restore can grant the same \
+             fences again; hint: correct the clock and omit --as-of, or give each restore a later time",
+        );
+    }
     if args.epoch_floor > 0 {
         remark(
             "existing backups do not record this --epoch-floor\n\
@@ -121,11 +129,11 @@ fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
     remark(&format!(
         "waiting {}, so that no client of the old cluster still relies on a lock. All old nodes must already \
          be stopped\n\
-         hint: meanwhile, restore the other nodes with {}\n\
+         hint: meanwhile, restore the other nodes from the same backup. They do not need --as-of {}\n\
          hint: if a client may have a longer TTL, run the restore again with --wait TTL. If all clients are \
          stopped, or the old cluster has been down for that long, use --no-wait",
         Span::from(ttl),
-        same_options(start)
+        start.as_of
     ));
     let wait = Wait::begin(ttl);
     let _progress = Progress::show(move || format!("restore: {} s left to wait", wait.left().as_secs()));
@@ -217,7 +225,7 @@ fn same_options(start: Start) -> String {
     let floor =
         Some(start.epoch_floor.0).filter(|floor| *floor > 0).map(|floor| format!(" --epoch-floor {floor}"));
     let shards = start.shards.filter(|shards| *shards > 1).map(|shards| format!(" --shards {shards}"));
-    format!("--as-of {}{}{}", start.as_of, floor.unwrap_or_default(), shards.unwrap_or_default())
+    format!("--peers{}{}", floor.unwrap_or_default(), shards.unwrap_or_default())
 }
 
 rows! {
@@ -265,7 +273,7 @@ fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
          {} sessions ended, {} keys released, {} waits and {} ephemeral keys dropped\n\
          {} keys stay in quarantine; `palisade describe KEY` shows who held a key, and `report-dead` or \
          `force-release` releases it\n\
-         the other nodes of this cluster need the same {} and {}",
+         the other nodes of this cluster need the same {} and {}; they do not need --as-of {}",
         h.name,
         h.cluster,
         r.floor,
@@ -275,6 +283,7 @@ fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
         r.values,
         r.quarantined,
         if h.shards > 1 { "files" } else { "file" },
-        same_options(start)
+        same_options(start),
+        start.as_of
     )
 }

@@ -27,6 +27,7 @@ mod v4;
 mod v5;
 mod v6;
 mod v7;
+mod v8;
 
 pub(crate) use archive::Freeze;
 pub use restore::Restore;
@@ -34,7 +35,7 @@ pub use restore::Restore;
 /// Of every chunk, in its first four bytes.
 const MAGIC: u32 = u32::from_le_bytes(*b"PSNP");
 /// The newest format. This build reads all up to it.
-const FORMAT_MAX: u16 = 7;
+const FORMAT_MAX: u16 = 8;
 /// magic 4, format 2, section 2, count 4, payload length 4, crc32 4.
 const HEADER: usize = 20;
 const CRC_AT: usize = 16;
@@ -90,6 +91,8 @@ pub(crate) mod section {
     pub(crate) const PACKED_COUNT: u16 = 39;
     pub(crate) const PACKED: u16 = 40;
     pub(crate) const LAST: u16 = PACKED;
+    /// Only in format 8, and before the head: see [`super::v8`].
+    pub(crate) const PROVISIONAL: u16 = u16::MAX;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }

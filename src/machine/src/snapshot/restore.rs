@@ -15,7 +15,9 @@ use rkyv::string::ArchivedString;
 use rkyv::util::AlignedVec;
 use rkyv::vec::ArchivedVec;
 
-use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6, v7};
+use super::{
+    SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6, v7, v8,
+};
 use crate::TICKET_MAX;
 use crate::containers::slab::Slot;
 use crate::containers::steps::{Steps, at_once};
@@ -97,6 +99,10 @@ impl Restore {
             &copy[..]
         };
         self.chunks = number.saturating_add(1);
+        if (number, at) == (0, section::PROVISIONAL) {
+            self.machine.provisional_since = Some(v8::provisional_since(format, count, archive)?);
+            return Ok(());
+        }
         let misplaced = |what| SnapshotFault::Misplaced { chunk: number, what };
         if self.has_head == (at == section::HEAD) {
             return Err(misplaced("the header must come first, and only once"));

@@ -164,9 +164,9 @@ fn what_is_wrong_with_a_chunk_is_said() {
     flipped[HEADER] ^= 1;
     assert!(matches!(restore().push(&flipped), Err(SnapshotFault::Damaged { chunk: 0, .. })));
     let mut newer = whole[0].clone();
-    newer[4] = 8;
+    newer[4] = 9;
     seal(&mut newer);
-    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 8 }));
+    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 9 }));
     let mut other_format = whole[0].clone();
     other_format[4] = other_format[4] % 6 + 1;
     seal(&mut other_format);
@@ -248,6 +248,15 @@ fn the_bytes_of_format_4_are_those_of_the_golden_file() {
     assert_eq!(machine.jobs.newest(&name("job")).map(|(_, run)| (run.tries, run.stops)), Some((0, 1)));
     let session = machine.session_by_token(SessionToken(1)).unwrap().session;
     assert!(machine.lost(session).eq([Ticket(11), Ticket(10)]));
+}
+
+#[test]
+fn format_8_is_one_chunk_before_the_chunks_of_an_earlier_format() {
+    let (first, rest) = (include_bytes!("snapshot_v8.golden"), include_bytes!("snapshot_v4.golden"));
+    let machine = read_and_write_again(&[&first[..], rest].concat());
+    assert_eq!(machine.provisional_since(), Some(1_800_000_000_123));
+    let mut twice = Restore::new(random::small(), SHARD, 3, Mutants::NONE);
+    assert!(twice.push(first).is_ok() && twice.push(first).is_err());
 }
 
 pub(super) fn read_and_write_again(golden: &[u8]) -> Machine {

@@ -2,12 +2,14 @@
 //! Each lets the other in only when its BOOT record has the other's start.
 
 use palisade_shard::Stranger;
+use palisade_shard::kin::are_kin;
 use palisade_shard::roster::{Met, Refusal};
 use palisade_types::{ConnId, NodeId, Time};
-use palisade_wire::{Frame, HelloRefused, PeerHello, RefusedReason};
+use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason, VERSION_RECOVERY};
 
-use super::Cluster;
+use super::links::Host;
 use super::rejoin::is_encrypted;
+use super::{Cluster, Verdict};
 use crate::group::Group;
 use crate::sockets::Sockets;
 use crate::sockets::conn::Role;
@@ -18,6 +20,8 @@ pub(super) struct Hello {
     /// This node has dialled, and the hello is the answer.
     is_answer: bool,
     said: PeerHello,
+    /// See [`PeerExtras::is_probe`].
+    is_probe: bool,
 }
 
 impl Cluster {
@@ -30,25 +34,38 @@ impl Cluster {
         sockets: &mut Sockets,
         group: &mut Group,
     ) {
-        let (said, token) = match PeerHello::decode_with_token(frame) {
+        let (said, extras) = match PeerHello::decode_with_extras(frame) {
             Ok(read) => read,
             Err(error) => return sockets.refuse(conn, RefusedReason::Malformed, error.to_string()),
         };
+        if self.is_kin(&said) && self.check_peer(conn, said.node, Host::Any, now, sockets).is_ok() {
+            let from = sockets.get(conn).map(|conn| conn.remote.ip().to_string()).unwrap_or_default();
+            self.on_dialed_by_kin((&said, &extras), &from, now, group);
+            if said.version_max >= VERSION_RECOVERY {
+                self.say_hello(conn, said.node, true, now, sockets, group);
+                return sockets.close_when_sent(conn);
+            }
+        }
         // The host of a removed node is forgotten. The node is told of its removal, and nothing that it says is used.
         if self.is_of_removed_node(&said, group)
-            && self.check_peer(conn, said.node, true, now, sockets).is_ok()
+            && self.check_peer(conn, said.node, Host::AnyIfUnlisted, now, sockets).is_ok()
         {
             tracing::info!(peer = %said.node, "told a node of its removal");
             return refuse(conn, &said, Stranger::Left(said.node).refusal(), sockets);
         }
-        let has_token = token.is_some_and(|token| self.rejoin.tokens.admits(said.node, token));
-        if let Err(why) = self.check_peer(conn, said.node, has_token, now, sockets) {
+        let has_token = extras.token.is_some_and(|token| self.rejoin.tokens.admits(said.node, token));
+        let host = if has_token { Host::AnyIfUnlisted } else { Host::Listed };
+        if let Err(why) = self.check_peer(conn, said.node, host, now, sockets) {
             if let Some(conn) = sockets.get(conn) {
                 sockets.guard().refused(&conn.remote, &why);
             }
             return sockets.refuse(conn, RefusedReason::Credentials, why);
         }
-        self.meet(Hello { conn, is_answer: false, said }, now, sockets, group);
+        self.meet(Hello { conn, is_answer: false, said, is_probe: extras.is_probe }, now, sockets, group);
+    }
+
+    fn is_kin(&self, said: &PeerHello) -> bool {
+        are_kin(self.members.identity().cluster, said.cluster)
     }
 
     fn is_of_removed_node(&self, said: &PeerHello, group: &Group) -> bool {
@@ -68,16 +85,25 @@ impl Cluster {
         sockets: &mut Sockets,
         group: &mut Group,
     ) {
-        let refused = match PeerHello::decode(frame) {
+        let refused = match PeerHello::decode_with_extras(frame) {
             Err(error) => error.to_string(),
-            Ok(said) if said.node != node => {
+            Ok((said, extras)) if self.is_kin(&said) => {
+                self.on_answered_by_kin(node, (&said, &extras), now, group);
+                let (_, why) = self.members.probe(&said, false, None).err().unzip();
+                // The next attempt must come soon, because a restored node takes silence for permission to begin.
+                self.peers.on_busy(node, &why.unwrap_or_default(), now);
+                return sockets.close(conn);
+            }
+            Ok((said, _)) if said.node != node => {
                 format!(
                     "the peer's address belongs to node {}; hint: check `peers`, and which data directory \
                      that node was started with",
                     said.node
                 )
             }
-            Ok(said) => return self.meet(Hello { conn, is_answer: true, said }, now, sockets, group),
+            Ok((said, PeerExtras { is_probe, .. })) => {
+                return self.meet(Hello { conn, is_answer: true, said, is_probe }, now, sockets, group);
+            }
         };
         self.peers.on_refused(node, &refused, now);
         sockets.close(conn);
@@ -94,9 +120,9 @@ impl Cluster {
     ) {
         match HelloRefused::decode(frame) {
             Ok(HelloRefused { reason, text }) if reason.general() == RefusedReason::Outdated => {
-                self.rejection = Some((reason, text));
+                self.rejection = Some((Verdict::of(reason), text));
             }
-            Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_busy(node, &text, now),
+            Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_rival(node, &text, now),
             // A new certificate, or the next entry of the peer's log, may put that right at any moment.
             Ok(HelloRefused { reason, text }) if reason.general() == RefusedReason::Credentials => {
                 self.peers.on_closed(node, conn, now, &format!("the peer refused this node: {text}"));
@@ -109,7 +135,7 @@ impl Cluster {
         sockets.close(conn);
     }
 
-    /// BOOT has been written: those who waited for it are met again.
+    /// BOOT has been written, or the probe has ended: those who waited for it are met again.
     pub(super) fn meet_again(&mut self, now: Time, sockets: &mut Sockets, group: &mut Group) {
         for hello in std::mem::take(&mut self.waiting) {
             if sockets.get(hello.conn).is_some_and(|conn| !conn.is_closing()) {
@@ -120,30 +146,39 @@ impl Cluster {
 
     fn meet(&mut self, hello: Hello, now: Time, sockets: &mut Sockets, group: &mut Group) {
         let (conn, node) = (hello.conn, hello.said.node);
-        self.rejection = self.rejection.take().or_else(|| self.members.is_outdated(&hello.said));
+        if self.probe.is_some() && !hello.is_answer && !hello.is_probe {
+            return self.keep_waiting(hello, sockets);
+        }
+        let outdated =
+            || self.members.is_outdated(&hello.said).map(|(reason, why)| (Verdict::of(reason), why));
+        self.rejection = self.rejection.take().or_else(outdated);
         if self.rejection.is_some() {
             return;
         }
+        // An older peer answers a probe as it answers any hello.
+        if hello.is_answer && (hello.is_probe || self.probe.is_some()) {
+            self.peers.on_probed(node, now);
+            return sockets.close(conn);
+        }
         let met = self.judge(&hello, sockets, group);
         self.write_boot(group);
+        if let Err((reason @ (RefusedReason::OldCopy | RefusedReason::Outdated), _)) = met {
+            self.refused.insert(node, reason);
+        }
         match met {
-            Ok(Met::Wait) => {
-                if !hello.is_answer {
-                    sockets.introduce(conn, Role::Waiting);
-                }
-                self.waiting.push(hello);
-            }
+            Ok(Met::Wait) => self.keep_waiting(hello, sockets),
             Ok(Met::Ask) if hello.is_answer => {
                 self.peers.on_busy(node, "the peer has not yet shown its recorded start", now);
                 sockets.close(conn);
             }
             Ok(Met::Ask) => {
-                self.say_hello(conn, node, sockets);
+                self.say_hello(conn, node, hello.is_probe, now, sockets, group);
                 sockets.close_when_sent(conn);
             }
             Ok(Met::In { out }) => {
                 self.let_out(out, sockets);
-                self.let_in(&hello, now, sockets);
+                self.let_in(&hello, now, sockets, group);
+                group.on_admitted(node, hello.said.holds.unwrap_or_default().last);
                 group.set_supported(now, node, Some(hello.said.supports));
             }
             Err((reason, text)) if hello.is_answer => {
@@ -164,18 +199,29 @@ impl Cluster {
         }
     }
 
+    fn keep_waiting(&mut self, hello: Hello, sockets: &mut Sockets) {
+        if !hello.is_answer {
+            sockets.introduce(hello.conn, Role::Waiting);
+        }
+        self.waiting.retain(|earlier| sockets.get(earlier.conn).is_some());
+        self.waiting.push(hello);
+    }
+
     fn judge(
         &mut self,
-        Hello { conn, said, .. }: &Hello,
+        Hello { conn, said, is_probe, .. }: &Hello,
         sockets: &Sockets,
         group: &Group,
     ) -> Result<Met, Refusal> {
         let has_another =
             self.peers.incoming(said.node).is_some_and(|id| id != *conn && sockets.get(id).is_some());
-        self.members.judge(said, has_another, group.shard())
+        match is_probe {
+            true => self.members.probe(said, has_another, group.shard()).map(|()| Met::Ask),
+            false => self.members.judge(said, has_another, group.shard()),
+        }
     }
 
-    fn let_in(&mut self, hello: &Hello, now: Time, sockets: &mut Sockets) {
+    fn let_in(&mut self, hello: &Hello, now: Time, sockets: &mut Sockets, group: &Group) {
         let (conn, node) = (hello.conn, hello.said.node);
         self.rejoin.due = now;
         if let Some(conn) = sockets.get_mut(conn) {
@@ -186,7 +232,7 @@ impl Cluster {
             return self.peers.on_linked(node, conn);
         }
         sockets.introduce(conn, Role::PeerIn(node));
-        self.say_hello(conn, node, sockets);
+        self.say_hello(conn, node, false, now, sockets, group);
         let from = sockets.get(conn).map(|conn| conn.remote.ip());
         if let Some(before) = self.peers.on_incoming(node, conn, from, now) {
             sockets.close(before);
@@ -205,11 +251,23 @@ impl Cluster {
         }
     }
 
-    pub(super) fn say_hello(&self, conn: ConnId, node: NodeId, sockets: &mut Sockets) {
+    pub(super) fn say_hello(
+        &self,
+        conn: ConnId,
+        node: NodeId,
+        is_probe: bool,
+        now: Time,
+        sockets: &mut Sockets,
+        group: &Group,
+    ) {
         let may_show = self.peers.is_dialling(node, conn) && is_encrypted(conn, sockets);
-        let token = self.rejoin.tokens.of(node).filter(|_| may_show);
+        let own = self.logged.iter().find(|member| member.node == group.node());
+        let mut extras = PeerExtras::default();
+        extras.token = self.rejoin.tokens.of(node).filter(|_| may_show);
+        (extras.is_probe, extras.serving) = (is_probe, self.kin.serving(now, group));
+        extras.address = own.map(|own| own.address.clone()).unwrap_or_default();
         if let Some(out) = sockets.out(conn) {
-            self.members.hello(node).encode_with_token(token, out);
+            self.members.hello(node).encode_with(&extras, out);
         }
     }
 }

@@ -15,6 +15,17 @@ use crate::sockets::conn::Role;
 use crate::sockets::{DialEnded, Sockets};
 use crate::tls::{Channel, Failure, Proof};
 
+/// The hosts that a member's certificate may name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Host {
+    /// That of the member's address.
+    Listed,
+    /// The same, or any host if the member's address is unknown.
+    AnyIfUnlisted,
+    /// Any host, because the node ID belongs to another cluster.
+    Any,
+}
+
 impl Cluster {
     /// An attempt to connect to a peer has ended.
     pub(crate) fn on_dialled(
@@ -24,6 +35,7 @@ impl Cluster {
         result: io::Result<()>,
         now: Time,
         sockets: &mut Sockets,
+        group: &Group,
     ) {
         if let Err(error) = result {
             self.peers.on_closed(node, id, now, &error.to_string());
@@ -31,7 +43,7 @@ impl Cluster {
         }
         sockets.connected(id);
         if sockets.guard().mode() == TlsMode::Off || self.peers.is_fallback(node, id) {
-            self.say_hello(id, node, sockets);
+            self.say_hello(id, node, self.probe.is_some(), now, sockets, group);
         } else {
             sockets.dial_tls(id, self.peers.addresses(node).first().unwrap_or(&""));
         }
@@ -74,12 +86,13 @@ impl Cluster {
         DialEnded { id, node, address, result }: DialEnded,
         now: Time,
         sockets: &mut Sockets,
+        group: &Group,
     ) {
         if !self.peers.is_dialling(node, id) {
             return sockets.close(id);
         }
-        match result.and_then(|()| Ok(self.check_peer(id, node, false, now, sockets)?)) {
-            Ok(()) => self.say_hello(id, node, sockets),
+        match result.and_then(|()| Ok(self.check_peer(id, node, Host::Listed, now, sockets)?)) {
+            Ok(()) => self.say_hello(id, node, self.probe.is_some(), now, sockets, group),
             Err(failure) if failure.is_plain && sockets.guard().mode() == TlsMode::Accept => {
                 self.peers.fall_back(node, address, now, sockets);
             }
@@ -101,13 +114,12 @@ impl Cluster {
         }
     }
 
-    /// Checks that the other side of a connection may speak as this member. With `any_host`, a node whose address is
-    /// unknown may have a certificate for any host.
+    /// Checks that the other side of a connection may speak as this member.
     pub(super) fn check_peer(
         &self,
         id: ConnId,
         node: NodeId,
-        any_host: bool,
+        host: Host,
         now: Time,
         sockets: &Sockets,
     ) -> Result<(), String> {
@@ -121,14 +133,15 @@ impl Cluster {
             }
             Channel::Tls(Some(proof)) => match proof.lapse(now) {
                 Some(why) => Err(why.to_owned()),
-                None => self.check_certificate(proof, node, any_host).map_err(|why| why.to_string()),
+                None => self.check_certificate(proof, node, host).map_err(|why| why.to_string()),
             },
         }
     }
 
-    fn check_certificate(&self, proof: &Proof, node: NodeId, any_host: bool) -> Result<(), NotMember> {
-        match proof.check_member(node, &self.peers.addresses(node)) {
-            Err(NotMember::NoAddress(_)) if any_host => Ok(()),
+    fn check_certificate(&self, proof: &Proof, node: NodeId, host: Host) -> Result<(), NotMember> {
+        let addresses = if host == Host::Any { Vec::new() } else { self.peers.addresses(node) };
+        match proof.check_member(node, &addresses) {
+            Err(NotMember::NoAddress(_)) if host != Host::Listed => Ok(()),
             // A replacement has a new number at an old address. It may be the leader from which this node has yet
             // to learn of it.
             Err(unknown @ NotMember::NoAddress(_)) => {

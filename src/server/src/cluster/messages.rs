@@ -4,7 +4,9 @@ use bytes::Bytes;
 use palisade_shard::{Actions, HealthReport, Profile, RejoinTokens, history, peer_codec};
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
-use palisade_wire::{Frame, VERSION_PROBLEMS, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
+use palisade_wire::{
+    Frame, VERSION_PROBLEMS, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS, reduce_problems,
+};
 
 use super::Cluster;
 use crate::group::Group;
@@ -40,6 +42,7 @@ impl Cluster {
             Ok((shard, input)) => {
                 self.metrics.peer_received.one();
                 if shard == group.id && self.peers.is_of(from, id) {
+                    self.refused.remove(&from);
                     group.handle(now, input);
                 } else {
                     // Of no group of ours, or on a connection that a newer one has replaced.
@@ -99,9 +102,11 @@ impl Cluster {
             if self.speaks(node, VERSION_PROBLEMS, sockets) {
                 let is_padded =
                     followed.is_some_and(|leader| leader != node) && self.peers.is_trial_due(node, now);
-                let padded = is_padded.then(|| HealthReport { padding: vec![0; PADDING], ..report.clone() });
-                self.send(node, sockets, |_, out| {
-                    peer_codec::encode_health(shard, padded.as_ref().unwrap_or(report), out)
+                let mut report =
+                    HealthReport { padding: vec![0; if is_padded { PADDING } else { 0 }], ..report.clone() };
+                self.send(node, sockets, |version, out| {
+                    reduce_problems(version, &mut report.problems);
+                    peer_codec::encode_health(shard, &report, out)
                 });
             }
         }

@@ -64,6 +64,10 @@ struct Link {
     why_down: String,
     /// The setting for which the last attempt has failed.
     mismatch: Option<Mismatch>,
+    /// An attempt has ended, in whatever way.
+    was_tried: bool,
+    /// The last attempt has failed because another process of this node is connected to the peer.
+    has_rival: bool,
     loss: Loss,
 }
 
@@ -242,6 +246,30 @@ impl Peers {
         self.fail(node, now, why, PAUSE_MIN);
     }
 
+    /// The peer does not talk to this node as long as another process of this node is connected.
+    pub(super) fn on_rival(&mut self, node: NodeId, why: &str, now: Time) {
+        self.on_busy(node, why, now);
+        self.links.get_mut(&node).into_iter().for_each(|link| link.has_rival = true);
+    }
+
+    /// The peer has answered a probe, and has no objection.
+    pub(super) fn on_probed(&mut self, node: NodeId, now: Time) {
+        self.pause(node, now, PAUSE_MIN);
+    }
+
+    pub(super) fn all_tried(&self) -> bool {
+        self.links.values().all(|link| link.was_tried)
+    }
+
+    pub(super) fn has_rival(&self) -> bool {
+        self.links.values().any(|link| link.has_rival)
+    }
+
+    /// Ends all pauses.
+    pub(super) fn dial_now(&mut self, now: Time) {
+        self.links.values_mut().for_each(|link| link.hurry(now));
+    }
+
     /// A connection that this node had dialled is closed.
     pub(crate) fn on_closed(&mut self, node: NodeId, conn: ConnId, now: Time, why: &str) {
         match self.links.get(&node).map(|l| l.state) {
@@ -330,10 +358,7 @@ impl Peers {
     ) -> Option<ConnId> {
         if let Some(link) = self.links.get_mut(&node) {
             from.into_iter().for_each(|from| self.names.on_seen(link.address(), from));
-            link.pause = PAUSE_MIN;
-            if let State::Pausing { until } = &mut link.state {
-                *until = now.min(*until);
-            }
+            link.hurry(now);
         }
         self.incoming.insert(node, conn)
     }
@@ -415,7 +440,7 @@ impl Peers {
 
     fn pause(&mut self, node: NodeId, now: Time, at_least: Duration) {
         let Some(link) = self.links.get_mut(&node) else { return };
-        self.has_news = true;
+        (self.has_news, link.was_tried, link.has_rival) = (true, true, false);
         let was_linked = matches!(link.state, State::Linked { .. });
         // Who refuses at one address may be a stranger there, and the peer at the other.
         let at_least = if link.addresses.len() > 1 { PAUSE_MIN } else { at_least };
@@ -443,6 +468,8 @@ impl Link {
             fallback: None,
             why_down: "still connecting".to_owned(),
             mismatch: None,
+            was_tried: false,
+            has_rival: false,
             loss: Loss::default(),
         }
     }
@@ -459,6 +486,13 @@ impl Link {
         }
         self.addresses = addresses;
         self
+    }
+
+    fn hurry(&mut self, now: Time) {
+        self.pause = PAUSE_MIN;
+        if let State::Pausing { until } = &mut self.state {
+            *until = now.min(*until);
+        }
     }
 
     fn due(&self) -> Time {

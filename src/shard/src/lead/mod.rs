@@ -26,6 +26,7 @@ use self::claims::waiter_conns::WaiterConns;
 use self::intake::deferral::Deferred;
 pub(crate) use self::intake::early::Early;
 use self::intake::early::EarlyRequests;
+pub(crate) use self::intake::hold::WriteHolds;
 use self::intake::window::Window;
 use self::leadership::confirmation::Rounds;
 use self::leadership::members::Ordered;
@@ -68,6 +69,7 @@ pub(crate) struct Lead {
     own: Own,
     early: EarlyRequests,
     deferred: Deferred,
+    pub(crate) write_holds: WriteHolds,
     pending: Pending,
     window: Window,
     stages: Stages,
@@ -122,6 +124,7 @@ impl Lead {
             own: Own::default(),
             early: EarlyRequests::new(),
             deferred: Deferred::new(&replica.config),
+            write_holds: WriteHolds::default(),
             pending: Pending::default(),
             window: Window::default(),
             stages: Stages::default(),
@@ -208,6 +211,7 @@ impl Lead {
         self.succession.on_closed(now, conn);
         self.early.retain(|early| early.conn != conn);
         self.deferred.close(conn);
+        self.write_holds.close(now, conn);
         self.attachments.close(conn);
         self.waiter_conns.close(conn);
         self.told_of_registering.remove(&conn);

@@ -16,6 +16,7 @@ use palisade_wire::Query;
 
 use self::queue::Via;
 use crate::action::Actions;
+use crate::lead::WriteHolds;
 use crate::refusals::{BUSY, bad};
 use crate::replica::queries::Read;
 use crate::shard::Shard;
@@ -109,9 +110,22 @@ impl Shard {
                 keys.owner = keys.owner.or_else(|| self.watches.owner_of(session));
                 Reply::SessionKeys { read: mark, keys: keys.into() }
             }
+            (_, &Query::HoldWrites { hold, ms }) => self
+                .write_holds()
+                .and_then(|holds| holds.begin(now, read.conn, hold, ms))
+                .map_or_else(Reply::Refused, |()| Reply::Blocks { read: mark, blocks: Vec::new() }),
+            (_, &Query::PlanHeldBackup { hold }) => self
+                .write_holds()
+                .and_then(|holds| holds.end(now, hold))
+                .map_or_else(Reply::Refused, |()| self.replica.plan_backup(now, mark, out)),
             _ => return self.replica.answer_read(now, mark, read, out),
         };
         out.replies.push((read.conn, read.id, reply));
+    }
+
+    fn write_holds(&mut self) -> Result<&mut WriteHolds, Refusal> {
+        let leader = self.leader();
+        self.lead.as_mut().map(|lead| &mut lead.write_holds).ok_or(Refusal::NotLeader { leader })
     }
 
     /// Raft has news of rounds: one is confirmed, or followers ask for a read index.

@@ -162,6 +162,9 @@ impl Replica {
             expiry_budget: Budget::new(EXPIRIES_PER_SECOND, now),
             config,
         };
+        if replica.machine.provisional_since().is_some() {
+            replica.raft.stand_only_from(start.index.next());
+        }
         replica.snapshots.since = replica.wal.snapshot_behind_mark();
         replica.learn_leaderships(now);
         replica.note_missing_history();

@@ -143,6 +143,8 @@ impl Replica {
                 None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),
             },
             Query::PlanBackup
+            | Query::HoldWrites { .. }
+            | Query::PlanHeldBackup { .. }
             | Query::ReadSnapshot { .. }
             | Query::ReadBlocks { .. }
             | Query::DescribeSession { .. }

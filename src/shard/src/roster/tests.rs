@@ -217,6 +217,19 @@ fn an_old_copy_is_refused_by_who_saw_a_later_start_also_after_restarts_and_is_to
 }
 
 #[test]
+fn a_probe_gets_the_verdict_of_a_hello_and_leaves_no_record() {
+    let mut all = formed();
+    let [original, copy] = [201, 202].map(|nonce| again(&all[1], nonce));
+    let reason = |judge: &Roster, node: &Roster, connected| {
+        judge.probe(&node.hello(judge.identity.node), connected, None).err().map(|(reason, _)| reason)
+    };
+    assert_eq!(reason(&all[2], &copy, true), Some(RefusedReason::Twice));
+    assert_eq!(reason(&all[2], &copy, false), None);
+    all[2].met(&original.hello(NodeId(3))).unwrap();
+    assert_eq!(reason(&all[2], &copy, false), Some(RefusedReason::OldCopy));
+}
+
+#[test]
 fn an_old_copy_is_let_out_by_who_hears_of_the_later_start() {
     let mut all = formed();
     let old = all[1].boot.value().clone();

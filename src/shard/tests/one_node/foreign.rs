@@ -100,7 +100,11 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             | Q::ListActions { .. }
             | Q::ListWaits { .. } => vec![],
             Q::Overview | Q::Members | Q::Host | Q::Health | Q::Limits | Q::Access | Q::WhoAmI => vec![],
-            Q::PlanBackup | Q::ReadSnapshot { .. } | Q::ReadBlocks { .. } => vec![],
+            Q::PlanBackup
+            | Q::HoldWrites { .. }
+            | Q::PlanHeldBackup { .. }
+            | Q::ReadSnapshot { .. }
+            | Q::ReadBlocks { .. } => vec![],
         },
         R::OpenSession { .. } | R::OpenSessionFor { .. } | R::Watch { .. } | R::Unwatch { .. } => vec![],
         R::ClaimResource { .. } | R::ResizePool { .. } | R::SetAccess { .. } | R::SetLimits { .. } => vec![],

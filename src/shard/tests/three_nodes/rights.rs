@@ -144,6 +144,8 @@ fn query(what: &str, session: SessionId) -> Query {
         "Health" => Query::Health,
         "Host" => Query::Host,
         "PlanBackup" => Query::PlanBackup,
+        "HoldWrites" => Query::HoldWrites { hold: 1, ms: 0 },
+        "PlanHeldBackup" => Query::PlanHeldBackup { hold: 1 },
         "ReadSnapshot" => Query::ReadSnapshot {
             id: SnapshotId {
                 last: start,

@@ -395,7 +395,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::KeyActors { .. } | Query::SessionActors { .. } => "actors",
             Query::Audit { .. } => "audit",
             Query::History(_) | Query::RecentHolders { .. } | Query::TakenBy { .. } => "history",
-            Query::PlanBackup => "plan backup",
+            Query::PlanBackup | Query::HoldWrites { .. } | Query::PlanHeldBackup { .. } => "plan backup",
             Query::ReadSnapshot { .. } => "read snapshot",
             Query::ReadBlocks { .. } => "read blocks",
         },

@@ -1,4 +1,4 @@
-//! `log vouch` and `log drop-tail`, which change the directory of a stopped node.
+//! `log vouch`, `log reinstate` and `log drop-tail`, which change the directory of a stopped node.
 
 use std::path::Path;
 
@@ -6,6 +6,8 @@ use palisade_datadir::directory;
 use palisade_datadir::refused::lift;
 use palisade_datadir::rescue::{self, Tail};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
+use palisade_datadir::superseded;
+use palisade_types::ShardId;
 
 use super::{refused, say};
 use crate::args::Global;
@@ -29,6 +31,18 @@ pub(super) fn vouch(global: &Global, dir: &Path) -> Result<u8, Failure> {
             last => ("vouched", format!("the node no longer has to prove its starts up to number {last}")),
         }))
     })
+}
+
+pub(super) fn reinstate(global: &Global, dir: &Path) -> Result<u8, Failure> {
+    let _lock = directory::lock(dir).map_err(refused)?;
+    let (kind, text) = match superseded::lift(dir).map_err(refused)? {
+        true => ("reinstated", "the node can start again, and ignores the cluster that had replaced its own"),
+        false => ("unchanged", "the node has not met a cluster that replaces its own"),
+    };
+    let mut out = Output::new(global.json);
+    say(&mut out, kind, ShardId(0), text)?;
+    out.flush()?;
+    Ok(0)
 }
 
 pub(super) fn drop_tail(global: &Global, dir: &Path, force: bool) -> Result<u8, Failure> {

@@ -158,19 +158,22 @@ impl Lead {
         let Some(priority) = Priority::of(replica, &request) else {
             return self.take_for_round(replica, now, (conn, id), proof, request);
         };
-        if !self.deferred.is_ahead_of(priority) && self.has_capacity(replica, priority) {
+        let is_paused = self.write_holds.is_paused(now);
+        if !is_paused && !self.deferred.is_ahead_of(priority) && self.has_capacity(replica, priority) {
             self.deferred.count_taken(priority);
             return self.take_command(replica, now, (conn, id), proof, priority, request);
         }
         self.deferred.push(Waiting { conn, id, proof, priority, arrived: now, request })?;
-        replica.counters.deferred += 1;
-        replica.overload.on_deferred(now, conn);
+        if !is_paused {
+            replica.counters.deferred += 1;
+            replica.overload.on_deferred(now, conn);
+        }
         Ok(())
     }
 
     /// Fills the open block with deferred requests, and refuses those that have waited too long.
     pub(crate) fn take_deferred(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
-        for _ in 0..STEP {
+        for _ in 0..if self.write_holds.is_paused(now) { 0 } else { STEP } {
             if !self.deferred.peek().is_some_and(|next| self.has_capacity(replica, next.priority)) {
                 break;
             }
@@ -195,7 +198,9 @@ impl Lead {
         match self.deferred.peek() {
             _ if !self.deferred.displaced.is_empty() => replica.seen,
             None => Time::FAR,
-            Some(next) if self.has_capacity(replica, next.priority) => replica.seen,
+            Some(next) if self.has_capacity(replica, next.priority) => {
+                replica.seen.max(self.write_holds.until())
+            }
             Some(_) => self.deferred.expire_at,
         }
     }

@@ -1,0 +1,140 @@
+//! Meetings with the clusters from before and after a restore. [`palisade_shard::kin`] has the rules.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use palisade_datadir::superseded;
+use palisade_shard::kin::{QUIET, SERVING_FOR, is_successor};
+use palisade_types::health::Reason;
+use palisade_types::problem::{Problem, Severity, Subject};
+use palisade_types::{ClusterId, LogIndex, NodeId, Time};
+use palisade_wire::{PeerExtras, PeerHello};
+
+use super::{Cluster, Verdict};
+use crate::group::Group;
+
+/// An old node exits at once, so the meeting must stay in the list of problems until somebody can have seen it.
+const LISTED_FOR: Duration = Duration::from_secs(15 * 60);
+
+const STILL_SERVES: &str = "the old cluster still has a leader, and has a member at this node's address, so the \
+    restored cluster does not start; hint: stop all old nodes. For a drill, restore with other addresses";
+
+/// When serving kin has last dialed any shard of this node.
+pub(crate) type LastDialed = Arc<Mutex<Option<Time>>>;
+
+pub(crate) struct Kin {
+    began: Time,
+    last_dialed: LastDialed,
+    /// The format ID of the successor that an operator has told this node to ignore.
+    ignored: Option<String>,
+    /// When this shard last had a leader.
+    led_at: Option<Time>,
+    /// The last meeting, the other cluster, and whether that is the earlier one.
+    met: Option<(Time, ClusterId, bool)>,
+}
+
+impl Kin {
+    pub(crate) fn new(now: Time, last_dialed: LastDialed, ignored: Option<String>) -> Kin {
+        Kin { began: now, last_dialed, ignored, led_at: None, met: None }
+    }
+
+    /// Call this in each turn.
+    pub(crate) fn follow_leader(&mut self, now: Time, leader: Option<NodeId>) {
+        if leader.is_some() {
+            self.led_at = Some(now);
+        }
+    }
+
+    /// See [`PeerExtras::serving`].
+    pub(super) fn serving(&self, now: Time, group: &Group) -> Option<LogIndex> {
+        self.led_at.filter(|at| now.since(*at) < SERVING_FOR).and(group.shard()).map(|shard| shard.applied())
+    }
+
+    fn is_dialed(&self, now: Time) -> bool {
+        self.last_dialed.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| now < at + QUIET)
+    }
+
+    /// Why a restored cluster must not begin now.
+    pub(super) fn objection(&self, now: Time) -> Option<&'static str> {
+        let is_early = (now < self.began + QUIET).then_some("checking that the old cluster has stopped");
+        self.is_dialed(now).then_some(STILL_SERVES).or(is_early)
+    }
+
+    pub(super) fn problem(&self, now: Time) -> Option<Problem> {
+        let (_, cluster, is_earlier) = self.met.filter(|(at, ..)| now.since(*at) < LISTED_FOR)?;
+        let (which, hint) = match is_earlier {
+            true => ("from before a restore", "make sure that the old nodes are stopped and stay so"),
+            false => ("that was restored later", "stop one of the two clusters, or give it other addresses"),
+        };
+        let text = format!(
+            "in the last {} minutes, this cluster has met a node of a cluster {which} (format ID {cluster}); \
+             hint: {hint}, because a lock can be held in both. The log has the node's address",
+            LISTED_FOR.as_secs() / 60
+        );
+        Some(Problem::new(Reason::OtherCluster, Severity::Warning, Subject::Cluster, text))
+    }
+}
+
+impl Cluster {
+    /// The highest index that this node has.
+    fn reached(&self, group: &Group) -> LogIndex {
+        self.members.holds().last.max(group.shard().map_or(LogIndex(0), |shard| shard.applied()))
+    }
+
+    fn note_kin(&mut self, said: &PeerHello, address: &str, now: Time, group: &Group) {
+        let is_earlier = said.holds.is_some_and(|holds| holds.last < self.reached(group));
+        let before = self.kin.met.replace((now, said.cluster, is_earlier));
+        if before.is_none_or(|(at, cluster, _)| cluster != said.cluster || now.since(at) >= LISTED_FOR) {
+            tracing::warn!(
+                peer = %said.node,
+                address,
+                format_id = %said.cluster,
+                "met a node of a cluster from before or after a restore"
+            );
+        }
+    }
+
+    /// Kin has dialed this node from this address. That never stops a node, or a drill could stop production.
+    pub(super) fn on_dialed_by_kin(
+        &mut self,
+        (said, extras): (&PeerHello, &PeerExtras),
+        from: &str,
+        now: Time,
+        group: &Group,
+    ) {
+        self.note_kin(said, from, now, group);
+        if extras.serving.is_some() && group.is_provisional() {
+            if !self.kin.is_dialed(now) {
+                tracing::warn!(peer = %said.node, address = from, "{STILL_SERVES}");
+            }
+            *self.kin.last_dialed.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        }
+    }
+
+    /// Kin has answered where this node has dialed the member `node`.
+    pub(super) fn on_answered_by_kin(
+        &mut self,
+        node: NodeId,
+        (said, extras): (&PeerHello, &PeerExtras),
+        now: Time,
+        group: &Group,
+    ) {
+        self.note_kin(said, &extras.address, now, group);
+        // The configuration may still list a removed member, whose host is free for a drill.
+        let Some(member) = self.logged.iter().find(|member| member.node == node) else { return };
+        let is_ignored = self.kin.ignored == Some(said.cluster.to_string());
+        if is_successor(extras, &member.address, self.reached(group))
+            && !is_ignored
+            && !group.is_provisional()
+        {
+            let why = format!(
+                "a restore has replaced this cluster: the address of node {node}, {}, belongs to a later cluster \
+                 (format ID {}), which has a leader; {}",
+                member.address,
+                said.cluster,
+                superseded::HINT
+            );
+            self.rejection = Some((Verdict::Superseded(said.cluster), why));
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Tells a cluster from the clusters that came before and after it by restores, and decides which one may serve
+//! (`docs/internals/cluster.md`, "A cluster and its successor").
+//!
+//! Two clusters are *kin* if they descend from the same `palisade format`. A restore passes on half of the format ID, so
+//! every node and every backup knows its kin without any further record. The later of two has the higher log index,
+//! because a restore begins above all earlier revisions.
+
+use core::time::Duration;
+
+use palisade_types::{ClusterId, LogIndex};
+use palisade_wire::PeerExtras;
+
+/// A cluster counts as serving for so long after it had a leader, so that an election does not hide it.
+pub const SERVING_FOR: Duration = Duration::from_secs(10);
+/// A restored cluster begins only after no serving kin has dialed it for so long. A node that can reach an address
+/// dials it at least once in that time.
+pub const QUIET: Duration = Duration::from_secs(3);
+
+/// The bits of a format ID that a restore passes on.
+const INHERITED: u128 = u64::MAX as u128;
+
+/// The format ID of a cluster that is restored from `old`. `own` is the hash of everything that defines the new cluster.
+pub(crate) fn heir_of(old: ClusterId, own: ClusterId) -> ClusterId {
+    ClusterId(own.0 & !INHERITED | old.0 & INHERITED)
+}
+
+/// Whether these are two clusters with the same origin.
+pub fn are_kin(one: ClusterId, other: ClusterId) -> bool {
+    one != other && (one.0 ^ other.0) & INHERITED == 0
+}
+
+/// Whether kin that has answered at `address`, the address of a current member, has replaced this cluster. `reached` is
+/// the highest index that this node has.
+///
+/// A node that only gets the connection, through stale DNS or a wrong route, has another address of its own. A node with
+/// an empty log has just joined, and cannot tell which cluster is the later one.
+pub fn is_successor(kin: &PeerExtras, address: &str, reached: LogIndex) -> bool {
+    kin.address.eq_ignore_ascii_case(address) && reached > LogIndex(0) && kin.serving > Some(reached)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_descendants_of_one_format_are_kin_and_no_other_cluster_is() {
+        let id = |seed: u8| ClusterId(palisade_types::hash::hash128(&[seed]));
+        let (first, stranger) = (id(0), id(1));
+        let child = heir_of(first, id(2));
+        let family = [first, child, heir_of(first, id(3)), heir_of(child, id(4))];
+        for (one, other) in family.iter().flat_map(|one| family.iter().map(move |other| (*one, *other))) {
+            assert_eq!(are_kin(one, other), one != other);
+            assert!(!are_kin(one, stranger) && !are_kin(one, heir_of(stranger, id(2))));
+        }
+    }
+
+    #[test]
+    fn only_later_kin_that_serves_and_owns_the_address_is_a_successor() {
+        let is = |address: &str, serving: Option<u64>, reached| {
+            let mut kin = PeerExtras::default();
+            (kin.address, kin.serving) = (address.into(), serving.map(LogIndex));
+            is_successor(&kin, "one.prod:7400", LogIndex(reached))
+        };
+        assert!(is("one.prod:7400", Some(90), 80) && is("ONE.prod:7400", Some(90), 80));
+        assert!(!is("one.drill:7400", Some(90), 80) && !is("one.prod:7401", Some(90), 80));
+        assert!(!is("one.prod:7400", None, 80), "a stray node of an abandoned restore");
+        assert!(!is("one.prod:7400", Some(70), 80), "the predecessor");
+        assert!(!is("one.prod:7400", Some(90), 0) && !is("one.prod:7400", Some(90), u64::MAX));
+    }
+}

@@ -40,7 +40,7 @@ pub(crate) enum Command {
     Page(page::Options),
     /// Measures the standard workloads and appends the results to a file.
     Record(record::Options),
-    /// Measures what shards gain and cost: two on two CPUs, idle ones, one rate on 1, 2 and 4, and a host's death.
+    /// Measures what shards gain and cost: two on two CPUs, idle ones, one rate on 1, 2 and 4, backups, and a host's death.
     Shards(shards::Options),
     /// Watches a running cluster many times over and says what was told, and how far apart.
     Watch(watch::Options),

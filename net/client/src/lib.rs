@@ -105,6 +105,7 @@ pub mod upstream;
 
 pub use admin::audit::{Audit, AuditCursor, AuditCursorError, AuditError};
 pub use admin::backup::{Backup, BackupPiece};
+pub use admin::backup_shards::ShardBackups;
 pub use admin::operator::{HandedOver, Operator, OwnerReport};
 pub use cluster::client::Client;
 pub use elections::candidate::{Canceller, Candidate, LeadError};

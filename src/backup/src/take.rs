@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 use palisade_client::{CallError, Client};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_types::shards::all_shards;
 use palisade_types::{LogIndex, NodeId, ShardId};
 use palisade_wal::{BackupError, BackupHeader, Note};
 
 use draft::{Draft, Overwrite, Target};
 use earlier::Extent;
 use encoder::Encoder;
+use running::{Attempts, Shards};
 use stopped::{Stopped, is_damage};
 
 pub use earlier::SetAside;
@@ -107,7 +107,7 @@ pub struct OfflineOptions {
 /// Backs up everything that a running cluster has acknowledged before this call.
 ///
 /// `path` becomes a file if the cluster has one shard, and otherwise a directory. A pipe, a device or `-` for stdout
-/// gets all shards in one stream. `force` is as in [`OfflineOptions`].
+/// gets all shards in one stream. All shards show the same moment, unless there is a warning. `force` is as in [`OfflineOptions`].
 ///
 /// # Errors
 /// [`ShardsError`]; then an earlier backup is intact.
@@ -116,8 +116,7 @@ pub async fn back_up_cluster(client: &Client, path: &Path, force: bool) -> Resul
     if shards > 1 && matches!(target, Target::File(_)) {
         return take_running_shards(client, path, force).await;
     }
-    let clients: Vec<Client> = all_shards(shards).map(|shard| client.shard(shard)).collect();
-    let (all, extents) = from_cluster(&clients, path, force).await?;
+    let (all, extents) = from_cluster(client, Shards::All, path, force).await?;
     shards::of_one_cluster(&extents, path).map(|()| all)
 }
 
@@ -161,7 +160,7 @@ fn from_directory(dir: &Path, path: &Path, options: OfflineOptions) -> Result<Ta
 /// # Errors
 /// [`TakeError`]; then there is no new file.
 pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<Taken, TakeError> {
-    Ok(from_cluster(std::slice::from_ref(client), file, force).await?.0.files.swap_remove(0).1)
+    Ok(from_cluster(client, Shards::One, file, force).await?.0.files.swap_remove(0).1)
 }
 
 /// Takes a backup of the directory of a node that does not run. Changes nothing in it. When this returns,
@@ -184,20 +183,30 @@ pub fn take_offline(dir: &Path, file: &Path, force: bool) -> Result<Taken, TakeE
 
 /// Writes one shard into a file, or any number into a stream.
 async fn from_cluster(
-    shards: &[Client],
+    client: &Client,
+    shards: Shards,
     path: &Path,
     force: bool,
 ) -> Result<(TakenShards, Vec<Extent>), TakeError> {
     let target = Target::of(path);
     target.check(force)?;
-    let (mut draft, mut all, mut extents) = (Draft::begin(&target)?, TakenShards::default(), Vec::new());
-    for client in shards {
-        let (taken, extent) = running::write(client, &mut draft).await?;
-        all.files.push((path.to_owned(), taken));
-        extents.push(extent);
+    let (mut draft, mut attempts) = (Draft::begin(&target)?, Attempts::new(shards));
+    'attempt: loop {
+        let (mut all, mut extents) = (TakenShards::default(), Vec::new());
+        for backup in attempts.next(client).await? {
+            let written = running::write(client, backup, attempts.identity, &mut draft).await;
+            if written.as_ref().is_err_and(running::is_outrun) {
+                draft.start_over()?;
+                continue 'attempt;
+            }
+            let (taken, extent) = written?;
+            all.files.push((path.to_owned(), taken));
+            extents.push(extent);
+        }
+        (all.set_aside, all.warnings) =
+            (draft.finish(&extents, Overwrite::asked(force))?, attempts.warnings());
+        return Ok((all, extents));
     }
-    all.set_aside = draft.finish(&extents, Overwrite::asked(force))?;
-    Ok((all, extents))
 }
 
 /// The same from a stopped node. The caller has locked `node`, the directory of the whole node.

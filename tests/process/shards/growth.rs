@@ -1,6 +1,7 @@
 //! Backups of several shards, and more shards by a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use palisade_client::blocking::Client;
@@ -10,7 +11,7 @@ use palisade_types::shards::{all_shards, shard_of};
 use crate::storage::backup::now;
 use crate::support::asking::until_newest;
 use crate::support::shell::has;
-use crate::support::{Cluster, PATIENCE, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};
 
 fn client(cluster: &Cluster) -> Client {
     let mut config = ClientConfig::new(cluster.endpoints());
@@ -275,4 +276,38 @@ fn before_and_during_growth_the_writes_that_would_span_shards_are_named() {
         assert_eq!(said.matches(&format!("{value:?} and {:?}", locks[0])).count(), 1, "{said}");
     }
     assert!(!cluster.prints(&format!("{restore} same 2>&1")).contains("recent writes"));
+}
+
+#[test]
+fn a_backup_has_all_that_was_acknowledged_before_any_write_in_it_whichever_shards_those_are_in() {
+    let _half = half_the_host();
+    let mut cluster = Cluster::start_sharded(4);
+    let session = client(&cluster).session().open().expect("a session");
+    let (keys, is_done) = (keys("step"), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        // It counts up in all shards, always in the same order.
+        scope.spawn(|| {
+            for step in (0_u64..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                keys.iter().for_each(|key| {
+                    _ = session.write().set(key, step.to_string()).commit().expect("a write")
+                });
+            }
+        });
+        let taken = finish(&mut cluster.shell(&format!(
+            "until palisade get {} >/dev/null; do :; done; palisade backup 1 & palisade backup - >2 & \
+             palisade backup 3; wait; palisade backup - >4",
+            keys[3]
+        )));
+        is_done.store(true, Ordering::Relaxed);
+        assert!(taken.code == Some(0) && !taken.stderr.contains("same moment"), "{}", taken.stderr);
+    });
+    for file in 1..=4 {
+        cluster.kill_all();
+        restore(&mut cluster, &file.to_string());
+        let step = |key: &String| {
+            cluster.prints(&format!("palisade --timeout 1m get {key}")).parse().expect("a step")
+        };
+        let steps: Vec<u64> = keys.iter().map(step).collect();
+        assert!(steps.is_sorted_by(|a, b| a >= b) && steps[0] <= steps[3] + 1, "backup {file}: {steps:?}");
+    }
 }

@@ -316,3 +316,18 @@ fn a_lack_of_permission_is_not_taken_for_damage_and_is_never_silent() {
         has(&end.stderr, "Permission denied");
     }
 }
+
+#[test]
+fn a_pipe_gets_a_whole_backup_through_a_follower_whose_snapshot_the_leader_lacks() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format_sharded(1, "suspect_after_ms = 2000");
+    cluster.prints("sed -i '1i snapshot_bytes = 65536' node-3/palisade.toml");
+    cluster.start_all();
+    until("node 1 leads", || {
+        finish(&mut cluster.shell("palisade transfer --to 1")).code.filter(|code| *code == 0)
+    });
+    cluster.prints("for n in $(seq 10); do palisade set k$n $(head -c 16000 /dev/zero | tr '\\0' x); done");
+    until("a snapshot", || (cluster.metric(3, "palisade_snapshot_index") > 0).then_some(()));
+    let piped = format!("palisade --endpoints {} backup - | palisade backup --verify -", cluster.endpoint(3));
+    has(&cluster.prints(&piped), " 10 lasting keys");
+}

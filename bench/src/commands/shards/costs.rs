@@ -1,6 +1,7 @@
-//! What shards cost a cluster of three nodes: while idle, at one rate, and when a host dies.
+//! What shards cost a cluster of three nodes: while idle, at one rate, during backups, and when a host dies.
 
 use std::error::Error;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -50,6 +51,17 @@ pub(super) const RATE: &[Row] = &[
     ("4.others_cores", "cores that others used beside 4 shards", 2),
 ];
 
+pub(super) const BACKUP: &[Row] = &[
+    ("without.p99_us", "without backups, p99 in us", 0),
+    ("during.p99_us", "during backups", 0),
+    ("without.max_us", "without backups, the longest request in us", 0),
+    ("during.max_us", "during backups", 0),
+    ("during.backups", "backups in a round", 0),
+    ("during.apart", "backups whose shards show different moments", 0),
+];
+/// The pause between two backups.
+const BACKUP_EVERY: Duration = Duration::from_secs(1);
+
 pub(super) const FAILOVER: &[Row] = &[
     ("one_ms", "a cluster of one shard, ms without a grant", 1),
     ("one_of_four_ms", "four shards, a client that uses one", 1),
@@ -88,16 +100,47 @@ impl Clusters<'_> {
     }
 
     pub(super) fn at_one_rate(&self) -> Result<Vec<Report>> {
-        let measure = |nth: usize| {
-            let mut load = load::Options { rate: Some(self.options.rate), ..self.options.load() };
-            (load.target.endpoints, load.target.pids) = (self.all[nth].endpoints(), self.all[nth].pids());
-            let figures = [CPU, "operations_per_s", "p50_us", "p99_us", "others_cores"];
-            Ok(load::measure(&load)?.1.only(&figures))
-        };
+        let figures = [CPU, "operations_per_s", "p50_us", "p99_us", "others_cores"];
+        let measure = |nth: usize| Ok(self.load(&self.all[nth])?.only(&figures));
         self.options.by_turns(measure, |[one, two, four]: [Report; 3]| {
             let ratio = four.number(CPU).zip(one.number(CPU)).map(|(four, one)| four / one);
             report! { "1": one, "2": two, "4": four, "four_to_one": ratio }
         })
+    }
+
+    fn load(&self, cluster: &Cluster) -> Result<Report> {
+        let mut load = load::Options { rate: Some(self.options.rate), ..self.options.load() };
+        (load.target.endpoints, load.target.pids) = (cluster.endpoints(), cluster.pids());
+        Ok(load::measure(&load)?.1)
+    }
+
+    pub(super) fn during_backups(&self) -> Result<Vec<Report>> {
+        let four = &self.all[2];
+        let measure = |nth: usize| {
+            let ((done, is_done), mut backup) = (mpsc::channel::<()>(), four.command());
+            backup.args(["backup", "--force"]).arg(four.dir().join("backup"));
+            thread::scope(|scope| {
+                let backups = scope.spawn(move || {
+                    let (mut count, mut apart) = (0_u32, 0);
+                    while nth == 1 && is_done.recv_timeout(BACKUP_EVERY) == Err(RecvTimeoutError::Timeout) {
+                        let end = backup.output().map_err(|error| BenchError::Cluster(error.to_string()))?;
+                        let said = String::from_utf8_lossy(&end.stderr);
+                        if !end.status.success() {
+                            return Err(BenchError::Cluster(format!("a backup has failed: {said}")));
+                        }
+                        (count, apart) = (count + 1, apart + u32::from(said.contains("same moment")));
+                    }
+                    Ok(report! { "backups": count, "apart": apart })
+                });
+                let load = self.load(four);
+                drop(done);
+                Ok(load?.only(&["p99_us", "max_us"]).and(backups.join().map_err(|_| BenchError::Thread)??))
+            })
+        };
+        self.options.by_turns(
+            measure,
+            |[without, during]: [Report; 2]| report! { "without": without, "during": during },
+        )
     }
 
     pub(super) fn failovers(&mut self) -> Result<Vec<Report>> {

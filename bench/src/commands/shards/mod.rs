@@ -35,7 +35,7 @@ pub(crate) struct Options {
     /// Busy sessions: of each generator in `pinned`, and of all together in `rate`.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(16..))]
     sessions: u32,
-    /// Cycles a second of all shards together, in `rate`.
+    /// Cycles a second of all shards together, in `rate` and `backup`.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(4..))]
     rate: u64,
     /// Seconds between two deaths. Clients take a few to connect to a node that is back.
@@ -65,6 +65,8 @@ enum Trial {
     Rate,
     /// The pause of clients when a host is killed that leads all shards.
     Failover,
+    /// How long requests to four shards take at one rate, without backups and during backups.
+    Backup,
 }
 
 /// The name of a figure, what it says, and its digits behind the point.
@@ -83,7 +85,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
     if wants(Trial::Pinned) {
         show("pinned", pinned::ROWS, pinned::measure(options, &dir)?);
     }
-    if [Trial::Idle, Trial::Rate, Trial::Failover].into_iter().any(wants) {
+    if [Trial::Idle, Trial::Rate, Trial::Failover, Trial::Backup].into_iter().any(wants) {
         let mut clusters = costs::Clusters::start(options, &dir)?;
         // First, while no load has made the nodes grow.
         if wants(Trial::Idle) {
@@ -91,6 +93,9 @@ pub(super) fn run(options: &Options) -> Result<()> {
         }
         if wants(Trial::Rate) {
             show("rate", costs::RATE, clusters.at_one_rate()?);
+        }
+        if wants(Trial::Backup) {
+            show("backup", costs::BACKUP, clusters.during_backups()?);
         }
         if wants(Trial::Failover) {
             show("failover", costs::FAILOVER, clusters.failovers()?);

@@ -2,6 +2,7 @@
 //! file.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use palisade_client_core::{CallRequest, Query, ReadFrom};
@@ -13,6 +14,8 @@ use crate::errors::error::CallError;
 
 /// Chunks asked for ahead of the one that is handed out: so a disk is read while another is written.
 const AHEAD: usize = 8;
+/// A node forgets a backup that has asked for nothing for 5 s.
+const REMIND_EVERY: Duration = Duration::from_secs(1);
 
 /// One piece from [`Backup::next`]. Store the pieces in the order in which they arrive.
 #[derive(Clone, Debug)]
@@ -35,6 +38,7 @@ pub struct Backup {
     /// Blocks up to here were asked for.
     after: LogIndex,
     blocks: VecDeque<Block>,
+    reminder: Option<JoinHandle<()>>,
 }
 
 impl std::fmt::Debug for Backup {
@@ -48,8 +52,8 @@ impl Client {
     ///
     /// Use this method to store backups in your own way. To write a backup to a file, run `palisade backup`.
     ///
-    /// A backup covers one shard. With several shards, call this method on [`Client::shard`] for each shard. A restore
-    /// needs the backups of all shards.
+    /// A backup covers one shard, which you can select with [`Client::shard`]. A restore needs the backups of all
+    /// shards, so use [`Client::backup_shards`] if the cluster can have several.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -75,20 +79,30 @@ impl Client {
                 );
                 Err(CallError::Refused(Refusal::BadRequest { reason }))
             }
-            Reply::BackupPlanned { plan, .. } => Ok(Backup {
-                client: self.clone(),
-                next_chunk: 0,
-                chunks: VecDeque::new(),
-                after: plan.start(),
-                blocks: VecDeque::new(),
-                plan: *plan,
-            }),
+            Reply::BackupPlanned { plan, .. } => Ok(Backup::new(self.clone(), *plan)),
             other => Err(unexpected(&other)),
         }
     }
 }
 
 impl Backup {
+    pub(super) fn new(client: Client, plan: BackupPlan) -> Backup {
+        let (chunks, blocks) = (VecDeque::new(), VecDeque::new());
+        Backup { client, next_chunk: 0, chunks, after: plan.start(), blocks, plan, reminder: None }
+    }
+
+    /// Keeps the node from compacting its log until the first piece is fetched.
+    pub(super) fn queued(mut self) -> Backup {
+        let (client, end) = (self.client.clone(), self.plan.end.index);
+        self.reminder = Some(self.client.shared.runtime.spawn(async move {
+            let query = Query::ReadBlocks { after: end, upto: end };
+            while client.call(CallRequest::ReadStale { query: query.clone() }).await.is_ok() {
+                tokio::time::sleep(REMIND_EVERY).await;
+            }
+        }));
+        self
+    }
+
     /// Returns the snapshot and the range of the log that this backup contains.
     pub fn plan(&self) -> &BackupPlan {
         &self.plan
@@ -101,6 +115,7 @@ impl Backup {
     /// Fails with [`Refusal::Compacted`] if no reachable node still has the rest of the backup. Start a new backup in
     /// that case. Also fails for the same reasons as [`Client::backup`]. The backup cannot continue after an error.
     pub async fn next(&mut self) -> Result<Option<BackupPiece>, CallError> {
+        self.reminder.take().iter().for_each(JoinHandle::abort);
         self.ask_ahead();
         if let Some(answer) = self.chunks.pop_front() {
             return match answer.await.map_err(|_| CallError::Stopped)?? {
@@ -154,5 +169,6 @@ impl Backup {
 impl Drop for Backup {
     fn drop(&mut self) {
         self.chunks.iter().for_each(JoinHandle::abort);
+        self.reminder.iter().for_each(JoinHandle::abort);
     }
 }

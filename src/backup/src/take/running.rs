@@ -1,7 +1,8 @@
-//! The backup of one shard of a running cluster.
+//! The backup of a running cluster.
 
-use palisade_client::{BackupPiece, CallError, Client, Refusal};
+use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
 use palisade_os::clock;
+use palisade_types::ClusterIdentity;
 use palisade_wal::BackupHeader;
 
 use super::earlier::Extent;
@@ -10,27 +11,70 @@ use super::{Draft, Encoder, TakeError, Taken};
 /// How often a backup is begun anew because no node has the rest of it any more.
 const ATTEMPTS: u32 = 10;
 
-/// Writes everything that the client's shard has acknowledged to anybody before this call.
-pub(super) async fn write(client: &Client, draft: &mut Draft<'_>) -> Result<(Taken, Extent), TakeError> {
-    for _ in 0..ATTEMPTS {
-        match attempt(client, draft).await {
-            // It was outrun: another snapshot has taken the place of the one it began with.
-            Err(TakeError::Call(CallError::Refused(Refusal::Compacted { .. }))) => draft.start_over()?,
-            outcome => return outcome,
-        }
-    }
-    Err(TakeError::Outrun(ATTEMPTS))
+const NOT_ONE_MOMENT: &str = "the shards do not show the same moment, so the backup can lack a key that a program \
+    moved between shards; hint: upgrade all nodes, and run the backup close to them";
+
+/// Which shards to back up.
+#[derive(Clone, Copy)]
+pub(super) enum Shards {
+    All,
+    /// The only one, or the one that the client names.
+    One,
 }
 
-async fn attempt(client: &Client, draft: &mut Draft<'_>) -> Result<(Taken, Extent), TakeError> {
-    let mut backup = client.backup().await?;
+/// The attempts at a backup. One fails if the nodes compact their logs before all is fetched.
+pub(super) struct Attempts {
+    shards: Shards,
+    made: u32,
+    /// The cluster of the last attempt.
+    pub(super) identity: Option<ClusterIdentity>,
+    is_one_moment: bool,
+}
+
+impl Attempts {
+    pub(super) fn new(shards: Shards) -> Attempts {
+        Attempts { shards, made: 0, identity: None, is_one_moment: true }
+    }
+
+    /// Starts the backups of the next attempt.
+    pub(super) async fn next(&mut self, client: &Client) -> Result<Vec<Backup>, TakeError> {
+        if self.made == ATTEMPTS {
+            return Err(TakeError::Outrun(ATTEMPTS));
+        }
+        self.made += 1;
+        // This can move the connection to the leader, so it comes before the plan, which names one node's snapshot.
+        self.identity = match client.members().await {
+            Ok(members) => Some(members.value.charter.identity()),
+            // The nodes run an early release.
+            Err(CallError::Refused(_)) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let Shards::All = self.shards else { return Ok(vec![client.backup().await?]) };
+        let all = client.backup_shards().await?;
+        self.is_one_moment = all.is_one_moment;
+        Ok(all.shards)
+    }
+
+    /// What the operator should know about the last attempt.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        Vec::from_iter((!self.is_one_moment).then(|| NOT_ONE_MOMENT.to_owned()))
+    }
+}
+
+/// Whether another attempt may succeed.
+pub(super) fn is_outrun(error: &TakeError) -> bool {
+    matches!(error, TakeError::Call(CallError::Refused(Refusal::Compacted { .. })))
+}
+
+/// Appends one shard to the draft.
+pub(super) async fn write(
+    client: &Client,
+    mut backup: Backup,
+    identity: Option<ClusterIdentity>,
+    draft: &mut Draft<'_>,
+) -> Result<(Taken, Extent), TakeError> {
+    let client = client.shard(backup.plan().shard);
     let header = BackupHeader::of_plan(backup.plan(), clock::wall_ms());
-    let identity = match client.members().await {
-        Ok(members) => Some(members.value.charter.identity()),
-        // The nodes run an early release.
-        Err(CallError::Refused(_)) => None,
-        Err(error) => return Err(error.into()),
-    };
     let (start, (mut writer, mut bytes)) = (draft.bytes(), Encoder::begin(&header));
     loop {
         draft.write(&bytes)?;

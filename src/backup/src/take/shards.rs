@@ -11,6 +11,7 @@ use palisade_types::shards::all_shards;
 use palisade_wal::{BackupError, RecoverError};
 
 use super::earlier::{self, Extent, SetAside};
+use super::running::{Attempts, Shards};
 use super::staging::Staging;
 use super::stopped::{cluster_identity, is_damage};
 use super::{Draft, OfflineOptions, Overwrite, Stopped, TakeError, Taken, Target, running};
@@ -104,17 +105,28 @@ pub async fn take_running_shards(
     let shards = client.shards().await.map_err(TakeError::from)?;
     let backup = directory_named(backup, shards)?;
     let staging = Staging::begin(&backup, force)?;
-    let (mut all, mut extents) = (TakenShards { is_directory: true, ..TakenShards::default() }, Vec::new());
-    for shard in all_shards(shards) {
-        let target = Target::File(file_of(&staging.dir, shard));
-        let mut draft = Draft::begin(&target)?;
-        let (taken, extent) = running::write(&client.shard(shard), &mut draft).await?;
-        draft.finish(slice::from_ref(&extent), Overwrite::Never)?;
-        all.files.push((file_of(&backup, shard), taken));
-        extents.push(extent);
+    let mut attempts = Attempts::new(Shards::All);
+    'attempt: loop {
+        let (mut all, mut extents) =
+            (TakenShards { is_directory: true, ..TakenShards::default() }, Vec::new());
+        for part in attempts.next(client).await? {
+            let shard = part.plan().shard;
+            let target = Target::File(file_of(&staging.dir, shard));
+            let mut draft = Draft::begin(&target)?;
+            let written = running::write(client, part, attempts.identity, &mut draft).await;
+            // All shards begin again, or they would show different moments.
+            if written.as_ref().is_err_and(running::is_outrun) {
+                continue 'attempt;
+            }
+            let (taken, extent) = written?;
+            draft.finish(slice::from_ref(&extent), Overwrite::Always)?;
+            all.files.push((file_of(&backup, shard), taken));
+            extents.push(extent);
+        }
+        all.warnings = attempts.warnings();
+        of_one_cluster(&extents, &backup)?;
+        return staging.publish(&extents, &mut all).map(|()| all);
     }
-    of_one_cluster(&extents, &backup)?;
-    staging.publish(&extents, &mut all).map(|()| all)
 }
 
 /// A client follows a cluster that was replaced during the backup.

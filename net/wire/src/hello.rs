@@ -188,6 +188,10 @@ pub struct PeerExtras {
     pub token: Option<u128>,
     /// The sender only asks whether it would be admitted, so the receiver records nothing.
     pub is_probe: bool,
+    /// The sender was restored, and its cluster has had no leader yet.
+    pub is_provisional: bool,
+    /// The ID of the sender's cluster, once that is formed.
+    pub identity: Option<ClusterIdentity>,
     /// The index that the sender has applied, if its cluster has had a leader in the last few seconds.
     pub serving: Option<LogIndex>,
     /// The sender's own address in its list of members. Empty before [`VERSION_RECOVERY`].
@@ -581,6 +585,8 @@ impl PeerHello {
             }
             if self.version_max >= VERSION_RECOVERY {
                 w.bool(extras.is_probe);
+                w.bool(extras.is_provisional);
+                extras.identity.put(&mut w);
                 extras.serving.put(&mut w);
                 w.name(&extras.address[..extras.address.floor_char_boundary(ADDRESS_BYTES_MAX)]);
             }
@@ -642,7 +648,8 @@ impl PeerHello {
                     extras.token = Some(r.u128()?);
                 }
                 if hello.version_max >= VERSION_RECOVERY {
-                    (extras.is_probe, extras.serving) = (r.bool("probe")?, take(&mut r)?);
+                    (extras.is_probe, extras.is_provisional) = (r.bool("probe")?, r.bool("provisional")?);
+                    (extras.identity, extras.serving) = (take(&mut r)?, take(&mut r)?);
                     extras.address = take_text(&mut r, "address", ADDRESS_BYTES_MAX)?;
                 }
             }

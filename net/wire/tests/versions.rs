@@ -285,12 +285,13 @@ fn a_rejoin_token_follows_the_fields_of_a_peer_hello_that_earlier_versions_read(
 }
 
 #[test]
-fn version_12_appends_the_probe_the_index_and_the_address_to_a_peer_hello() {
+fn version_12_appends_its_extras_to_a_peer_hello() {
     let Message::PeerHello(sample) = sample("peer hello, of shard 2") else { panic!("a hello") };
     let mut extras = palisade_wire::PeerExtras::default();
     (extras.is_probe, extras.serving) = (true, Some(palisade_types::LogIndex(9)));
     extras.address = "a:1".to_owned();
-    let end = [&[0, 1, 1][..], &9_u64.to_le_bytes(), &[3, 0], b"a:1"].concat();
+    extras.identity = Some(palisade_types::ClusterIdentity(7));
+    let end = [&[0, 1, 0, 1][..], &7_u64.to_le_bytes(), &[1], &9_u64.to_le_bytes(), &[3, 0], b"a:1"].concat();
     for (version_max, read, end) in [(11, Default::default(), &[0][..]), (12, extras.clone(), &end)] {
         let (hello, mut bytes) = (PeerHello { version_max, ..sample.clone() }, Vec::new());
         hello.encode_with(&extras, &mut bytes);

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use palisade_types::ClusterId;
+use palisade_types::ClusterIdentity;
 
 use crate::directory::{DirectoryError, failed, sync_dir};
 use crate::refused::{find_mark, mark};
 
-/// Contains the format ID of the successor, and the reason.
+/// Contains the cluster ID of the successor, and the reason.
 const FILE: &str = "SUPERSEDED";
 /// The same file after an operator has lifted the verdict.
 const LIFTED_FILE: &str = "REINSTATED";
@@ -21,7 +21,7 @@ pub const HINT: &str = "hint: if the restored cluster has taken over, keep this 
 ///
 /// # Errors
 /// When the system refuses.
-pub fn record(dir: &Path, successor: ClusterId, why: &str) -> Result<(), DirectoryError> {
+pub fn record(dir: &Path, successor: ClusterIdentity, why: &str) -> Result<(), DirectoryError> {
     mark(dir, FILE, &format!("{successor}\n{why}"))
 }
 
@@ -48,7 +48,7 @@ pub fn lift(dir: &Path) -> Result<bool, DirectoryError> {
     sync_dir(dir).map(|()| true)
 }
 
-/// The format ID of the successor that an operator has told this node to ignore, as text.
+/// The cluster ID of the successor that an operator has told this node to ignore, as text.
 pub fn ignored_successor(dir: &Path) -> Option<String> {
     Some(std::fs::read_to_string(dir.join(LIFTED_FILE)).ok()?.lines().next()?.to_owned())
 }

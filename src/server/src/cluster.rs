@@ -22,7 +22,7 @@ use palisade_datadir::superseded;
 use palisade_shard::roster::{INTRODUCTIONS, Roster, to_follow};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{ClusterId, LogIndex, NodeId, Time};
+use palisade_types::{ClusterIdentity, LogIndex, NodeId, Time};
 use palisade_wire::{Member, RefusedReason};
 
 use self::hellos::Hello;
@@ -47,7 +47,7 @@ pub(crate) enum Verdict {
     Removed,
     OldCopy,
     /// A restore has replaced the cluster by this one.
-    Superseded(ClusterId),
+    Superseded(ClusterIdentity),
     /// The cluster has recorded another directory for this node.
     Stranger,
 }

@@ -24,8 +24,8 @@ pub(crate) fn heir_of(old: ClusterId, own: ClusterId) -> ClusterId {
     ClusterId(own.0 & !INHERITED | old.0 & INHERITED)
 }
 
-/// Whether these are two clusters with the same origin.
-pub fn are_kin(one: ClusterId, other: ClusterId) -> bool {
+/// Whether these are two different format IDs with the same origin.
+pub(crate) fn are_kin(one: ClusterId, other: ClusterId) -> bool {
     one != other && (one.0 ^ other.0) & INHERITED == 0
 }
 

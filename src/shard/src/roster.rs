@@ -18,10 +18,11 @@ use palisade_wal::slots::Staged;
 use palisade_wal::{
     BOOT_FILE, Boot, BootRecord, DiskOp, Identity, Lineage, OpId, Recovered, RepairKind, Slots,
 };
-use palisade_wire::{Member, PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
+use palisade_wire::{Member, PeerExtras, PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
 
 use crate::config::Founding;
 use crate::formation::{Formation, PeerDecision, Stranger};
+use crate::kin::are_kin;
 use crate::shard::Shard;
 use crate::starts::{self, Astray, Showing};
 
@@ -303,6 +304,26 @@ impl Roster {
         Roster { founders: None, ..self.clone() }.judge(hello, connected, shard).map(drop)
     }
 
+    /// Whether a hello is from another cluster with the same origin. `is_provisional` says that this node was restored,
+    /// and has not got its floors yet.
+    pub fn is_kin(&self, hello: &PeerHello, extras: &PeerExtras, is_provisional: bool) -> bool {
+        if hello.cluster != self.identity.cluster {
+            return are_kin(hello.cluster, self.identity.cluster);
+        }
+        // A restore that is repeated with the same backup and options has the same format ID.
+        match (self.is_formed(), extras.identity) {
+            (true, Some(other)) => other != self.cluster_identity(),
+            (true, None) => extras.is_provisional && !self.is_ours(hello.node, hello.incarnation),
+            (false, Some(_)) => is_provisional && hello.expects != Some(self.identity.incarnation),
+            (false, None) => false,
+        }
+    }
+
+    /// Whether this node has ever admitted a start of that member.
+    pub fn has_admitted(&self, node: NodeId) -> bool {
+        starts_of(&self.boot.value().known, node).next().is_some()
+    }
+
     /// What the directory held at this start.
     pub fn holds(&self) -> Holding {
         self.holds
@@ -536,7 +557,7 @@ fn lost(hello: &PeerHello, high_water: Holding) -> String {
     format!(
         "node {} {OLD_COPY} of its data directory (a backup or a disk snapshot), or its disk has \
          lost writes: it is in term {term} with a log up to index {last}, but had reached term {} and \
-         acknowledged index {}; hint: stop the node, never start this directory again, and replace the node, \
+         acknowledged index {}; hint: start the node with its original directory, or replace the node, \
          using a new node ID",
         hello.node, high_water.term, high_water.last
     )

@@ -45,8 +45,8 @@ pub enum Astray {
     /// What is shown cannot have followed what is on record.
     #[error(
         "{OLD_COPY} of its data directory (a backup or a disk snapshot), or from one of two \
-         copies: its start number {shown} does not follow the recorded start {known}; hint: stop the node, \
-         never start this directory again, and replace the node, using a new node ID"
+         copies: its start number {shown} does not follow the recorded start {known}; hint: start the node \
+         with its original directory, or replace the node, using a new node ID"
     )]
     Outdated {
         /// The number of the start that is shown.

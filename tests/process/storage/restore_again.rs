@@ -133,7 +133,8 @@ fn the_time_given_to_any_node_is_a_minimum_and_no_other_node_leads_before_the_fi
 fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() {
     for (shards, has_tls) in [(1, true), (4, false)] {
         let _one = one_cluster();
-        let mut cluster = Cluster::format_sharded(shards, if has_tls { FILES } else { "" });
+        let settings = if has_tls { format!("{FILES}tls = \"require\"") } else { String::new() };
+        let mut cluster = Cluster::format_sharded(shards, &settings);
         let ca = authority(&cluster, "ca");
         (1..=3).filter(|_| has_tls).for_each(|node| drop(certify(&cluster, &ca, node, 30)));
         let tls = if has_tls { "--credentials node-2/tls" } else { "" };
@@ -183,6 +184,34 @@ fn a_restore_that_was_abandoned_stops_when_it_meets_the_next_one() {
 }
 
 #[test]
+fn a_restore_that_is_repeated_with_the_same_options_waits_for_a_forgotten_host_and_stops_later_members() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_sharded(1);
+    cluster.prints("palisade --timeout 1m backup saved");
+    restore_in_place(&mut cluster, ["saved"; 3]);
+    cluster.start_all();
+    cluster.prints(&format!("palisade --timeout 1m member add 4={} node-4", cluster.endpoint(4)));
+    cluster.start_newcomer(4);
+    until("node 4 has caught up", || {
+        finish(&mut cluster.shell("palisade member promote 4")).code.filter(|it| *it == 0)
+    });
+    (1..=3).for_each(|peer| until_logged(&cluster, 4, &format!("linked to a peer peer={peer}")));
+    cluster.kill_all();
+
+    for node in [1, 2] {
+        restore(&cluster, "saved", &[1, 2, 3], node, &format!("node-{node}"));
+    }
+    cluster.start_all();
+    [1, 2].into_iter().for_each(|node| until_logged(&cluster, node, "must be repeated on every host"));
+    cluster.kill_node(3);
+    restore(&cluster, "saved", &[1, 2, 3], 3, "node-3");
+    cluster.start_node(3);
+    locks_at(&cluster, &[1, 2, 3], "");
+    cluster.start_node(4);
+    exits_with(&mut cluster, 4, "a restore has replaced this cluster");
+}
+
+#[test]
 fn a_drill_at_the_address_of_a_member_waits_until_production_has_stopped() {
     for shards in [1, 4] {
         let _one = one_cluster();
@@ -211,6 +240,14 @@ fn a_drill_stops_no_node_that_it_dials_or_that_reaches_it_by_mistake() {
     restore(&cluster, &format!("saved --listen {}", cluster.endpoint(5)), &[1, 2, 3], 3, "copied");
     let _copied = cluster.spawn("palisade serve copied");
     until_logged(&cluster, 1, "from before or after a restore");
+
+    // Its host is added to production while it still runs.
+    let spare = start_alone(&cluster, 4);
+    locks_at(&cluster, &[4], "");
+    cluster.prints(&format!("palisade --timeout 1m member add 4={} node-4", cluster.endpoint(4)));
+    (1..=3).for_each(|node| until_logged(&cluster, node, "the node at this address belongs to a cluster"));
+    cluster.prints("palisade --timeout 1m member remove 4");
+    drop(spare);
 
     // The address of node 3 leads to a drill that believes it has another.
     cluster.kill_all();

@@ -129,7 +129,7 @@ fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
     remark(&format!(
         "waiting {}, so that no client of the old cluster still relies on a lock. All old nodes must already \
          be stopped\n\
-         hint: meanwhile, restore the other nodes from the same backup. They do not need --as-of {}\n\
+         hint: meanwhile, restore the other nodes from the same backup (--as-of {} is optional)\n\
          hint: if a client may have a longer TTL, run the restore again with --wait TTL. If all clients are \
          stopped, or the old cluster has been down for that long, use --no-wait",
         Span::from(ttl),
@@ -273,7 +273,7 @@ fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
          {} sessions ended, {} keys released, {} waits and {} ephemeral keys dropped\n\
          {} keys stay in quarantine; `palisade describe KEY` shows who held a key, and `report-dead` or \
          `force-release` releases it\n\
-         the other nodes of this cluster need the same {} and {}; they do not need --as-of {}",
+         the other nodes of this cluster need the same {} and {} (--as-of {} is optional)",
         h.name,
         h.cluster,
         r.floor,

@@ -2,7 +2,6 @@
 //! Each lets the other in only when its BOOT record has the other's start.
 
 use palisade_shard::Stranger;
-use palisade_shard::kin::are_kin;
 use palisade_shard::roster::{Met, Refusal};
 use palisade_types::{ConnId, NodeId, Time};
 use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason, VERSION_RECOVERY};
@@ -38,7 +37,9 @@ impl Cluster {
             Ok(read) => read,
             Err(error) => return sockets.refuse(conn, RefusedReason::Malformed, error.to_string()),
         };
-        if self.is_kin(&said) && self.check_peer(conn, said.node, Host::Any, now, sockets).is_ok() {
+        if self.is_kin((&said, &extras), group)
+            && self.check_peer(conn, said.node, Host::Any, now, sockets).is_ok()
+        {
             let from = sockets.get(conn).map(|conn| conn.remote.ip().to_string()).unwrap_or_default();
             self.on_dialed_by_kin((&said, &extras), &from, now, group);
             if said.version_max >= VERSION_RECOVERY {
@@ -64,10 +65,6 @@ impl Cluster {
         self.meet(Hello { conn, is_answer: false, said, is_probe: extras.is_probe }, now, sockets, group);
     }
 
-    fn is_kin(&self, said: &PeerHello) -> bool {
-        are_kin(self.members.identity().cluster, said.cluster)
-    }
-
     fn is_of_removed_node(&self, said: &PeerHello, group: &Group) -> bool {
         let own = self.members.identity();
         let is_for_us = (said.cluster, said.shards, said.shard) == (own.cluster, own.shards, group.id)
@@ -87,11 +84,8 @@ impl Cluster {
     ) {
         let refused = match PeerHello::decode_with_extras(frame) {
             Err(error) => error.to_string(),
-            Ok((said, extras)) if self.is_kin(&said) => {
+            Ok((said, extras)) if self.is_kin((&said, &extras), group) => {
                 self.on_answered_by_kin(node, (&said, &extras), now, group);
-                let (_, why) = self.members.probe(&said, false, None).err().unzip();
-                // The next attempt must come soon, because a restored node takes silence for permission to begin.
-                self.peers.on_busy(node, &why.unwrap_or_default(), now);
                 return sockets.close(conn);
             }
             Ok((said, _)) if said.node != node => {
@@ -265,6 +259,8 @@ impl Cluster {
         let mut extras = PeerExtras::default();
         extras.token = self.rejoin.tokens.of(node).filter(|_| may_show);
         (extras.is_probe, extras.serving) = (is_probe, self.kin.serving(now, group));
+        extras.identity = self.members.is_formed().then(|| self.members.cluster_identity());
+        extras.is_provisional = group.is_provisional();
         extras.address = own.map(|own| own.address.clone()).unwrap_or_default();
         if let Some(out) = sockets.out(conn) {
             self.members.hello(node).encode_with(&extras, out);

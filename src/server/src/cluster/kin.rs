@@ -7,7 +7,7 @@ use palisade_datadir::superseded;
 use palisade_shard::kin::{QUIET, SERVING_FOR, is_successor};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{ClusterId, LogIndex, NodeId, Time};
+use palisade_types::{ClusterIdentity, LogIndex, NodeId, Time};
 use palisade_wire::{PeerExtras, PeerHello};
 
 use super::{Cluster, Verdict};
@@ -17,7 +17,14 @@ use crate::group::Group;
 const LISTED_FOR: Duration = Duration::from_secs(15 * 60);
 
 const STILL_SERVES: &str = "the old cluster still has a leader, and has a member at this node's address, so the \
-    restored cluster does not start; hint: stop all old nodes. For a drill, restore with other addresses";
+    restored cluster does not start; hint: stop all old nodes. For a drill, restore with other addresses. To \
+    repair only this node, replace it instead of restoring it";
+const OTHER_RESTORE: &str = "the node at this address belongs to a cluster from before or after a restore; hint: \
+    check which data directory that node was started with. Restored nodes form one cluster only if they all used the \
+    same backup, --epoch-floor and --peers, and a restore that is repeated must be repeated on every host";
+
+/// A hello with all its fields.
+type Said<'a> = (&'a PeerHello, &'a PeerExtras);
 
 /// When serving kin has last dialed any shard of this node.
 pub(crate) type LastDialed = Arc<Mutex<Option<Time>>>;
@@ -25,12 +32,12 @@ pub(crate) type LastDialed = Arc<Mutex<Option<Time>>>;
 pub(crate) struct Kin {
     began: Time,
     last_dialed: LastDialed,
-    /// The format ID of the successor that an operator has told this node to ignore.
+    /// The cluster ID of the successor that an operator has told this node to ignore.
     ignored: Option<String>,
     /// When this shard last had a leader.
     led_at: Option<Time>,
     /// The last meeting, the other cluster, and whether that is the earlier one.
-    met: Option<(Time, ClusterId, bool)>,
+    met: Option<(Time, Option<ClusterIdentity>, bool)>,
 }
 
 impl Kin {
@@ -64,12 +71,17 @@ impl Kin {
         let (_, cluster, is_earlier) = self.met.filter(|(at, ..)| now.since(*at) < LISTED_FOR)?;
         let (which, hint) = match is_earlier {
             true => ("from before a restore", "make sure that the old nodes are stopped and stay so"),
-            false => ("that was restored later", "stop one of the two clusters, or give it other addresses"),
+            false => (
+                "that was restored later",
+                "if that is a drill, stop it, because it can replace this cluster if it has a member's address. \
+                 Otherwise stop this cluster",
+            ),
         };
         let text = format!(
-            "in the last {} minutes, this cluster has met a node of a cluster {which} (format ID {cluster}); \
-             hint: {hint}, because a lock can be held in both. The log has the node's address",
-            LISTED_FOR.as_secs() / 60
+            "in the last {} minutes, a node has met a cluster {which} ({}); hint: {hint}. The log has the other \
+             node's address",
+            LISTED_FOR.as_secs() / 60,
+            cluster.map_or("still forming".to_owned(), |id| format!("cluster ID {id}"))
         );
         Some(Problem::new(Reason::OtherCluster, Severity::Warning, Subject::Cluster, text))
     }
@@ -81,28 +93,29 @@ impl Cluster {
         self.members.holds().last.max(group.shard().map_or(LogIndex(0), |shard| shard.applied()))
     }
 
-    fn note_kin(&mut self, said: &PeerHello, address: &str, now: Time, group: &Group) {
-        let is_earlier = said.holds.is_some_and(|holds| holds.last < self.reached(group));
-        let before = self.kin.met.replace((now, said.cluster, is_earlier));
-        if before.is_none_or(|(at, cluster, _)| cluster != said.cluster || now.since(at) >= LISTED_FOR) {
-            tracing::warn!(
-                peer = %said.node,
-                address,
-                format_id = %said.cluster,
-                "met a node of a cluster from before or after a restore"
-            );
+    pub(super) fn is_kin(&self, (said, extras): Said<'_>, group: &Group) -> bool {
+        self.members.is_kin(said, extras, group.is_provisional())
+    }
+
+    fn note_kin(&mut self, (said, extras): Said<'_>, address: &str, now: Time, group: &Group) {
+        let highest = extras.serving.or(said.holds.map(|holds| holds.last));
+        let is_earlier =
+            group.is_provisional() || !extras.is_provisional && highest < Some(self.reached(group));
+        let before = self.kin.met.replace((now, extras.identity, is_earlier));
+        if before.is_none_or(|(at, ..)| now.since(at) >= LISTED_FOR) {
+            tracing::warn!(peer = %said.node, address, "met a node of a cluster from before or after a restore");
         }
     }
 
     /// Kin has dialed this node from this address. That never stops a node, or a drill could stop production.
     pub(super) fn on_dialed_by_kin(
         &mut self,
-        (said, extras): (&PeerHello, &PeerExtras),
+        (said, extras): Said<'_>,
         from: &str,
         now: Time,
         group: &Group,
     ) {
-        self.note_kin(said, from, now, group);
+        self.note_kin((said, extras), from, now, group);
         if extras.serving.is_some() && group.is_provisional() {
             if !self.kin.is_dialed(now) {
                 tracing::warn!(peer = %said.node, address = from, "{STILL_SERVES}");
@@ -115,26 +128,28 @@ impl Cluster {
     pub(super) fn on_answered_by_kin(
         &mut self,
         node: NodeId,
-        (said, extras): (&PeerHello, &PeerExtras),
+        (said, extras): Said<'_>,
         now: Time,
         group: &Group,
     ) {
-        self.note_kin(said, &extras.address, now, group);
-        // The configuration may still list a removed member, whose host is free for a drill.
-        let Some(member) = self.logged.iter().find(|member| member.node == node) else { return };
-        let is_ignored = self.kin.ignored == Some(said.cluster.to_string());
+        self.note_kin((said, extras), &extras.address, now, group);
+        // The next attempt must come soon, because a restored node takes silence for permission to begin.
+        self.peers.on_busy(node, OTHER_RESTORE, now);
+        // A drill may run on the host of a removed member, or of one that was added but never started.
+        let member = self.logged.iter().find(|member| member.node == node && self.members.has_admitted(node));
+        let Some((member, successor)) = member.zip(extras.identity) else { return };
+        let is_ignored = self.kin.ignored == Some(successor.to_string());
         if is_successor(extras, &member.address, self.reached(group))
             && !is_ignored
             && !group.is_provisional()
         {
             let why = format!(
-                "a restore has replaced this cluster: the address of node {node}, {}, belongs to a later cluster \
-                 (format ID {}), which has a leader; {}",
+                "a restore has replaced this cluster: the address of node {node}, {}, belongs to the later cluster \
+                 {successor}, which has a leader; {}",
                 member.address,
-                said.cluster,
                 superseded::HINT
             );
-            self.rejection = Some((Verdict::Superseded(said.cluster), why));
+            self.rejection = Some((Verdict::Superseded(successor), why));
         }
     }
 }

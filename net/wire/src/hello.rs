@@ -1,17 +1,19 @@
 //! How a connection begins: who is there, and whether they can talk. These frames keep their layout
 //! in every version of the protocol, so that two versions can tell each other apart.
 
+mod peer;
+
 use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::layout::{Field, put_text, take_text};
 use palisade_types::older::hello as older;
 pub use palisade_types::older::hello::TLS_REQUIRED;
 use palisade_types::{
-    Acquaintance, ClusterId, ClusterIdentity, ClusterVersion, DecodeError, Holding, Incarnation, LogIndex,
-    NodeId, Reader, RequestId, SHARDS_MAX, STARTS_MAX, ShardId, Start, StartNonce, Starts, Term, Writer,
-    layout,
+    ClusterId, ClusterIdentity, DecodeError, LogIndex, NodeId, Reader, RequestId, SHARDS_MAX, ShardId, Term,
+    Writer, layout,
 };
 
+pub use self::peer::{PeerExtras, PeerHello};
 use crate::frame::{Frame, begin};
 use crate::parts::take;
 use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, MessageError};
@@ -55,7 +57,7 @@ pub const VERSION_MEMBERS_AT: u16 = 10;
 pub const VERSION_PROXY_QUARANTINE: u16 = 10;
 /// From this version on, problems and the causes of refusals travel as data.
 pub const VERSION_PROBLEMS: u16 = 11;
-/// From this version on, a peer's hello has [`PeerExtras`], and a backup can hold writes.
+/// From this version on, a peer's hello has all of [`PeerExtras`], and a backup can hold writes.
 pub const VERSION_RECOVERY: u16 = 12;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
@@ -150,52 +152,6 @@ pub struct ServerHello {
     pub term: Term,
     /// What tells the cluster from one that was formed anew. `None` until it is formed, and before [`VERSION_STANDBYS`].
     pub identity: Option<ClusterIdentity>,
-}
-
-/// A peer's first frame, and the answer to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerHello {
-    /// The oldest protocol version it speaks.
-    pub version_min: u16,
-    /// The newest.
-    pub version_max: u16,
-    pub cluster: ClusterId,
-    /// How many shards its cluster has.
-    pub shards: u32,
-    /// Which of them it speaks for.
-    pub shard: ShardId,
-    pub node: NodeId,
-    /// The incarnation of its directory.
-    pub incarnation: Incarnation,
-    /// Its starts. A node of a version that draws no nonces shows their number alone.
-    pub starts: Starts,
-    /// The incarnation it knows of the node it talks to, if it has met it.
-    pub expects: Option<Incarnation>,
-    /// The latest start that it has let in of each member, that of the node it talks to among them; at most
-    /// [`LISTED_NODES_MAX`].
-    pub known: Vec<Acquaintance>,
-    /// What its directory held when it was started. A node of an earlier version does not say.
-    pub holds: Option<Holding>,
-    /// The highest version of the cluster that it supports; the first, where it does not say what it holds.
-    pub supports: ClusterVersion,
-}
-
-/// The fields that later versions have added to a [`PeerHello`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct PeerExtras {
-    /// The receiver's rejoin token.
-    pub token: Option<u128>,
-    /// The sender only asks whether it would be admitted, so the receiver records nothing.
-    pub is_probe: bool,
-    /// The sender was restored, and its cluster has had no leader yet.
-    pub is_provisional: bool,
-    /// The ID of the sender's cluster, once that is formed.
-    pub identity: Option<ClusterIdentity>,
-    /// The index that the sender has applied, if its cluster has had a leader in the last few seconds.
-    pub serving: Option<LogIndex>,
-    /// The sender's own address in its list of members. Empty before [`VERSION_RECOVERY`].
-    pub address: String,
 }
 
 /// Why a server will not talk.
@@ -518,145 +474,6 @@ pub(crate) fn members(r: &mut Reader<'_>) -> Result<Vec<Member>, DecodeError> {
         members.push(Member { node: NodeId(r.u32()?), address: take_text(r, "address", ADDRESS_BYTES_MAX)? });
     }
     Ok(members)
-}
-
-fn nonces(r: &mut Reader<'_>) -> Result<Vec<StartNonce>, DecodeError> {
-    let count = usize::from(r.u16()?);
-    if count > STARTS_MAX {
-        return Err(DecodeError::TooLong { what: "the list of starts", max: STARTS_MAX });
-    }
-    (0..count).map(|_| Ok(StartNonce(r.u128()?))).collect()
-}
-
-fn known(r: &mut Reader<'_>) -> Result<Vec<Acquaintance>, DecodeError> {
-    let count = usize::from(r.u16()?);
-    if count > LISTED_NODES_MAX {
-        return Err(DecodeError::TooLong { what: "the list of known starts", max: LISTED_NODES_MAX });
-    }
-    let one = |r: &mut Reader<'_>| {
-        let node = NodeId(r.u32()?);
-        Ok(Acquaintance { node, start: Start { number: r.u64()?, nonce: StartNonce(r.u128()?) } })
-    };
-    (0..count).map(|_| one(r)).collect()
-}
-
-impl PeerHello {
-    /// Appends the message as one frame.
-    pub fn encode(&self, out: &mut Vec<u8>) {
-        self.encode_with_token(None, out);
-    }
-
-    /// Appends the message as one frame, with the receiver's rejoin token.
-    pub fn encode_with_token(&self, token: Option<u128>, out: &mut Vec<u8>) {
-        self.encode_with(&PeerExtras { token, ..PeerExtras::default() }, out);
-    }
-
-    /// Appends the message as one frame, with the fields of later versions.
-    pub fn encode_with(&self, extras: &PeerExtras, out: &mut Vec<u8>) {
-        let open = begin(out, Kind::PeerHello, RequestId(0));
-        let mut w = Writer(out);
-        w.u32(MAGIC);
-        w.u16(self.version_min);
-        w.u16(self.version_max);
-        w.u128(self.cluster.0);
-        w.u32(self.shards);
-        w.u32(self.node.0);
-        w.u128(self.incarnation.0);
-        w.u64(self.starts.number);
-        self.expects.put(&mut w);
-        w.u16(self.starts.nonces.len() as u16);
-        self.starts.nonces.iter().for_each(|nonce| w.u128(nonce.0));
-        w.u16(self.known.len() as u16);
-        for known in &self.known {
-            w.u32(known.node.0);
-            w.u64(known.start.number);
-            w.u128(known.start.nonce.0);
-        }
-        if let Some(holds) = self.holds {
-            w.u64(holds.term.0);
-            w.u64(holds.last.0);
-            w.u16(self.supports.0);
-            if self.version_max >= VERSION_SHARDS {
-                put_shard(&mut w, self.shard, self.shards);
-            }
-            if self.version_max >= VERSION_REJOIN {
-                w.bool(extras.token.is_some());
-                extras.token.into_iter().for_each(|token| w.u128(token));
-            }
-            if self.version_max >= VERSION_RECOVERY {
-                w.bool(extras.is_probe);
-                w.bool(extras.is_provisional);
-                extras.identity.put(&mut w);
-                extras.serving.put(&mut w);
-                w.name(&extras.address[..extras.address.floor_char_boundary(ADDRESS_BYTES_MAX)]);
-            }
-        }
-        open.finish(out);
-    }
-
-    /// Reads the message.
-    ///
-    /// # Errors
-    /// When the frame is another message, or malformed.
-    pub fn decode(frame: &Frame<'_>) -> Result<PeerHello, MessageError> {
-        PeerHello::decode_with_token(frame).map(|(hello, _)| hello)
-    }
-
-    /// Reads the message, and the rejoin token in it.
-    ///
-    /// # Errors
-    /// As [`PeerHello::decode`].
-    pub fn decode_with_token(frame: &Frame<'_>) -> Result<(PeerHello, Option<u128>), MessageError> {
-        PeerHello::decode_with_extras(frame).map(|(hello, extras)| (hello, extras.token))
-    }
-
-    /// Reads the message, and the fields of later versions.
-    ///
-    /// # Errors
-    /// As [`PeerHello::decode`].
-    pub fn decode_with_extras(frame: &Frame<'_>) -> Result<(PeerHello, PeerExtras), MessageError> {
-        let mut r = body(frame, Kind::PeerHello)?;
-        let mut read = || {
-            magic(&mut r)?;
-            let mut hello = PeerHello {
-                version_min: r.u16()?,
-                version_max: r.u16()?,
-                cluster: ClusterId(r.u128()?),
-                shards: r.u32()?,
-                shard: ShardId(0),
-                node: NodeId(r.u32()?),
-                incarnation: Incarnation(r.u128()?),
-                starts: Starts { number: r.u64()?, nonces: Vec::new() },
-                expects: take(&mut r)?,
-                known: Vec::new(),
-                holds: None,
-                supports: ClusterVersion::FIRST,
-            };
-            let mut extras = PeerExtras::default();
-            // The first versions ended here.
-            if r.remaining() > 0 {
-                hello.starts.nonces = nonces(&mut r)?;
-                hello.known = known(&mut r)?;
-            }
-            if r.remaining() > 0 {
-                hello.holds = Some(Holding { term: Term(r.u64()?), last: LogIndex(r.u64()?) });
-                hello.supports = ClusterVersion(r.u16()?);
-                if hello.version_max >= VERSION_SHARDS {
-                    hello.shard = shard(&mut r, hello.shards)?;
-                }
-                if hello.version_max >= VERSION_REJOIN && r.bool("rejoin token")? {
-                    extras.token = Some(r.u128()?);
-                }
-                if hello.version_max >= VERSION_RECOVERY {
-                    (extras.is_probe, extras.is_provisional) = (r.bool("probe")?, r.bool("provisional")?);
-                    (extras.identity, extras.serving) = (take(&mut r)?, take(&mut r)?);
-                    extras.address = take_text(&mut r, "address", ADDRESS_BYTES_MAX)?;
-                }
-            }
-            Ok((hello, extras))
-        };
-        read().map_err(|error| MessageError::Body { kind: frame.kind, error })
-    }
 }
 
 impl HelloRefused {

@@ -17,7 +17,7 @@ fn sample(name: &str) -> Message {
 
 #[test]
 fn what_version_1_knows_has_the_bytes_it_had() {
-    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 11, 11));
+    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 12, 12));
     let signature = Signature([9; 64]);
     for (name, message) in samples::up_to_version_4() {
         let Message::Reply(id, reply) = &message else { continue };

@@ -176,13 +176,14 @@ impl Cluster {
         is_ready
     }
 
-    /// The problems with other nodes, and what a restored shard still waits for.
+    /// The problems with other nodes, and what a starting or restored shard still waits for.
     pub(crate) fn problems(&self, now: Time, group: &Group) -> Vec<Problem> {
         let node = group.node();
         let objection =
             || self.kin.objection(now).map(|why| Reason::Forming.because(format!("forming: {why}")));
         let is_provisional = self.members.is_formed() && group.is_provisional();
         let wait = is_provisional.then(|| objection().or_else(|| group.provisional_trouble(now))).flatten();
+        let wait = self.probe.as_ref().map(|_| Reason::Forming.because(probe::UNFINISHED)).or(wait);
         let wait = wait.map(|trouble| health::own(node, Severity::NotReady, trouble));
         let refusals = self.refused.iter().filter_map(|(&peer, &reason)| self.refusal(peer, reason));
         self.peers.lossy_links(node, now).chain(wait).chain(refusals).chain(self.kin.problem(now)).collect()

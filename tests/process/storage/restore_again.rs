@@ -154,7 +154,7 @@ fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() 
             .for_each(|node| exits_with(&mut cluster, node, "a restore has replaced this cluster"));
         until_status(&cluster, tls, "from before a restore");
         cluster.ends("palisade serve --check node-2", 78, "palisade log reinstate");
-        cluster.ends("palisade log vouch node-2; palisade serve node-2", 78, "at an earlier start");
+        cluster.ends("palisade log vouch node-2 >&2; palisade serve node-2", 78, "at an earlier start");
 
         has(&cluster.prints("palisade log reinstate node-1"), "has not met");
         for node in [2, 3] {

@@ -11,6 +11,9 @@ use super::Cluster;
 use crate::group::Group;
 use crate::sockets::Sockets;
 
+pub(super) const UNFINISHED: &str = "forming: asking the peers whether this data directory may take part, which waits \
+    until all of this node's shards have read their logs";
+
 /// Each shard of a node keeps a clone until its peers have answered, or the shard has ended.
 pub(crate) type Unanswered = Arc<()>;
 

@@ -156,7 +156,10 @@ fn whoever_restores_nodes_that_do_not_know_each_other_is_told_what_all_must_be_g
     let hello = PeerHello { cluster: ClusterId(6), ..two.hello(NodeId(1)) };
     let (reason, text) = one.meet(&hello, false, Holding::default()).unwrap_err();
     assert_eq!(reason, RefusedReason::Cluster);
-    assert!(text.contains("--as-of") && text.len() < palisade_wire::TEXT_BYTES_MAX, "it is not cut: {text}");
+    assert!(
+        text.contains("--epoch-floor") && text.len() < palisade_wire::TEXT_BYTES_MAX,
+        "it is not cut: {text}"
+    );
     let (_, text) = one.meet(&PeerHello { shards: 4, ..hello }, false, Holding::default()).unwrap_err();
     assert!(text.contains("node 2 has 4") && text.contains("--shards"), "{text}");
 }

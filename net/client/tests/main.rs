@@ -1,5 +1,6 @@
 //! The client against a scripted server.
 
+mod backups;
 mod blocking;
 mod blocks;
 mod costs;

@@ -59,6 +59,20 @@ fn the_others_follow_soon_if_the_first_in_turn_does_not_stand_or_cannot_win() {
 }
 
 #[test]
+fn a_node_that_lacks_the_index_from_which_it_may_stand_only_votes() {
+    let mut timed = Timed::led_by(1, 3, 1, |_| ());
+    for node in [2, 3] {
+        let last = timed.raft(node).status().last;
+        timed.raft(node).stand_only_from(last.next());
+    }
+    timed.kill(1);
+    assert_eq!(timed.fail_over(ms(10_000)), None);
+    let last = timed.raft(3).status().last;
+    timed.raft(3).stand_only_from(last);
+    assert_eq!(timed.fail_over(ms(10_000)).map(|(next, ..)| next), Some(3));
+}
+
+#[test]
 fn a_node_that_is_not_fit_leads_if_nobody_else_can() {
     let mut timed = Timed::led_by(1, 3, 1, |_| ());
     timed.raft(2).set_standing(UNFIT);

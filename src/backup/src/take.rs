@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use palisade_client::{CallError, Client};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
+use palisade_datadir::superseded;
 use palisade_types::{LogIndex, NodeId, ShardId};
 use palisade_wal::{BackupError, BackupHeader, Note};
 
@@ -125,14 +126,20 @@ pub async fn back_up_cluster(client: &Client, path: &Path, force: bool) -> Resul
 /// # Errors
 /// As [`back_up_cluster`].
 pub fn back_up_node(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
-    from_directory(dir, path, options).map_err(|error| match error {
+    let mut all = from_directory(dir, path, options).map_err(|error| match error {
         ShardsError::Take(TakeError::Directory(DirectoryError::Recover { dir, error }))
             if is_damage(&dir, &error) =>
         {
             ShardsError::Damaged { dir, error, can_salvage: !options.salvage }
         }
         error => error,
-    })
+    })?;
+    if superseded::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
+        let text = "a restore has replaced this node's cluster, so the backup lacks all later changes; hint: back up \
+                    the restored cluster instead";
+        all.warnings.push(text.to_owned());
+    }
+    Ok(all)
 }
 
 fn from_directory(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {

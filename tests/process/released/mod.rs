@@ -501,3 +501,14 @@ fn no_release_before_shards_serves_a_directory_with_shards_or_is_a_client_of_the
         has(&end.stderr, "this cluster has 2 shards, but this client does not support shards");
     }
 }
+
+#[test]
+#[ignore = "needs the released programs"]
+fn shards_of_the_seventh_release_are_backed_up_with_a_warning_that_they_show_different_moments() {
+    let Some(old) = program_of(Seventh) else { return };
+    let _half = half_the_host();
+    let mut cluster = Cluster::format_sharded(2, "");
+    (1..=3).for_each(|node| cluster.start_node_of(node, &old));
+    has(&cluster.prints("palisade --timeout 1m backup saved 2>&1"), "do not show the same moment");
+    has(&cluster.prints("palisade backup --verify saved"), "can be restored: shard 1");
+}

@@ -141,12 +141,14 @@ fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() 
         cluster.start_all();
         cluster.prints(&format!("palisade {tls} --timeout 1m backup saved"));
         cluster.kill_all();
-        restore(&cluster, "saved", &[1], 1, "alone");
-        if has_tls {
-            cluster.prints("cp -r node-1/tls alone");
-        }
-        let _new = cluster.spawn("palisade serve alone");
-        locks_at(&cluster, &[1], tls);
+        let start_new = |cluster: &Cluster| {
+            restore(cluster, "saved", &[1], 1, "alone");
+            cluster.prints(if has_tls { "cp -r node-1/tls alone" } else { "" });
+            let new = cluster.spawn("palisade serve alone");
+            locks_at(cluster, &[1], tls);
+            new
+        };
+        let new = start_new(&cluster);
 
         [2, 3].into_iter().for_each(|node| cluster.start_node(node));
         [2, 3]
@@ -156,6 +158,8 @@ fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() 
         cluster.ends("palisade serve --check node-2", 78, "palisade log reinstate");
         cluster.ends("palisade log vouch node-2 >&2; palisade serve node-2", 78, "at an earlier start");
 
+        has(&cluster.prints("palisade backup --offline node-2 stale 2>&1"), "a restore has replaced");
+
         has(&cluster.prints("palisade log reinstate node-1"), "has not met");
         for node in [2, 3] {
             cluster.prints(&format!("palisade log reinstate node-{node}"));
@@ -163,6 +167,13 @@ fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() 
         }
         locks_at(&cluster, &[2, 3], tls);
         locks_at(&cluster, &[1], tls);
+
+        // The next restore counts again.
+        cluster.kill_all();
+        drop(new);
+        let _new = start_new(&cluster);
+        cluster.start_node(2);
+        exits_with(&mut cluster, 2, "a restore has replaced this cluster");
     }
 }
 
@@ -212,7 +223,7 @@ fn a_restore_that_is_repeated_with_the_same_options_waits_for_a_forgotten_host_a
 }
 
 #[test]
-fn a_drill_at_the_address_of_a_member_waits_until_production_has_stopped() {
+fn a_drill_at_the_address_of_a_member_waits_for_as_long_as_production_has_a_leader() {
     for shards in [1, 4] {
         let _one = one_cluster();
         let mut cluster = Cluster::start_sharded(shards);
@@ -221,13 +232,15 @@ fn a_drill_at_the_address_of_a_member_waits_until_production_has_stopped() {
         let drill = start_alone(&cluster, 3);
         until("the drill says why it waits", || drill.stderr().contains("still has a leader").then_some(()));
         let lock =
-            format!("palisade --timeout 6s --endpoints {} lock --advisory k -- true", cluster.endpoint(3));
+            format!("palisade --timeout 15s --endpoints {} lock --advisory k -- true", cluster.endpoint(3));
         cluster.ends(&lock, 69, "");
         locks_at(&cluster, &[1, 2], "");
         until_status(&cluster, &format!("--endpoints {}", cluster.endpoint(1)), "other_cluster");
         assert!(cluster.end_of(1).is_none() && cluster.end_of(2).is_none());
-        cluster.kill_all();
+        // An old node without a quorum does not keep a restored cluster from starting.
+        cluster.kill_node(2);
         locks_at(&cluster, &[3], "");
+        exits_with(&mut cluster, 1, "a restore has replaced this cluster");
     }
 }
 
@@ -278,6 +291,9 @@ fn a_drill_stops_no_node_that_it_dials_or_that_reaches_it_by_mistake() {
 fn a_copy_that_one_peer_recognizes_in_one_shard_stays_out_of_all_and_its_original_returns() {
     let _one = one_cluster();
     let mut cluster = Cluster::format_sharded(4, "suspect_after_ms = 2000");
+    // Release 0.1.4 marks only the shard that was refused.
+    cluster.ends("touch node-2/3/REFUSED; palisade serve node-2", 78, "old copy");
+    cluster.prints("rm node-2/3/REFUSED");
     cluster.start_all();
     for key in keys(4) {
         until("node 1 leads", || {

@@ -305,6 +305,7 @@ const OPERATE: &[Topic] = &[
             "palisade log inspect /var/lib/palisade",
             "palisade log verify /var/lib/palisade",
             "palisade log vouch /var/lib/palisade",
+            "palisade log reinstate /var/lib/palisade",
             "palisade log drop-tail /var/lib/palisade",
         ],
     ),

@@ -33,7 +33,8 @@ impl Cluster {
     /// Ends the probe once each peer of each shard has answered, has failed, or has had its time. A peer that still has
     /// another process of this node connected has not judged the directory yet.
     pub(super) fn advance_probe(&mut self, now: Time, sockets: &mut Sockets, group: &mut Group) {
-        let Some(probe) = &mut self.probe else { return };
+        // After a refusal, the other shards must keep waiting until the process has ended.
+        let Some(probe) = self.probe.as_mut().filter(|_| self.rejection.is_none()) else { return };
         if !self.peers.has_rival() && (self.peers.all_tried() || now >= self.introduced) {
             probe.own = None;
         }

@@ -9,6 +9,7 @@ use palisade_os::clock;
 use palisade_shard::first_leader::{Delay, FirstLeader, settle};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::{LogIndex, NodeId, Time};
+use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::{Group, Parts, State};
 use crate::exit::fatal;
@@ -103,7 +104,8 @@ fn store(dir: &ShardDir, parts: Parts, rise: u64) -> Result<Parts, String> {
         "chose the floors of the restored cluster"
     );
     drop(settled);
-    let (recovered, state) =
-        load(&dir.dir, &dir.identity, &parts.config, |_| ()).map_err(|error| failed(&error))?;
+    // Recovery would warn that the log ends before the new snapshot, which is intended.
+    let read = || load(&dir.dir, &dir.identity, &parts.config, |_| ());
+    let (recovered, state) = with_default(NoSubscriber::new(), read).map_err(|error| failed(&error))?;
     Ok(Parts { config: parts.config, recovered, state, seed: parts.seed })
 }

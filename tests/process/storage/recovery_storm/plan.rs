@@ -72,13 +72,6 @@ fn shuffle<T>(all: &mut [T], random: &mut Rng) {
     (1..all.len()).for_each(|last| all.swap(last, random.between(0, last as u64) as usize));
 }
 
-impl Step {
-    fn restores(&self) -> bool {
-        use Step::{FormEmpty, LoseAll, LoseMajority, Move, Redo};
-        matches!(self, LoseAll(_) | LoseMajority(_) | Redo(..) | FormEmpty(_) | Move(_))
-    }
-}
-
 /// Five consecutive values of `turn` give every kind of recovery.
 pub(super) fn plan(shards: u32, turn: u64, random: &mut Rng) -> Vec<Step> {
     let manual = pick(&[Manual::WithAsOf, Manual::WithoutAsOf, Manual::WithoutAsOf], random);
@@ -106,10 +99,9 @@ pub(super) fn plan(shards: u32, turn: u64, random: &mut Rng) -> Vec<Step> {
         steps.push(Step::CopyAmongAll);
     }
     shuffle(&mut steps, random);
-    // The old hosts recognize only the direct successor of their cluster, so they boot before the next restore.
+    // The old hosts may boot after further restores.
     if let Some(at) = steps.iter().position(|step| matches!(step, Step::Move(_))) {
-        let harmless = steps[at + 1..].iter().take_while(|step| !step.restores()).count();
-        steps.insert(at + 1 + random.between(0, harmless as u64) as usize, Step::BootOldHosts);
+        steps.insert(random.between(at as u64 + 1, steps.len() as u64) as usize, Step::BootOldHosts);
     }
     steps
 }

@@ -4,8 +4,6 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use crate::directory::{DirectoryError, create_private, failed, remove, sync_dir};
-use crate::shards::ShardDir;
-use crate::superseded;
 
 const FILE: &str = "REFUSED";
 
@@ -40,16 +38,6 @@ pub fn verdict(dir: &Path) -> Result<Option<String>, DirectoryError> {
             path.display()
         )
     }))
-}
-
-/// Why a node with these shards must not start. A verdict on one shard applies to all, because a node's shards usually
-/// share one volume.
-///
-/// # Errors
-/// As [`verdict`].
-pub fn verdict_on_node(dir: &Path, shards: &[ShardDir]) -> Result<Option<String>, DirectoryError> {
-    let of_shards = shards.iter().map(|shard| verdict(&shard.dir));
-    of_shards.chain([superseded::verdict(dir)]).find_map(Result::transpose).transpose()
 }
 
 pub(crate) fn find_mark(dir: &Path, name: &str) -> Result<Option<PathBuf>, DirectoryError> {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use palisade_datadir::config::{Config, ConfigError, NodeConfig};
-use palisade_datadir::directory;
+use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::passed::{self, Passed};
-use palisade_datadir::refused;
-use palisade_datadir::shards::{lacking, shard_dirs};
+use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
+use palisade_datadir::{refused, superseded};
 use palisade_types::NodeId;
 use palisade_wal::Identity;
 
@@ -30,7 +30,7 @@ pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
     check_members(dir, &all.base, &identity)?;
     let shards = shard_dirs(dir)?;
     all.of_shards(dir, &shards)?;
-    if let Some(message) = refused::verdict_on_node(dir, &shards)? {
+    if let Some(message) = verdict_on_node(dir, &shards)? {
         // The released error types cannot get a new variant. This one has the exit status of a refused start.
         return Err(palisade_datadir::config::ConfigError::Syntax { file: dir.to_owned(), message }.into());
     }
@@ -58,6 +58,13 @@ pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Strin
         .chain(guard.warnings())
         .chain(affinity::warnings(&all.base.cores))
         .collect())
+}
+
+/// Why a node with these shards must not start. A verdict on one shard applies to all, because a node's shards usually
+/// share one volume.
+pub(crate) fn verdict_on_node(dir: &Path, shards: &[ShardDir]) -> Result<Option<String>, DirectoryError> {
+    let of_shards = shards.iter().map(|shard| refused::verdict(&shard.dir));
+    of_shards.chain([superseded::verdict(dir)]).find_map(Result::transpose).transpose()
 }
 
 pub(crate) fn place(config: &Config, node: NodeId) -> Place {

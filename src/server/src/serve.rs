@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use palisade_client::upstream::AddressBook;
 use palisade_datadir::config::{Config, NodeConfig};
+use palisade_datadir::damage;
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::format::read_random;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
-use palisade_datadir::{damage, refused};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::roster::{Roster, holding};
@@ -23,7 +23,7 @@ use palisade_types::{Block, NodeId, ShardId, Term};
 use palisade_wal::{BOOT_FILE, Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
-use crate::check::{check_members, pass_trials, place};
+use crate::check::{check_members, pass_trials, place, verdict_on_node};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::founders::SharedFounders;
@@ -78,7 +78,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let identity = directory::identity(dir)?;
     check_members(dir, config, &identity)?;
     let shards = shard_dirs(dir)?;
-    if let Some(why) = refused::verdict_on_node(dir, &shards)? {
+    if let Some(why) = verdict_on_node(dir, &shards)? {
         outdated(&why);
     }
     let configs = all.of_shards(dir, &shards)?;

@@ -33,6 +33,16 @@ BEGIN
         RAISE WARNING 'the schema % has another palisade_floor, which these checks do not see', other;
     END IF;
     home := coalesce(home, current_schema(), 'public');
+    SELECT tgrelid INTO common FROM pg_trigger t
+    WHERE tgname = 'palisade_strict' AND tgfoid = to_regproc(quote_ident(home) || '.palisade_check_floors')
+      AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = t.tgrelid AND tgname = 'palisade_needs_floors');
+    IF FOUND THEN
+        RAISE 'one of Palisade''s tables was dropped, and the strict table % needs it', common USING ERRCODE = 'PF409',
+            HINT = 'Restore it, or stop all writers. Then call palisade_unprotect, and protect the table again.';
+    ELSIF to_regclass(quote_ident(home) || '.palisade_floor') IS NULL
+          AND EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regproc(quote_ident(home) || '.palisade_refuse')) THEN
+        RAISE WARNING 'palisade_floor was dropped, so the protected tables accept replaced holders again';
+    END IF;
     PERFORM set_config('client_min_messages', 'warning', true);
 
     -- @home is that schema. @keys is a setting that lists the keys which the transaction has passed there.
@@ -42,6 +52,9 @@ CREATE TABLE IF NOT EXISTS @home.palisade_floor (key text PRIMARY KEY, floor big
 CREATE TABLE IF NOT EXISTS @home.palisade_operation (
     resource text, id text, epoch bigint NOT NULL, done_at timestamptz NOT NULL DEFAULT now(),
     PRIMARY KEY (resource, id));
+
+-- The cluster whose locks protect the strict tables, and the first epoch that it has shown here.
+CREATE TABLE IF NOT EXISTS @home.palisade_cluster (one boolean PRIMARY KEY CHECK (one), id text, epoch bigint);
 
 -- A transaction that does not raise its floor writes a row of palisade_writer. Raising the floor deletes those rows by
 -- cascade. A cascade also finds rows that the snapshot hides, so a successor that has missed a commit gets 40001.
@@ -102,6 +115,12 @@ BEGIN
         PERFORM pg_advisory_xact_lock(hashtextextended('@keys' || NEW.key, 0))
         WHERE EXISTS (SELECT FROM @home.palisade_writer WHERE key = NEW.key);
         RETURN NEW;
+    END IF;
+    -- The owner loads a dump, which has its own rows for palisade_term.
+    IF TG_OP = 'INSERT' AND current_setting('palisade.unfenced', true) = 'on'
+       AND current_setting('palisade.admitting', true) IS DISTINCT FROM 'on'
+       AND pg_has_role(session_user, current_user, 'MEMBER') THEN
+        RETURN NULL;
     END IF;
     IF TG_OP <> 'INSERT' AND NEW.floor IS DISTINCT FROM OLD.floor THEN
         -- A search by key would make serializable transactions of neighboring keys conflict.
@@ -175,6 +194,52 @@ EXCEPTION WHEN lock_not_available THEN
         USING ERRCODE = 'lock_not_available', HINT = 'If that holder is paused, end it with pg_terminate_backend.';
 END $$;
 
+-- Passes fences that are separated by line breaks, unless the transaction has already passed exactly these.
+CREATE OR REPLACE FUNCTION @home.palisade_admit_all(fences text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('@keys_all', true) IS DISTINCT FROM fences THEN
+        PERFORM @home.palisade_admit(fence) FROM unnest(string_to_array(fences, E'\n')) fence;
+        PERFORM set_config('@keys_all', fences, true);
+    END IF;
+END $$;
+
+-- Returns the 16 digits of a cluster ID. A format ID does not identify a cluster, so it counts as no ID.
+CREATE OR REPLACE FUNCTION @home.palisade_cluster_id(given text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    given := lower(btrim(given, E' \t\r\n'));
+    IF given !~ '^(|[0-9a-f]{32}|(|[0-9a-f]{32}-)[0-9a-f]{16})$' THEN
+        RAISE 'invalid cluster ID %', quote_literal(given)
+            USING ERRCODE = 'PF400', HINT = 'Give the 16 hexadecimal digits that `palisade status` prints.';
+    END IF;
+    RETURN CASE WHEN length(given) IN (16, 49) THEN right(given, 16) END;
+END $$;
+
+-- A takeover without its commit, for tests that run inside one transaction.
+CREATE OR REPLACE FUNCTION @home.palisade_raise_floor(fence text, cluster text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM set_config('palisade.taking_over', coalesce(@home.palisade_cluster_id(cluster), '-'), true);
+    PERFORM @home.palisade_admit(fence);
+    PERFORM set_config('palisade.taking_over', '', true);
+END $$;
+
+-- Shuts out all previous holders. A procedure cannot commit inside a transaction, so no rollback can undo this.
+CREATE OR REPLACE PROCEDURE @home.palisade_take_over(fence text, cluster text = NULL) LANGUAGE plpgsql AS $$
+BEGIN
+    -- A block with a handler can never commit, but the message shows whether the caller has a transaction.
+    BEGIN
+        COMMIT;
+    EXCEPTION WHEN invalid_transaction_termination THEN
+        IF SQLERRM = 'invalid transaction termination' THEN
+            RAISE 'cannot take over inside a transaction' USING ERRCODE = 'invalid_transaction_termination',
+                HINT = 'Send the CALL alone and in autocommit mode, after you take the lock and before you read.';
+        END IF;
+    END;
+    COMMIT;
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    PERFORM @home.palisade_raise_floor(fence, cluster);
+    COMMIT;
+END $$;
+
 CREATE OR REPLACE FUNCTION @home.palisade_first_time(fence text, resource text, operation text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -188,7 +253,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 
--- Fires only for a write without a fence. The arguments are those of palisade_protect.
+-- Fires only for a write without a fence. The arguments are the key, the column, and whether to warn.
 CREATE OR REPLACE FUNCTION @home.palisade_refuse() RETURNS trigger
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -210,8 +275,9 @@ BEGIN
         TG_OP, TG_RELID::regclass, wanted,
         coalesce('only' || nullif(left(replace(current_setting('@keys', true), E'\n', ' '), 200), ''), 'no fence'));
     IF NOT warns THEN
-        RAISE '%', message
-            USING ERRCODE = 'PF428', HINT = 'Pass that lock''s fence to palisade_admit first, in the same transaction.';
+        RAISE '%', message USING ERRCODE = 'PF428', HINT = 'In Python, take the lock with fence_at=, and write inside '
+            'its `with` block, on the same thread. Otherwise CALL palisade_take_over(fence) before you read, and '
+            'begin each transaction that writes with palisade_admit(fence).';
     END IF;
     RAISE WARNING '%', message USING ERRCODE = 'PF428',
         DETAIL = format('The role is %I, and the application is %L.', session_user, current_setting('application_name'));
@@ -219,9 +285,114 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- palisade_protect('report', 'db/report'), or palisade_protect('orders', 'order/%s', 'id').
+-- DROP TABLE ... CASCADE removes the trigger palisade_needs_floors, so empty floors cannot replace the real ones.
+CREATE OR REPLACE FUNCTION @home.palisade_check_floors() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = TG_RELID AND tgname = 'palisade_needs_floors') THEN
+        RAISE 'one of Palisade''s tables was dropped, and the strict table % needs it', TG_RELID::regclass
+            USING ERRCODE = 'PF409',
+            HINT = 'Restore it, or stop all writers. Then call palisade_unprotect, and protect the table again.';
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- Lists the strict tables, each with a LIKE pattern for its keys. The pattern is the argument of a trigger, so it is
+-- dumped, renamed and dropped with its table.
+CREATE OR REPLACE FUNCTION @home.palisade_strict_tables(OUT tab regclass, OUT pattern text) RETURNS SETOF record
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN QUERY SELECT tgrelid::regclass, convert_from(substr(tgargs, 1, length(tgargs) - 1), getdatabaseencoding())
+    FROM pg_depend JOIN pg_trigger t ON t.oid = objid
+    WHERE refclassid = 'pg_proc'::regclass AND refobjid = $n$@home.palisade_check_floors$n$::regproc
+      AND classid = 'pg_trigger'::regclass AND tgname = 'palisade_strict';
+END $$;
+
+-- The two rules for strict keys are triggers on palisade_floor, so they also bind the writers of earlier releases.
+CREATE OR REPLACE FUNCTION @home.palisade_demand_takeover() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    needed_by regclass;
+BEGIN
+    IF NEW = OLD OR current_setting('palisade.unfenced', true) = 'on'
+       AND pg_has_role(session_user, current_user, 'MEMBER') THEN
+        RETURN NULL;
+    END IF;
+    SELECT tab INTO needed_by FROM @home.palisade_strict_tables() WHERE NEW.key LIKE pattern;
+    IF FOUND THEN
+        RAISE 'this holder of the lock % has not taken over %', NEW.key, needed_by USING ERRCODE = 'PF428',
+            HINT = 'In Python, take the lock with fence_at=. Otherwise CALL palisade_take_over(fence) right after you '
+            'take the lock. Do that before you read, because earlier reads can be out of date.';
+    END IF;
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION @home.palisade_check_cluster() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    given text := nullif(current_setting('palisade.taking_over'), '-');
+    ours record;
+BEGIN
+    IF NOT EXISTS (SELECT FROM @home.palisade_strict_tables() WHERE NEW.key LIKE pattern) THEN
+        RETURN NEW;
+    END IF;
+    LOOP
+        SELECT id, epoch INTO ours FROM @home.palisade_cluster;
+        -- Without IDs to compare, a jump shows a restore: its epochs start at about a million for each second of the date.
+        IF coalesce(ours.id <> given, NEW.floor - ours.epoch > 1::bigint << 40) THEN
+            RAISE 'the lock % comes from %, but this database belongs to %', NEW.key,
+                coalesce('the cluster ' || given, 'a restored cluster'), coalesce('the cluster ' || ours.id, 'another')
+                USING ERRCODE = 'PF409', HINT = format('Check the addresses of the cluster and the database. If the '
+                'cluster was restored or created again, stop the old one''s writers, and run SELECT palisade_adopt(%L).',
+                coalesce(given, 'CLUSTER_ID'));
+        END IF;
+        EXIT WHEN ours.epoch IS NOT NULL AND (ours.id IS NOT NULL OR given IS NULL);
+        INSERT INTO @home.palisade_cluster AS c VALUES (true, given, NEW.floor)
+        ON CONFLICT (one) DO UPDATE SET id = coalesce(c.id, excluded.id), epoch = coalesce(c.epoch, excluded.epoch);
+    END LOOP;
+    RETURN NEW;
+END $$;
+
+-- Gives the strict tables to another cluster. A strict key without a floor accepts nobody until the next takeover.
+CREATE OR REPLACE FUNCTION @home.palisade_adopt(cluster text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '45s' AS $$
+BEGIN
+    IF @home.palisade_cluster_id(cluster) IS NULL THEN
+        RAISE 'invalid cluster ID %', quote_nullable(cluster)
+            USING ERRCODE = 'PF400', HINT = 'Give the 16 hexadecimal digits that `palisade status` prints.';
+    END IF;
+    LOCK @home.palisade_floor IN EXCLUSIVE MODE;
+    DELETE FROM @home.palisade_floor WHERE key LIKE ANY (ARRAY(SELECT pattern FROM @home.palisade_strict_tables()));
+    INSERT INTO @home.palisade_cluster VALUES (true, @home.palisade_cluster_id(cluster), NULL)
+    ON CONFLICT (one) DO UPDATE SET id = excluded.id, epoch = NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION @home.palisade_make_strict(tab regclass, key text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtext('palisade_floor'));
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = $n$@home.palisade_floor$n$::regclass
+                                            AND tgname = 'palisade_demand') THEN
+        CREATE OR REPLACE TRIGGER palisade_demand AFTER INSERT OR UPDATE ON @home.palisade_floor FOR EACH ROW
+        WHEN (coalesce(current_setting('palisade.taking_over', true), '') = '')
+        EXECUTE FUNCTION @home.palisade_demand_takeover();
+        CREATE OR REPLACE TRIGGER palisade_cluster BEFORE INSERT ON @home.palisade_floor FOR EACH ROW
+        WHEN (current_setting('palisade.taking_over', true) <> '') EXECUTE FUNCTION @home.palisade_check_cluster();
+    END IF;
+    EXECUTE format($t$CREATE OR REPLACE TRIGGER palisade_strict BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s
+        EXECUTE FUNCTION @home.palisade_check_floors(%L)$t$, tab,
+        replace(regexp_replace(key, E'[%_\\\\]', E'\\\\\\&', 'g'), E'\\%s', '%'));
+    -- This trigger never fires. It names Palisade's tables, so that DROP TABLE refuses to drop them.
+    EXECUTE format($t$CREATE OR REPLACE TRIGGER palisade_needs_floors BEFORE TRUNCATE ON %s WHEN (%s)
+        EXECUTE FUNCTION @home.palisade_check_floors()$t$, tab,
+        (SELECT string_agg(format('%L::regclass IS NULL', $n$@home.palisade_$n$ || part), ' OR ')
+         FROM unnest('{floor,operation,term,writer,cluster}'::text[]) part));
+END $$;
+
+-- palisade_protect_table('report', 'db/report'), or palisade_protect_table('orders', 'order/%s', 'id').
 -- The check is in WHEN, so an accepted row queues no trigger, and a renamed column is followed.
-CREATE OR REPLACE FUNCTION @home.palisade_protect(tab regclass, key text, col name = NULL, warn boolean = false)
+CREATE OR REPLACE FUNCTION @home.palisade_protect_table(
+    tab regclass, key text, col name = NULL, operations text = 'insert, update, delete', mode text = 'strict')
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     template constant text := $t$CREATE OR REPLACE TRIGGER palisade_%s %s ON %s FOR EACH %s
@@ -229,9 +400,12 @@ DECLARE
     kind regtype := (SELECT atttypid FROM pg_attribute WHERE attrelid = tab AND attname = col);
     -- The text of a date must not depend on DateStyle.
     as_text text := CASE WHEN kind IN ('date', 'timestamp') THEN $t$to_jsonb(%s.%I) #>> '{}'$t$ ELSE '%s.%I::text' END;
+    chosen text[] := array_remove(regexp_split_to_array(upper(operations), '[, ]+'), '');
+    warn boolean := mode = 'warn';
+    was_strict boolean := EXISTS (SELECT FROM pg_trigger WHERE tgrelid = tab AND tgname = 'palisade_strict');
     side text; events text; part regclass; is_partition boolean; writer text;
 BEGIN
-    IF (key <> '' AND warn IS NOT NULL AND (strpos(key, '%s') > 0) = (col IS NOT NULL)) IS NOT TRUE THEN
+    IF (key <> '' AND (strpos(key, '%s') > 0) = (col IS NOT NULL)) IS NOT TRUE THEN
         RAISE 'invalid key % for %', quote_nullable(key), tab USING ERRCODE = 'PF400',
             HINT = 'Give the key of one lock, or a key with %s and the column whose value replaces %s.';
     ELSIF col IS NOT NULL AND kind IS NULL THEN
@@ -239,19 +413,43 @@ BEGIN
     ELSIF kind = 'timestamptz'::regtype THEN
         RAISE 'the text of the column % depends on the time zone', col
             USING ERRCODE = 'PF400', HINT = 'Choose another column.';
+    ELSIF (mode IN ('strict', 'lenient', 'warn')) IS NOT TRUE THEN
+        RAISE 'invalid mode %', quote_nullable(mode) USING ERRCODE = 'PF400', HINT = 'Choose strict, lenient or warn.';
+    ELSIF warn AND was_strict THEN
+        RAISE 'the strict table % cannot only warn', tab USING ERRCODE = 'PF400', HINT = 'Call palisade_unprotect first.';
+    ELSIF (chosen <> '{}' AND chosen <@ '{INSERT,UPDATE,DELETE}') IS NOT TRUE THEN
+        RAISE 'invalid operations %', quote_nullable(operations)
+            USING ERRCODE = 'PF400', HINT = 'List some of insert, update and delete. TRUNCATE counts as delete.';
+    ELSIF 'UPDATE' = ANY (chosen) AND 'DELETE' <> ALL (chosen) AND pg_partition_root(tab) IS NOT NULL THEN
+        RAISE 'an update that moves a row to another partition of % would need no fence', tab
+            USING ERRCODE = 'PF400', HINT = 'Add delete to the operations.';
+    END IF;
+    -- A table stays strict, because it is often protected again by a command that lacks the option.
+    IF mode = 'strict' OR was_strict THEN
+        PERFORM @home.palisade_make_strict(tab, key);
     END IF;
     FOR part, is_partition IN
         WITH RECURSIVE tree (id) AS (SELECT tab::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
         SELECT id, relispartition AND id <> tab FROM tree JOIN pg_class ON oid = id
     LOOP
-        EXECUTE format(template, 'truncate', 'BEFORE TRUNCATE', part, 'STATEMENT',
-            CASE WHEN col IS NULL THEN quote_literal(key) ELSE 'NULL' END, key, '', warn);
-        -- A partition inherits the triggers for rows.
-        CONTINUE WHEN is_partition;
-        FOR side, events IN VALUES ('old', 'AFTER UPDATE OR DELETE'), ('new', 'AFTER INSERT OR UPDATE') LOOP
-            EXECUTE format(template, side, events, part, 'ROW', CASE WHEN col IS NULL THEN quote_literal(key)
-                ELSE format('replace(%L, %L, (%s) COLLATE "C")', key, '%s', format(as_text, side, col)) END,
-                key, coalesce(col, ''), warn);
+        FOR side, events IN
+            SELECT name, string_agg(event, ' OR ') FILTER (WHERE event = ANY (chosen))
+            FROM (VALUES ('truncate', 'DELETE'), ('old', 'UPDATE'), ('old', 'DELETE'), ('new', 'INSERT'), ('new', 'UPDATE'))
+                AS t (name, event)
+            -- A partition inherits the triggers for rows.
+            WHERE name = 'truncate' OR NOT is_partition GROUP BY name
+        LOOP
+            IF events IS NULL THEN
+                CONTINUE WHEN NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = part AND tgname = 'palisade_' || side);
+                EXECUTE format('DROP TRIGGER palisade_%s ON %s', side, part);
+            ELSIF side = 'truncate' THEN
+                EXECUTE format(template, side, 'BEFORE TRUNCATE', part, 'STATEMENT',
+                    CASE WHEN col IS NULL THEN quote_literal(key) ELSE 'NULL' END, key, '', warn);
+            ELSE
+                EXECUTE format(template, side, 'AFTER ' || events, part, 'ROW', CASE WHEN col IS NULL THEN quote_literal(key)
+                    ELSE format('replace(%L, %L, (%s) COLLATE "C")', key, '%s', format(as_text, side, col)) END,
+                    key, coalesce(col, ''), warn);
+            END IF;
         END LOOP;
     END LOOP;
     -- Whoever may write the table may pass a fence.
@@ -266,19 +464,30 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Further arguments would make calls ambiguous after the migration of 0.1.4 has been applied again.
+CREATE OR REPLACE FUNCTION @home.palisade_protect(tab regclass, key text, col name = NULL, warn boolean = false)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM @home.palisade_protect_table(tab, key, col, mode => CASE warn WHEN true THEN 'warn' WHEN false THEN 'lenient' END);
+END $$;
+
 CREATE OR REPLACE FUNCTION @home.palisade_unprotect(tab regclass) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     own name;
 BEGIN
-    FOR own IN SELECT tgname FROM pg_trigger WHERE tgrelid = tab AND tgfoid = $n$@home.palisade_refuse$n$::regproc LOOP
+    FOR own IN SELECT tgname FROM pg_trigger WHERE tgrelid = tab
+        AND tgfoid IN ($n$@home.palisade_refuse$n$::regproc, $n$@home.palisade_check_floors$n$::regproc)
+    LOOP
         EXECUTE format('DROP TRIGGER %I ON %s', own, tab);
     END LOOP;
     PERFORM @home.palisade_unprotect(inhrelid) FROM pg_inherits WHERE inhparent = tab;
 END $$;
 
 -- A role that may call palisade_admit needs no further grant.
-GRANT EXECUTE ON FUNCTION @home.palisade_has_admitted, @home.palisade_turn TO PUBLIC;
+GRANT EXECUTE ON ROUTINE @home.palisade_has_admitted, @home.palisade_turn, @home.palisade_admit_all,
+    @home.palisade_take_over, @home.palisade_raise_floor, @home.palisade_cluster_id, @home.palisade_protect_table
+TO PUBLIC;
 
 -- These steps run only once, so that a later run neither waits for writers nor takes a permission back.
 DO $$ BEGIN

@@ -331,8 +331,9 @@ const TOOLS: &[Topic] = &[
         "sql",
         &[],
         &[
-            "palisade sql postgres --table report --key db/report > protect.sql",
-            "palisade sql mysql --table orders --key 'order/%s' --column id > protect.sql",
+            "palisade sql postgres --table report --key db/report --strict > protect.sql",
+            "palisade sql mysql --table orders --key 'order/%s' --column id --strict > protect.sql",
+            "palisade sql postgres --table outbox --key relay --operations update,delete --strict",
         ],
     ),
     topic(

@@ -116,6 +116,10 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
          hint: stop such gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, \
          and restart `palisade audit --follow` without --from",
     );
+    remark(
+        "a database with --strict tables refuses the restored cluster until it adopts the new ID\n\
+         hint: run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on MySQL",
+    );
     Ok(0)
 }
 

@@ -1,19 +1,19 @@
 //! `palisade sql`: prints the migration that makes a database check fences.
 
+mod mysql;
+mod postgres;
+mod protection;
+
 use clap::{Args, ValueEnum};
 use palisade_fence::Key;
 
+use self::protection::{Mode, Operation, Protection};
 use crate::exit::Failure;
 use crate::output;
 
-/// The Python package installs the same file.
-const POSTGRES: &str = include_str!("../../../../net/python/palisade/postgres.sql");
-const MYSQL: &str = include_str!("sql/mysql.sql");
 const SQLITE: &str = include_str!("sql/sqlite.sql");
-/// MySQL allows 64 characters in the name of a trigger, of which the prefix takes 11.
-const MYSQL_TABLE_CHARS_MAX: usize = 53;
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum Database {
     #[value(alias = "postgresql")]
     Postgres,
@@ -37,26 +37,50 @@ pub(crate) struct SqlArgs {
     /// Use a separate lock for each value of this column.
     #[arg(long, value_name = "COLUMN", requires = "table")]
     column: Option<String>,
+    /// Require a takeover from each holder, accept only one cluster, and notice if the floors are dropped.
+    #[arg(long, requires = "table", conflicts_with = "warn")]
+    strict: bool,
     /// Allow writes without a fence, and only warn about them.
     #[arg(long, requires = "table")]
     warn: bool,
+    /// Require the fence only for these operations, separated by commas. The default is all of them.
+    #[arg(long, value_name = "LIST", requires = "table", value_delimiter = ',', value_parser = Operation::parse)]
+    operations: Vec<Operation>,
+    /// Replace the triggers that a MySQL table got under this earlier name.
+    #[arg(long, value_name = "TABLE", requires = "table")]
+    renamed_from: Option<String>,
+    /// Print a JSON array of statements, for migration tools that run one statement at a time.
+    #[arg(long)]
+    statements: bool,
 }
 
 pub(crate) fn run(args: &SqlArgs) -> Result<u8, Failure> {
-    let migration = match args.database {
-        Database::Postgres => POSTGRES,
-        Database::Mysql => MYSQL,
-        Database::Sqlite => SQLITE,
+    let protection = args.protection()?;
+    let statements = match (args.database, &protection) {
+        (Database::Postgres, _) => postgres::statements(protection.as_ref()),
+        (Database::Mysql, _) => mysql::statements(protection.as_ref(), args.renamed_from.as_deref())?,
+        (Database::Sqlite, None) => sqlite_statements(),
+        (Database::Sqlite, Some(_)) => {
+            return Err(Failure::usage(
+                "SQLite cannot require a fence for a table; hint: leave out --table, and check the fence in \
+                 each transaction",
+            ));
+        }
     };
-    let protection = match (&args.table, &args.key) {
-        (Some(table), Some(key)) => args.protection(table, key)?,
-        _ => String::new(),
+    let text = match args.database {
+        _ if args.statements => {
+            let trimmed: Vec<&str> = statements.iter().map(|statement| statement.trim()).collect();
+            format!("{:#}\n", serde_json::Value::from(trimmed))
+        }
+        Database::Mysql => mysql::script(&statements),
+        Database::Postgres | Database::Sqlite => statements.concat(),
     };
-    output::write(format!("{migration}{protection}").as_bytes()).map(|()| 0)
+    output::write(text.as_bytes()).map(|()| 0)
 }
 
 impl SqlArgs {
-    fn protection(&self, table: &str, key: &str) -> Result<String, Failure> {
+    fn protection(&self) -> Result<Option<Protection<'_>>, Failure> {
+        let (Some(table), Some(key)) = (&self.table, &self.key) else { return Ok(None) };
         Key::new(key).map_err(|e| Failure::usage(format!("invalid --key: {e}")))?;
         if key.contains("%s") != self.column.is_some() {
             return Err(Failure::usage(
@@ -64,70 +88,31 @@ impl SqlArgs {
                  'order/%s' --column id",
             ));
         }
-        match self.database {
-            Database::Postgres => {
-                let (table, key) = (postgres_text(table), postgres_text(key));
-                let column = self.column.as_deref().map_or_else(|| "NULL".to_owned(), postgres_text);
-                Ok(format!("\nSELECT palisade_protect({table}, {key}, {column}, warn => {});\n", self.warn))
-            }
-            Database::Mysql if table.chars().count() > MYSQL_TABLE_CHARS_MAX => Err(Failure::usage(format!(
-                "the name of a protected MySQL table can have at most {MYSQL_TABLE_CHARS_MAX} characters"
-            ))),
-            Database::Mysql => Ok(self.mysql_triggers(table, key)),
-            Database::Sqlite => Err(Failure::usage(
-                "SQLite cannot require a fence for a table; hint: leave out --table, and check the fence in \
-                 each transaction",
-            )),
+        if self.renamed_from.is_some() && self.database != Database::Mysql {
+            return Err(Failure::usage(
+                "--renamed-from is only for MySQL; hint: leave it out, because PostgreSQL follows a rename",
+            ));
+        }
+        let mode = match (self.strict, self.warn) {
+            (true, _) => Mode::Strict,
+            (_, true) => Mode::Warn,
+            _ => Mode::Lenient,
+        };
+        let is_chosen = |it: &Operation| self.operations.is_empty() || self.operations.contains(it);
+        let operations = Operation::ALL.into_iter().filter(is_chosen).collect();
+        Ok(Some(Protection { table, key, column: self.column.as_deref(), operations, mode }))
+    }
+}
+
+/// Only the last line of a statement ends with a semicolon, except inside a trigger.
+fn sqlite_statements() -> Vec<String> {
+    let mut statements = Vec::new();
+    let mut statement = String::new();
+    for line in SQLITE.split_inclusive('\n') {
+        statement.push_str(line);
+        if line.ends_with(if statement.contains("CREATE TRIGGER") { "END;\n" } else { ";\n" }) {
+            statements.push(std::mem::take(&mut statement));
         }
     }
-
-    /// A procedure cannot create triggers in MySQL. The table is locked, so that no write comes between the old
-    /// triggers and the new ones. Wrong names fail before the old triggers are dropped.
-    fn mysql_triggers(&self, table: &str, key: &str) -> String {
-        let (name, text, key) = (mysql_name(table), mysql_text(table), mysql_text(key));
-        let column = self.column.as_deref().map(mysql_name);
-        let key_of = |row: &str| match &column {
-            None => key.clone(),
-            Some(column) => {
-                format!("replace({key}, '%s', CAST(CONVERT({row}.{column} USING utf8mb4) AS BINARY))")
-            }
-        };
-        let warn_for = if self.warn { &text } else { "NULL" };
-        let triggers =
-            [("i", "INSERT", "NEW", "NEW"), ("u", "UPDATE", "OLD", "NEW"), ("d", "DELETE", "OLD", "OLD")]
-                .map(|(letter, event, before, after)| {
-                    let trigger = mysql_name(&format!("palisade_{letter}_{table}"));
-                    format!(
-                        "DROP TRIGGER IF EXISTS {trigger};\n\
-                     CREATE TRIGGER {trigger} AFTER {event} ON {name} FOR EACH ROW\n\
-                     CALL palisade_require({}, {}, {warn_for});\n",
-                        key_of(before),
-                        key_of(after)
-                    )
-                });
-        format!(
-            "\nSELECT {} FROM {name} LIMIT 0;\nCALL palisade_check_table({text});\n\
-             LOCK TABLES {name} WRITE;\n{}UNLOCK TABLES;\n",
-            column.as_deref().unwrap_or("1"),
-            triggers.concat()
-        )
-    }
-}
-
-/// A literal that means the same with any `standard_conforming_strings`.
-fn postgres_text(text: &str) -> String {
-    let prefix = if text.contains('\\') { "E" } else { "" };
-    format!("{prefix}'{}'", text.replace('\\', r"\\").replace('\'', "''"))
-}
-
-/// A literal that means the same with any SQL mode and character set.
-fn mysql_text(text: &str) -> String {
-    if text.bytes().all(|byte| byte.is_ascii_graphic() && !br"\'".contains(&byte)) {
-        return format!("'{text}'");
-    }
-    format!("X'{}'", text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>())
-}
-
-fn mysql_name(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
+    statements
 }

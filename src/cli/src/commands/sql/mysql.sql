@@ -1,12 +1,25 @@
 -- Palisade's fence checks for MySQL and MariaDB. You can apply this migration again.
+-- A procedure cannot be replaced without losing its grants, so changed behavior needs a new name.
+CREATE PROCEDURE IF NOT EXISTS palisade_check_floors()
+BEGIN
+    -- Only a strict database has palisade_adopt.
+    IF EXISTS (SELECT 1 FROM information_schema.routines
+               WHERE routine_schema = database() AND routine_name = 'palisade_adopt')
+       AND NOT EXISTS (SELECT 1 FROM information_schema.tables
+                       WHERE table_schema = database() AND table_name = 'palisade_floor') THEN
+        SIGNAL SQLSTATE 'PF409' SET MESSAGE_TEXT =
+            'palisade_floor was dropped; restore it, or stop all writers and run DROP PROCEDURE palisade_adopt';
+    END IF;
+END //
+CALL palisade_check_floors() //
+
 -- Keys are binary, because the default collations would give "a" and "A" one floor.
-CREATE TABLE IF NOT EXISTS palisade_floor (`key` varbinary(512) PRIMARY KEY, floor bigint NOT NULL) ENGINE = InnoDB;
+CREATE TABLE IF NOT EXISTS palisade_floor (`key` varbinary(512) PRIMARY KEY, floor bigint NOT NULL) ENGINE = InnoDB //
 -- A trigger cannot send a warning to the client, so writes without a fence are listed here in the mode that only warns.
 CREATE TABLE IF NOT EXISTS palisade_warning (
     table_name varchar(64), connection_id bigint unsigned, user text NOT NULL, seen_at datetime NOT NULL,
-    PRIMARY KEY (table_name, connection_id)) ENGINE = InnoDB CHARACTER SET utf8mb4;
+    PRIMARY KEY (table_name, connection_id)) ENGINE = InnoDB CHARACTER SET utf8mb4 //
 
-DELIMITER //
 CREATE PROCEDURE IF NOT EXISTS palisade_parse(fence blob, OUT name blob, OUT epoch bigint, OUT barrier bigint)
 BEGIN
     DECLARE i int DEFAULT if(locate('@', fence), 0, locate('%', fence));
@@ -27,32 +40,98 @@ BEGIN
     END IF;
 END //
 
--- Checks the connection's fence for a row with these keys. `warn_for` is the table's name, or NULL to refuse.
-CREATE PROCEDURE IF NOT EXISTS palisade_require(old_key blob, new_key blob, warn_for text CHARACTER SET utf8mb4)
-BEGIN
-    DECLARE name blob;
+-- Checks that `fences`, which are separated by line breaks, allow a write under the lock `wanted`. The first fence of
+-- that lock counts. `warn_for` is the table's name, or NULL to refuse.
+CREATE PROCEDURE IF NOT EXISTS palisade_check(fences blob, wanted blob, warn_for text CHARACTER SET utf8mb4)
+checking: BEGIN
+    DECLARE fence, name blob;
     DECLARE epoch, barrier, seen bigint;
     -- MySQL limits a message to 128 characters.
     DECLARE message text CHARACTER SET utf8mb4;
-    IF @palisade_fence IS NOT NULL THEN CALL palisade_parse(@palisade_fence, name, epoch, barrier); END IF;
-    IF name = old_key AND name = new_key THEN
-        -- The shared row lock lasts until the write commits, and reads the newest floor at every isolation level.
-        SELECT max(floor) INTO seen FROM palisade_floor WHERE `key` = name LOCK IN SHARE MODE;
-    END IF;
+    searching: WHILE fences IS NOT NULL DO
+        SET fence = substring_index(fences, X'0a', 1);
+        CALL palisade_parse(fence, name, epoch, barrier);
+        IF name = wanted THEN
+            -- The shared row lock lasts until the write commits, and reads the newest floor at every isolation level.
+            SELECT max(floor) INTO seen FROM palisade_floor WHERE `key` = name LOCK IN SHARE MODE;
+            IF seen BETWEEN barrier AND epoch THEN LEAVE checking; END IF;
+            LEAVE searching;
+        END IF;
+        SET fences = nullif(substr(fences, length(fence) + 2), '');
+    END WHILE;
     IF epoch < seen THEN
         SET message = concat(' is superseded (floor ', seen, ') by a newer holder, or the cluster was created again');
-        SET message = right(concat(convert(@palisade_fence USING utf8mb4), message), 128);
+        SET message = right(concat(convert(fence USING utf8mb4), message), 128);
         SIGNAL SQLSTATE 'PF412' SET MESSAGE_TEXT = message;
-    ELSEIF (seen >= barrier) IS NOT TRUE AND warn_for IS NULL THEN
-        SET message = coalesce(convert(if(name = old_key, new_key, old_key) USING utf8mb4), 'NULL');
-        SET message = left(concat('before this write, call palisade_admit with a fence of the lock ', message), 128);
+    -- In a procedure, current_user is the account that has applied this migration.
+    ELSEIF @palisade_unfenced IN ('1', 'on')
+           AND regexp_replace(user(), '@[^@]*$', '') = regexp_replace(current_user(), '@[^@]*$', '') THEN
+        LEAVE checking;
+    ELSEIF warn_for IS NULL THEN
+        SET message = coalesce(convert(wanted USING utf8mb4), 'NULL');
+        SET message = left(concat('before this write, take over and pass a fence of the lock ', message), 128);
         SIGNAL SQLSTATE 'PF428' SET MESSAGE_TEXT = message;
-    ELSEIF (seen >= barrier) IS NOT TRUE THEN
+    ELSE
         INSERT INTO palisade_warning VALUES (warn_for, connection_id(), user(), now())
         ON DUPLICATE KEY UPDATE user = user(), seen_at = now();
     END IF;
 END //
 
+-- The triggers of 0.1.4 call this procedure. A dump can bring them back without it.
+CREATE PROCEDURE IF NOT EXISTS palisade_require(old_key blob, new_key blob, warn_for text CHARACTER SET utf8mb4)
+BEGIN
+    CALL palisade_check(@palisade_fence, old_key, warn_for);
+    IF NOT old_key <=> new_key THEN CALL palisade_check(@palisade_fence, new_key, warn_for); END IF;
+END //
+
+-- A takeover without its commit, for tests that run inside one transaction.
+CREATE PROCEDURE IF NOT EXISTS palisade_raise_floor(fence blob, cluster text CHARACTER SET utf8mb4)
+BEGIN
+    DECLARE name blob;
+    DECLARE epoch, barrier, seen bigint;
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN SET @palisade_cluster = NULL; RESIGNAL; END;
+    CALL palisade_parse(fence, name, epoch, barrier);
+    SET cluster = lower(cluster);
+    IF cluster NOT REGEXP '^([0-9a-f]{32}|([0-9a-f]{32}-){0,1}[0-9a-f]{16}){0,1}$' THEN
+        SIGNAL SQLSTATE 'PF400' SET MESSAGE_TEXT = 'invalid cluster ID; give the 16 digits that palisade status prints';
+    END IF;
+    -- A format ID does not identify a cluster, so it counts as no ID.
+    SET @palisade_cluster = if(length(cluster) IN (16, 49), right(cluster, 16), NULL);
+    SELECT coalesce(max(floor), 0) INTO seen FROM palisade_floor WHERE `key` = name;
+    IF seen < barrier THEN
+        INSERT INTO palisade_floor VALUES (name, barrier) ON DUPLICATE KEY UPDATE floor = greatest(floor, barrier);
+    ELSEIF @palisade_cluster IS NOT NULL THEN
+        -- This only fires the trigger of a strict database, and does not wait for the holder's transactions.
+        INSERT IGNORE INTO palisade_floor VALUES (name, barrier);
+    END IF;
+    SET @palisade_cluster = NULL;
+    CALL palisade_check(fence, name, NULL);
+END //
+
+-- Shuts out all previous holders, and leaves no fence on the connection. A procedure cannot have optional arguments,
+-- so a space and the cluster ID can follow the fence.
+CREATE PROCEDURE IF NOT EXISTS palisade_take_over(fence text CHARACTER SET utf8mb4)
+BEGIN
+    DECLARE cluster text CHARACTER SET utf8mb4;
+    IF fence REGEXP ' [^ @/]*$' THEN
+        SET cluster = substring_index(fence, ' ', -1);
+        SET fence = left(fence, char_length(fence) - char_length(cluster) - 1);
+    END IF;
+    BEGIN
+        DECLARE EXIT HANDLER FOR SQLSTATE '25001'
+            SIGNAL SQLSTATE '25001' SET MESSAGE_TEXT = 'call palisade_take_over before the transaction begins';
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    END;
+    BEGIN
+        DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
+        SET @palisade_fence = NULL;
+        START TRANSACTION;
+        CALL palisade_raise_floor(fence, cluster);
+        COMMIT;
+    END;
+END //
+
+-- A takeover that leaves the fence on the connection.
 CREATE PROCEDURE IF NOT EXISTS palisade_admit(fence text CHARACTER SET utf8mb4)
 BEGIN
     DECLARE name blob;
@@ -73,9 +152,9 @@ BEGIN
         IF seen < barrier THEN
             INSERT INTO palisade_floor VALUES (name, barrier) ON DUPLICATE KEY UPDATE floor = greatest(floor, barrier);
         END IF;
-        SET @palisade_fence = fence;
-        CALL palisade_require(name, name, NULL);
+        CALL palisade_check(fence, name, NULL);
         COMMIT;
+        SET @palisade_fence = fence;
     END;
 END //
 
@@ -93,4 +172,20 @@ BEGIN
             SET MESSAGE_TEXT = 'a foreign key would change this table without a fence; remove its CASCADE or SET NULL';
     END IF;
 END //
-DELIMITER ;
+
+-- Triggers keep their names when their table is renamed, and a procedure cannot drop them.
+CREATE PROCEDURE IF NOT EXISTS palisade_check_names(name blob, old_name blob)
+BEGIN
+    DECLARE message text CHARACTER SET utf8mb4;
+    SELECT left(min(if(is_here, concat('this table was renamed; add --renamed-from ', named_for),
+                       concat(renamed, ' was renamed; first drop it, or protect it with --renamed-from ', named_for))), 128)
+    INTO message FROM (
+        SELECT convert(event_object_table USING utf8mb4) AS renamed,
+            convert(substr(trigger_name, 12) USING utf8mb4) AS named_for,
+            CAST(lower(event_object_table) AS BINARY) = lower(convert(name USING utf8mb4)) AS is_here,
+            CAST(lower(substr(trigger_name, 12)) AS BINARY)
+                IN (lower(convert(name USING utf8mb4)), lower(convert(old_name USING utf8mb4))) AS is_dropped
+        FROM information_schema.triggers WHERE trigger_schema = database() AND trigger_name REGEXP '^palisade_[iud]_'
+    ) AS own WHERE is_here <> is_dropped;
+    IF message IS NOT NULL THEN SIGNAL SQLSTATE 'PF409' SET MESSAGE_TEXT = message; END IF;
+END //

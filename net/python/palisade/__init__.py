@@ -17,6 +17,7 @@ Related modules:
 
 - `palisade.aio` provides this API for asyncio.
 - `palisade.sql` checks fencing tokens (fences) in PostgreSQL and SQLite.
+- `palisade.django` supports Django's tests and data migrations.
 - `palisade.testing` starts a temporary cluster for your tests.
 - `palisade.manual` provides a session that you renew from your own loop.
 - `palisade.persistent` provides a client for frameworks that cannot tell their caller that a lock is lost.

@@ -127,7 +127,8 @@ class Candidate:
             return _is_outage(error, leadership._claim().began_at)
         if isinstance(error, Refused):
             return error.status == 410 or is_blocked(error.problem)
-        return isinstance(error, (Unavailable, LockLost))
+        fence_at = self._election._fence_at
+        return isinstance(error, (Unavailable, LockLost)) or bool(fence_at and fence_at.may_recover(error))
 
     async def _pause(self, longest: float) -> None:
         await self._io.wait(self._core.closing, now() + jitter(longest))

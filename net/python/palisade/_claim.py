@@ -181,6 +181,10 @@ class Claim:
         """What an acquisition already holds while it waits. No work runs under these tickets yet."""
         return []
 
+    def parts_by_key(self) -> list[Claim]:
+        """The claims that have a fence."""
+        return [self]
+
     def _tickets(self) -> list[Ticket | None]:
         return [self.ticket]
 

@@ -125,6 +125,9 @@ class Claims(Claim):
     def unused_tickets(self) -> list[Ticket]:
         return [part.ticket for part in self.parts if part.ticket and not part.levels]
 
+    def parts_by_key(self) -> list[Claim]:
+        return self.parts
+
     def _tickets(self) -> list[Ticket | None]:
         return [part.ticket for part in self.parts]
 

@@ -87,9 +87,7 @@ def database(value: Any) -> Database:
 
 def check_idle(is_open: bool) -> None:
     if is_open:
-        raise RuntimeError(
-            "a transaction is already open; hint: commit it first, or check the fence inside it with palisade.sql.admit"
-        )
+        raise RuntimeError("a transaction is already open; hint: commit it first, and read again inside the block")
 
 
 def sqlstate(error: BaseException | None) -> str | None:
@@ -101,7 +99,7 @@ def sqlstate(error: BaseException | None) -> str | None:
 
 def _is_sqlite(vendor: str) -> bool:
     if vendor not in ("postgresql", "sqlite"):
-        raise TypeError(f"expected PostgreSQL or SQLite, not {vendor}; hint: on MySQL, run CALL palisade_admit(fence)")
+        raise TypeError(f"expected PostgreSQL or SQLite, not {vendor}; hint: on MySQL, take the lock with fence_at=")
     return vendor == "sqlite"
 
 

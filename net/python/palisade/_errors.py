@@ -76,7 +76,7 @@ class Conflict(Error):
 
 
 class Superseded(Error):
-    """The database rejected a fence, because a newer holder has already written. Do not retry the write."""
+    """The database rejected a fence, because a newer holder has taken over. Do not retry the write."""
 
 
 class Unavailable(Error):

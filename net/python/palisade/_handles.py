@@ -16,6 +16,8 @@ from ._claims import Claims
 from ._core import Core, PerProcess
 from ._credentials import Path
 from ._errors import Closed, Error, GivenUp, NotRecorded
+from ._fence_at import fence_at_of
+from ._fence_at.target import Target
 from ._functions import Deferred
 from ._grants import Grants
 from ._io import NEVER, Io, now
@@ -119,11 +121,13 @@ class Handle:
         on_lost: Callable[[Any], object] | None,
         max_hold: float | None = None,
         reentrant: bool = False,
+        fence_at: object = None,
     ) -> None:
         self.key = checked_key(key)
         """The name of the key. For `Locks`, this is a summary of the keys for use in messages."""
         self._max_hold = None if max_hold is None else _checked_max_hold(max_hold)
         self._is_reentrant = reentrant
+        self._fence_at = fence_at_of(fence_at, io)
         self._core = core
         self._io = io
         self._path = path
@@ -199,15 +203,17 @@ class Handle:
 
     async def _take(self, claim: Claim, timeout: float | None) -> Self:
         """Returns the handle of the grant."""
-        origin = self._origin or self
+        origin, target = self._origin or self, self._fence_at.resolve() if self._fence_at else None
         try:
             if claim is self._grants.own:
                 claim.check()
                 claim.stop = claim.core.closer.refusing
+                await self._take_over(claim, target)
                 claim.core.admit(claim)
                 return self
             claim.core.closer.acquiring.add(claim)
             answer = await claim.take(self._io, origin._fields, timeout)
+            await self._take_over(claim, target)
             claim.core.admit(claim)
         except Closed:
             claim.note_failed_call()
@@ -221,6 +227,15 @@ class Handle:
         handle.__dict__.update(self.__dict__, _origin=origin, _grants=Grants(claim), _is_acquired=not claim.is_block)
         handle._listen(claim)
         return handle
+
+    async def _take_over(self, claim: Claim, target: Target | None) -> None:
+        """No work has begun, so a failure releases even a lock with quarantine."""
+        if self._fence_at and target:
+            try:
+                await self._fence_at.take_over(target, claim)
+            except Exception:
+                await claim.release(self._io, has_raised=True)
+                raise
 
     def _listen(self, claim: Claim) -> None:
         if self._on_lost:
@@ -437,6 +452,7 @@ class BaseJob:
         timeout: float | None,
         on_lost: Callable[[Any], object] | None,
         max_hold: float | None = None,
+        fence_at: object = None,
     ) -> None:
         if (slot is None) == (schedule is None) or (schedule is None) != (zone is None):
             raise TypeError("a job needs either slot=, or schedule= with a zone= such as Europe/Berlin or UTC")
@@ -455,6 +471,7 @@ class BaseJob:
         self._retry_after = seconds("retry_after", retry_after)
         self._timeout = checked_timeout(timeout)
         self._on_lost = on_lost
+        self._fence_at = fence_at_of(fence_at, io)
 
     async def _fields(self) -> Json:
         if self._slot is None:

@@ -19,6 +19,9 @@ FOR_FLOOR = (
     "a transaction of another holder, or for this holder's first transaction; hint: before you nest blocks or use "
     "concurrent=True, finish one block, which can be empty"
 )
+FOR_TAKEOVER = (
+    "an open transaction of an earlier holder; hint: if that holder is paused, end its connection to the database"
+)
 FOR_TABLE = (
     "another transaction under this lock; hint: to let one holder's blocks overlap, apply `palisade sql postgres`, "
     "grant this role EXECUTE on palisade_admit(text), and pass concurrent=True"

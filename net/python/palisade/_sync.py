@@ -303,12 +303,15 @@ class Job(BaseJob):
 
     def _run(self, function: Callable[[Claim, Run], T]) -> list[T]:
         fields = run(self._fields())
+        target = self._fence_at.resolve() if self._fence_at else None
         this = Run(self._core, BLOCKING, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
             if not run(this._begin(claim, self._retry_after)):
                 return []
             try:
+                if self._fence_at and target:
+                    run(self._fence_at.take_over(target, claim))
                 result = function(claim, this)
             except BaseException as error:
                 run(this._fail(claim, error))
@@ -373,6 +376,7 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
         quarantine: bool = False,
+        fence_at: object = None,
     ) -> Lock:
         """Creates a lock without acquiring it. Use `with` or `Lock.acquire` to wait in the lock's queue.
 
@@ -391,9 +395,13 @@ class Client(BaseClient):
                 is released when the last hold ends. In a pool, the call gets the same place again.
             quarantine: If the session expires or the process ends without a release, keep the key locked until an
                 operator frees it. Cannot be combined with `max_hold`.
+            fence_at: The PostgreSQL or MySQL database that checks the fence: `django.db.connection`, an engine,
+                session or connection of SQLAlchemy, or a psycopg connection. The database first shuts out all previous
+                holders. If that fails, the lock is released, and the block does not run. Inside a `with` block, each
+                write then carries the fence, and raises `Superseded` if a newer holder has taken over.
         """
         fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
-        return Lock(self._core, BLOCKING, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
+        return Lock(self._core, BLOCKING, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant, fence_at)
 
     def lock_all(
         self,
@@ -406,6 +414,7 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
         quarantine: bool = False,
+        fence_at: object = None,
     ) -> Locks:
         """Creates a group of up to 64 locks, which `with` or `Locks.acquire` takes all or none.
 
@@ -414,7 +423,7 @@ class Client(BaseClient):
         `max_hold` starts when all keys are held. See `Client.lock` for the other arguments.
         """
         name, fields = fields_of_all(keys, advisory, shared, checked_quarantine(quarantine, max_hold))
-        return Locks(self._core, BLOCKING, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
+        return Locks(self._core, BLOCKING, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant, fence_at)
 
     @overload
     def locked(
@@ -451,12 +460,14 @@ class Client(BaseClient):
         timeout: float | None = None,
         on_lost: Callable[[Election], object] | None = None,
         max_hold: float | None = None,
+        fence_at: object = None,
     ) -> Election:
         """Creates a candidacy for one term of leadership. `with` waits until this client leads, and resigns on exit.
 
-        Other clients read `value` with `Client.leader`. See `Client.lock` for `timeout`, `on_lost` and `max_hold`.
+        Other clients read `value` with `Client.leader`. See `Client.lock` for the other arguments.
         """
-        return Election(self._core, BLOCKING, CAMPAIGN, key, value_field(value), timeout, on_lost, max_hold)
+        fields = value_field(value)
+        return Election(self._core, BLOCKING, CAMPAIGN, key, fields, timeout, on_lost, max_hold, fence_at=fence_at)
 
     def lead(
         self,
@@ -468,6 +479,7 @@ class Client(BaseClient):
         on_leader: OnLeader | None = None,
         max_hold: float | None = None,
         stop_on_leader_error: bool = False,
+        fence_at: object = None,
     ) -> None:
         """Campaigns repeatedly, and calls `on_elected` whenever this client is the leader.
 
@@ -483,9 +495,11 @@ class Client(BaseClient):
             max_hold: Treat each leadership as lost after this many seconds.
             stop_on_leader_error: If `on_leader` raises an exception, stop the work and raise that exception. By
                 default, the exception is only logged.
+            fence_at: The database that checks the leader's fence, as for a lock. While that database is unreachable,
+                the client resigns and campaigns again.
         """
         check_function(on_elected, is_async=False)
-        election = self.elect(key, value, max_hold=max_hold)
+        election = self.elect(key, value, max_hold=max_hold, fence_at=fence_at)
         candidate = Candidate(election, on_leader, stop_on_leader_error)
         try:
             while run(candidate.goes_on()):
@@ -534,6 +548,7 @@ class Client(BaseClient):
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
         max_hold: float | None = None,
+        fence_at: object = None,
     ) -> Job:
         """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
 
@@ -547,8 +562,11 @@ class Client(BaseClient):
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on a background thread, if the run's lock is lost.
             max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
+            fence_at: The database that checks the run's fence, as for a lock. A failed takeover uses an attempt.
         """
-        return Job(self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold)
+        return Job(
+            self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold, fence_at
+        )
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.

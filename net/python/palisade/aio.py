@@ -333,6 +333,7 @@ class Job(BaseJob):
 
     async def _run(self, function: Callable[[Claim, Run], Awaitable[T]]) -> list[T]:
         fields = await self._fields()
+        target = self._fence_at.resolve() if self._fence_at else None
         this = Run(self._core, self._io, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
@@ -340,6 +341,8 @@ class Job(BaseJob):
                 return []
             guard = claim.guard = Guard(claim)
             try:
+                if self._fence_at and target:
+                    await self._fence_at.take_over(target, claim)
                 result = await function(claim, this)
             except BaseException as error:
                 try:
@@ -406,6 +409,7 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
         quarantine: bool = False,
+        fence_at: object = None,
     ) -> Lock:
         """Creates a lock without acquiring it. Use `async with` or `Lock.acquire` to wait in the lock's queue.
 
@@ -425,9 +429,11 @@ class Client(BaseClient):
             quarantine: If the session expires or the process ends without a release, keep the key locked until an
                 operator frees it. A block that the library cancels does not release the key either. Cannot be combined
                 with `max_hold`.
+            fence_at: The database that checks the fence, as in `palisade.lock`. The async objects of SQLAlchemy and
+                psycopg work too.
         """
         fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
-        return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
+        return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant, fence_at)
 
     def lock_all(
         self,
@@ -440,6 +446,7 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
         quarantine: bool = False,
+        fence_at: object = None,
     ) -> Locks:
         """Creates a group of up to 64 locks, which `async with` or `Locks.acquire` takes all or none.
 
@@ -448,7 +455,7 @@ class Client(BaseClient):
         `max_hold` starts when all keys are held. See `palisade.lock` for the other arguments.
         """
         name, fields = fields_of_all(keys, advisory, shared, checked_quarantine(quarantine, max_hold))
-        return Locks(self._core, self._io, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
+        return Locks(self._core, self._io, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant, fence_at)
 
     @overload
     def locked(
@@ -477,12 +484,14 @@ class Client(BaseClient):
         timeout: float | None = None,
         on_lost: Callable[[Election], object] | None = None,
         max_hold: float | None = None,
+        fence_at: object = None,
     ) -> Election:
         """Creates a candidacy for one term of leadership. `async with` waits until this client leads.
 
-        Other clients read `value` with `Client.leader`. See `palisade.lock` for `timeout`, `on_lost` and `max_hold`.
+        Other clients read `value` with `Client.leader`. See `palisade.lock` for the other arguments.
         """
-        return Election(self._core, self._io, CAMPAIGN, key, value_field(value), timeout, on_lost, max_hold)
+        fields = value_field(value)
+        return Election(self._core, self._io, CAMPAIGN, key, fields, timeout, on_lost, max_hold, fence_at=fence_at)
 
     async def lead(
         self,
@@ -494,6 +503,7 @@ class Client(BaseClient):
         on_leader: OnLeader | None = None,
         max_hold: float | None = None,
         stop_on_leader_error: bool = False,
+        fence_at: object = None,
     ) -> None:
         """Campaigns repeatedly, and awaits `on_elected` whenever this client is the leader.
 
@@ -502,7 +512,7 @@ class Client(BaseClient):
         A loss cancels `on_elected`. `on_leader` runs in a separate task. See `palisade.lead` for the arguments.
         """
         check_function(on_elected, is_async=True)
-        election = self.elect(key, value, max_hold=max_hold)
+        election = self.elect(key, value, max_hold=max_hold, fence_at=fence_at)
         candidate = Candidate(election, on_leader, stop_on_leader_error)
         observer: asyncio.Task[None] | None = None
         try:
@@ -555,6 +565,7 @@ class Client(BaseClient):
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
         max_hold: float | None = None,
+        fence_at: object = None,
     ) -> Job:
         """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
 
@@ -568,8 +579,11 @@ class Client(BaseClient):
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on the event loop, if the run's lock is lost.
             max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
+            fence_at: The database that checks the run's fence, as for a lock. A failed takeover uses an attempt.
         """
-        return Job(self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold)
+        return Job(
+            self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold, fence_at
+        )
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.

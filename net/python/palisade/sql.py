@@ -1,8 +1,8 @@
 """Fenced writes to PostgreSQL and SQLite, with psycopg 2 or 3, sqlite3, Django or SQLAlchemy.
 
-The database checks the writer's fencing token (fence), and rejects the write if a newer holder has already written.
-Prepare the database with `palisade sql` or `create_tables`, and then write inside `fenced`. Writers in all languages
-can share one database.
+Prepare the database with `palisade sql` or `create_tables`. On PostgreSQL, then take your locks with `fence_at`, which
+passes the fencing token (fence) for you. `fenced` and `admit` pass a fence explicitly, as SQLite requires. Writers in
+all languages can share one database.
 """
 
 from __future__ import annotations
@@ -52,6 +52,8 @@ _RECORD = """INSERT INTO palisade_operation (resource, id, epoch) VALUES (%s, %s
 ON CONFLICT (resource, id) DO NOTHING"""
 
 _HAS_TABLES = "SELECT to_regclass('palisade_floor') IS NOT NULL AND to_regclass('palisade_operation') IS NOT NULL"
+_HAS_LOST_FLOORS = """SELECT to_regclass('palisade_floor') IS NULL
+    AND EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regproc('palisade_refuse'))"""
 _IS_MIGRATED = """EXISTS (
     SELECT FROM pg_trigger WHERE tgrelid = to_regclass('palisade_floor') AND tgname = 'palisade_written')"""
 # A role that may only write the table keeps doing so.
@@ -63,7 +65,8 @@ def create_tables(connection: Any) -> None:
     """Prepares the database for `fenced`, and commits. On PostgreSQL, this applies `palisade sql postgres`.
 
     If the tables exist, the call changes nothing and needs no permission. To migrate the tables of an earlier release,
-    apply `palisade sql postgres` yourself. Each tenant's schema can have its own tables.
+    apply `palisade sql postgres` yourself, because `fence_at` needs that.
+    Each tenant's schema can have its own tables.
     """
     with _connected(connection) as db, db.transaction(lambda: None):
         if db.is_sqlite:
@@ -73,6 +76,8 @@ def create_tables(connection: Any) -> None:
         db.run("SELECT pg_advisory_xact_lock(hashtext('palisade_floor'))")
         # The migration adds timeouts, which a deployed program may not expect.
         if not db.run(_HAS_TABLES):
+            if db.run(_HAS_LOST_FLOORS):
+                log(WARNING, "palisade_floor was dropped, so the protected tables accept replaced holders again")
             _install(db)
         if db.run("SELECT count(*) FROM pg_tables WHERE tablename = 'palisade_floor'") > 1:
             log(

@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+import textwrap
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -56,8 +57,8 @@ def shell(script, cwd=None, check=True, **variables):
 
 def snippet(page, words):
     """The first block of code on a page of the manual that has these words."""
-    blocks = re.findall(r"^```\S*\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.DOTALL | re.MULTILINE)
-    return next(block for block in blocks if words in block)
+    blocks = re.findall(r"^ *```\S*\n(.*?)^ *```", (ROOT / "docs" / page).read_text(), re.DOTALL | re.MULTILINE)
+    return next(textwrap.dedent(block) for block in blocks if words in block)
 
 
 def migration(*arguments):
@@ -179,6 +180,8 @@ class Mysql(Server):
             server = find(f"{STORES}/mysqld")
             self.prepare(server, *common, "--initialize-insecure")
             self.command = [server, *common, *own, "--mysqlx=OFF"]
+        # A dump with GTIDs cannot be loaded into the same server.
+        self.dump = ["mariadb-dump"] if kind == "mariadb" else [f"{STORES}/mysqldump", "--set-gtid-purged=OFF"]
         self.client = f"{find('mariadb')} --no-defaults --socket={self.folder}/socket --user=root"
 
     def connect(self, **options):

@@ -1,15 +1,19 @@
 """The migration for MySQL and MariaDB, on both."""
 
+import json
 import sys
+from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 
-from servers import Mysql, shell, snippet
+from servers import Mysql, find, migration, shell, snippet
 
 pymysql = pytest.importorskip("pymysql")
 PAGE = "fencing/mysql.md"
 WRITE = "UPDATE report SET body = 'new'"
+OF_014 = Path(__file__).with_name("released-0.1.4-mysql.sql")
+A, B = "a" * 16, "b" * 16
 
 
 @pytest.fixture(scope="module", params=["mariadb", "mysql"])
@@ -24,8 +28,8 @@ class Shop:
         self.name = server.create(snippet("fencing/postgres.md", "CREATE TABLE").replace("text", "varchar(20)"))
         self.client = f"{server.client} {self.name}"
 
-    def protect(self, options="", key="k", check=True):
-        return shell(f'palisade sql mysql --table report --key "$KEY" {options} | {self.client}', check=check, KEY=key)
+    def protect(self, options="", key="k", check=True, table="report"):
+        return shell(f'palisade sql mysql --table {table} --key "$KEY" {options} | {self.client}', check=check, KEY=key)
 
     def cursor(self, *statements, **options):
         cursor = self.stack.enter_context(self.server.connect(database=self.name, autocommit=True, **options)).cursor()
@@ -45,11 +49,11 @@ def refused(words):
 
 def test_the_page_writes_as_an_ordinary_account_and_leaves_no_fence_behind(shop, cluster):
     shell(snippet(PAGE, "palisade sql").replace("mysql shop", shop.client) * 2)
-    grants = ("SELECT, UPDATE ON report", "EXECUTE ON PROCEDURE palisade_admit")
+    grants = ("SELECT, UPDATE ON report", "EXECUTE ON PROCEDURE palisade_take_over")
     shop.cursor("CREATE USER app@localhost", *(f"GRANT {what} TO app@localhost" for what in grants))
-    program = f"""import palisade, pymysql
+    program = f"""import os, palisade, pymysql
 db = pymysql.connect(unix_socket="{shop.server.folder}/socket", user="app", database="{shop.name}")
-{snippet(PAGE, "CALL") * 2}print("written", flush=True)
+{snippet(PAGE, "db.commit") * 2}print("written", flush=True)
 db.cursor().execute("UPDATE report SET body = 'unfenced'")"""
     output = shell(f'{sys.executable} -c "$PROGRAM"', check=False, PROGRAM=program, **cluster.variables)
     assert output.startswith("written") and "a fence of the lock db/report" in output
@@ -122,3 +126,153 @@ def test_a_rollout_lists_unfenced_writers_and_a_failed_migration_keeps_the_prote
         shop.cursor("INSERT INTO report (name) VALUES ('weekly')")
     shop.cursor("DROP TABLE report", "CREATE TABLE report (n int) ENGINE = MyISAM")
     assert "only an InnoDB" in shop.protect(check=False)
+
+
+def holding(*fences):
+    """The statements of a holder that has these fences."""
+    return [
+        *(f"CALL palisade_take_over('{it}')" for it in fences),
+        "SET @palisade_fence = '{}'".format("\n".join(fences)),
+    ]
+
+
+def test_a_takeover_is_committed_and_leaves_nothing_on_its_connection(shop):
+    shop.protect()
+    old, new = shop.cursor(*holding("k@1/1"), WRITE), shop.cursor("SET autocommit = 0", "SET @palisade_fence = 'k@2/2'")
+    for statement in (f"CALL palisade_take_over('k@2/2 {A}')", "ROLLBACK"):
+        new.execute(statement)
+    for statement in (WRITE, f"CALL palisade_take_over('k@1/1 {A}')"):
+        with refused("superseded"):
+            old.execute(statement)
+    for cursor in (old, new):
+        cursor.execute("SELECT @palisade_fence, @palisade_cluster FROM report")
+        assert cursor.fetchone() == (None, None)
+    with refused("before the transaction begins"):
+        new.execute("CALL palisade_take_over('k@3/3')")
+    shop.cursor(*holding("k@2/2"), WRITE)
+
+
+def test_one_statement_writes_under_several_fences(shop):
+    shop.protect("--column name", "a b/%s")
+    both = shop.cursor(*holding("a b/daily@1/1@1/1", "a b/daily@2/2", "a b/weekly@1/1"))
+    both.execute("UPDATE report SET name = 'weekly'")
+    with refused("fence of the lock a b/yearly"):
+        both.execute("UPDATE report SET name = 'yearly'")
+    shop.cursor(*holding("a b/daily@3/3"))
+    with refused("daily@2/2 is superseded"):
+        both.execute("UPDATE report SET name = 'daily'")
+    both.execute(WRITE)
+
+
+@pytest.mark.parametrize("before", ["true", f"cat {OF_014}"], ids=["new", "0.1.4"])
+def test_a_strict_database_refuses_another_cluster_until_it_is_adopted(shop, before):
+    shell(f"{before} | {shop.client}")
+    shop.protect("--strict")
+    restored = 1_800_000_000 << 20
+    cursor = shop.cursor("CALL palisade_take_over('k@4/4')")
+    for same in (A.upper(), f"{'c' * 32}-{A}", "c" * 32, ""):
+        cursor.execute("CALL palisade_take_over(%s)", [f"k@5/5 {same}"])
+    for fence in ("k@1/1", "k@5/5", "k@6/6", "new@1/1"):
+        with refused(rf"another cluster.*palisade_adopt\('{B}'\)"):
+            cursor.execute("CALL palisade_take_over(%s)", [f"{fence} {B}"])
+    for procedure in ("take_over", "admit"):
+        with refused("another cluster"):
+            cursor.execute(f"CALL palisade_{procedure}('k@{restored}/{restored}')")
+    for statement in ("CALL palisade_take_over('k@6/6 prod')", "CALL palisade_adopt('CLUSTER_ID')"):
+        with refused("invalid cluster ID"):
+            cursor.execute(statement)
+    old = shop.cursor("CALL palisade_admit('k@6/6')", WRITE)
+    shop.cursor(f"CALL palisade_adopt('{B}')", f"CALL palisade_take_over('k@1/1 {B}')", *holding("k@1/1"), WRITE)
+    with refused("fence of the lock"):
+        old.execute(WRITE)
+    with refused("another cluster"):
+        old.execute(f"CALL palisade_take_over('k@7/7 {A}')")
+    shop.cursor(
+        "DROP TRIGGER palisade_strict", "DROP PROCEDURE palisade_adopt", f"CALL palisade_take_over('k@7/7 {A}')"
+    )
+
+
+def test_dropped_floors_of_a_strict_database_are_not_created_again(shop):
+    shop.protect("--strict")
+    old = shop.cursor(*holding("k@1/1"), "DROP TABLE palisade_floor, palisade_cluster, palisade_warning")
+    assert "palisade_floor was dropped" in shop.protect(check=False)
+    with refused("palisade_floor"):
+        old.execute(WRITE)
+    shop.cursor("DROP PROCEDURE palisade_adopt")
+    shop.protect("--strict")
+    shop.cursor(*holding("k@2/2"), WRITE)
+
+
+def test_only_the_listed_operations_need_a_fence(shop):
+    shop.protect()
+    shop.protect("--operations update,delete")
+    cursor = shop.cursor("INSERT INTO report VALUES ('weekly', '')")
+    for statement in (WRITE, "DELETE FROM report", "REPLACE INTO report VALUES ('daily', '')"):
+        with refused("fence of the lock"):
+            cursor.execute(statement)
+
+
+def test_only_the_account_of_the_migration_can_backfill(shop):
+    shop.protect()
+    shop.cursor("CREATE USER IF NOT EXISTS filler@localhost", "GRANT UPDATE ON report TO filler@localhost")
+    for value in (1, "'ON'"):
+        shop.cursor(f"SET @palisade_unfenced = {value}", WRITE)
+    for value, user in ((1, "filler"), (0, "root")):
+        with refused("fence of the lock"):
+            shop.cursor(f"SET @palisade_unfenced = {value}", WRITE, user=user)
+
+
+def test_renames_never_leave_old_triggers_and_never_take_another_tables(shop):
+    shop.protect("--column name", "%s")
+    shop.cursor("ALTER TABLE report RENAME COLUMN name TO title")
+    shop.protect("--column title", "%s")
+    shop.cursor(*holding("daily@1/1"), WRITE, "RENAME TABLE report TO summary", "CREATE TABLE report (body text)")
+    assert "summary was renamed; first drop it, or protect it with --renamed-from report" in shop.protect(check=False)
+    assert "add --renamed-from report" in shop.protect(check=False, table="summary")
+    for _ in range(2):
+        shop.protect("--renamed-from report", table="summary")
+    shop.protect()
+    shop.cursor(*holding("k@1/1"), "UPDATE summary SET body = ''")
+    assert "was renamed" in shop.protect("--renamed-from report", check=False, table="summary")
+    for statement in ("DELETE FROM summary", "INSERT INTO report VALUES ('')"):
+        with refused("fence of the lock k"):
+            shop.cursor(statement)
+
+
+@pytest.mark.parametrize("options", ["", "--routines"])
+def test_a_dump_keeps_the_floors_and_the_cluster(shop, stack, options):
+    shop.protect("--strict --column name", "%s")
+    shop.cursor(f"CALL palisade_take_over('daily@2/2 {A}')")
+    copy = Shop(shop.server, stack)
+    dump = shop.client.replace(find("mariadb"), find(shop.server.dump[0]))
+    shell(f"{dump} {' '.join(shop.server.dump[1:])} {options} | {copy.client}")
+    if not options:
+        with refused("palisade_check does not exist"):
+            copy.cursor("SET @palisade_fence = 'daily@1/1'", WRITE)
+        copy.protect("--strict --column name", "%s")
+    with refused("superseded"):
+        copy.cursor("SET @palisade_fence = 'daily@1/1'", WRITE)
+    with refused("another cluster"):
+        copy.cursor(f"CALL palisade_take_over('daily@3/3 {B}')")
+    copy.cursor(*holding("daily@3/3"), WRITE)
+
+
+@pytest.mark.parametrize("order", ["old new", "new old", "old bare", "old bare lost"])
+def test_the_writers_and_triggers_of_the_last_release_meet_the_takeover(shop, order):
+    steps = {"old": f"cat {OF_014}", "new": "palisade sql mysql --table report --key k", "bare": "palisade sql mysql"}
+    steps["lost"] = "echo 'DROP PROCEDURE palisade_require;'; palisade sql mysql"
+    for step in order.split():
+        shell(f"({steps[step]}) | {shop.client}")
+    old, new = shop.cursor("CALL palisade_admit('k@1/1')", WRITE), shop.cursor(*holding("k@2/2"), WRITE)
+    with refused("superseded"):
+        old.execute(WRITE)
+    shop.cursor("CALL palisade_admit('k@3/3')", WRITE)
+    with refused("superseded"):
+        new.execute(WRITE)
+
+
+def test_a_driver_runs_the_list_of_statements(shop):
+    options = ["--table=report", "--key=a;//%s", "--column=name", "--strict", "--statements"]
+    shop.cursor(*json.loads(migration("mysql", *options)) * 2)
+    with refused("fence of the lock a;//daily"):
+        shop.cursor(WRITE)

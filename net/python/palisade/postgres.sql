@@ -34,7 +34,7 @@ BEGIN
     END IF;
     home := coalesce(home, current_schema(), 'public');
     SELECT tgrelid INTO common FROM pg_trigger t
-    WHERE tgname = 'palisade_strict' AND tgfoid = to_regproc(quote_ident(home) || '.palisade_check_floors')
+    WHERE tgname = 'palisade_strict' AND tgfoid = to_regproc(quote_ident(home) || '.palisade_refuse')
       AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = t.tgrelid AND tgname = 'palisade_needs_floors');
     IF FOUND THEN
         RAISE 'one of Palisade''s tables was dropped, and the strict table % needs it', common USING ERRCODE = 'PF409',
@@ -286,15 +286,14 @@ BEGIN
 END $$;
 
 -- DROP TABLE ... CASCADE removes the trigger palisade_needs_floors, so empty floors cannot replace the real ones.
-CREATE OR REPLACE FUNCTION @home.palisade_check_floors() RETURNS trigger
+CREATE OR REPLACE FUNCTION @home.palisade_check_floors(tab regclass) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = TG_RELID AND tgname = 'palisade_needs_floors') THEN
-        RAISE 'one of Palisade''s tables was dropped, and the strict table % needs it', TG_RELID::regclass
-            USING ERRCODE = 'PF409',
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = tab AND tgname = 'palisade_needs_floors') THEN
+        RAISE 'one of Palisade''s tables was dropped, and the strict table % needs it', tab USING ERRCODE = 'PF409',
             HINT = 'Restore it, or stop all writers. Then call palisade_unprotect, and protect the table again.';
     END IF;
-    RETURN NULL;
+    RETURN true;
 END $$;
 
 -- Lists the strict tables, each with a LIKE pattern for its keys. The pattern is the argument of a trigger, so it is
@@ -338,13 +337,13 @@ BEGIN
     END IF;
     LOOP
         SELECT id, epoch INTO ours FROM @home.palisade_cluster;
-        -- Without IDs to compare, a jump shows a restore: its epochs start at about a million for each second of the date.
+        -- Without two IDs, only a jump shows a restore. A restore's first epoch is the Unix time, times 2^20.
         IF coalesce(ours.id <> given, NEW.floor - ours.epoch > 1::bigint << 40) THEN
             RAISE 'the lock % comes from %, but this database belongs to %', NEW.key,
                 coalesce('the cluster ' || given, 'a restored cluster'), coalesce('the cluster ' || ours.id, 'another')
                 USING ERRCODE = 'PF409', HINT = format('Check the addresses of the cluster and the database. If the '
-                'cluster was restored or created again, stop the old one''s writers, and run SELECT palisade_adopt(%L).',
-                coalesce(given, 'CLUSTER_ID'));
+                'cluster was restored or created again, stop the old cluster''s writers, and run '
+                'SELECT palisade_adopt(%L).', coalesce(given, 'CLUSTER_ID'));
         END IF;
         EXIT WHEN ours.epoch IS NOT NULL AND (ours.id IS NOT NULL OR given IS NULL);
         INSERT INTO @home.palisade_cluster AS c VALUES (true, given, NEW.floor)
@@ -379,12 +378,13 @@ BEGIN
         CREATE OR REPLACE TRIGGER palisade_cluster BEFORE INSERT ON @home.palisade_floor FOR EACH ROW
         WHEN (current_setting('palisade.taking_over', true) <> '') EXECUTE FUNCTION @home.palisade_check_cluster();
     END IF;
+    -- Neither trigger ever fires. They name palisade_refuse, so that the palisade_unprotect of 0.1.4 drops them too.
     EXECUTE format($t$CREATE OR REPLACE TRIGGER palisade_strict BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s
-        EXECUTE FUNCTION @home.palisade_check_floors(%L)$t$, tab,
+        WHEN (NOT @home.palisade_check_floors(%1$L)) EXECUTE FUNCTION @home.palisade_refuse(%L)$t$, tab,
         replace(regexp_replace(key, E'[%_\\\\]', E'\\\\\\&', 'g'), E'\\%s', '%'));
-    -- This trigger never fires. It names Palisade's tables, so that DROP TABLE refuses to drop them.
+    -- DROP TABLE refuses to drop a table that this condition names.
     EXECUTE format($t$CREATE OR REPLACE TRIGGER palisade_needs_floors BEFORE TRUNCATE ON %s WHEN (%s)
-        EXECUTE FUNCTION @home.palisade_check_floors()$t$, tab,
+        EXECUTE FUNCTION @home.palisade_refuse()$t$, tab,
         (SELECT string_agg(format('%L::regclass IS NULL', $n$@home.palisade_$n$ || part), ' OR ')
          FROM unnest('{floor,operation,term,writer,cluster}'::text[]) part));
 END $$;
@@ -416,7 +416,8 @@ BEGIN
     ELSIF (mode IN ('strict', 'lenient', 'warn')) IS NOT TRUE THEN
         RAISE 'invalid mode %', quote_nullable(mode) USING ERRCODE = 'PF400', HINT = 'Choose strict, lenient or warn.';
     ELSIF warn AND was_strict THEN
-        RAISE 'the strict table % cannot only warn', tab USING ERRCODE = 'PF400', HINT = 'Call palisade_unprotect first.';
+        RAISE 'the strict table % cannot only warn', tab
+            USING ERRCODE = 'PF400', HINT = 'Call palisade_unprotect first.';
     ELSIF (chosen <> '{}' AND chosen <@ '{INSERT,UPDATE,DELETE}') IS NOT TRUE THEN
         RAISE 'invalid operations %', quote_nullable(operations)
             USING ERRCODE = 'PF400', HINT = 'List some of insert, update and delete. TRUNCATE counts as delete.';
@@ -434,8 +435,8 @@ BEGIN
     LOOP
         FOR side, events IN
             SELECT name, string_agg(event, ' OR ') FILTER (WHERE event = ANY (chosen))
-            FROM (VALUES ('truncate', 'DELETE'), ('old', 'UPDATE'), ('old', 'DELETE'), ('new', 'INSERT'), ('new', 'UPDATE'))
-                AS t (name, event)
+            FROM (VALUES ('truncate', 'DELETE'), ('old', 'UPDATE'), ('old', 'DELETE'),
+                         ('new', 'INSERT'), ('new', 'UPDATE')) AS t (name, event)
             -- A partition inherits the triggers for rows.
             WHERE name = 'truncate' OR NOT is_partition GROUP BY name
         LOOP
@@ -446,7 +447,8 @@ BEGIN
                 EXECUTE format(template, side, 'BEFORE TRUNCATE', part, 'STATEMENT',
                     CASE WHEN col IS NULL THEN quote_literal(key) ELSE 'NULL' END, key, '', warn);
             ELSE
-                EXECUTE format(template, side, 'AFTER ' || events, part, 'ROW', CASE WHEN col IS NULL THEN quote_literal(key)
+                EXECUTE format(template, side, 'AFTER ' || events, part, 'ROW',
+                    CASE WHEN col IS NULL THEN quote_literal(key)
                     ELSE format('replace(%L, %L, (%s) COLLATE "C")', key, '%s', format(as_text, side, col)) END,
                     key, coalesce(col, ''), warn);
             END IF;
@@ -468,7 +470,8 @@ END $$;
 CREATE OR REPLACE FUNCTION @home.palisade_protect(tab regclass, key text, col name = NULL, warn boolean = false)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    PERFORM @home.palisade_protect_table(tab, key, col, mode => CASE warn WHEN true THEN 'warn' WHEN false THEN 'lenient' END);
+    PERFORM @home.palisade_protect_table(tab, key, col,
+        mode => CASE warn WHEN true THEN 'warn' WHEN false THEN 'lenient' END);
 END $$;
 
 CREATE OR REPLACE FUNCTION @home.palisade_unprotect(tab regclass) RETURNS void
@@ -476,9 +479,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     own name;
 BEGIN
-    FOR own IN SELECT tgname FROM pg_trigger WHERE tgrelid = tab
-        AND tgfoid IN ($n$@home.palisade_refuse$n$::regproc, $n$@home.palisade_check_floors$n$::regproc)
-    LOOP
+    FOR own IN SELECT tgname FROM pg_trigger WHERE tgrelid = tab AND tgfoid = $n$@home.palisade_refuse$n$::regproc LOOP
         EXECUTE format('DROP TRIGGER %I ON %s', own, tab);
     END LOOP;
     PERFORM @home.palisade_unprotect(inhrelid) FROM pg_inherits WHERE inhparent = tab;
@@ -486,8 +487,8 @@ END $$;
 
 -- A role that may call palisade_admit needs no further grant.
 GRANT EXECUTE ON ROUTINE @home.palisade_has_admitted, @home.palisade_turn, @home.palisade_admit_all,
-    @home.palisade_take_over, @home.palisade_raise_floor, @home.palisade_cluster_id, @home.palisade_protect_table
-TO PUBLIC;
+    @home.palisade_take_over, @home.palisade_raise_floor, @home.palisade_cluster_id, @home.palisade_protect_table,
+    @home.palisade_check_floors TO PUBLIC;
 
 -- These steps run only once, so that a later run neither waits for writers nor takes a permission back.
 DO $$ BEGIN

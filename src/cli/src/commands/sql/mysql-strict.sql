@@ -10,10 +10,10 @@ checking: BEGIN
     DECLARE message text CHARACTER SET utf8mb4;
     SELECT max(id), max(epoch) INTO ours, first_epoch FROM palisade_cluster;
     LOOP
-        -- Without IDs to compare, a jump shows a restore: its epochs start at about a million for each second of the date.
+        -- Without two IDs, only a jump shows a restore. A restore's first epoch is the Unix time, times 2^20.
         IF coalesce(ours <> given, NEW.floor - first_epoch > 1 << 40) THEN
-            SET message = concat('this database belongs to another cluster; if that was replaced, CALL palisade_adopt(''',
-                coalesce(convert(given USING utf8mb4), 'CLUSTER_ID'), ''')');
+            SET message = concat('this database belongs to another cluster; if that was replaced, ',
+                'CALL palisade_adopt(''', coalesce(convert(given USING utf8mb4), 'CLUSTER_ID'), ''')');
             SIGNAL SQLSTATE 'PF409' SET MESSAGE_TEXT = message;
         ELSEIF first_epoch IS NOT NULL AND (ours IS NOT NULL OR given IS NULL) THEN
             LEAVE checking;

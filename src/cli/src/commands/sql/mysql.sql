@@ -64,7 +64,7 @@ checking: BEGIN
         SET message = right(concat(convert(fence USING utf8mb4), message), 128);
         SIGNAL SQLSTATE 'PF412' SET MESSAGE_TEXT = message;
     -- In a procedure, current_user is the account that has applied this migration.
-    ELSEIF @palisade_unfenced IN ('1', 'on')
+    ELSEIF lower(CAST(@palisade_unfenced AS char)) IN ('1', 'on')
            AND regexp_replace(user(), '@[^@]*$', '') = regexp_replace(current_user(), '@[^@]*$', '') THEN
         LEAVE checking;
     ELSEIF warn_for IS NULL THEN
@@ -177,8 +177,8 @@ END //
 CREATE PROCEDURE IF NOT EXISTS palisade_check_names(name blob, old_name blob)
 BEGIN
     DECLARE message text CHARACTER SET utf8mb4;
-    SELECT left(min(if(is_here, concat('this table was renamed; add --renamed-from ', named_for),
-                       concat(renamed, ' was renamed; first drop it, or protect it with --renamed-from ', named_for))), 128)
+    SELECT left(min(concat(if(is_here, 'this table was renamed; add',
+        concat(renamed, ' was renamed; first drop it, or protect it with')), ' --renamed-from ', named_for)), 128)
     INTO message FROM (
         SELECT convert(event_object_table USING utf8mb4) AS renamed,
             convert(substr(trigger_name, 12) USING utf8mb4) AS named_for,

@@ -9,7 +9,7 @@ import palisade
 import psycopg
 import pytest
 
-from servers import migration, shell, snippet
+from servers import ROOT, migration, shell, snippet
 
 RELEASED = Path(__file__).with_name("released.sql").read_text()
 PAGE = "fencing/postgres.md"
@@ -30,19 +30,21 @@ def write(connection, *fences, statement=WRITE):
         connection.execute(statement)
 
 
-def test_the_readme_protects_a_table_and_refuses_the_replaced_holder(empty, cluster):
-    program = snippet("../README.md", "palisade_protect")
-    said = shell(f'{sys.executable} -c "$PROGRAM"', check=False, PROGRAM=program, **empty.variables | cluster.variables)
-    assert program.split("# Raises ")[1].strip() in said.splitlines()[-1], said
-    assert empty.value("SELECT array_agg(body ORDER BY body) FROM fence_demo") == ["first", "second"]
+def test_the_readme_protects_a_table_and_its_example_refuses_the_replaced_holder(empty, cluster):
+    example, variables = ROOT / "net/python/examples/deposit.py", empty.variables | cluster.variables
+    for page in ("../README.md", "fencing/sqlalchemy.md"):
+        assert snippet(page, "fence_at") in example.read_text()
+    for _ in ("prepares the database", "finds it prepared"):
+        assert "the late write was refused: the fence books@" in shell(f"{sys.executable} {example}", **variables)
+        shell(snippet("../README.md", "palisade sql"), **variables)
+    assert empty.value("SELECT balance FROM account") == 200
     with refused("PF428"):
-        empty.execute("INSERT INTO fence_demo VALUES ('without a fence')")
+        empty.execute("UPDATE account SET balance = 0")
 
 
 def test_the_page_protects_a_table_and_shows_a_late_write(empty, cluster, tmp_path):
     variables = empty.variables | cluster.variables
     shell(snippet(PAGE, "palisade sql") + snippet("fencing/overview.md", "palisade sql"), **variables)
-    assert snippet("fencing/overview.md", "BEGIN") in snippet(PAGE, "getenv")
     (tmp_path / "write.sql").write_text(snippet(PAGE, "getenv"))
     assert "the fence db/report@1/1 is superseded" in shell(snippet(PAGE, "old="), tmp_path, False, **variables)
     (tmp_path / "write.sql").write_text(snippet(PAGE, "first_time"))
@@ -51,23 +53,23 @@ def test_the_page_protects_a_table_and_shows_a_late_write(empty, cluster, tmp_pa
     assert empty.value("SELECT body FROM report") == "new, extended"
 
 
-def test_the_overviews_proof_passes_only_with_a_check(empty, cluster):
+def test_the_overviews_proof_passes_only_with_a_check(empty):
     empty.execute(migration("postgres"))
     program = f"""
-import palisade, psycopg, pytest
+import contextvars, palisade.testing, psycopg, pytest
 db = psycopg.connect(autocommit=True)
 load = lambda: db.execute("SELECT body FROM report").fetchone()[0]
-def save(fence, body):
-    with palisade.fenced(db, fence):
+def save(body):
+    with palisade.lock("db/report", resource="postgres://db/report", fence_at=db):
         db.execute("UPDATE report SET body = %s", [body])
 {snippet("fencing/overview.md", "def test_")}
-test_a_late_write_is_refused()
-lock = palisade.lock("other", advisory=True).acquire()
-{snippet("fencing/overview.md", "remaining")}"""
-    run, variables = f'{sys.executable} -c "$PROGRAM"', empty.variables | cluster.variables
-    shell(run, PROGRAM=program, **variables)
-    unchecked = program.replace("palisade.fenced(db, fence)", "db.transaction()")
-    assert "DID NOT RAISE" in shell(run, check=False, PROGRAM=unchecked, **variables)
+with palisade.testing.Cluster() as cluster, cluster.as_default():
+    test_a_late_write_is_refused(cluster)
+    exec({snippet("fencing/overview.md", "fence_at") + snippet("fencing/overview.md", "remaining")!r})"""
+    run = f'{sys.executable} -c "$PROGRAM"'
+    shell(run, PROGRAM=program, **empty.variables)
+    assert "LockLost" in shell(run, check=False, PROGRAM=program.replace(", fence_at=db", ""), **empty.variables)
+    assert empty.value("SELECT body FROM report") == "late"
 
 
 def test_every_kind_of_write_needs_the_fence_in_its_own_transaction(db):
@@ -115,6 +117,8 @@ def test_each_row_needs_the_fence_of_its_own_key(db):
     db.execute("CREATE TABLE part PARTITION OF orders FOR VALUES WITH (MODULUS 1, REMAINDER 0)")
     db.execute(snippet(PAGE, "palisade_protect") * 2)
     one = db.connect()
+    for fence in ("order/7@5/5", "order/8@1/1", "order/@1/1"):
+        one.execute("CALL palisade_take_over(%s)", [fence])
     write(one, "order/7@5/5", statement="INSERT INTO orders VALUES (7)")
     for statement in ("INSERT INTO part VALUES (8)", "UPDATE orders SET id = 8"):
         with refused("PF428", "lock order/8,.*only order/7"):

@@ -16,8 +16,7 @@ app = Celery()
 @app.task(soft_time_limit=60, autoretry_for=(palisade.Busy, palisade.Unavailable, palisade.Superseded))
 def book(account: str, amount: int) -> None:
     with (
-        palisade.lock(f"account/{account}", resource=f"postgres://db/{account}", timeout=10) as lock,
-        psycopg.connect(os.environ["DATABASE_URL"]) as db,
-        palisade.fenced(db, lock.fence) as cursor,
+        psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db,
+        palisade.lock(f"account/{account}", resource=f"postgres://db/{account}", timeout=10, fence_at=db),
     ):
-        cursor.execute("INSERT INTO entries VALUES (%s, %s)", [account, amount])
+        db.execute("INSERT INTO entries VALUES (%s, %s)", [account, amount])

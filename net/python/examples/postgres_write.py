@@ -9,6 +9,6 @@ import palisade
 with psycopg.connect(sys.argv[1], autocommit=True) as db:
     palisade.sql.create_tables(db)
     db.execute("CREATE TABLE IF NOT EXISTS report (name text PRIMARY KEY, body text)")
-    db.execute("SELECT palisade_protect('report', 'db/report')")
-    with palisade.lock("db/report", resource="postgres://db/report") as lock, palisade.fenced(db, lock.fence) as cursor:
-        cursor.execute("INSERT INTO report VALUES (%s, 'new')", [f"written under {lock.fence}"])
+    db.execute("SELECT palisade_protect_table('report', 'db/report')")
+    with palisade.lock("db/report", resource="postgres://db/report", fence_at=db) as lock:
+        db.execute("INSERT INTO report VALUES (%s, 'new')", [f"written under {lock.fence}"])

@@ -1,4 +1,4 @@
-"""The APScheduler and Django recipes of docs/clients/schedulers.md, with the real packages."""
+"""The APScheduler recipe of docs/clients/schedulers.md, and `fenced` with Django on SQLite."""
 
 import os
 import tempfile
@@ -6,6 +6,21 @@ import unittest
 from pathlib import Path
 
 from .support import ROOT, WithCluster, need, snippet
+
+MODELS = """
+import palisade
+from django.db import connection, models
+
+class Invoice(models.Model):
+    text = models.TextField(default="")
+
+@palisade.locked("invoice/{number}", resource="django://invoice/{number}", timeout=10)
+def amend(number, line):
+    with palisade.fenced(connection, palisade.current_lock().fence):
+        invoice = Invoice.objects.get(pk=number)
+        invoice.text += line
+        invoice.save()
+"""
 
 
 class Recipes(WithCluster, unittest.TestCase):
@@ -40,7 +55,7 @@ class Recipes(WithCluster, unittest.TestCase):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         os.mkdir(f"{folder.name}/billing")
-        Path(folder.name, "billing/models.py").write_text(snippet("schedulers.md", "class Invoice"))
+        Path(folder.name, "billing/models.py").write_text(MODELS)
         source = """
             import os, django, palisade
             from concurrent.futures import ThreadPoolExecutor

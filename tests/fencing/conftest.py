@@ -1,3 +1,4 @@
+import json
 import os
 import shutil
 import subprocess
@@ -5,7 +6,13 @@ from contextlib import ExitStack
 
 import pytest
 
-from servers import ROOT, Cluster, Postgres, find, migration, snippet
+from servers import ROOT, Cluster, Postgres, find, migration, shell, snippet
+
+
+def cluster_id(cluster):
+    """The exit status and the further lines are about health, which does not matter here."""
+    said = shell("palisade status --json 2>/dev/null", check=False, **cluster.variables)
+    return json.loads(said.splitlines()[0])["cluster"]
 
 
 @pytest.fixture
@@ -48,12 +55,13 @@ def project(tmp_path_factory):
     (folder / "examples").symlink_to(examples)
     (folder / "package.json").write_text("{}")
     libraries = [*ROOT.glob("net/java/src/main/java/palisade/*.java"), *ROOT.glob("net/spring/src/main/**/*.java")]
+    sources = [*folder.glob("*.java"), *libraries]
     for program, *arguments in (
         ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund", "pg@8.13.1"],
         ["go", "mod", "edit", f"-replace=palisade.invalid/palisade={ROOT}/net/go"],
         ["go", "build", "-o", "go-worker"],
         ["mvn", "-B", "-q", "dependency:copy-dependencies", "-DoutputDirectory=jars"],
-        ["javac", "-parameters", "-proc:none", "-cp", "jars/*", "-d", "classes", "Worker.java", *libraries],
+        ["javac", "-parameters", "-proc:none", "-cp", "jars/*", "-d", "classes", *sources],
     ):
         subprocess.run([find(program), *arguments], cwd=folder, check=True)
     # Only the compiler needs these, and the one of Boot 4 does not start on Boot 3.

@@ -4,21 +4,28 @@ import sys
 
 import pytest
 
+from conftest import cluster_id
 from servers import migration, shell, snippet
 
 JAVA = "java -XX:TieredStopAtLevel=1 -cp 'classes:jars/*'"
-APPLICATION = """
+APPLICATION = """package guide;
+
+import jakarta.persistence.*;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
 import org.springframework.transaction.support.TransactionTemplate;
 import palisade.spring.*;
 
-@org.springframework.boot.autoconfigure.EnableAutoConfiguration
-@org.springframework.context.annotation.Import(Reports.class)
+@org.springframework.boot.autoconfigure.SpringBootApplication
 public class Main {
     public static void main(String[] args) {
         try (var context = org.springframework.boot.SpringApplication.run(Main.class, args)) {
-            context.getBean(Reports.class).publish("new");
+            var reports = context.getBean(Reports.class);
+            if (context.getEnvironment().containsProperty("transactional")) {
+                reports.transactions().executeWithoutResult(status -> reports.append("new"));
+            } else {
+                reports.append("new");
+            }
         }
     }
 }
@@ -28,21 +35,37 @@ GUIDES = {
     "java": f'echo "$CODE" >Publish.java; {JAVA} Publish.java "$JDBC_URL"',
     "rust": '[[ "$(cat guide.rs; echo .)" = *"$CODE." ]]; examples/fencing_guide',
     "spring": f"""echo "$APPLICATION$CODE" >Main.java; javac -proc:none -cp 'classes:jars/*' -d classes Main.java
-        {JAVA} Main "--spring.datasource.url=$JDBC_URL" """,
+        {JAVA} guide.Main "--spring.datasource.url=$JDBC_URL" """,
 }
+
+
+def prepare(guide, database, cluster):
+    """Returns the key of the guide's lock, and the variables for its script."""
+    key = "spring/lock/report" if guide == "spring" else "db/report"
+    database.execute("UPDATE report SET body = ''")
+    database.execute(migration("postgres", "--table=report", f"--key={key}", "--strict"))
+    variables = {"CODE": snippet(f"clients/{guide}.md", "palisade_take_over"), "APPLICATION": APPLICATION}
+    return key, variables | database.variables | cluster.variables
 
 
 @pytest.mark.parametrize("guide", GUIDES)
 def test_it_writes_until_it_is_superseded(guide, empty, cluster, project):
-    key = "spring/lock/report" if guide == "spring" else "db/report"
-    empty.execute(migration("postgres", "--table=report", f"--key={key}"))
-    variables = {"CODE": snippet(f"clients/{guide}.md", "palisade_admit"), "APPLICATION": APPLICATION}
-    variables |= empty.variables | cluster.variables
-    shell(GUIDES[guide], project, **variables)
+    key, variables = prepare(guide, empty, cluster)
+    shell(GUIDES[guide], project, **variables, PALISADE_CLUSTER_ID=cluster_id(cluster))
     assert empty.value("SELECT body FROM report") == "new"
+    assert empty.value("SELECT id FROM palisade_cluster") == cluster_id(cluster)
+    empty.execute(f"CALL palisade_take_over('{key}@9/9')")
     empty.execute(f"SELECT palisade_admit('{key}@9/9'); UPDATE report SET body = 'newer'")
+    # This run has no cluster ID, which is optional.
     assert "is superseded" in shell(GUIDES[guide], project, False, **variables)
     assert empty.value("SELECT body FROM report") == "newer"
+
+
+@pytest.mark.parametrize("option", ["--transactional", "--spring.datasource.hikari.auto-commit=false"])
+def test_springs_takeover_fails_without_autocommit(option, empty, cluster, project):
+    _, variables = prepare("spring", empty, cluster)
+    assert "cannot take over inside a transaction" in shell(GUIDES["spring"] + option, project, False, **variables)
+    assert empty.value("SELECT body FROM report") == ""
 
 
 def test_the_python_guides_watch_sees_a_key_and_its_change(cluster):

@@ -154,7 +154,7 @@ async function fencesPostgres(t, project) {
     const url = `http://127.0.0.1:${(await lineWith(service.stdout, "listening")).split(" ").at(-1)}`;
     await psql(readFileSync(join(ROOT, "net/python/palisade/postgres.sql"), "utf8"));
     await psql("CREATE TABLE report (name text, body text); INSERT INTO report VALUES ('daily', 'old')");
-    await psql("SELECT palisade_protect('report', 'db/report')");
+    await psql("SELECT palisade_protect_table('report', 'db/report', mode => 'strict')");
     const post = async (body) => (await globalThis.fetch(url, { method: "POST", body })).status;
     assert.deepEqual([await post("new"), await post("stale")], [200, 503]);
     assert.equal(await psql("SELECT body FROM report"), "new");

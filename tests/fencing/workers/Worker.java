@@ -15,12 +15,12 @@ final class Worker {
 
     private Worker() { }
 
-    private static String say(String line) {
+    static String say(String line) {
         System.out.println(line.replace('\n', ' '));
         return LINES.nextLine();
     }
 
-    private static Object run(Connection db, String sql, Object... values) throws SQLException {
+    static Object run(Connection db, String sql, Object... values) throws SQLException {
         try (var statement = db.prepareStatement(sql)) {
             for (int at = 0; at < values.length; at++) {
                 statement.setObject(at + 1, values[at]);
@@ -34,11 +34,14 @@ final class Worker {
         var keys = Stream.of(from, to).map(account -> "account/" + account).sorted().toList();
         try (var locks = client.lockAll(keys, LockOptions.resourceOf(key -> key).confined())) {
             Object[] fences = keys.stream().map(key -> locks.get(key).fence()).toArray();
-            run(db, "SELECT palisade_admit(?), palisade_admit(?)", fences);
+            db.setAutoCommit(true);
+            for (Object fence : fences) {
+                run(db, "CALL palisade_take_over(?, ?)", fence, System.getenv("PALISADE_CLUSTER_ID"));
+            }
             int payer = (int) run(db, "SELECT balance FROM account WHERE id = ?", from);
             int payee = (int) run(db, "SELECT balance FROM account WHERE id = ?", to);
-            db.commit();
             say("read");
+            db.setAutoCommit(false);
             run(db, "SELECT palisade_admit(?), palisade_admit(?)", fences);
             for (var change : List.of(List.of(payer - 1, from), List.of(payee + 1, to))) {
                 say("writing");
@@ -54,13 +57,14 @@ final class Worker {
         // Older versions of pgbouncer do not support named statements.
         try (var client = Client.builder().ttl(Duration.ofSeconds(2)).build();
                 var db = DriverManager.getConnection(System.getenv("JDBC_URL") + "&prepareThreshold=0")) {
-            db.setAutoCommit(false);
             while (true) {
                 String[] order = say("ready").split(" ");
                 try {
                     transfer(client, db, order[0], order[1], order[2]);
                 } catch (SQLException | PalisadeException error) {
-                    db.rollback();
+                    if (!db.getAutoCommit()) {
+                        db.rollback();
+                    }
                     say("failed " + error);
                 }
             }

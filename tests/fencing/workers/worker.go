@@ -53,12 +53,14 @@ func transfer(client *palisade.Client, db *sql.DB, id, from, to string) error {
 	defer locks.Unlock(ctx)
 	fences := []string{locks.ByKey[a].Fence, locks.ByKey[b].Fence}
 	slices.Sort(fences)
+	for _, fence := range fences {
+		if _, err := db.Exec("CALL palisade_take_over($1, $2)", fence, os.Getenv("PALISADE_CLUSTER_ID")); err != nil {
+			return err
+		}
+	}
 	var payer, payee int
-	err = fenced(db, fences, func(tx *sql.Tx) error {
-		query := "SELECT a.balance, b.balance FROM account a, account b WHERE a.id = $1 AND b.id = $2"
-		return tx.QueryRow(query, from, to).Scan(&payer, &payee)
-	})
-	if err != nil {
+	query := "SELECT a.balance, b.balance FROM account a, account b WHERE a.id = $1 AND b.id = $2"
+	if err := db.QueryRow(query, from, to).Scan(&payer, &payee); err != nil {
 		return err
 	}
 	say("read")

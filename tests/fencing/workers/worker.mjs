@@ -13,15 +13,12 @@ async function say(line) {
 }
 
 async function transfer(db, fences, id, accounts) {
-  const begin = async () => {
-    await db.query("BEGIN");
-    for (const fence of fences) await db.query("SELECT palisade_admit($1)", [fence]);
-  };
-  await begin();
+  const cluster = process.env.PALISADE_CLUSTER_ID;
+  for (const fence of fences) await db.query("CALL palisade_take_over($1, $2)", [fence, cluster]);
   const { rows } = await db.query("SELECT * FROM account WHERE id = ANY ($1)", [accounts]);
-  await db.query("COMMIT");
   await say("read");
-  await begin();
+  await db.query("BEGIN");
+  for (const fence of fences) await db.query("SELECT palisade_admit($1)", [fence]);
   for (const row of rows) {
     await say("writing");
     const balance = row.balance + (row.id === accounts[0] ? -1 : 1);

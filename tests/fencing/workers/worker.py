@@ -1,4 +1,4 @@
-"""The Python worker of the bank storm. `test_storm.py` describes its input and output."""
+"""The Python workers of the bank storm that use no ORM. `test_storm.py` describes their input and output."""
 
 import json
 import os
@@ -14,19 +14,20 @@ def say(line):
     return sys.stdin.readline()
 
 
-def transfer(db, name, accounts, admit, select=None):
+def transfer(db, name, accounts, before_reading, before_writing):
     keys = {account: f"account/{account}" for account in sorted(accounts)}
     with db, db.cursor() as cursor, client.lock_all({key: key for key in keys.values()}) as locks:
         fences, balances = {account: str(locks[key].fence) for account, key in keys.items()}, {}
         for fence in fences.values():
-            cursor.execute(admit, [fence])
+            before_reading(cursor, fence)
         for account, change in zip(accounts, (-1, 1)):
             cursor.execute("SELECT balance FROM account WHERE id = %s", [account])
             balances[account] = cursor.fetchone()[0] + change
         db.commit()
         say("read")
+        cursor.execute("BEGIN")
         for account, fence in fences.items():
-            cursor.execute(select or admit, [fence])
+            cursor.execute(before_writing, [fence])
             say("writing")
             cursor.execute("UPDATE account SET balance = %s WHERE id = %s", [balances[account], account])
         cursor.execute("INSERT INTO transfer VALUES (%s)", [name])
@@ -37,14 +38,29 @@ def transfer(db, name, accounts, admit, select=None):
 def postgres(name, *accounts):
     import psycopg
 
-    transfer(psycopg.connect(prepare_threshold=None), name, accounts, "SELECT palisade_admit(%s)")
+    def take_over(cursor, fence):
+        cursor.execute("CALL palisade_take_over(%s, %s)", [fence, os.environ.get("PALISADE_CLUSTER_ID")])
+
+    db = psycopg.connect(prepare_threshold=None, autocommit=True)
+    transfer(db, name, accounts, take_over, "SELECT palisade_admit(%s)")
 
 
-def mysql(name, *accounts):
+def released_postgres(name, *accounts):
+    """A program for 0.1.4 has no takeover, and passes the fence in its reading transaction too."""
+    import psycopg
+
+    db, admit = psycopg.connect(prepare_threshold=None), "SELECT palisade_admit(%s)"
+    transfer(db, name, accounts, lambda cursor, fence: cursor.execute(admit, [fence]), admit)
+
+
+def released_mysql(name, *accounts):
     import pymysql
 
+    def admit(cursor, fence):
+        cursor.execute("CALL palisade_admit(%s)", [fence])
+
     db = pymysql.connect(unix_socket=os.environ["SOCKET"], user="root", database=os.environ["DATABASE"])
-    transfer(db, name, accounts, "CALL palisade_admit(%s)", "SET @palisade_fence = %s")
+    transfer(db, name, accounts, admit, "SET @palisade_fence = %s")
 
 
 def s3(name, payer, payee):

@@ -4,8 +4,8 @@ use std::error::Error;
 use std::time::Duration;
 
 use palisade_client::{Client, ClientConfig};
+use tokio_postgres::NoTls;
 use tokio_postgres::types::Type;
-use tokio_postgres::{NoTls, Transaction};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -14,29 +14,27 @@ fn say(line: &str) -> Outcome<String> {
     Ok(std::io::stdin().lines().next().ok_or("the storm is over")??)
 }
 
-async fn begin<'a>(db: &'a mut tokio_postgres::Client, fences: &[String]) -> Outcome<Transaction<'a>> {
-    let tx = db.transaction().await?;
-    for fence in fences {
-        tx.query_typed("SELECT palisade_admit($1)", &[(fence, Type::TEXT)]).await?;
-    }
-    Ok(tx)
-}
-
 async fn transfer(client: &Client, id: &str, accounts: [&str; 2]) -> Outcome<()> {
     let (mut db, connection) = tokio_postgres::connect(&std::env::var("DATABASE_URL")?, NoTls).await?;
     tokio::spawn(connection);
     let keys = accounts.map(|account| format!("account/{account}"));
     let locks = client.lock_all_fenced(keys.iter().map(|key| (key.as_str(), key.as_str()))).acquire().await?;
     let fences: Vec<String> = locks.fences().map(ToString::to_string).collect();
-    let (tx, mut balances) = (begin(&mut db, &fences).await?, Vec::new());
+    let (cluster, mut balances) = (std::env::var("PALISADE_CLUSTER_ID").ok(), Vec::new());
+    for fence in &fences {
+        let take_over = "CALL palisade_take_over($1, $2)";
+        db.query_typed(take_over, &[(fence, Type::TEXT), (&cluster, Type::TEXT)]).await?;
+    }
     for (account, change) in accounts.into_iter().zip([-1, 1]) {
         let rows =
-            tx.query_typed("SELECT balance FROM account WHERE id = $1", &[(&account, Type::TEXT)]).await?;
+            db.query_typed("SELECT balance FROM account WHERE id = $1", &[(&account, Type::TEXT)]).await?;
         balances.push((account, rows[0].get::<_, i32>(0) + change));
     }
-    tx.commit().await?;
     say("read")?;
-    let tx = begin(&mut db, &fences).await?;
+    let tx = db.transaction().await?;
+    for fence in &fences {
+        tx.query_typed("SELECT palisade_admit($1)", &[(fence, Type::TEXT)]).await?;
+    }
     for (account, balance) in balances {
         say("writing")?;
         let update = "UPDATE account SET balance = $1 WHERE id = $2";

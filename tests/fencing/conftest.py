@@ -1,4 +1,3 @@
-import json
 import os
 import shutil
 import subprocess
@@ -6,13 +5,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from servers import ROOT, Cluster, Postgres, find, migration, shell, snippet
+from servers import ROOT, Cluster, Postgres, find, migration, snippet
 
-
-def cluster_id(cluster):
-    """The exit status and the further lines are about health, which does not matter here."""
-    said = shell("palisade status --json 2>/dev/null", check=False, **cluster.variables)
-    return json.loads(said.splitlines()[0])["cluster"]
+pytest_plugins = ["shops"]
 
 
 @pytest.fixture

@@ -2,8 +2,8 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from contextvars import copy_context
+from contextlib import contextmanager, nullcontext
+from contextvars import Context, copy_context
 from unittest import skipUnless
 
 import palisade.django
@@ -57,6 +57,15 @@ class Scenes:
         with self.assertRaisesRegex(RuntimeError, "non_atomic_requests"), transaction.atomic():
             amend(7, "a")
         amend(7, "a")
+
+    def test_a_retry_never_reports_the_earlier_refusal(self):
+        with self.assertRaises(palisade.Superseded), lock_invoice(7) as held:
+            held.release()
+            Context().run(amend, 7, "a")
+            self.invoice.save()
+        # As after any database error, the transaction of a TestCase is broken.
+        with self.assertRaises(transaction.TransactionManagementError) if isinstance(self, TestCase) else nullcontext():
+            amend(7, "a")
 
     def test_unfenced_ends_with_its_block(self):
         with palisade.django.unfenced():

@@ -2,6 +2,7 @@
 
 import glob
 import itertools
+import json
 import os
 import re
 import shutil
@@ -249,3 +250,8 @@ class Cluster:
             "PALISADE_URL": ",".join(f"http://{node.host}:{PORT + 1}" for node in self.nodes),
         }
         shell(f"palisade --timeout {PATIENCE}s ls", **self.variables)
+
+    def id(self):
+        """The exit status and the further lines are about health, which does not matter here."""
+        said = shell("palisade status --json 2>/dev/null", check=False, **self.variables)
+        return json.loads(said.splitlines()[0])["cluster"]

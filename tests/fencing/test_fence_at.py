@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import multiprocessing
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +20,6 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 from sqlalchemy.orm import Session, declarative_base, scoped_session, sessionmaker
 
 from servers import NAMES, PALISADE, PATIENCE, until
-from shops import server, shop  # noqa: F401
 
 ADD, BALANCE = "UPDATE account SET n = n + 10 WHERE id = 1", "SELECT n FROM account WHERE id = 1"
 # Above every epoch of these tests.
@@ -52,7 +52,7 @@ def lock(client):
 
 
 @pytest.fixture
-def bank(shop):  # noqa: F811
+def bank(shop):
     shop.run("CREATE TABLE account (id int PRIMARY KEY, n int)")
     shop.run("INSERT INTO account VALUES (1, 0)")
     shop.protect("--table=account --key=k --strict")
@@ -225,6 +225,55 @@ def test_a_session_forgets_its_objects_and_has_the_fence_on_any_thread(bank, eng
     assert bank.run(BALANCE) == 12
 
 
+def test_a_reentered_lock_also_expires_a_session_but_keeps_its_changes(bank, engine, lock):
+    with Session(engine, expire_on_commit=False) as session:
+        account = session.get(Account, 1)
+        session.commit()
+        with lock(engine):
+            add(engine, 100)
+        with lock(engine, reentrant=True):
+            for _ in range(2):
+                with lock(session, reentrant=True):
+                    account.n += 1
+            session.commit()
+    assert bank.run(BALANCE) == 102
+
+
+@on_postgres
+def test_a_forked_child_has_no_fence(bank, engine, lock):
+    def child():
+        engine.dispose(close=False)
+        with unfenced():
+            add(engine)
+
+    with lock(engine):
+        (process := multiprocessing.get_context("fork").Process(target=child)).start()
+        process.join()
+    assert (process.exitcode, bank.run(BALANCE)) == (0, 0)
+
+
+@on_postgres
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
+def test_a_listener_of_the_pool_may_run_a_statement(bank, engine_of, lock, driver):
+    engine = engine_of(driver)
+    sa.event.listen(engine, "checkout", lambda connection, *_: connection.cursor().execute("SET TIME ZONE 'UTC'"))
+    with lock(engine):
+        add(engine)
+
+
+@on_postgres
+def test_autocommit_keeps_the_callers_own_transactions_and_pipelines(bank, lock):
+    with lock(db := bank.db.connect()):
+        db.execute(f"BEGIN; {ADD}")
+        db.execute("ROLLBACK")
+        with pytest.raises(psycopg.IntegrityError), db.pipeline():
+            db.execute(ADD)
+            db.execute("INSERT INTO account VALUES (1, 0)")
+        with db.pipeline():
+            db.execute(ADD)
+    assert bank.run(BALANCE) == 10
+
+
 def test_elections_jobs_sets_pools_and_decorators(bank, engine, client):
     def work(*_):
         add(engine)
@@ -298,7 +347,7 @@ def test_a_lock_that_is_lost_during_the_takeover_runs_nothing(bank, engine, lock
 
 
 def test_a_candidate_outlasts_an_outage_of_its_database(bank, engine_of, client):
-    engine, failures = engine_of(), [ConnectionRefusedError()] * 2
+    engine, failures = engine_of(), [ConnectionRefusedError(), sa.exc.TimeoutError()]
 
     @sa.event.listens_for(engine, "do_connect")
     def connect(*_):
@@ -314,6 +363,8 @@ def test_wrong_objects_are_refused_before_the_lock_is_taken(lock, client):
     for at, words in (("postgresql://", "cannot use a str"), (async_sessionmaker(), "palisade.aio")):
         with pytest.raises(TypeError, match=words):
             lock(at)
+    with pytest.raises(TypeError, match="no default engine"):
+        lock(Session()).acquire()
     with pytest.raises(TypeError, match=r"palisade.fenced"):
         client.once("sqlite", slot="1", fence_at=sa.create_engine("sqlite://")).run(pytest.fail)
     assert not client.runs("sqlite")
@@ -412,7 +463,7 @@ def test_threads_that_share_a_connection_neither_lend_nor_undo(bank, lock):
 
 
 @on_postgres
-def test_a_database_of_the_last_release_needs_the_migration(shop, lock):  # noqa: F811
+def test_a_database_of_the_last_release_needs_the_migration(shop, lock):
     shop.run(Path(__file__).with_name("released-0.1.4.sql").read_text())
     with pytest.raises(palisade.Error, match=r"not prepared.*upgrade"), lock(shop.db.connect()):
         pass
@@ -506,5 +557,23 @@ def test_a_cancelled_takeover_frees_even_a_lock_with_quarantine(bank, engine, no
                 assert waiting.cancelled()
         finally:
             old.execute("ROLLBACK")
+
+    run_async(node, scene)
+
+
+@on_postgres
+def test_a_cancelled_takeover_returns_the_callers_connection_as_it_was(bank, engine, node, lock):
+    old = bank.db.connect()
+    with lock(old):
+        old.execute("BEGIN")
+        old.execute(ADD)
+
+    async def scene(_, lock):
+        with engine.connect() as connection:
+            waiting = asyncio.create_task(lock(connection).acquire())
+            await asyncio.to_thread(until, lambda: bank.run("SELECT count(*) FROM pg_locks WHERE NOT granted"))
+            waiting.cancel()
+            await asyncio.wait([waiting])
+            assert not connection.connection.dbapi_connection.autocommit and not connection.in_transaction()
 
     run_async(node, scene)

@@ -4,7 +4,6 @@ import sys
 
 import pytest
 
-from conftest import cluster_id
 from servers import migration, shell, snippet
 
 JAVA = "java -XX:TieredStopAtLevel=1 -cp 'classes:jars/*'"
@@ -51,9 +50,9 @@ def prepare(guide, database, cluster):
 @pytest.mark.parametrize("guide", GUIDES)
 def test_it_writes_until_it_is_superseded(guide, empty, cluster, project):
     key, variables = prepare(guide, empty, cluster)
-    shell(GUIDES[guide], project, **variables, PALISADE_CLUSTER_ID=cluster_id(cluster))
+    shell(GUIDES[guide], project, **variables, PALISADE_CLUSTER_ID=cluster.id())
     assert empty.value("SELECT body FROM report") == "new"
-    assert empty.value("SELECT id FROM palisade_cluster") == cluster_id(cluster)
+    assert empty.value("SELECT id FROM palisade_cluster") == cluster.id()
     empty.execute(f"CALL palisade_take_over('{key}@9/9')")
     empty.execute(f"SELECT palisade_admit('{key}@9/9'); UPDATE report SET body = 'newer'")
     # This run has no cluster ID, which is optional.

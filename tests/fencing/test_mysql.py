@@ -192,6 +192,28 @@ def test_a_strict_database_refuses_another_cluster_until_it_is_adopted(shop, bef
     )
 
 
+def test_a_drill_cannot_claim_a_database_that_has_just_become_strict(shop):
+    shop.protect()
+    shop.cursor("CALL palisade_admit('k@5/5')")
+    shop.protect("--strict")
+    with refused("another cluster"):
+        shop.cursor(f"CALL palisade_take_over('k@{2**50}/{2**50} {B}')")
+    shop.cursor(f"CALL palisade_take_over('k@6/6 {A}')")
+
+
+def test_each_takeover_can_have_a_new_connection(shop):
+    """The server reuses a trigger that it has parsed for an earlier connection."""
+    shop.protect("--strict --column name", "%s")
+    for epoch in range(1, 100):
+        with shop.server.connect(database=shop.name, autocommit=True) as db:
+            for statement in (
+                f"CALL palisade_take_over('daily@{epoch}/{epoch} {A}')",
+                *holding(f"daily@{epoch}/{epoch}"),
+                WRITE,
+            ):
+                db.cursor().execute(statement)
+
+
 def test_dropped_floors_of_a_strict_database_are_not_created_again(shop):
     shop.protect("--strict")
     old = shop.cursor(*holding("k@1/1"), "DROP TABLE palisade_floor, palisade_cluster, palisade_warning")

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from servers import shell, snippet
-from shops import server, shop  # noqa: F401
 
 DJANGO, ALCHEMY = "fencing/django.md", "fencing/sqlalchemy.md"
 PATH = f"PATH={Path(sys.executable).parent}:$PATH;"
@@ -20,7 +19,7 @@ def write(folder, files):
         (folder / name).write_text(text)
 
 
-def test_django_migrates_and_its_tests_fail_where_production_would(shop, tmp_path):  # noqa: F811
+def test_django_migrates_and_its_tests_fail_where_production_would(shop, tmp_path):
     def run(script, **how):
         return shell(PATH + script.replace("sql postgres", f"sql {shop.kind}"), tmp_path, **shop.variables, **how)
 
@@ -31,11 +30,16 @@ def test_django_migrates_and_its_tests_fail_where_production_would(shop, tmp_pat
         print("DATABASES =", {"default": shop.django}, file=settings)
     write(tmp_path, {"billing/models.py": snippet(DJANGO, "class Invoice("), "config/urls.py": "urlpatterns = []"})
     run(snippet(DJANGO, "makemigrations"))
-    backfill = f"""from django.db import migrations
+    backfill = f"""from django.db import migrations, models
 {snippet(DJANGO, "def backfill")}
 class Migration(migrations.Migration):
     dependencies = [("billing", "0002_protect_invoice")]
-    operations = [migrations.RunSQL("INSERT INTO billing_invoice VALUES (7, '')"), migrations.RunPython(backfill)]"""
+    operations = [
+        migrations.AlterField("invoice", "text", models.TextField(null=True)),
+        migrations.RunSQL("INSERT INTO billing_invoice VALUES (7, NULL)"),
+        migrations.AlterField("invoice", "text", models.TextField(default="")),
+        migrations.RunPython(backfill),
+    ]"""
     fixture = [{"model": "billing.invoice", "pk": 7, "fields": {"text": ""}}]
     files = {
         "migrations/0002_protect_invoice.py": snippet(DJANGO, "RunSQL"),
@@ -48,14 +52,14 @@ class Migration(migrations.Migration):
     shutil.copy(Path(__file__).with_name("django_scenes.py"), tmp_path / "billing/test_scenes.py")
     run("python manage.py migrate")
     assert shop.run("SELECT text FROM billing_invoice") == "empty"
-    assert "Ran 18 tests" in run("python manage.py test --noinput")
+    assert "Ran 20 tests" in run("python manage.py test --noinput")
     # MySQL has no trigger for the TRUNCATE of `flush`.
     for command in ["loaddata invoice", *["flush --noinput"] * (shop.kind == "postgres")]:
         assert "a fence of the lock" in run(f"python manage.py {command} --traceback", check=False)
 
 
 @pytest.mark.parametrize("has_filter", [True, False])
-def test_alembic_applies_the_migration_and_never_resets_the_floors(shop, tmp_path, has_filter):  # noqa: F811
+def test_alembic_applies_the_migration_and_never_resets_the_floors(shop, tmp_path, has_filter):
     def run(script, **how):
         return shell(PATH + script.replace("sql postgres", f"sql {shop.kind}"), tmp_path, **how)
 

@@ -18,7 +18,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from conftest import cluster_id
 from servers import PATIENCE, ROOT, Cluster, Database, Gate, Minio, Mysql, Pgbouncer, environment, migration, shell
 
 # Each balance moves in one direction, so lost updates cannot cancel each other out.
@@ -68,7 +67,7 @@ class Storm:
         # The end of one thread's pause would also end the other thread's pause.
         self.pauses = threading.Semaphore(1 if second_thread else 2)
         cluster, rng, workers = Cluster(stack, 3), random.Random(self.seed), []
-        variables = variables | cluster.variables | {"PALISADE_CLUSTER_ID": cluster_id(cluster)}
+        variables = variables | cluster.variables | {"PALISADE_CLUSTER_ID": cluster.id()}
         how = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1, "cwd": cwd}
         for command in commands:
             ours, theirs = socket.socketpair()

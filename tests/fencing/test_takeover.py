@@ -135,6 +135,25 @@ def test_a_cascade_stops_all_writes_until_the_owner_protects_the_table_again(str
     write(strict.connect(), "k@3/3")
 
 
+def test_a_strict_table_refuses_all_writes_when_its_keys_column_is_dropped(empty):
+    empty.execute(migration("postgres", "--table=report", "--key=%s", "--column=name", "--strict"))
+    empty.execute("ALTER TABLE report DROP name CASCADE")
+    with refused("PF409", "column of its key"):
+        empty.execute(WRITE)
+    empty.execute("SELECT palisade_protect_table('report', 'k')")
+    take_over(empty, "k@1/1")
+    write(empty.connect(), "k@1/1")
+
+
+def test_a_drill_cannot_claim_a_database_that_has_just_become_strict(db):
+    take_over(db, "k@5/5", A)
+    take_over(db, "of a lenient database@1/1", B)
+    db.execute("SELECT palisade_protect_table('report', 'k')")
+    with refused("PF409"):
+        take_over(db, f"k@{RESTORED}/{RESTORED}", B)
+    take_over(db, "k@6/6", A)
+
+
 def test_floors_of_a_lenient_table_are_not_created_again_silently(db, caplog):
     one, notices = db.connect(), []
     one.add_notice_handler(lambda notice: notices.append(notice.message_primary))
@@ -148,8 +167,8 @@ def test_floors_of_a_lenient_table_are_not_created_again_silently(db, caplog):
 def test_another_cluster_is_refused_until_it_is_adopted(strict):
     one, adopted = strict.connect(), "44ffb3c7556fd973"
     take_over(one, "k@5/5", A)
-    take_over(one, "lenient@7/7", adopted)
-    for fence in ("k@1/1", "k@5/5", "k@6/6"):
+    take_over(one, "lenient@7/7", A)
+    for fence in ("k@1/1", "k@5/5", "k@6/6", "lenient@8/8"):
         with refused("PF409", rf"belongs to the cluster {A}(?s:.*)palisade_adopt\('{adopted}'\)"):
             take_over(one, fence, adopted)
     write(one, "k@5/5")
@@ -249,11 +268,11 @@ def test_the_floors_and_writers_of_a_release_meet_the_takeover(empty, release):
 
 
 def test_the_list_of_statements_is_the_same_migration(empty):
-    for statement in json.loads(migration("postgres", "--table=report", "--key=k", "--strict", "--statements")):
+    for statement in json.loads(migration("postgres", "--table=report", "--key=k?1", "--strict", "--statements")):
         # Knex would take a question mark for a parameter.
         assert "?" not in statement
         empty.execute(statement, prepare=True)
-    with refused("PF428"):
+    with refused("PF428", r"lock k\?1,"):
         empty.execute(WRITE)
     one, two = sqlite3.connect(":memory:"), sqlite3.connect(":memory:")
     one.executescript(migration("sqlite"))

@@ -1,7 +1,7 @@
 """Support for Django's tests and data migrations. Add `"palisade.django"` to `INSTALLED_APPS`.
 
 While tests run, Django can then load fixtures into protected tables and empty those tables, and a fence ends with its
-transaction even under `TestCase`. Outside tests, the app changes nothing.
+transaction even under `TestCase`. Outside tests, the app only lets `AlterField` fill in a default.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from django.core.management.commands.loaddata import Command as LoadData
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.creation import BaseDatabaseCreation
 from django.db.backends.base.operations import BaseDatabaseOperations
+from django.db.backends.base.schema import BaseDatabaseSchemaEditor
 
 from ._fence_at.for_django import wrap, wrap_new_connections
 
@@ -65,12 +66,12 @@ def _is_testing() -> bool:
     return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
 
-def _unfence_in_tests(kind: type, name: str, alias_of: Callable[[Any], str]) -> None:
+def _unfence(kind: type, name: str, alias_of: Callable[[Any], str], only_in_tests: bool = True) -> None:
     method = getattr(kind, name)
 
     @functools.wraps(method)
     def replacement(self: object, *arguments: object, **options: object) -> object:
-        if not _is_testing():
+        if only_in_tests and not _is_testing():
             return method(self, *arguments, **options)
         with unfenced(alias_of(self)):
             return method(self, *arguments, **options)
@@ -87,9 +88,11 @@ def _flush(operations: Any, statements: list[str], flush: Any = BaseDatabaseOper
 
 
 BaseDatabaseOperations.execute_sql_flush = _flush
-_unfence_in_tests(BaseDatabaseOperations, "execute_sql_flush", lambda it: it.connection.alias)
-_unfence_in_tests(BaseDatabaseCreation, "deserialize_db_from_string", lambda it: it.connection.alias)
-_unfence_in_tests(LoadData, "loaddata", lambda it: it.using)
+_unfence(BaseDatabaseOperations, "execute_sql_flush", lambda it: it.connection.alias)
+_unfence(BaseDatabaseCreation, "deserialize_db_from_string", lambda it: it.connection.alias)
+_unfence(LoadData, "loaddata", lambda it: it.using)
+# When a field stops being nullable, Django updates its rows, and a migration cannot wrap that statement.
+_unfence(BaseDatabaseSchemaEditor, "alter_field", lambda it: it.connection.alias, only_in_tests=False)
 wrap_new_connections()
 for _connection in connections.all(initialized_only=True):
     wrap(_connection)

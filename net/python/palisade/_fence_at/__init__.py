@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
-from .._databases import is_of
+from .._databases import is_of, sqlstate
 from .._errors import Superseded
 from .._io import BLOCKING, Io
 from .._records import Fence
@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 # When each grant took over each place. A re-entered lock shares its ticket with the outer hold.
 _takeovers: WeakKeyDictionary[Ticket, dict[object, int]] = WeakKeyDictionary()
+
+# The exceptions and the SQLSTATE classes of a database that is down, full or busy.
+_OUTAGES = frozenset(("OperationalError", "InterfaceError", "OSError", "TimeoutError", "08", "53", "55", "57"))
 
 
 class FenceAt:
@@ -50,15 +53,15 @@ class FenceAt:
             claim.check()
             for fence in due:
                 _takeovers.setdefault(tickets[fence], {})[target.place] = scopes.tick()
+        since = max(_takeovers[ticket][target.place] for ticket in tickets.values())
+        target.forget_reads(since)
         if claim.is_block:
-            since = max(_takeovers[ticket][target.place] for ticket in tickets.values())
             target.begin(scopes.enter(claim, target.place, list(tickets), since))
 
     def may_recover(self, error: Exception) -> bool:
         """Whether a takeover that has raised this error can succeed with a later grant."""
-        is_outage = any(
-            kind.__name__ in ("OperationalError", "InterfaceError", "OSError") for kind in type(error).__mro__
-        )
+        names = {kind.__name__ for kind in type(error).__mro__} | {(sqlstate(error) or "")[:2]}
+        is_outage = not _OUTAGES.isdisjoint(names)
         return isinstance(error, Superseded) or (is_outage and self._kind.can_reconnect(self._value))
 
 
@@ -76,5 +79,5 @@ def _kind_of(value: Any) -> type[Target]:
         return AsyncPsycopgTarget if hasattr(value, "__aenter__") else PsycopgTarget
     raise TypeError(
         f"fence_at cannot use a {type(value).__name__}; hint: pass django.db.connection, an engine or session of "
-        "SQLAlchemy, or a psycopg connection"
+        "SQLAlchemy (with Flask, db.session), or a psycopg connection (with a pool, one that you have borrowed)"
     )

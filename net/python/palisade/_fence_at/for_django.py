@@ -58,10 +58,9 @@ class DjangoTarget(Target):
     def _raise_floors(self, connection: Any, fences: list[Fence], cluster: str | None) -> None:
         connection.validate_no_broken_transaction()
         connection.palisade_passed_in = object()
-        with framed(_SAVEPOINT, partial(_run, connection)):
-            for fence in fences:
-                call = f"{'CALL' if self._on_mysql else 'SELECT'} palisade_raise_floor(%s, %s)"
-                _run(connection, call, (str(fence), cluster))
+        call = f"{'CALL' if self._on_mysql else 'SELECT'} palisade_raise_floor(%s, %s)"
+        run = partial(_run, connection)
+        framed(_SAVEPOINT, run, lambda: [run(call, (str(fence), cluster)) for fence in fences])
 
     async def take_over_async(self, fences: list[Fence], cluster: str | None) -> None:
         """Uses the thread on which Django runs the queries of this task."""
@@ -124,6 +123,7 @@ def _around_statement(
     if on_mysql:
         frame = mysql_frame(blocks)
     else:
-        frame = postgres_frame(blocks, connection.get_autocommit() and not is_in_transaction(connection.connection))
-    with connection.wrap_database_errors, framed(frame, partial(_run, connection)):
-        return execute(query, parameters, many, context)
+        is_autocommit = connection.get_autocommit() and not is_in_transaction(connection.connection)
+        frame = postgres_frame(blocks, statement, is_autocommit)
+    with connection.wrap_database_errors:
+        return framed(frame, partial(_run, connection), partial(execute, query, parameters, many, context))

@@ -5,19 +5,21 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
-from functools import cache, partial
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from functools import lru_cache, partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from .._records import Fence
 from . import scopes
-from .statements import framed, is_in_transaction, needs_fence, postgres_frame, text_of
+from .statements import Frame, framed, is_in_transaction, needs_fence, postgres_frame, text_of
 from .target import Target, autocommit_on, takeover, too_early, translated
 
 # Threads and tasks can share a connection in autocommit mode. Their statements must not join a write's transaction.
 _mutexes: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
 _BROKEN = 4
+# A tracer can make a cursor class for each connection.
+_CLASSES_KEPT = 64
 
 
 class PsycopgTarget(Target):
@@ -27,6 +29,9 @@ class PsycopgTarget(Target):
     @staticmethod
     def can_reconnect(value: Any) -> bool:
         return not value.closed
+
+    def borrowed_driver(self) -> Any:
+        return self._connection
 
     def _install(self, mutex: object, subclass: Callable[[type], type]) -> Any:
         """Returns the connection's mutex."""
@@ -92,12 +97,14 @@ def _is_autocommit(connection: Any) -> bool:
     if connection.autocommit and not is_in_transaction(connection) and not hasattr(connection, "pgconn"):
         # Inside `with connection`, psycopg2 begins a transaction even in autocommit mode.
         _run(connection, "SELECT")
-    return bool(connection.autocommit) and not is_in_transaction(connection)
+    # The statements of a pipeline are one transaction until its next sync.
+    is_pipeline = hasattr(connection, "pgconn") and connection.pgconn.pipeline_status
+    return bool(connection.autocommit) and not is_in_transaction(connection) and not is_pipeline
 
 
 @contextmanager
 def _outside_transaction(connection: Any) -> Iterator[None]:
-    if _is_autocommit(connection):
+    if hasattr(connection, "pgconn") or _is_autocommit(connection):
         yield
         return
     # psycopg2 does not notice a COMMIT statement, and so does not begin another transaction.
@@ -110,76 +117,74 @@ def _outside_transaction(connection: Any) -> Iterator[None]:
             connection.rollback()
 
 
-@contextmanager
-def _passing(connection: Any, query: object) -> Iterator[None]:
-    with _mutexes[connection]:
-        if (blocks := scopes.current(connection)) and needs_fence(text_of(query, connection)):
-            with framed(postgres_frame(blocks, _is_autocommit(connection)), partial(_run, connection)):
-                yield
-        else:
-            yield
+def _frame(connection: Any, arguments: tuple[object, ...], options: dict[str, object]) -> Frame:
+    """The frame for a call of a cursor, which is empty if the call needs no fence."""
+    if blocks := scopes.current(connection):
+        query = arguments[0] if arguments else options.get("query") or options.get("statement") or options.get("sql")
+        if needs_fence(statement := text_of(query, connection)):
+            return postgres_frame(blocks, statement, _is_autocommit(connection))
+    return Frame([], [], [])
 
 
-@asynccontextmanager
-async def _passing_async(connection: Any, query: object) -> AsyncIterator[None]:
-    async with _mutexes[connection]:
-        if not ((blocks := scopes.current(connection)) and needs_fence(text_of(query, connection))):
-            yield
-            return
-        frame = postgres_frame(blocks, _is_autocommit(connection))
-        with translated():
-            try:
-                for statement in frame.before:
-                    await _run_async(connection, *statement)
-                yield
-                for statement in frame.after:
-                    await _run_async(connection, *statement)
-            except BaseException:
-                with suppress(Exception):
-                    for statement in frame.after_error:
-                        await _run_async(connection, *statement)
-                raise
-
-
-def _query(arguments: tuple[object, ...], options: dict[str, object]) -> object:
-    return arguments[0] if arguments else options.get("query") or options.get("statement") or options.get("sql")
-
-
-@cache
+@lru_cache(_CLASSES_KEPT)
 def _passing_cursor(base: Any) -> type:
     def passing(name: str) -> Callable[..., Any]:
         def method(cursor: Any, /, *arguments: Any, **options: Any) -> Any:
-            is_always_write = name in ("copy_from", "callproc")
-            with _passing(cursor.connection, None if is_always_write else _query(arguments, options)):
-                return getattr(base, name)(cursor, *arguments, **options)
+            connection, call = cursor.connection, partial(getattr(base, name), cursor, *arguments, **options)
+            with _mutexes[connection]:
+                # These two get no statement, and so count as writes.
+                frame = _frame(connection, (None,) if name in ("copy_from", "callproc") else arguments, options)
+                return framed(frame, partial(_run, connection), call) if frame.before else call()
 
         return method
 
     @contextmanager
     def copy(cursor: Any, /, *arguments: Any, **options: Any) -> Iterator[Any]:
-        with (
-            _passing(cursor.connection, _query(arguments, options)),
-            base.copy(cursor, *arguments, **options) as stream,
-        ):
-            yield stream
+        with _mutexes[connection := cursor.connection], ExitStack() as stack:
+            if (frame := _frame(connection, arguments, options)).after:
+                stack.enter_context(connection.transaction())
+            with translated():
+                for statement in frame.before[-1:]:
+                    _run(connection, *statement)
+            yield stack.enter_context(base.copy(cursor, *arguments, **options))
 
     methods = {name: passing(name) for name in ("execute", "executemany", "copy_from", "copy_expert", "callproc")}
     own = {name: method for name, method in {**methods, "copy": copy}.items() if hasattr(base, name)}
     return type(base.__name__, (base,), {**own, "passes_fences": True})
 
 
-@cache
+@asynccontextmanager
+async def _passing_async(
+    connection: Any, arguments: tuple[object, ...], options: dict[str, object]
+) -> AsyncIterator[None]:
+    async with _mutexes[connection]:
+        frame = _frame(connection, arguments, options)
+        try:
+            with translated():
+                for statement in frame.before:
+                    await _run_async(connection, *statement)
+            yield
+            for statement in frame.after:
+                await _run_async(connection, *statement)
+        except BaseException:
+            with suppress(Exception):
+                for statement in frame.after_error:
+                    await _run_async(connection, *statement)
+            raise
+
+
+@lru_cache(_CLASSES_KEPT)
 def _passing_async_cursor(base: Any) -> type:
     def passing(name: str) -> Callable[..., Any]:
         async def method(cursor: Any, /, *arguments: Any, **options: Any) -> Any:
-            async with _passing_async(cursor.connection, _query(arguments, options)):
+            async with _passing_async(cursor.connection, arguments, options):
                 return await getattr(base, name)(cursor, *arguments, **options)
 
         return method
 
     @asynccontextmanager
     async def copy(cursor: Any, /, *arguments: Any, **options: Any) -> AsyncIterator[Any]:
-        around = _passing_async(cursor.connection, _query(arguments, options))
+        around = _passing_async(cursor.connection, arguments, options)
         async with around, base.copy(cursor, *arguments, **options) as stream:
             yield stream
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from contextlib import closing, nullcontext, suppress
+from functools import partial
 from importlib import import_module
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 from .._records import Fence
+from .._runtime import after_fork
 from . import scopes
 from .scopes import Scope
 from .statements import framed, is_in_transaction, mysql_frame, needs_fence, postgres_frame
@@ -19,7 +21,7 @@ _BLOCKING = frozenset(("Engine", "Connection", "Session", "scoped_session", "ses
 _ASYNC = frozenset(("AsyncEngine", "AsyncConnection", "AsyncSession", "async_scoped_session", "async_sessionmaker"))
 _MARKS = {"numeric_dollar": "$1", "qmark": "?"}
 # Keys in the `info` of a connection and of a session.
-_BEGAN, _SCOPES = "palisade.began", "palisade.scopes"
+_BEGAN, _SCOPES, _EXPIRED = "palisade.began", "palisade.scopes", "palisade.expired"
 
 _mutex = threading.Lock()
 _dialects: WeakSet[Any] = WeakSet()
@@ -40,7 +42,10 @@ class AlchemyTarget(Target):
             value = getattr(value, name, value)
         is_session = hasattr(value, "get_bind")
         self._session = value if is_session and not is_factory else None
-        self._bind = value.get_bind() if is_session else value
+        try:
+            self._bind = value.get_bind() if is_session else value
+        except import_module("sqlalchemy.exc").UnboundExecutionError:
+            raise TypeError("the session has no default engine; hint: pass the engine of the protected table") from None
         # The engines that `execution_options` returns share their dialect.
         self.place = dialect = self._bind.dialect
         self._on_mysql = is_mysql(dialect.name)
@@ -58,19 +63,30 @@ class AlchemyTarget(Target):
         is_engine = self._bind is self._bind.engine
         if (self._session and self._session.in_transaction()) or (not is_engine and self._bind.in_transaction()):
             raise too_early()
-        with (
-            self._bind.connect() if is_engine else nullcontext(self._bind) as connection,
-            nullcontext() if self._on_mysql else autocommit_on(connection.connection.dbapi_connection),
-        ):
-            try:
-                for fence in fences:
-                    _execute(connection, *takeover(fence, cluster, self._on_mysql))
-            finally:
-                with suppress(Exception):
-                    connection.rollback()
-        if self._session:
-            # Another holder may have changed the objects that the session has kept.
-            self._session.expire_all()
+        with self._bind.connect() if is_engine else nullcontext(self._bind) as connection:
+            driver = connection.connection.dbapi_connection
+            if is_engine and not self._on_mysql:
+                # A listener of the pool may have begun a transaction, for example to set the time zone.
+                driver.commit()
+            with nullcontext() if self._on_mysql else autocommit_on(driver):
+                try:
+                    for fence in fences:
+                        _execute(connection, *takeover(fence, cluster, self._on_mysql))
+                finally:
+                    with suppress(Exception):
+                        connection.rollback()
+
+    def borrowed_driver(self) -> Any:
+        return None if self._bind is self._bind.engine else self._bind.connection.dbapi_connection
+
+    def forget_reads(self, since: int) -> None:
+        """Another holder may have changed the objects that the session has kept."""
+        if (session := self._session) and session.info.get(_EXPIRED, 0) < since:
+            session.info[_EXPIRED] = since
+            # In a re-entered lock, the outer block may have changes that are not flushed yet.
+            changed = session.dirty
+            for kept in [it for it in session.identity_map.values() if it not in changed]:
+                session.expire(kept)
 
     async def take_over_async(self, fences: list[Fence], cluster: str | None) -> None:
         if self._is_async:
@@ -141,8 +157,18 @@ def _passing(name: str) -> Callable[..., bool]:
             with closing(pooled.cursor()) as other:
                 other.execute(own.replace("%s", _MARKS.get(dialect.paramstyle, "%s")), parameters)
 
-        with framed(mysql_frame(blocks) if on_mysql else postgres_frame(blocks, is_autocommit), run):
-            getattr(dialect, name)(cursor, statement, *rest)
+        if on_mysql and context.execution_options.get("stream_results") and "RETURNING" in statement.upper():
+            raise RuntimeError("cannot stream the result of a fenced write on MySQL; hint: turn stream_results off")
+        frame = mysql_frame(blocks) if on_mysql else postgres_frame(blocks, statement, is_autocommit)
+        framed(frame, run, partial(getattr(dialect, name), cursor, statement, *rest))
         return True
 
     return execute
+
+
+def _forget_parent() -> None:
+    global _mutex
+    _mutex = threading.Lock()
+
+
+after_fork(_forget_parent)

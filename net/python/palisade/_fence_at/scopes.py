@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 from collections.abc import Iterable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
@@ -34,6 +35,9 @@ class Scope:
     @property
     def is_open(self) -> bool:
         """A block can end in another context. After a loss or a release inside it, the database must still refuse."""
+        # A forked child has inherited the context, but no lock.
+        if self._claim.core.pid != os.getpid():
+            return False
         block = self._claim.block
         return block.claim is not None if block else not self._claim.is_over
 

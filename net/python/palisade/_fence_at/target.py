@@ -40,7 +40,23 @@ class Target:
         """A takeover can wait long, so it must not block the event loop."""
         import asyncio
 
-        await asyncio.to_thread(self.take_over, fences, cluster)
+        driver, work = self.borrowed_driver(), asyncio.ensure_future(asyncio.to_thread(self.take_over, fences, cluster))
+        work.add_done_callback(lambda _: work.cancelled() or work.exception())
+        try:
+            await asyncio.shield(work)
+        finally:
+            # After a cancellation, the caller must not get its connection back while the thread still uses it.
+            while driver is not None and not work.done():
+                with suppress(Exception):
+                    driver.cancel()
+                await asyncio.wait([work], timeout=1)
+
+    def borrowed_driver(self) -> Any:
+        """The caller's own connection, if the takeover uses it."""
+        return None
+
+    def forget_reads(self, since: int) -> None:
+        """Drops what was read before the takeover with this tick."""
 
     def begin(self, scope: Scope) -> None:
         """Is called when a block begins."""
@@ -87,17 +103,22 @@ def translated() -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if translation := _translation(error):
-            raise translation from error
+        raise_translated(error)
         raise
 
 
+def raise_translated(error: BaseException) -> None:
+    if translation := _translation(error):
+        raise translation from error
+
+
 def _translation(error: BaseException) -> Exception | None:
+    state = sqlstate(error)
+    while error.__cause__ and not isinstance(error, Error):
+        error = error.__cause__
+    # The refusal is an earlier one. Django names it as the cause when it refuses to use a broken transaction.
     if isinstance(error, Error):
         return None
-    state = sqlstate(error)
-    while error.__cause__:
-        error = error.__cause__
     number = error.args[0] if len(error.args) > 1 else None
     message = str(error.args[1] if number in (_SIGNALED, _NO_PROCEDURE) else error).partition("\n")[0]
     # Most drivers for MySQL do not report the SQLSTATE.

@@ -26,8 +26,8 @@ fn protect(protection: &Protection<'_>) -> String {
     format!("\nSELECT palisade_protect_table({subject}, operations => '{operations}', mode => '{mode}');\n")
 }
 
-/// A literal that means the same with any `standard_conforming_strings`.
+/// A literal that means the same with any `standard_conforming_strings`. Knex would take `?` for a parameter.
 fn text(text: &str) -> String {
-    let prefix = if text.contains('\\') { "E" } else { "" };
-    format!("{prefix}'{}'", text.replace('\\', r"\\").replace('\'', "''"))
+    let prefix = if text.contains(['\\', '?']) { "E" } else { "" };
+    format!("{prefix}'{}'", text.replace('\\', r"\\").replace('\'', "''").replace('?', r"\077"))
 }

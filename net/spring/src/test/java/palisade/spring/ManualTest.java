@@ -39,7 +39,7 @@ final class ManualTest extends NodeTest {
             net.javacrumbs.shedlock.spring.annotation net.javacrumbs.shedlock.provider.jdbctemplate
             org.springframework.scheduling.annotation org.springframework.stereotype java.util.concurrent.locks
             org.springframework.integration.leader org.springframework.integration.support.locks
-            org.springframework.integration.jdbc.lock org.springframework.jdbc.core
+            org.springframework.integration.jdbc.lock org.springframework.jdbc.core jakarta.persistence
             org.springframework.transaction.support org.springframework.boot.ssl java.util.function""";
     private static final String REST = """
             import org.springframework.context.annotation.Bean;

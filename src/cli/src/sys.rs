@@ -210,20 +210,41 @@ pub(crate) fn signal_group(group: Pid, number: i32) {
 /// Has the kernel send a signal to a process group, as the notice that a pipe has input. Its `si_code` then differs
 /// from that of `kill`. `sigqueue` could mark a signal too, but reaches no group.
 pub(crate) fn signal_group_by_kernel(group: Pid, number: i32) -> io::Result<()> {
-    const F_SETSIG: i32 = 10;
     let (reader, mut writer) = io::pipe()?;
-    for (what, value) in
-        [(libc::F_SETOWN, -group.as_raw_pid()), (F_SETSIG, number), (libc::F_SETFL, libc::O_ASYNC)]
-    {
-        // SAFETY: the descriptor is open, and these calls take a number and touch no memory.
-        if unsafe { libc::fcntl(reader.as_raw_fd(), what, value) } < 0 {
-            return Err(io::Error::last_os_error());
-        }
-    }
+    signal_on_event(reader.as_fd(), group, number)?;
     let sent = writer.write_all(&[0]);
     // Closing the writer first would send a second signal.
     drop(reader);
     sent
+}
+
+/// Has the kernel send a signal to a process group whenever the other end of this pipe is used or closed.
+pub(crate) fn signal_on_event(end: BorrowedFd<'_>, group: Pid, number: i32) -> io::Result<()> {
+    const F_SETSIG: i32 = 10;
+    for (what, value) in
+        [(libc::F_SETOWN, -group.as_raw_pid()), (F_SETSIG, number), (libc::F_SETFL, libc::O_ASYNC)]
+    {
+        // SAFETY: the descriptor is open, and these calls take a number and touch no memory.
+        if unsafe { libc::fcntl(end.as_raw_fd(), what, value) } < 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
+/// Sends SIGTSTP, SIGTTIN or SIGTTOU to this process or its whole group, bypassing this process's handler. Returns when
+/// this process is continued. The kernel discards these signals if no shell could continue the group. Call it from the
+/// main thread, which the kernel stops before `kill` returns.
+pub(crate) fn suspend(number: i32, whole_group: bool) {
+    // SAFETY: all zeros are a valid action, the default one. Both actions are live, and the handler that is put back
+    // is the one that was there.
+    unsafe {
+        let (default, mut before) = (std::mem::zeroed::<libc::sigaction>(), std::mem::zeroed());
+        if libc::sigaction(number, &raw const default, &raw mut before) == 0 {
+            libc::kill(if whole_group { 0 } else { libc::getpid() }, number);
+            libc::sigaction(number, &raw const before, std::ptr::null_mut());
+        }
+    }
 }
 
 /// Runs `work` in a copy of this process that `wait` does not count as a child. For a process with one thread, and

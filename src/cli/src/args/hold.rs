@@ -35,6 +35,12 @@ pub(crate) struct SessionArgs {
     /// released.
     #[arg(short = 'o', long, requires = "command", help_heading = "Session")]
     pub(crate) leave: bool,
+    /// Wait for background processes after the command exits, instead of stopping them.
+    ///
+    /// The lock or key is held until the last process has ended, so a daemon holds it indefinitely. A signal ends the
+    /// wait, and so does `once --max-time`. The exit statuses of background processes are ignored.
+    #[arg(long, requires = "command", conflicts_with = "leave", help_heading = "Session")]
+    pub(crate) wait_all: bool,
     /// Exit as on SIGTERM when the parent process exits.
     ///
     /// Use this option when your program runs `palisade` as a helper process. If there is no COMMAND, a signal releases

@@ -13,7 +13,9 @@ use crate::exit::{self, Failure};
 pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> {
     check(&args)?;
     let (key, session, wait, command) = (&*args.key, &args.session, &args.wait, &*args.command);
-    let get = async |session: &Session, queued| acquire(session, &args, queued).await;
+    let get = async |session: &Session, queued| {
+        Ok(Lock { guard: acquire(session, &args, queued).await?, quarantine: args.quarantine })
+    };
     let wanted = Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() };
     acquire_and_hold(global, wanted, get).await
 }
@@ -36,21 +38,36 @@ fn check(args: &LockArgs) -> Result<(), Failure> {
     args.session.check("KEY", &args.key)
 }
 
-impl Granted for Guard {
+/// A lock that is held here.
+struct Lock {
+    guard: Guard,
+    quarantine: bool,
+}
+
+impl Granted for Lock {
     const LASTS: &str = "the lock is held";
 
     fn guard(&self) -> &Guard {
-        self
+        &self.guard
+    }
+
+    fn has_quarantine(&self) -> bool {
+        self.quarantine
     }
 
     fn loss(&self, reason: LostReason) -> Failure {
-        Failure::new(exit::LOST, format!("lost the lock {}: {reason}", self.fence()))
+        lost(&self.guard, reason)
     }
 
     async fn give_up(self, global: &Global, _: u8, _: &mut Signals) -> Result<(), Failure> {
-        farewell(global, "release the lock", self.release()).await;
+        farewell(global, "release the lock", self.guard.release()).await;
         Ok(())
     }
+}
+
+/// Says that a lock is lost.
+pub(super) fn lost(guard: &Guard, reason: LostReason) -> Failure {
+    Failure::new(exit::LOST, format!("lost the lock {}: {reason}", guard.fence()))
 }
 
 /// Acquires; a wait in the queue is as long as was asked.

@@ -208,7 +208,7 @@ impl Granted for Running {
 
     fn loss(&self, reason: LostReason) -> Failure {
         let again = format!("; slot {} may run again", self.slot);
-        Failure::new(exit::LOST, before_hints(self.run.loss(reason), again))
+        Failure::new(exit::LOST, before_hints(super::lock::lost(&self.run, reason), again))
     }
 
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {

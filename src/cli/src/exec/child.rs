@@ -14,15 +14,19 @@ use tokio::net::UnixStream;
 
 use super::interrupt;
 use super::launch::{Launch, Process};
+use super::supervisor::names::{self, Named};
 use super::supervisor::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
 use super::supervisor::task::Start;
 use super::supervisor::tree;
 use super::terminal::{self, Terminal};
 use crate::dev::nodes::why_not_started;
 use crate::exit::{self, Failure};
+use crate::sys;
 
 /// How often what is being ended is looked at.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// How often processes that cannot be killed are looked at. They may run for hours.
+const OUTLAST_AGAIN: Duration = Duration::from_millis(250);
 /// How long a command stays stopped while another process group has the keyboard, where no shell would continue it.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long after a SIGKILL was due the supervisor may take to say that all are gone.
@@ -53,6 +57,16 @@ pub(crate) struct Job<'a> {
     substituted: bool,
     /// The command is stopped, and is continued after [`ASK_AGAIN`].
     parked: bool,
+    /// The command is stopped, and whoever stopped it has to continue it.
+    paused: bool,
+    /// This process was told to stop, and passed that on. Its group has had the signal too, or was not meant.
+    told_to_stop: bool,
+    /// This process has relayed the command's Ctrl-C to its own group, and has yet to receive its own copy.
+    awaits_echo: bool,
+    /// The names of the first processes that the command left behind.
+    leftovers: Vec<Named>,
+    /// The summary of the leftovers that are being killed, until it is taken.
+    killed: Option<String>,
     /// Children this process had before: no part of the command.
     spared: Vec<Pid>,
 }
@@ -70,9 +84,10 @@ impl<'a> Job<'a> {
     ) -> Result<Job<'a>, Failure> {
         let program = launch.words.first().cloned().unwrap_or_default();
         let terminal = Terminal::open();
-        let shared = terminal::is_piped();
+        let piped = terminal::is_piped();
+        let shared = piped || (terminal.exists() && terminal::is_one_of_several());
         let lent = !shared && terminal.is_ours();
-        let substituted = shared && terminal.exists() && terminal::is_in_shells_group();
+        let substituted = piped && terminal.exists() && terminal::is_in_shells_group();
         let start = Start {
             reach: reach.numbers(),
             terminal: lent,
@@ -112,6 +127,11 @@ impl<'a> Job<'a> {
             shared,
             substituted,
             parked: false,
+            paused: false,
+            told_to_stop: false,
+            awaits_echo: false,
+            leftovers: Vec::new(),
+            killed: None,
             spared,
         })
     }
@@ -143,9 +163,15 @@ impl<'a> Job<'a> {
     fn note(&mut self, report: Report) {
         match report {
             Report::Started(pid) => self.group = Pid::from_raw(pid),
-            Report::Interrupted => interrupt::reached_command(),
-            // Whoever is at the keyboard is to reach us while the rest of it ends.
-            Report::Ended(_) => self.take_terminal_back(),
+            Report::Interrupted => self.interrupted(),
+            Report::Continued => self.paused = false,
+            Report::Leftover(named) => self.leftovers.push(named),
+            Report::LeftBehind(count @ 1..) => self.killed = Some(names::summary(&self.leftovers, count)),
+            Report::Ended(_) => {
+                self.paused = false;
+                // Whoever is at the keyboard is to reach us while the rest of it ends.
+                self.take_terminal_back();
+            }
             Report::Failed(_) => {
                 self.gone = true;
                 if self.lent {
@@ -156,6 +182,46 @@ impl<'a> Job<'a> {
             Report::Gone => self.gone = true,
             _ => (),
         }
+    }
+
+    /// Ctrl-C has reached the command. If the command has the keyboard, other wrappers in our group have missed it, as
+    /// under `make -j`. They may have started after the keyboard was lent.
+    fn interrupted(&mut self) {
+        interrupt::reached_command();
+        if self.terminal.belongs_to(self.group)
+            && tree::has_sibling_wrapper()
+            && let Some(ours) = sys::group_of(None)
+        {
+            self.awaits_echo = true;
+            interrupt::relay(ours);
+        }
+    }
+
+    /// Passes a signal that this process has caught on to the command.
+    pub(crate) fn pass_on(&mut self, number: i32) {
+        if number != libc::SIGINT || !interrupt::take_ctrl_c() {
+            self.order(Order::Signal(number));
+        } else if !std::mem::take(&mut self.awaits_echo) {
+            self.order(Order::Interrupt);
+        }
+    }
+
+    /// Whether nothing of the command is left.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.gone
+    }
+
+    /// Names the leftovers that the supervisor has begun to kill since the last call.
+    pub(crate) fn take_killed(&mut self) -> Option<String> {
+        self.killed.take()
+    }
+
+    /// Names the processes of the command that still run.
+    pub(crate) fn survivors(&self) -> String {
+        let supervisor = Pid::from_child(&self.supervisor.child);
+        let running = tree::running(&self.spared).into_iter().filter(|pid| *pid != supervisor);
+        let all: Vec<Named> = running.filter_map(Named::of).collect();
+        names::summary(&all, all.len())
     }
 
     /// Why the command could not be run: 127 when there is none, or 126.
@@ -181,44 +247,80 @@ impl<'a> Job<'a> {
     }
 
     /// Sends a signal to the command's group.
-    pub(crate) fn signal(&mut self, signal: Signal) {
+    fn signal(&mut self, signal: Signal) {
         self.order(Order::Signal(signal.as_raw()));
     }
 
     /// Whether the command, stopped by this signal, wants a keyboard that it may never get. The job that has it may be
     /// waiting for the command's output, and no shell brings a substitution to the foreground.
     pub(crate) fn asks_in_vain(&self, signal: i32) -> bool {
-        // A wrapper below us asks for its own command by SIGSTOP.
-        let asks =
-            || matches!(signal, libc::SIGTTIN | libc::SIGTTOU) || self.group.is_some_and(tree::has_wrapper);
-        self.substituted && asks() && self.terminal.is_another_jobs()
+        self.substituted && asks_for_keyboard(signal) && self.terminal.is_another_jobs()
     }
 
-    /// The command was stopped. If it wanted the keyboard, and that is ours, it gets it. Otherwise (Ctrl-Z, or it wants
-    /// the keyboard in the background) this process stops as well, so that the shell sees a stopped job, and goes on
-    /// when the shell says so. Nobody renews the session meanwhile: when the lease runs out the supervisor ends the
-    /// command.
-    pub(crate) fn stopped(&mut self, signal: i32) {
-        if self.substituted && !self.terminal.is_ours() {
-            self.parked = true;
-            return;
+    /// Whether the command is stopped while this process runs on.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused
+    }
+
+    /// This process was told to stop. It stops when the command has.
+    pub(crate) fn suspend(&mut self) {
+        self.told_to_stop = true;
+        match self.paused {
+            true => self.stopped(libc::SIGTSTP),
+            false => self.signal(Signal::TSTP),
         }
-        // In a substitution every stop counts: a `palisade lock` below us asks for its own command by SIGSTOP.
-        let asks = self.substituted || matches!(signal, libc::SIGTTIN | libc::SIGTTOU);
+    }
+
+    /// This process was told to continue.
+    pub(crate) fn resume(&mut self) {
+        self.told_to_stop = false;
+        self.signal(Signal::CONT);
+    }
+
+    /// The command was stopped. If it wanted the keyboard, and that is ours, it gets it. If a shell has to learn of the
+    /// stop (Ctrl-Z, or a read in the background), our whole job stops until the shell continues it. Nobody renews the
+    /// session meanwhile: when the lease runs out the supervisor ends the command. Any other stop is a pause.
+    pub(crate) fn stopped(&mut self, signal: i32) {
+        // Nothing would continue a substitution, so it never stops.
+        let asks = self.substituted || asks_for_keyboard(signal);
+        if asks && self.terminal.exists() && !self.terminal.is_ours() {
+            // If the command of another wrapper in our group has the keyboard, ours gets it afterwards.
+            self.parked = self.substituted || !self.terminal.is_another_jobs();
+            if self.parked {
+                return;
+            }
+        }
         if !(asks && self.terminal.is_ours()) {
+            self.paused = !self.concerns_shell(signal);
+            if self.paused {
+                return;
+            }
             self.take_terminal_back();
-            let _ = match self.shared {
-                // A pager behind us, say: the shell waits until all of the job are stopped.
-                true => rustix::process::kill_current_process_group(Signal::STOP),
-                false => rustix::process::kill_process(rustix::process::getpid(), Signal::STOP),
-            };
+            self.order(Order::Suspended);
+            // With the command's own signal, a wrapper around this one learns that the keyboard is wanted. The shell
+            // waits until all of the job has stopped, such as a calling script or a pager.
+            sys::suspend(if asks { signal } else { libc::SIGTSTP }, asks || !self.told_to_stop);
         }
         // Continued: in the foreground by `fg`, in the background by `bg`.
         self.lent = (asks || !self.shared) && self.terminal.is_ours();
         if let Some(group) = self.group.filter(|_| self.lent) {
             self.terminal.give(group);
         }
-        self.signal(Signal::CONT);
+        self.resume();
+    }
+
+    /// Whether a stop of the command by this signal is part of job control.
+    fn concerns_shell(&self, signal: i32) -> bool {
+        match signal {
+            _ if !self.terminal.exists() => false,
+            // Without a shell, as under `ssh -t`, the kernel ignores our own stop, and the command continues.
+            libc::SIGTSTP => true,
+            // Some editors answer Ctrl-Z with SIGSTOP. A stopped command must not keep the keyboard in any case.
+            libc::SIGSTOP => {
+                (self.told_to_stop || self.terminal.belongs_to(self.group)) && tree::is_shells_job()
+            }
+            _ => tree::is_shells_job(),
+        }
     }
 
     /// Somebody in our process group, as a pager behind us, wants the keyboard, and all of the group but us was stopped:
@@ -227,7 +329,7 @@ impl<'a> Job<'a> {
         self.take_terminal_back();
         match self.terminal.is_ours() {
             true => drop(rustix::process::kill_current_process_group(Signal::CONT)),
-            false => self.signal(Signal::TSTP),
+            false => self.suspend(),
         }
     }
 
@@ -237,8 +339,8 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Ends all of the command: SIGTERM, and SIGKILL at the time given. Whether nothing is left.
-    pub(crate) async fn end(&mut self, kill_at: Moment) -> bool {
+    /// Ends all of the command: SIGTERM, and SIGKILL at the time given.
+    pub(crate) async fn end(&mut self, kill_at: Moment) {
         self.order(Order::End { kill_at });
         let gone = async {
             while !self.gone {
@@ -252,11 +354,13 @@ impl<'a> Job<'a> {
             // A supervisor that is stopped ends nothing.
             () = reached(kill_at + TAKE_OVER) => (),
         }
-        self.gone || self.end_alone(kill_at).await
+        if !self.gone {
+            self.end_alone(kill_at).await;
+        }
     }
 
-    /// Ends all of the command without the supervisor, which is killed if it lives. Whether nothing is left.
-    pub(crate) async fn end_alone(&mut self, kill_at: Moment) -> bool {
+    /// Ends all of the command without the supervisor, which is killed if it lives. Gives up on what cannot be killed.
+    pub(crate) async fn end_alone(&mut self, kill_at: Moment) {
         let _ = self.supervisor.child.kill();
         let _ = self.supervisor.child.wait();
         // Now everything below it has become ours.
@@ -265,7 +369,7 @@ impl<'a> Job<'a> {
         while self.anything_left() {
             let now = clock::moment();
             if now.is_past(kill_at + AFTER_KILL) {
-                return false;
+                return;
             }
             if now.is_past(kill_at) {
                 tree::signal(ourselves, &self.spared, None, &[Signal::KILL]);
@@ -273,7 +377,15 @@ impl<'a> Job<'a> {
             tokio::time::sleep(LOOK_AGAIN).await;
         }
         self.gone = true;
-        true
+    }
+
+    /// Waits for the processes that [`Job::end_alone`] could not kill, and kills those that it can meanwhile.
+    pub(crate) async fn outlast(&mut self) {
+        while self.anything_left() {
+            tree::signal(rustix::process::getpid(), &self.spared, None, &[Signal::KILL]);
+            tokio::time::sleep(OUTLAST_AGAIN).await;
+        }
+        self.gone = true;
     }
 
     /// Reaps who has ended, and looks for the rest.
@@ -287,6 +399,10 @@ impl<'a> Job<'a> {
         }
         tree::children(rustix::process::getpid()).iter().any(|pid| !self.spared.contains(pid))
     }
+}
+
+fn asks_for_keyboard(signal: i32) -> bool {
+    matches!(signal, libc::SIGTTIN | libc::SIGTTOU)
 }
 
 /// Waits for a time, in several naps: timers may run slow.

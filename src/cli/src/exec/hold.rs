@@ -14,7 +14,6 @@ use palisade_client::{
 use palisade_os::{clock, stdio};
 use palisade_types::limits::{TTL_MAX, TTL_MIN};
 use palisade_types::{Time, name};
-use rustix::process::Signal;
 use rustix::rand::{GetRandomFlags, getrandom};
 
 use super::launch::{AtEnd, Launch};
@@ -23,6 +22,7 @@ use super::nesting;
 use super::note_socket::NoteSocket;
 use super::run::run_command;
 use super::signals::{Caught, SignalNumber, Signals};
+use super::supervisor::task::Leftovers;
 use super::terminal;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
@@ -30,11 +30,22 @@ use crate::connect::mixture::MixtureCheck;
 use crate::exit::{self, Failure, before_hints};
 use crate::output::row::{self, rows};
 use crate::output::{self, holder_text};
+use crate::sys;
 
 /// How long release and close may take at the end; what they do not reach ends with the session.
 pub(crate) const GOODBYE: Duration = Duration::from_secs(5);
 /// How long after the release a warning may still come.
 const LAST_WORD: Duration = Duration::from_millis(100);
+
+/// What went wrong with a command's processes. The text lists their names and process ids, in at most 200 bytes of
+/// printable ASCII.
+#[expect(dead_code, reason = "no grant records its trouble yet")]
+pub(crate) enum Trouble {
+    /// The command has exited, and these processes that it left behind are being killed.
+    Killed(String),
+    /// These processes cannot be killed, so the key is kept until they end.
+    Unkillable(String),
+}
 
 /// What is held while a command runs.
 pub(crate) trait Held {
@@ -52,6 +63,12 @@ pub(crate) trait Held {
     fn max_time(&self) -> Option<Duration> {
         None
     }
+    /// Whether a command that stays stopped beyond the lease is terminated, so that another holder can take over.
+    fn is_taken_over(&self) -> bool {
+        true
+    }
+    /// See [`Granted::note_trouble`].
+    fn on_trouble(&self, _: Trouble) {}
     /// Says that it is lost.
     fn failure(&self, reason: LostReason) -> Failure;
 }
@@ -70,6 +87,12 @@ pub(crate) trait Granted {
     fn time_limit(&self) -> Option<Duration> {
         None
     }
+    /// Whether the key is quarantined if the session expires.
+    fn has_quarantine(&self) -> bool {
+        false
+    }
+    /// Learns of trouble while the grant is still held. Must not block.
+    fn note_trouble(&self, _trouble: Trouble) {}
     /// See [`Held::failure`].
     fn loss(&self, reason: LostReason) -> Failure;
     /// Gives it up before the exit with `status`. An error replaces that status.
@@ -99,6 +122,14 @@ impl<G: Granted> Held for G {
 
     fn max_time(&self) -> Option<Duration> {
         self.time_limit()
+    }
+
+    fn is_taken_over(&self) -> bool {
+        !self.has_quarantine()
+    }
+
+    fn on_trouble(&self, trouble: Trouble) {
+        self.note_trouble(trouble);
     }
 
     fn failure(&self, reason: LostReason) -> Failure {
@@ -242,7 +273,12 @@ impl SessionArgs {
 
     /// What becomes of the command's processes.
     pub(crate) fn at_end(&self) -> AtEnd {
-        AtEnd { kill_after: self.kill_after, leave: self.leave }
+        let leftovers = match (self.leave, self.wait_all) {
+            (true, _) => Leftovers::Leave,
+            (_, true) => Leftovers::Await,
+            _ => Leftovers::End,
+        };
+        AtEnd { kill_after: self.kill_after, leftovers }
     }
 
     /// A session to be opened, under the tags by which others know it.
@@ -311,7 +347,7 @@ pub(crate) async fn unless_ended<T>(
 
 /// Ctrl-Z, or no keyboard, where there is no command: stop, as without a handler.
 fn stop_here() {
-    let _ = rustix::process::kill_process(rustix::process::getpid(), Signal::STOP);
+    sys::suspend(libc::SIGTSTP, false);
 }
 
 /// Why nothing is held.

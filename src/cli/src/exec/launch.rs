@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::supervisor::{self, task::Task};
+use super::supervisor;
+use super::supervisor::task::{Leftovers, Task};
+use super::supervisor::tripwire::Tripwire;
 use super::{answers, note_socket};
 use crate::sys;
 
@@ -32,8 +34,7 @@ const OF_A_GRANT: [&str; 9] = [
 pub(crate) struct AtEnd {
     /// How long after SIGTERM a SIGKILL follows.
     pub(crate) kill_after: Duration,
-    /// Whether what the command leaves behind runs on.
-    pub(crate) leave: bool,
+    pub(crate) leftovers: Leftovers,
 }
 
 /// A command that may come to run. Dropping this waits for the end of its supervisor: do that after the release.
@@ -63,14 +64,17 @@ pub(super) struct Process {
     pub(super) socket: UnixStream,
     /// Something of the command may be left, so the supervisor has to live on.
     pub(super) is_needed: bool,
+    _tripwire: Tripwire,
 }
 
 impl Process {
-    fn spawn(words: &[OsString], AtEnd { kill_after, leave }: AtEnd) -> io::Result<Process> {
+    fn spawn(words: &[OsString], AtEnd { kill_after, leftovers }: AtEnd) -> io::Result<Process> {
         let (socket, theirs) = UnixStream::pair()?;
-        let task = Task { socket: theirs.as_raw_fd(), kill_after, leave, words: words.to_vec() };
         // Also when the file has been replaced meanwhile.
         let mut command = Command::new("/proc/self/exe");
+        let (ours, tripwire) = Tripwire::share_with(&mut command)?;
+        let task =
+            Task { socket: theirs.as_raw_fd(), tripwire, kill_after, leftovers, words: words.to_vec() };
         command.arg0(supervisor::NAME).args(task.arguments());
         // Of a grant around this one, nothing may be taken for this one's.
         for name in OF_A_GRANT {
@@ -80,7 +84,7 @@ impl Process {
         command.process_group(0);
         sys::hand_down(&mut command, OwnedFd::from(theirs));
         sys::with_signals_as_found(&mut command);
-        Ok(Process { child: command.spawn()?, socket, is_needed: false })
+        Ok(Process { child: command.spawn()?, socket, is_needed: false, _tripwire: ours })
     }
 
     /// Continues it, in case it was stopped. None if it has ended.

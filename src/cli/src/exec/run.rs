@@ -10,11 +10,11 @@ use palisade_types::Moment;
 use super::answers::{self, Answers};
 use super::child::Job;
 use super::endpoints::EndpointSocket;
-use super::hold::Held;
-use super::interrupt;
+use super::hold::{Held, Trouble};
 use super::launch::Launch;
-use super::signals::{Caught, Signals};
+use super::signals::{Caught, SignalNumber, Signals};
 use super::supervisor::protocol::{Order, Reach, Report};
+use super::supervisor::task::Leftovers;
 use crate::exit::{self, Failure};
 
 /// How it came to an end.
@@ -23,6 +23,8 @@ enum Over {
     Ended(u8),
     /// Nothing of it is left, and the supervisor has ended it: it had heard of no renewal in time.
     Overdue,
+    /// The same, because the command stayed stopped.
+    StayedStopped,
     /// It cannot be run, for this reason of the system's.
     CannotRun(i32),
     /// What it was given is lost.
@@ -44,7 +46,7 @@ pub(crate) async fn run_command(
     environment: &[(&str, String)],
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
-    let kill_after = launch.at_end.kill_after;
+    let (kill_after, waits_all) = (launch.at_end.kill_after, launch.at_end.leftovers == Leftovers::Await);
     if !held.is_valid() {
         // We were stopped right after the grant: the command must not even start.
         return Err(held.failure(LostReason::DeadlinePassed));
@@ -53,22 +55,34 @@ pub(crate) async fn run_command(
     let endpoints = EndpointSocket::open(&answers, client)?;
     let asked_at = [(answers::VARIABLE, answers.name().to_owned()), endpoints.variable()];
     let mut job = Job::start(launch, &[environment, &asked_at].concat(), reach(held))?;
-    let over = tokio::select! {
+    let mut over = tokio::select! {
         biased;
-        over = follow(held, &mut job, &answers, signals) => over,
+        over = follow(held, &mut job, &answers, signals, waits_all) => over,
         never = endpoints.serve() => match never {},
     };
     // Nobody answers any more, whatever the end.
     drop(answers);
-    let all_gone = match &over {
+    match &over {
         Over::Ended(code) if held.is_valid() => return Ok(*code),
         Over::CannotRun(error) => return Err(job.cannot_run(*error)),
-        Over::Ended(_) | Over::Overdue => true,
+        Over::Ended(_) | Over::Overdue | Over::StayedStopped => (),
         Over::Lost(_) | Over::NoKeyboard | Over::TooLong => job.end(kill_at(held, kill_after)).await,
         Over::Unsupervised => job.end_alone(kill_at(held, kill_after)).await,
-    };
-    if !all_gone {
-        stdio::say("palisade: could not kill all processes of the command");
+    }
+    tell_killed(held, &mut job, waits_all);
+    if !job.is_gone() && !matches!(over, Over::Lost(_)) {
+        tell_unkillable(held, &job);
+        tokio::select! {
+            biased;
+            () = job.outlast() => (),
+            reason = held.lost() => over = Over::Lost(reason),
+        }
+    }
+    if !job.is_gone() {
+        stdio::say(format_args!(
+            "palisade: could not kill all processes of the command: {}",
+            job.survivors()
+        ));
     }
     Err(match over {
         Over::Lost(reason) => held.failure(reason),
@@ -84,57 +98,99 @@ pub(crate) async fn run_command(
             "the command was terminated, because it needed the terminal inside a substitution such as <(...) \
              while another job was using the terminal; hint: use a pipe instead",
         ),
+        Over::StayedStopped => Failure::new(
+            exit::LOST,
+            "the command was terminated, because it stayed stopped until its lease ended; hint: to allow longer \
+             pauses, raise --ttl",
+        ),
         // The clock knows before the client's task does.
         _ => held.failure(LostReason::DeadlinePassed),
     })
 }
 
 /// Passes on what there is to pass on, until it is over.
-async fn follow(held: &impl Held, job: &mut Job<'_>, answers: &Answers, signals: &mut Signals) -> Over {
+async fn follow(
+    held: &impl Held,
+    job: &mut Job<'_>,
+    answers: &Answers,
+    signals: &mut Signals,
+    waits_all: bool,
+) -> Over {
     let mut renewals = held.renewals();
-    let (mut code, mut overdue, mut stuck) = (None, false, false);
+    let (mut code, mut overdue, mut stuck) = (None, None, false);
+    // Whether what is left after the command's exit is unfinished work, and not a daemon that it meant to leave.
+    let mut is_work = waits_all;
     let mut too_long = std::pin::pin!(tokio::time::sleep(held.max_time().unwrap_or_default()));
     loop {
+        // The supervisor hears of no renewal during a pause, so it ends a command that stays stopped. The session
+        // itself is renewed, which keeps the key until the command is gone.
+        let withholds = job.is_paused() && held.is_taken_over();
         tokio::select! {
             biased;
             reason = held.lost() => return Over::Lost(reason),
-            _ = renewals.next() => job.order(Order::Renewed(reach(held))),
+            _ = renewals.next(), if !withholds => job.order(Order::Renewed(reach(held))),
             report = job.next() => match report {
-                Some(Report::Started(_) | Report::Interrupted) => (),
+                Some(Report::Started(_) | Report::Interrupted | Report::Continued | Report::Leftover(_)) => (),
                 Some(Report::Failed(error)) => return Over::CannotRun(error),
                 Some(Report::Stopped(signal)) if job.asks_in_vain(signal) => return Over::NoKeyboard,
                 Some(Report::Stopped(signal)) => job.stopped(signal),
                 Some(Report::Ended(status)) => code = Some(status),
-                Some(Report::LeftBehind) => {
-                    stdio::say("palisade: the command has exited; terminating its remaining processes");
-                }
+                Some(Report::LeftBehind(_)) => tell_killed(held, job, waits_all),
                 // It is being ended, whatever has been renewed since.
-                Some(Report::Overdue) => overdue = true,
+                Some(Report::Overdue) => {
+                    overdue = Some(if withholds { Over::StayedStopped } else { Over::Overdue });
+                }
                 Some(Report::Stuck) => {
-                    stdio::say("palisade: cannot kill some processes of the command; waiting for them");
+                    tell_unkillable(held, job);
                     stuck = true;
                 }
-                Some(Report::Gone) => return code.filter(|_| !overdue).map_or(Over::Overdue, Over::Ended),
+                Some(Report::Gone) => return overdue.or(code.map(Over::Ended)).unwrap_or(Over::Overdue),
                 None => return Over::Unsupervised,
             },
             caught = signals.next() => match caught {
                 Caught::Child => (),
-                Caught::Stop => job.order(Order::Signal(libc::SIGTSTP)),
+                Caught::Stop => job.suspend(),
                 Caught::Keyboard => job.keyboard_wanted(),
-                Caught::Continue => job.order(Order::Signal(libc::SIGCONT)),
-                Caught::Other(n) => {
-                    // Whoever insists need not wait for what nobody can end.
-                    if let (true, Some(code)) = (stuck, code) {
-                        return Over::Ended(code);
+                Caught::Continue => job.resume(),
+                Caught::Other(SignalNumber::WINDOW) => job.pass_on(libc::SIGWINCH),
+                Caught::Other(SignalNumber(number)) => {
+                    match code {
+                        None => is_work = true,
+                        // Whoever insists need not wait for a daemon that nobody can end.
+                        Some(code) if stuck && !is_work && overdue.is_none() => return Over::Ended(code),
+                        // The signal cuts work short, which is not a success.
+                        Some(0) if waits_all => code = Some(exit::of_signal(number)),
+                        Some(_) => (),
                     }
-                    let typed = n.0 == libc::SIGINT && interrupt::take_ctrl_c();
-                    job.order(if typed { Order::Interrupt } else { Order::Signal(n.0) });
+                    job.pass_on(number);
                 }
             },
-            () = &mut too_long, if held.max_time().is_some() && code.is_none() => return Over::TooLong,
+            () = &mut too_long, if held.max_time().is_some() && (code.is_none() || waits_all) => {
+                return Over::TooLong;
+            }
             never = answers.serve(|| held.remaining()) => match never {},
         }
     }
+}
+
+/// Names the leftovers that are being killed, if there are any.
+fn tell_killed(held: &impl Held, job: &mut Job<'_>, waits_all: bool) {
+    let Some(names) = job.take_killed() else { return };
+    let hint = if waits_all { "" } else { "; hint: to let them finish, add --wait-all" };
+    stdio::say(format_args!(
+        "palisade: the command has exited; terminating its remaining processes: {names}{hint}"
+    ));
+    held.on_trouble(Trouble::Killed(names));
+}
+
+/// Names the processes for which the key is kept.
+fn tell_unkillable(held: &impl Held, job: &Job<'_>) {
+    let names = job.survivors();
+    stdio::say(format_args!(
+        "palisade: cannot kill some processes of the command; waiting for them: {names}; hint: the key is held until \
+         they end, so kill them as root or as their owner"
+    ));
+    held.on_trouble(Trouble::Unkillable(names));
 }
 
 /// How far the lease reaches, as the supervisor wants it.

@@ -22,14 +22,16 @@ pub(crate) fn is_piped() -> bool {
 /// Whether this process is in the process group of an interactive shell. Such a shell ignores SIGTTIN. bash hands that
 /// down to `<(one)`, but not to `<(one; two)`, so the leader of the group is looked at too.
 pub(crate) fn is_in_shells_group() -> bool {
-    let ignored_by_leader = || {
-        let leader = sys::group_of(None)?.as_raw_pid();
-        let status = std::fs::read_to_string(format!("/proc/{leader}/status")).ok()?;
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
-        u128::from_str_radix(mask.trim(), 16).ok()
-    };
     is_ignored(libc::SIGTTIN)
-        || ignored_by_leader().is_some_and(|mask| mask & (1 << (libc::SIGTTIN - 1)) != 0)
+        || sys::group_of(None).is_some_and(|leader| tree::ignores(leader, libc::SIGTTIN))
+}
+
+/// Whether the caller runs this process beside others, as `xargs -P` or a script's `&` does. Ctrl-C is then meant for
+/// all of them.
+pub(crate) fn is_one_of_several() -> bool {
+    !io::stdin().is_terminal()
+        && sys::group_of(None) != Some(rustix::process::getpid())
+        && (is_ignored(libc::SIGINT) || tree::has_sibling_wrapper())
 }
 
 /// Whether somebody reads what is said on stderr as it comes, and not a log or a mail.
@@ -62,7 +64,12 @@ impl Terminal {
 
     /// Whether our own process group has the keyboard.
     pub(crate) fn is_ours(&self) -> bool {
-        self.ours.is_some() && self.foreground_group() == self.ours
+        self.belongs_to(self.ours)
+    }
+
+    /// Whether this process group has the keyboard.
+    pub(crate) fn belongs_to(&self, group: Option<Pid>) -> bool {
+        group.is_some() && self.foreground_group() == group
     }
 
     /// Whether another job of the shell has the keyboard: neither our group, nor a command to which a wrapper in our

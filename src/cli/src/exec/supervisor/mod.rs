@@ -3,10 +3,12 @@
 //! stopped, hung or dead. All that the command starts is found again below it, because it is a sub-reaper:
 //! what loses its parent becomes its child. The wrapper is one too, for when the supervisor is killed.
 
+pub(crate) mod names;
 pub(crate) mod protocol;
 mod run;
 pub(crate) mod task;
 pub(crate) mod tree;
+pub(crate) mod tripwire;
 mod witness;
 
 pub(crate) use run::run;

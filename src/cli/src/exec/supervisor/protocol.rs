@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use palisade_types::{Moment, Time};
 
+use super::names::Named;
+
 /// The bytes of a frame.
 pub(crate) const FRAME: usize = 1 + 8 * NUMBERS;
 const NUMBERS: usize = 4;
@@ -49,6 +51,8 @@ pub(crate) enum Order {
     Interrupt,
     /// It is lost: SIGTERM to all of the command, and SIGKILL at this time.
     End { kill_at: Moment },
+    /// The wrapper stops along with the command, until it orders a SIGCONT. Wake it if the command continues earlier.
+    Suspended,
 }
 
 /// The supervisor to the wrapper.
@@ -60,12 +64,16 @@ pub(crate) enum Report {
     Failed(i32),
     /// It was stopped, by this signal.
     Stopped(i32),
-    /// Ctrl-C reached its group while it ran. `Ended` follows.
+    /// It was continued.
+    Continued,
+    /// Ctrl-C has reached its group. Only the first is reported.
     Interrupted,
     /// It ended, with this status as a shell would report it.
     Ended(u8),
-    /// It left processes behind, which are being ended.
-    LeftBehind,
+    /// One of the first processes that the following `LeftBehind` counts.
+    Leftover(Named),
+    /// It left processes behind, which are being ended. This many of them can be signalled.
+    LeftBehind(usize),
     /// No renewal was heard of in time: it is being ended.
     Overdue,
     /// Something of it cannot be ended.
@@ -120,6 +128,7 @@ impl Message for Order {
             Order::Signal(number) => short(1, packed(*number)),
             Order::End { kill_at } => frame(2, [kill_at.steady.0, kill_at.boot.0, 0, 0]),
             Order::Interrupt => short(3, 0),
+            Order::Suspended => short(4, 0),
         }
     }
 
@@ -129,6 +138,7 @@ impl Message for Order {
             (1, [number, 0, 0, 0]) => unpacked(number).map(Order::Signal),
             (2, [steady, boot, 0, 0]) => Some(Order::End { kill_at: moment(steady, boot) }),
             (3, [0, 0, 0, 0]) => Some(Order::Interrupt),
+            (4, [0, 0, 0, 0]) => Some(Order::Suspended),
             _ => None,
         }
     }
@@ -141,11 +151,16 @@ impl Message for Report {
             Report::Failed(error) => short(11, packed(*error)),
             Report::Stopped(signal) => short(12, packed(*signal)),
             Report::Ended(code) => short(13, u64::from(*code)),
-            Report::LeftBehind => short(14, 0),
+            Report::LeftBehind(count) => short(14, *count as u64),
             Report::Overdue => short(15, 0),
             Report::Stuck => short(16, 0),
             Report::Gone => short(17, 0),
             Report::Interrupted => short(18, 0),
+            Report::Continued => short(19, 0),
+            Report::Leftover(Named { pid, name }) => {
+                let name = u128::from_le_bytes(*name);
+                frame(20, [packed(*pid), name as u64, (name >> 64) as u64, 0])
+            }
         }
     }
 
@@ -155,11 +170,16 @@ impl Message for Report {
             (11, [error, 0, 0, 0]) => unpacked(error).map(Report::Failed),
             (12, [signal, 0, 0, 0]) => unpacked(signal).map(Report::Stopped),
             (13, [code, 0, 0, 0]) => u8::try_from(code).ok().map(Report::Ended),
-            (14, [0, 0, 0, 0]) => Some(Report::LeftBehind),
+            (14, [count, 0, 0, 0]) => usize::try_from(count).ok().map(Report::LeftBehind),
             (15, [0, 0, 0, 0]) => Some(Report::Overdue),
             (16, [0, 0, 0, 0]) => Some(Report::Stuck),
             (17, [0, 0, 0, 0]) => Some(Report::Gone),
             (18, [0, 0, 0, 0]) => Some(Report::Interrupted),
+            (19, [0, 0, 0, 0]) => Some(Report::Continued),
+            (20, [pid, low, high, 0]) => {
+                let name = (u128::from(high) << 64 | u128::from(low)).to_le_bytes();
+                unpacked(pid).map(|pid| Report::Leftover(Named { pid, name }))
+            }
             _ => None,
         }
     }
@@ -199,6 +219,7 @@ mod tests {
             Order::Renewed(reach),
             Order::Signal(15),
             Order::Interrupt,
+            Order::Suspended,
             Order::End { kill_at: moment(7, 8) },
         ];
         let reports = [
@@ -207,7 +228,9 @@ mod tests {
             Report::Stopped(20),
             Report::Interrupted,
             Report::Ended(255),
-            Report::LeftBehind,
+            Report::Continued,
+            Report::Leftover(Named { pid: 9, name: *b"fifteen letters\0" }),
+            Report::LeftBehind(3),
             Report::Overdue,
             Report::Stuck,
             Report::Gone,

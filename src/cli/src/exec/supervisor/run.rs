@@ -19,9 +19,11 @@ use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
 
+use super::names::{NAMES_MAX, Named};
 use super::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
-use super::task::{Start, Task};
+use super::task::{Leftovers, Start, Task};
 use super::tree;
+use super::tripwire::Tripwire;
 use super::witness::Witness;
 use crate::exec::interrupt;
 use crate::exec::terminal::Terminal;
@@ -38,6 +40,8 @@ const OWN_COPY: Duration = Duration::from_millis(10);
 const STUCK_AFTER: Duration = Duration::from_secs(2);
 /// How long the witness may take to answer.
 const WITNESS_TIME: Duration = Duration::from_secs(1);
+/// How often a suspended wrapper is woken. A SIGCONT has no effect if it arrives before the wrapper has stopped.
+const WAKE_AGAIN: Duration = Duration::from_millis(50);
 const NANOS: u64 = 1_000_000_000;
 
 /// Supervises, if that is what the arguments ask for: gives the exit status when nothing is left.
@@ -52,11 +56,12 @@ pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> Option<u8> {
 
 fn supervise(task: &Task) -> io::Result<u8> {
     let socket = UnixStream::from(sys::handed_down(task.socket)?);
+    let tripwire = Tripwire::handed_down(task.tripwire)?;
     // Whoever signals all that is called `palisade` does not mean us.
     let _ = std::fs::write("/proc/self/comm", super::NAME);
     // Signals are blocked only afterwards: one that came during the wait was not for the command.
     let Some(start) = Start::read(&socket) else { return Ok(0) };
-    Ok(Supervisor::new(socket, task, Reach::of(start.reach))?.run(task, start))
+    Ok(Supervisor::new(socket, task, Reach::of(start.reach))?.run(task, start, &tripwire))
 }
 
 /// The command is being ended.
@@ -86,13 +91,20 @@ struct Supervisor {
     mask: sys::Mask,
     /// The command, which is the leader of its group, until it is reaped: so long the number is its own.
     command: Option<Pid>,
-    /// Only at a terminal, and while the command runs.
+    /// The command is stopped.
+    is_stopped: bool,
+    /// A stop of the command was reported, so the wrapper may suspend itself.
+    has_stopped: bool,
+    /// See [`Order::Suspended`].
+    wrapper_is_suspended: bool,
+    /// Only at a terminal, while the command runs, and until the first Ctrl-C.
     witness: Option<Witness>,
     /// It ended at this time; what it left behind is left alone until then.
     patience: Option<Moment>,
     reach: Reach,
     overdue: bool,
     kill_after: Duration,
+    leftovers: Leftovers,
     ending: Option<Ending>,
 }
 
@@ -111,26 +123,32 @@ impl Supervisor {
             spared: Vec::new(),
             mask,
             command: None,
+            is_stopped: false,
+            has_stopped: false,
+            wrapper_is_suspended: false,
             witness: None,
             patience: None,
             reach,
             overdue: false,
             kill_after: task.kill_after,
+            leftovers: task.leftovers,
             ending: None,
         })
     }
 
-    fn run(mut self, task: &Task, start: Start) -> u8 {
+    fn run(mut self, task: &Task, start: Start, tripwire: &Tripwire) -> u8 {
         if clock::moment().is_past(self.reach.deadline) {
             // Too late to begin.
             self.report(Report::Overdue);
-        } else if let Err(error) = self.start(task, start) {
+        } else if let Err(error) = self.start(task, start, tripwire) {
             self.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
             return 0;
         }
+        let leaves = self.leftovers == Leftovers::Leave;
         // Whatever becomes a child of ours descends from the command: without children, nothing is left.
-        while self.reap() && !(task.leave && self.command.is_none() && self.ending.is_none()) {
+        while self.reap() && !(leaves && self.command.is_none() && self.ending.is_none()) {
             self.judge();
+            self.wake_wrapper();
             if let Err(e) = self.sleep() {
                 // Without poll or timer no deadline is held: nothing may run on.
                 stdio::say_at_once(format_args!(
@@ -142,11 +160,36 @@ impl Supervisor {
             // Before the clock is asked: what arrived while we were stopped counts.
             self.orders();
         }
+        tripwire.disarm();
         self.report(Report::Gone);
+        self.see_wrapper_off();
         0
     }
 
-    fn start(&mut self, task: &Task, start: Start) -> io::Result<()> {
+    /// Whether the wrapper is suspended for a command that somebody else has continued or killed since.
+    fn must_wake_wrapper(&self) -> bool {
+        self.wrapper_is_suspended && !self.is_stopped && self.ending.is_none() && self.socket.is_some()
+    }
+
+    /// Continues the wrapper's whole group if necessary, because the wrapper has stopped its caller too.
+    fn wake_wrapper(&self) {
+        if self.must_wake_wrapper()
+            && let Some(group) = sys::group_of(rustix::process::getppid())
+        {
+            sys::signal_group(group, libc::SIGCONT);
+        }
+    }
+
+    /// Stays until the wrapper has read all reports, because it may yet suspend itself for a stop that is long over.
+    fn see_wrapper_off(&mut self) {
+        while self.has_stopped && self.ending.is_none() && self.socket.is_some() {
+            self.wake_wrapper();
+            std::thread::sleep(WAKE_AGAIN);
+            while self.next_order().is_some() {}
+        }
+    }
+
+    fn start(&mut self, task: &Task, start: Start, tripwire: &Tripwire) -> io::Result<()> {
         let (program, arguments) = task.words.split_first().ok_or(ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
         command.args(arguments).envs(start.environment).process_group(0);
@@ -164,6 +207,7 @@ impl Supervisor {
         sys::with_mask(&mut command, self.mask);
         sys::with_signals_as_found(&mut command);
         let pid = Pid::from_child(&command.spawn()?);
+        tripwire.arm(pid);
         self.command = Some(pid);
         self.witness = witness;
         self.report(Report::Started(pid.as_raw_pid()));
@@ -171,15 +215,15 @@ impl Supervisor {
     }
 
     /// Says it, if anybody listens. A wrapper that is stopped for long may miss some; not the last ones, for
-    /// few are ever said.
+    /// few are said meanwhile.
     fn report(&mut self, report: Report) {
         if let Some(socket) = &mut self.socket {
             let _ = socket.write_all(&report.encode());
         }
     }
 
-    /// Takes all orders that have arrived.
-    fn orders(&mut self) {
+    /// The next order that has arrived.
+    fn next_order(&mut self) -> Option<Order> {
         let mut bytes = [0; 64 * FRAME];
         while let Some(socket) = &mut self.socket {
             match socket.read(&mut bytes) {
@@ -190,8 +234,20 @@ impl Supervisor {
                 Ok(0) | Err(_) => self.socket = None,
             }
         }
-        while let Some(order) = self.inbox.next() {
+        let order = self.inbox.next()?;
+        match order {
+            Order::Suspended => self.wrapper_is_suspended = true,
+            Order::Signal(libc::SIGCONT) => self.wrapper_is_suspended = false,
+            _ => (),
+        }
+        Some(order)
+    }
+
+    /// Carries out all orders that have arrived.
+    fn orders(&mut self) {
+        while let Some(order) = self.next_order() {
             match order {
+                Order::Suspended => (),
                 Order::Renewed(reach) => self.reach = reach,
                 Order::End { kill_at } => self.end(kill_at),
                 Order::Signal(number) => self.pass_on(number),
@@ -257,8 +313,12 @@ impl Supervisor {
     /// Reaps who has ended. Whether anybody is left.
     fn reap(&mut self) -> bool {
         self.hear();
+        if self.witness.as_ref().is_some_and(Witness::has_answer) {
+            self.ask_witness(Duration::ZERO);
+        }
         loop {
-            match rustix::process::wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            match rustix::process::wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED)
+            {
                 Ok(Some((pid, status))) if self.command == Some(pid) => self.command_changed(status),
                 Ok(Some(_)) | Err(rustix::io::Errno::INTR) => (),
                 Ok(None) => return true,
@@ -268,19 +328,28 @@ impl Supervisor {
     }
 
     fn command_changed(&mut self, status: WaitStatus) {
+        self.is_stopped = status.stopped();
+        self.has_stopped |= self.is_stopped;
         let code = match (status.exit_status(), status.terminating_signal()) {
             (Some(code), _) => u8::try_from(code & 0xff).unwrap_or(u8::MAX),
             (None, Some(signal)) => exit::of_signal(signal),
-            (None, None) => return status.stopping_signal().map_or((), |n| self.report(Report::Stopped(n))),
+            (None, None) => {
+                return self.report(status.stopping_signal().map_or(Report::Continued, Report::Stopped));
+            }
         };
         self.command = None;
-        self.patience = Some(clock::moment() + self.kill_after);
+        // Whoever kills the command does not want to wait for the rest of it.
+        let awaits = self.leftovers == Leftovers::Await && status.exited();
+        self.patience = Some(if awaits { Moment::FAR } else { clock::moment() + self.kill_after });
         let due = self.ending.map_or(Moment::FAR, |ending| ending.kill_at).min(self.reach.deadline);
-        let within = WITNESS_TIME.min(clock::moment().until(due) / 2);
+        self.ask_witness(WITNESS_TIME.min(clock::moment().until(due) / 2));
+        self.report(Report::Ended(code));
+    }
+
+    fn ask_witness(&mut self, within: Duration) {
         if self.witness.take().is_some_and(|witness| witness.saw_ctrl_c(within)) {
             self.report(Report::Interrupted);
         }
-        self.report(Report::Ended(code));
     }
 
     /// Does what is due.
@@ -292,7 +361,6 @@ impl Supervisor {
             self.end(self.kill_at());
         }
         if self.ending.is_none() && self.patience.is_some_and(|end| now.is_past(end)) {
-            self.report(Report::LeftBehind);
             self.end(self.kill_at());
         }
         let Some(ending) = self.ending.filter(|ending| now.is_past(ending.kill_at)) else { return };
@@ -316,11 +384,23 @@ impl Supervisor {
         match &mut self.ending {
             Some(ending) => ending.kill_at = ending.kill_at.min(kill_at),
             None => {
+                if self.patience.is_some() {
+                    self.report_leftovers();
+                }
                 self.ending = Some(Ending { kill_at, first_kill: None, next_kill: kill_at, stuck: false });
                 // A stopped process acts on SIGTERM only once it goes on.
                 self.signal(&[Signal::TERM, Signal::CONT]);
             }
         }
+    }
+
+    fn report_leftovers(&mut self) {
+        let mut left = tree::running(&[]);
+        left.retain(|pid| rustix::process::test_kill_process(*pid).is_ok());
+        for named in left.iter().copied().filter_map(Named::of).take(NAMES_MAX) {
+            self.report(Report::Leftover(named));
+        }
+        self.report(Report::LeftBehind(left.len()));
     }
 
     fn signal(&self, signals: &[Signal]) {
@@ -339,6 +419,7 @@ impl Supervisor {
             Some(ending) => ending.kill_at.min(self.reach.deadline),
             None => self.patience.unwrap_or(Moment::FAR).min(self.reach.deadline),
         };
+        let at = if self.must_wake_wrapper() { at.min(clock::moment() + WAKE_AGAIN) } else { at };
         // All zero would switch it off.
         let left = nanos(nap(clock::moment().until(at))).max(1);
         let it_value = Timespec {
@@ -352,6 +433,7 @@ impl Supervisor {
             PollFd::from_borrowed_fd(self.signals.as_fd(), PollFlags::IN),
         ];
         all.extend(self.socket.as_ref().map(|s| PollFd::from_borrowed_fd(s.as_fd(), PollFlags::IN)));
+        all.extend(self.witness.as_ref().map(|witness| PollFd::new(witness, PollFlags::IN)));
         match poll(&mut all, None) {
             Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
             Err(e) => Err(e.into()),

@@ -59,11 +59,38 @@ pub(crate) fn is_run_from(group: Pid, wrappers: Pid) -> bool {
     supervisors.flat_map(descendants).any(|found| found.group == group.as_raw_pid())
 }
 
-/// Whether a wrapper that has started its own command runs as this command, or below it.
-pub(crate) fn has_wrapper(command: Pid) -> bool {
-    descendants(command)
-        .iter()
-        .any(|found| is_supervisor(found.process.pid) && !children(found.process.pid).is_empty())
+/// Whether another wrapper in our process group would get a Ctrl-C that is sent to that group.
+pub(crate) fn has_sibling_wrapper() -> bool {
+    let us = rustix::process::getpid();
+    let Some(ours) = Stat::read(us).filter(|stat| stat.group != 0) else { return false };
+    processes()
+        .filter(|pid| *pid != us && Stat::read(*pid).is_some_and(|stat| stat.group == ours.group))
+        .any(|pid| !ignores(pid, libc::SIGINT) && children(pid).into_iter().any(is_supervisor))
+}
+
+/// Whether our process group was started from another group of the same session, as the job of a shell is. Otherwise
+/// nobody would notice that the group has stopped, and continue it.
+pub(crate) fn is_shells_job() -> bool {
+    let Some(ours) = Stat::read(rustix::process::getpid()) else { return false };
+    std::iter::successors(Some(ours), |stat| Stat::read(Pid::from_raw(stat.parent)?))
+        .find(|stat| stat.group != ours.group)
+        .is_some_and(|stat| stat.session == ours.session)
+}
+
+/// Whether a process ignores a signal.
+pub(crate) fn ignores(pid: Pid, signal: i32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_pid())).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
+}
+
+/// The descendants of this process that still run, except for `spared` and their descendants.
+pub(crate) fn running(spared: &[Pid]) -> Vec<Pid> {
+    let mut all = Vec::new();
+    below(rustix::process::getpid(), None, spared, &mut all);
+    // Parents first, because their names say more.
+    all.iter().rev().filter(|found| !found.ended).map(|found| found.process.pid).collect()
 }
 
 fn is_supervisor(pid: Pid) -> bool {
@@ -159,6 +186,7 @@ struct Stat {
     state: char,
     parent: i32,
     group: i32,
+    session: i32,
     /// In ticks since the boot.
     started: u64,
 }
@@ -174,9 +202,10 @@ impl Stat {
         let mut fields = rest.split_ascii_whitespace();
         let state = fields.next()?.chars().next()?;
         let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        // The 22nd; the last that was read is the 5th.
-        let started = fields.nth(16)?.parse().ok()?;
-        Some(Stat { state, parent, group, started })
+        let session = fields.next()?.parse().ok()?;
+        // The 22nd; the last that was read is the 6th.
+        let started = fields.nth(15)?.parse().ok()?;
+        Some(Stat { state, parent, group, session, started })
     }
 
     fn has_ended(&self) -> bool {
@@ -195,7 +224,7 @@ mod tests {
 
     #[test]
     fn the_fields_of_stat_are_found_behind_any_command_name() {
-        let stat = Stat { state: 'S', parent: 1, group: 34, started: 22 };
+        let stat = Stat { state: 'S', parent: 1, group: 34, session: 6, started: 22 };
         let text = "12 (a) b (c) S 1 34 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23";
         assert_eq!(Stat::parse(text), Some(stat));
         assert_eq!(Stat::parse("nonsense"), None);

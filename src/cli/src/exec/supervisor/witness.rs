@@ -6,13 +6,14 @@
 
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal, setpgid};
+use rustix::time::Timespec;
 
 use crate::exec::interrupt;
 use crate::sys;
@@ -35,6 +36,12 @@ impl Witness {
         Ok(Witness { pid, socket })
     }
 
+    /// Whether [`Witness::saw_ctrl_c`] would answer immediately.
+    pub(super) fn has_answer(&self) -> bool {
+        let now = Timespec { tv_sec: 0, tv_nsec: 0 };
+        poll(&mut [PollFd::new(self, PollFlags::IN)], Some(&now)).is_ok_and(|ready| ready > 0)
+    }
+
     /// Whether Ctrl-C has reached the group. Waits at most `within` for the answer.
     pub(super) fn saw_ctrl_c(mut self, within: Duration) -> bool {
         let _ = self.socket.shutdown(Shutdown::Write);
@@ -44,6 +51,13 @@ impl Witness {
         let bounded =
             self.socket.set_read_timeout(Some(within)).or_else(|_| self.socket.set_nonblocking(true));
         bounded.is_ok() && self.socket.read_exact(&mut [0]).is_ok()
+    }
+}
+
+/// Becomes readable when the witness has seen Ctrl-C, or has died.
+impl AsFd for Witness {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
     }
 }
 

@@ -131,6 +131,14 @@ pub(crate) fn marked(name: &str, value: &str) -> Vec<Pid> {
     pids.filter(marked).collect()
 }
 
+/// Waits until a process is in one of these states of proc(5).
+pub(crate) fn until_state(pid: Pid, states: &str) {
+    until(&format!("process {} is in a state of {states}", pid.as_raw_pid()), || {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
+        states.contains(stat.rsplit_once(") ")?.1.chars().next()?).then_some(())
+    });
+}
+
 /// A running process: killed when dropped, its output gathered.
 pub(crate) struct Process {
     child: Child,

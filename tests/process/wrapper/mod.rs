@@ -1,8 +1,11 @@
 //! A user's command under `lock`, `elect` or `put`: its processes, signals, terminal and exit status.
 
 mod bound;
+mod callers;
 mod cut_off;
+mod leftovers;
 mod lock;
+mod pauses;
 mod readers;
 mod signals;
 mod statuses;

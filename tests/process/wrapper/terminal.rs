@@ -71,6 +71,14 @@ impl Shell {
         before
     }
 
+    /// Closes the terminal, as a dropped SSH connection does.
+    pub(super) fn hang_up(&mut self) {
+        // The echo of a key wakes the reader, which then finds nobody listening and closes its descriptor.
+        self.screen = channel().1;
+        self.types(" ");
+        self.keyboard = File::open("/dev/null").expect("a device");
+    }
+
     /// Waits for the prompt, and returns the status of what has ended.
     fn status(&mut self) -> String {
         self.sees("ready> ");

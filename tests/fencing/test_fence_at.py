@@ -577,3 +577,23 @@ def test_a_cancelled_takeover_returns_the_callers_connection_as_it_was(bank, eng
             assert not connection.connection.dbapi_connection.autocommit and not connection.in_transaction()
 
     run_async(node, scene)
+
+
+@on_postgres
+@pytest.mark.parametrize("autocommit", [True, False])
+def test_a_refused_takeover_returns_each_psycopg_connection_as_it_was(bank, node, lock, stack, autocommit):
+    bank.run(SUCCEED)
+    for driver in (psycopg, psycopg2):
+        db = stack.enter_context(closing(driver.connect(bank.db.url)))
+        db.autocommit = autocommit
+        with pytest.raises(palisade.Superseded):
+            lock(db).acquire()
+        assert (db.autocommit, db.info.transaction_status) == (autocommit, psycopg.pq.TransactionStatus.IDLE)
+
+    async def scene(_, lock):
+        async with await psycopg.AsyncConnection.connect(bank.db.url, autocommit=autocommit) as db:
+            with pytest.raises(palisade.Superseded):
+                await lock(db).acquire()
+            assert (db.autocommit, db.info.transaction_status) == (autocommit, psycopg.pq.TransactionStatus.IDLE)
+
+    run_async(node, scene)

@@ -2,12 +2,13 @@
 
 import json
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 
-from servers import Mysql, find, migration, shell, snippet
+from servers import Mysql, find, migration, shell, snippet, until
 
 pymysql = pytest.importorskip("pymysql")
 PAGE = "fencing/mysql.md"
@@ -150,6 +151,27 @@ def test_a_takeover_is_committed_and_leaves_nothing_on_its_connection(shop):
     with refused("before the transaction begins"):
         new.execute("CALL palisade_take_over('k@3/3')")
     shop.cursor(*holding("k@2/2"), WRITE)
+
+
+@pytest.mark.parametrize("procedure", ["take_over", "admit"])
+@pytest.mark.parametrize("has_floor", [True, False])
+def test_a_takeover_that_waits_for_a_newer_one_never_lowers_the_floor(shop, procedure, has_floor):
+    def lock_waits():
+        observer.execute("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'")
+        return observer.fetchone()
+
+    shop.protect()
+    observer = shop.cursor()
+    if has_floor:
+        shop.cursor(*holding("k@1/1"))
+    new, before = shop.cursor("BEGIN", "CALL palisade_raise_floor('k@3/3', NULL)"), lock_waits()
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(shop.cursor, f"CALL palisade_{procedure}('k@2/2')")
+        until(lambda: lock_waits() != before)
+        new.execute("COMMIT")
+        with refused(r"superseded \(floor 3\)"):
+            waiting.result()
+    shop.cursor("SET @palisade_fence = 'k@3/3'", WRITE)
 
 
 def test_one_statement_writes_under_several_fences(shop):

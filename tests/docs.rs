@@ -365,7 +365,7 @@ fn sources(dir: &Path, out: &mut String) {
     for path in entries {
         if path.is_dir() && !path.ends_with("tests") {
             sources(&path, out);
-        } else if path.extension().is_some_and(|kind| kind == "rs") {
+        } else if path.extension().is_some_and(|kind| kind == "rs" || kind == "sql") {
             let text = read(&path);
             let mut parts = text.split("\\\n");
             out.push_str(parts.next().unwrap_or_default());

@@ -180,7 +180,29 @@ groups:
           summary: "Failed jobs without their own metric series: {{ $value }}. Run `palisade jobs` to find them."
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
-      # The cluster does not know your schedules. Match your daily jobs here, and copy the rule for other periods.
+      # Fires until the missed slot or a newer slot starts. An alert without a key counts the jobs that have no series.
+      - alert: PalisadeJobMissed
+        expr: >-
+          max by (job, key) (palisade_job_missed) == 1
+          or max by (job) (palisade_jobs_missed - on (job, instance) (count by (job, instance) (palisade_job_missed)
+          or 0 * max by (job, instance) (palisade_jobs_missed))) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ if $labels.key }}The job {{ $labels.key }} was due, but no host has started it.{{ else }}Other jobs that
+            were due but not started: {{ $value }}. Run `palisade jobs` to find them.{{ end }}
+          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
+
+      - alert: PalisadeJobNotMonitored
+        expr: max by (job) (palisade_jobs_not_monitored) > 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "Jobs whose schedule a node cannot check: {{ $value }}. Their missed runs may not be reported."
+          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
+
+      # This rule needs no stored schedule. Match your daily jobs here, and copy the rule for other periods.
       # A job that has never succeeded is timed from its first run. A resumed job gets one period to run again.
       - alert: PalisadeJobOverdue
         expr: >-

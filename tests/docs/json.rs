@@ -19,8 +19,12 @@ const MARKER: &str = "\
 const CLI: &str = "src/cli/src";
 
 /// The other files that declare rows which the command line prints.
-const SHARED: [&str; 3] =
-    ["net/proxy/src/rows.rs", "net/proxy/src/problem_row.rs", "tuning/src/placement.rs"];
+const SHARED: [&str; 4] = [
+    "net/proxy/src/rows.rs",
+    "net/proxy/src/job_report.rs",
+    "net/proxy/src/problem_row.rs",
+    "tuning/src/placement.rs",
+];
 
 /// The headings and captions of the page. After `=`, a caption names the rows that are merged into one object, as `Row`,
 /// `Enum::Variant` or `file/Row`. The fields of a row with `?` can be absent.
@@ -131,6 +135,7 @@ struct Tables<'a> {
 impl<'a> Tables<'a> {
     /// Finds a struct, a variant, or all variants of an enum. `file` decides between types with the same name.
     fn find(&self, name: &str, file: &str) -> Vec<&'a Row> {
+        let name = name.strip_prefix("palisade_proxy::").unwrap_or(name);
         let is_named = |row: &&Row| row.name == name || row.name.starts_with(&format!("{name}::"));
         let mut found: Vec<&Row> = self.rows.iter().filter(is_named).collect();
         if found.iter().any(|row| row.file != found[0].file) {

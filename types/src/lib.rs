@@ -69,5 +69,5 @@ pub use changes::{audit, event, happened, history, watch};
 pub use cluster::{
     actions, doubt, health, members, operator, overview, problem, restart, service, shards, version,
 };
-pub use locks::{cause, fence, note, once, pool, signature, waits};
+pub use locks::{cause, fence, note, once, pool, schedules, signature, waits};
 pub use log::{backup, block, hard_state, snapshot, starts};

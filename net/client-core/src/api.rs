@@ -250,6 +250,8 @@ pub enum CallRequest {
     },
     /// Drains a place or pauses a job, or undoes that.
     SetService(Box<ServiceOrder>),
+    /// Stores the schedule of a job, or a remark on one of its runs.
+    UpdateJob(Box<palisade_types::schedules::JobUpdate>),
 }
 
 impl From<CallRequest> for Request {
@@ -266,6 +268,7 @@ impl From<CallRequest> for Request {
             CallRequest::Operate { by, reason, act } => Request::Operate { by, reason, act },
             CallRequest::ResizePool { key, from, to } => Request::ResizePool { key, from, to },
             CallRequest::SetService(order) => Request::SetService(order),
+            CallRequest::UpdateJob(update) => Request::UpdateJob(update),
             CallRequest::SetLimits { changes, if_revision } => Request::SetLimits { changes, if_revision },
             CallRequest::SetAccess { document, if_revision } => Request::SetAccess { document, if_revision },
         }

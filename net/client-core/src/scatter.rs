@@ -8,6 +8,7 @@ use core::cmp::{Ordering, Reverse};
 use palisade_types::findings::{FoundLock, JobResult, LockState};
 use palisade_types::limits::{PAGE_ROWS_MAX, PAGE_VALUE_BYTES_MAX};
 use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::schedules::JobRecord;
 use palisade_types::search::{Matches, SEARCH_ROWS_MAX};
 use palisade_types::shards::{all_shards, shard_of_prefix};
 use palisade_types::{
@@ -76,6 +77,7 @@ pub fn merge(query: &Query, mut replies: Vec<Reply>) -> Reply {
         Query::ListJobResults { .. } => {
             merged!(JobResults, |it| by_key(it, |row: &JobResult| &row.newest.key))
         }
+        Query::ListJobRecords { .. } => merged!(JobRecords, |it| by_key(it, |row: &JobRecord| &row.key)),
         Query::ListValues { .. } => {
             merged!(Values, |it| by_key(it, |row: &ValueRow| &row.key).within_bytes(|row| row.value.len()))
         }

@@ -116,7 +116,10 @@ pub use errors::error::{
 };
 pub use errors::rejections::{AuthenticationCause, AuthenticationError};
 pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
-pub use jobs::schedule::{Period, Schedule, ScheduleError};
+pub use jobs::reports::{JobReport, SlotReport, SlotState};
+pub use jobs::schedule::{Period, Schedule, ScheduleError, slot_time};
+#[doc(hidden)]
+pub use jobs::updates::announcement;
 pub use keys::write::{WriteError, WriteRequest};
 pub use locks::guard::{Guard, NotDowngraded};
 pub use locks::lock::{AdvisoryRequest, FencedRequest, Queued};
@@ -144,6 +147,7 @@ pub use palisade_types::reply::{
     TlsStatus,
 };
 pub use palisade_types::restart::RestartAdvice;
+pub use palisade_types::schedules::JobSchedule;
 pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, BadRequestKind, Caller, Cause, Class, ClusterId, ClusterIdentity,

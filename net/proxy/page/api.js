@@ -22,6 +22,9 @@
  * @typedef {{ slot: string, state: string, status?: number, tries: number, epoch: string, owner?: string, ago_ms: number }} Run
  * @typedef {{ by: string, reason: string, ago_ms: number }} Out
  * @typedef {{ key: string, newest: Run, success?: Run, failure?: Run, paused?: Out, waiting: number }} Job
+ * @typedef {{ slot: string, state: string, time: string, killed?: string, unkillable?: string }} Slot
+ * @typedef {{ key: string, schedule?: { expression: string, zone?: string }, not_monitored?: string, next_due?: string,
+ *   missed?: Slot, recent: Slot[] }} Report
  * @typedef {{ key: string, size: number, held: number, waiting: number, drained?: (Out & { place: number })[] }} Pool
  * @typedef {{ action: string, what: string, key?: string, session_id?: string, nodes: number[], by: string,
  *   place?: number, reason: string, ago_ms: number }} Act
@@ -66,6 +69,7 @@
 /**
  * @typedef {{
  *   "cluster/overview": Overview, "locks/find": Page<Lock>, "locks/describe": Description, "jobs/results": Page<Job>,
+ *   "jobs/reports": Page<Report>,
  *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
  *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>, "keys/search": Step<Item>,
  *   "locks/search": Step<Lock>, "locks/list": Page<Lock>, "resources/list": Page<Resource>,

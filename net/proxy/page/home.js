@@ -5,7 +5,8 @@ import { Problem, read, within } from "./api.js";
 import { charts } from "./charts.js";
 import { members, shards } from "./cluster.js";
 import { element, tag, withClass } from "./dom.js";
-import { HELD, JOBS, ROWS, jobPage } from "./lists.js";
+import { JOBS, MISSED, jobPage, missedPage } from "./jobs.js";
+import { HELD, ROWS } from "./lists.js";
 import { hasRows, leading, listing, paged } from "./pages.js";
 import { address, badge, count, holderOf, keyLink, since, span, who } from "./parts.js";
 import { deadlocks } from "./waits.js";
@@ -61,9 +62,10 @@ export async function home(cluster) {
   });
   awaited.firstElementChild?.append(element("a", { href: address("find", "") }, "All keys"));
   const jobs = await jobPage(cluster, "Jobs", {});
-  // While all jobs fit one page, that page shows those that have failed.
+  // While all jobs fit one page, that page shows those that have failed or have missed a run.
   const isLong = !(jobs instanceof Problem) && (jobs.number > 0 || jobs.next !== undefined);
   const failed = isLong && (await jobPage(cluster, "Failed jobs", { failed: true }));
+  const missed = isLong && (await missedPage(cluster, "Missed runs"));
   const pools = await paged("Pools", ROWS, (range) => read("pools/list", { ...range, ...within(cluster) }), (it) => it.key);
   const [certain = false, possible = false] = await deadlocks(cluster);
   return [
@@ -79,6 +81,7 @@ export async function home(cluster) {
       "": ({ key }) => element("a", { href: address("key", key) }, "How to release this lock"),
     }),
     failed && hasRows(failed) && listing("Failed jobs", failed, "", JOBS),
+    missed && hasRows(missed) && listing("Missed runs", missed, "", MISSED),
     listing("Jobs", jobs, none("No jobs have run."), JOBS),
     tag(
       "div.pair",

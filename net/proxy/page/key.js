@@ -3,13 +3,14 @@
 import { Problem, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
 import { history } from "./history.js";
-import { ROWS, jobState } from "./lists.js";
+import { jobState, nextDue, strip } from "./jobs.js";
+import { ROWS } from "./lists.js";
 import { hasRows, listing, paged, sliced } from "./pages.js";
 import * as parts from "./parts.js";
 import { placeCommand, placesOf, poolCommands } from "./pool.js";
 import { why } from "./waits.js";
 
-/** @import { Answers, Description, Item, Job, Overview, Pool, Run, Transition } from "./api.js" */
+/** @import { Answers, Description, Item, Job, Overview, Pool, Report, Run, Transition } from "./api.js" */
 /** @typedef {{ session_id: string, epoch: string, began?: number, grant?: Transition, end?: Transition }} Tenure */
 
 const { badge, count, section, since, span, who } = parts;
@@ -158,6 +159,26 @@ function itemView(item) {
 }
 
 /**
+ * @param {Overview} cluster
+ * @param {Report} report
+ */
+function forgetCommand(cluster, { key }) {
+  return parts.command(cluster, "If the job no longer runs, stop expecting it:", `job expect --none ${parts.keyWords(key)}`);
+}
+
+/** @param {Report} report */
+function scheduleOf(report) {
+  const { schedule, recent } = report;
+  const killed = recent.find((it) => it.killed !== undefined);
+  return {
+    Schedule: schedule && parts.stacked(tag("span.name", schedule.expression), schedule.zone),
+    "Next due": report.not_monitored === undefined ? nextDue(report) : `not monitored: ${report.not_monitored}`,
+    "Recent slots": strip(report),
+    Killed: killed && parts.stacked(tag("span.name", killed.killed), `after the command of slot ${killed.slot} had ended`),
+  };
+}
+
+/**
  * @param {string} name
  * @returns {Promise<Element | false>}
  */
@@ -173,7 +194,7 @@ async function slotsOf(name) {
 
 /**
  * The job or the pool that has this key. It is the first of those with that prefix.
- * @template {"jobs/results" | "pools/list"} P
+ * @template {"jobs/results" | "jobs/reports" | "pools/list"} P
  * @param {Overview} cluster
  * @param {P} path
  * @param {string} key
@@ -224,6 +245,11 @@ export async function keyView(cluster, name, at) {
   const item = put instanceof Problem ? undefined : put.item;
   const stored = item && itemView(item);
   const place = await asPlace(cluster, name);
+  const report = await exactly(cluster, "jobs/reports", name);
+  if (key.class === undefined && report) {
+    const facts = parts.facts({ Kind: "job", State: jobState({ key: name, report }), ...scheduleOf(report) });
+    return [title, facts, stored, section("Operator commands", forgetCommand(cluster, report))];
+  }
   if (key.class === undefined) {
     // It may be a key with a value that this port does not show.
     const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no current record of this key.");
@@ -244,7 +270,8 @@ export async function keyView(cluster, name, at) {
     parts.facts({
       Kind: kindOf(key, job, pool),
       ...place?.facts,
-      State: job && jobState(job),
+      State: job && jobState({ key: name, job, report }),
+      ...(report && scheduleOf(report)),
       Protects: key.resource && tag("span.name", key.resource),
       "Last epoch": key.epoch,
       "Leader's value": (key.value ?? key.value_hex) !== undefined && parts.valueOf(key),
@@ -257,6 +284,6 @@ export async function keyView(cluster, name, at) {
     !pool && timeline(key),
     await history(name, pool !== undefined, at),
     stored,
-    section("Operator commands", pool ? poolCommands(cluster, pool) : own, place?.command, job && jobCommand(cluster, job)),
+    section("Operator commands", pool ? poolCommands(cluster, pool) : own, place?.command, job && jobCommand(cluster, job), report?.missed && forgetCommand(cluster, report)),
   ];
 }

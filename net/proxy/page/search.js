@@ -2,7 +2,8 @@
 
 import { Problem, isUnsupported, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
-import { HELD, JOBS, jobPage } from "./lists.js";
+import { JOBS, jobPage } from "./jobs.js";
+import { HELD } from "./lists.js";
 import { hasRows, leading, listing, paged, position } from "./pages.js";
 import { address, badge, byKey, count, holderOf, keyLink, since, span, stacked, writerOf } from "./parts.js";
 import { renewSoon } from "./renewal.js";

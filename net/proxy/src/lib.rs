@@ -12,6 +12,7 @@ mod config;
 mod echo;
 mod fields;
 mod handle;
+mod job_report;
 mod lookout;
 mod metrics;
 mod openapi;
@@ -37,6 +38,7 @@ mod upstreams;
 mod watch;
 
 pub use config::{Config, Limits, StartError, TlsFiles};
+pub use job_report::JobReport;
 pub use metrics::metric_descriptions;
 pub use palisade_listener::Address;
 pub use problem_row::ProblemRow;

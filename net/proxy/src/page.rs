@@ -27,6 +27,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/history.js", SCRIPT, include_str!("../page/history.js")),
     ("/page/home.js", SCRIPT, include_str!("../page/home.js")),
     ("/page/key.js", SCRIPT, include_str!("../page/key.js")),
+    ("/page/jobs.js", SCRIPT, include_str!("../page/jobs.js")),
     ("/page/lists.js", SCRIPT, include_str!("../page/lists.js")),
     ("/page/main.js", SCRIPT, include_str!("../page/main.js")),
     ("/page/pages.js", SCRIPT, include_str!("../page/pages.js")),

@@ -18,6 +18,7 @@ mod manual;
 mod overview;
 mod parts;
 mod reads;
+mod schedules;
 mod search;
 mod sessions;
 mod slots;
@@ -62,6 +63,7 @@ fn table() -> Vec<Operation> {
         overview::operations(),
         cluster::operations(),
         findings::operations(),
+        schedules::operations(),
         deadlocks::operations(),
         batch::operations(find),
         crate::watch::operations(),

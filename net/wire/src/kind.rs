@@ -158,6 +158,8 @@ with_requests!(kinds {
     Runs = 0x0294, Reply, since 5;
     /// `Reply::Host`.
     HostIs = 0x0295, Reply, since 5;
+    /// `Reply::JobRecords`.
+    JobRecords = 0x0299, Reply, since 12;
     /// `Reply::AttachedMany`.
     AttachedMany = 0x02a0, Reply, since 6;
     /// `Reply::Access`.

@@ -120,6 +120,20 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// A page of jobs, each with its schedule and the times of its latest runs. Jobs that are expected but have never
+    /// run are among them.
+    ListJobRecords {
+        /// Only those that have a schedule or a remark.
+        expected: bool,
+        /// What the keys begin with; `None` for all.
+        prefix: Option<Name>,
+        /// The last key of the page before.
+        after: Option<Key>,
+        /// The most rows wanted.
+        rows: u32,
+    },
+    /// The same record of one job, for a host that may run the job but may not read it.
+    JobRecord { key: Key },
     /// A page of the claims that wait, and of the holders of their keys.
     ListWaits {
         /// The holders of this key are listed even if nobody waits for it.

@@ -84,6 +84,7 @@ variants! {
         Kind::DrainedPools => Pools { read, more, rows as Page(DRAINED_POOL) } if has_drained(version, rows),
         Kind::Pools => Pools { read, more, rows as PAGE },
         Kind::JobStates => JobResults { read, more, rows as Page(JOB_STATE) } if has_states(version, rows),
+        Kind::JobRecords => JobRecords { read, more, rows as PAGE },
         Kind::JobResults => JobResults { read, more, rows as PAGE },
         Kind::OwnedAuditRows => Audit { read, more, rows as Page(OWNED_AUDIT_ROW) } if has_owners(version, rows),
         Kind::DatedAuditRows => Audit { read, more, rows as Page(DATED_AUDIT_ROW) } if has_times(version, rows),

@@ -296,6 +296,8 @@ pub enum Request {
     ExplainWait { session: SessionId, ticket: Ticket, holding: palisade_types::waits::HeldGrants },
     /// Drains a place or pauses a job, or undoes that. The answer is `OperatorDone`, also if it is so already.
     SetService(Box<ServiceOrder>),
+    /// Stores the schedule of a job, or a remark on one of its runs. The answer is `OperatorDone`.
+    UpdateJob(Box<palisade_types::schedules::JobUpdate>),
     /// Changes keys of one shard together, if all guards are true. The answer is `Written` or `GuardFailed`.
     Write { session: SessionId, ticket: Ticket, write: Write },
 }

@@ -121,6 +121,10 @@ macro_rules! with_requests {
                     wire: 7, cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
                     permission: ToEnd(*session, *holds), log: Ends(*session, *holds),
                 }
+                UpdateJob(update) = 0x0198 {
+                    wire: 12, cluster: Some(V::SCHEDULES), sender: Program, session: Names [], key: One(&update.key),
+                    permission: OfCaller(update.need()), log: Grows,
+                }
 
                 // Values.
                 Put { session, ticket, key, value } = 0x0140 {
@@ -219,6 +223,10 @@ macro_rules! with_requests {
                     wire: 8, sender: Program, sessions: [*session], shards: Key(key),
                     need: Some(Need::Key(Read, key)), rows: None,
                 }
+                JobRecord { key } as JobRecord = 0x0199 {
+                    wire: 12, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Lock, key)),
+                    rows: None,
+                }
                 History(query) as History = 0x01a8 {
                     wire: 8, sender: Program, sessions: [], shards: Key(&query.key),
                     need: Some(Need::Key(Read, &query.key)), rows: Some(query.rows),
@@ -243,6 +251,10 @@ macro_rules! with_requests {
                 }
                 ListJobResults { failed, prefix, after, rows } as ListJobResults = 0x01fa {
                     wire: 7, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
+                }
+                ListJobRecords { expected, prefix, after, rows } as ListJobRecords = 0x019a {
+                    wire: 12, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 ListPools { prefix, after, rows } as ListPools = 0x01f5 {

@@ -38,7 +38,7 @@ pub(crate) use limits::{LimitsArgs, LimitsVerb};
 pub(crate) use node::{
     BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, RestoreArgs, ServeArgs,
 };
-pub(crate) use once::{JobArgs, JobVerb, NoteArgs, NoteVerb, OnceArgs};
+pub(crate) use once::{ExpectArgs, JobArgs, JobVerb, NoteArgs, NoteVerb, OnceArgs};
 pub(crate) use operator::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, ReportDeadArgs, RetireArgs, TransferArgs, Why,
 };
@@ -225,9 +225,9 @@ pub(crate) enum Verb {
     Locks(LocksArgs),
     /// List jobs and their latest runs.
     ///
-    /// The list also shows whether a job is paused, and an earlier failure if the job still counts as failed.
+    /// The list also shows a pause, a missed run, and an earlier failure if the job still counts as failed.
     Jobs(LsArgs),
-    /// Pause or resume a job.
+    /// Pause or resume a job, or declare its schedule.
     Job(JobArgs),
     /// List or resize pools (semaphores), or drain a place.
     ///

@@ -1,6 +1,7 @@
 //! What the reading verbs print: lines for people, or JSON, one object a line.
 
 pub(crate) mod columns;
+pub(crate) mod jobs;
 pub(crate) mod names;
 pub(crate) mod progress;
 pub(crate) mod row;

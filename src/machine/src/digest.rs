@@ -175,6 +175,12 @@ impl Machine {
             self.digest_writes(&mut d);
             self.digest_service(&mut d);
         }
+        for (key, record) in self.expectations.by_key.iter() {
+            let mut bytes = alloc::vec::Vec::new();
+            record.encode(&mut palisade_types::Writer(&mut bytes));
+            d.name(Some(key));
+            d.bytes(&bytes);
+        }
         for record in self.acts.iter() {
             d.u64(record.revision.0);
             d.u64(record.clock_ms);

@@ -44,6 +44,7 @@ impl Machine {
         self.jobs.discard(garbage);
         self.pools.discard(garbage);
         self.service.discard(garbage);
+        self.expectations.by_key.discard(garbage);
         garbage.add(self.deaths);
         self.lost.discard(garbage);
         self.receipts.discard(garbage);

@@ -25,6 +25,7 @@ use crate::records::calendar::Calendar;
 use crate::records::candidates::Candidates;
 use crate::records::claims::{Claims, List, State, flag};
 use crate::records::ended::Ended;
+use crate::records::expectations::Expectations;
 use crate::records::history::Death;
 use crate::records::holders::Holders;
 use crate::records::jobs::Jobs;
@@ -236,6 +237,7 @@ pub struct Machine {
     pub(crate) jobs: Jobs,
     pub(crate) pools: Pools,
     pub(crate) service: Service,
+    pub(crate) expectations: Expectations,
     pub(crate) calendar: Calendar,
     pub(crate) access: Access,
     /// Which keys claim to protect which resources.
@@ -291,6 +293,7 @@ impl Machine {
             jobs: Jobs::default(),
             pools: Pools::default(),
             service: Service::default(),
+            expectations: Expectations::default(),
             calendar: Calendar::default(),
             access: Access::new(),
             resources: Registry::new(hasher),

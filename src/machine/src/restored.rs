@@ -200,6 +200,10 @@ impl Machine {
         for key in others.cloned().collect::<Vec<_>>() {
             self.remove_value(&key);
         }
+        let others = self.expectations.by_key.keys().filter(|key| !share.has(key));
+        for key in others.cloned().collect::<Vec<_>>() {
+            self.expectations.remove(&key);
+        }
         // Each action stays on record once. Those without a key name sessions and members of the old shard.
         let has_old_number = share.shard == self.shard;
         self.acts.retain(|act| act.key().map_or(has_old_number, |key| share.has(key)));

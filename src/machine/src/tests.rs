@@ -17,6 +17,7 @@ mod command;
 mod details;
 mod elections;
 mod ends;
+mod expectations;
 mod findings;
 mod limits;
 mod locks;

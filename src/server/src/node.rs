@@ -311,6 +311,11 @@ impl Node {
                     drop(reply.send(shard.all_waits(now, from)));
                 }
             }
+            Event::ExpectedJobs(after, reply) => {
+                if let Some(shard) = self.group.shard() {
+                    drop(reply.send(shard.all_expected_jobs(now, after.as_deref())));
+                }
+            }
             Event::Pins(message) => self.group.handle(now, Input::Pins(message)),
             Event::Searched(conn, id, reply) => self.group.reply(conn, id, *reply),
             Event::ForKeeper(peer, body) => self.cluster.tell_keeper(peer, &body, &mut self.sockets),

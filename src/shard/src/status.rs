@@ -99,6 +99,15 @@ impl Shard {
         Reply::Waits { read, rows, next, is_partial: false }
     }
 
+    /// A page of the jobs that have a schedule or a remark, whatever the access policy says. It is for counting misses.
+    pub fn all_expected_jobs(&self, now: Time, after: Option<&str>) -> Reply {
+        let machine = &self.replica.machine;
+        let now = machine.stamp(self.replica.clock.now_ms(now));
+        let (rows, more) = machine.list_job_records(true, "", after, u32::MAX, now);
+        let read = ReadMark { consistency: Consistency::Stale, revision: machine.applied() };
+        Reply::JobRecords { read, rows, more }
+    }
+
     /// The consensus, for checkers.
     pub fn raft(&self) -> &Raft {
         &self.replica.raft

@@ -3,6 +3,7 @@
 mod left_out;
 mod new_keys;
 mod paths;
+mod schedules;
 
 use std::path::{Path, PathBuf};
 

@@ -3,6 +3,7 @@
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use crate::support::containers::installed;
+use crate::support::night::newest_cluster;
 use crate::support::shell::{UNTIL_GO, has};
 use crate::support::{Cluster, Process, marked, note, one_cluster, until};
 
@@ -68,6 +69,13 @@ fn a_wait_for_all_that_is_cut_short_is_not_a_success() {
     wrapper.signal(Signal::TERM);
     assert_eq!(wrapper.wait().code(), Some(143));
     has(&wrapper.last_words(), "terminating its remaining processes");
+
+    let handles = "sh -c 'trap \"exit 0\" TERM; setsid sh -c \"echo; exec sleep 1000\" & wait'";
+    let mut wrapper =
+        cluster.spawn(&format!("palisade lock --advisory k --wait-all --kill-after 1s -- {handles}"));
+    wrapper.line();
+    wrapper.signal(Signal::TERM);
+    assert_eq!(wrapper.wait().code(), Some(143));
 }
 
 #[test]
@@ -79,7 +87,7 @@ fn a_key_is_kept_for_a_command_that_cannot_be_killed() {
         return;
     }
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = newest_cluster();
     // As with an ordinary user and sudo, the wrapper may not signal the command.
     let start = |verb: &str| {
         cluster.spawn(&format!(
@@ -97,6 +105,10 @@ fn a_key_is_kept_for_a_command_that_cannot_be_killed() {
         until_said(&wrapper, &format!("waiting for them: sleep (pid {})", command.as_raw_pid()));
         wrapper.signal(Signal::TERM);
         assert_eq!(cluster.object(&format!("describe {key}"))["holding"], 1);
+        if key == "j" {
+            until("the job has failed", || cluster.object("jobs j")["failure"].as_object().map(drop));
+            has(&cluster.prints("palisade jobs"), "; failed: cannot kill sleep (pid");
+        }
         kill_process(command, Signal::KILL).expect("it runs");
         assert_eq!(wrapper.wait().code(), Some(status), "{}", wrapper.stderr());
         assert_eq!(cluster.object(&format!("describe {key}"))["holding"], 0);

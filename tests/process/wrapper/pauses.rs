@@ -28,3 +28,14 @@ fn a_command_that_stays_stopped_is_replaced_unless_its_lock_has_quarantine() {
     kill_process(command, Signal::CONT).expect("it is still there");
     assert_eq!(kept.wait().code(), Some(7), "{}", kept.stderr());
 }
+
+#[test]
+fn a_stopped_command_acts_on_a_forwarded_sigterm() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let (mut wrapper, _) = stopped(&cluster, "lock --ttl 10m --advisory k");
+    // The wrapper has learned of the stop by the time that another command has run.
+    cluster.ends("palisade lock -n --advisory k -- true", 1, "held by");
+    wrapper.signal(Signal::TERM);
+    assert_eq!(wrapper.wait().code(), Some(143));
+}

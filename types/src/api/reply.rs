@@ -453,6 +453,15 @@ pub enum Reply {
         /// More rows follow.
         more: bool,
     },
+    /// A page of jobs with their schedules.
+    JobRecords {
+        /// How new the answer is.
+        read: ReadMark,
+        /// In the order of their keys.
+        rows: Vec<crate::locks::schedules::JobRecord>,
+        /// More rows follow.
+        more: bool,
+    },
     /// A page of waits, and of the holders of awaited keys.
     Waits {
         /// How new the answer is.

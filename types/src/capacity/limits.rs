@@ -74,6 +74,9 @@ pub const DRAINED_PLACES_MAX: usize = 1_000;
 pub const STOPS_MAX: u8 = 10;
 /// How many slots of a job are remembered as done, and how many others beside them.
 pub const SLOTS_KEPT: usize = 1_000;
+
+/// The most bytes that the schedules of a shard's jobs and the remarks on their slots can take together.
+pub const EXPECTATION_BYTES_MAX: u64 = 64 << 20;
 /// Notes with their keys may fill one part in this many of [`ClusterLimits::state_bytes`], and so may jobs and lasting
 /// keys. Nothing reclaims them, so without a share of their own they would crowd out sessions and locks.
 pub const KEPT_SHARE: u64 = 4;

@@ -5,5 +5,6 @@ pub mod fence;
 pub mod note;
 pub mod once;
 pub mod pool;
+pub mod schedules;
 pub mod signature;
 pub mod waits;

@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 
 use super::{Options, Row};
 use crate::cluster::{Cluster, DataDir, READY_TIME};
-use crate::commands::load;
 use crate::error::{BenchError, Result};
 use crate::idlers::{IDLE_SESSIONS, Idlers};
 use crate::measure::cpu;
@@ -101,17 +100,11 @@ impl Clusters<'_> {
 
     pub(super) fn at_one_rate(&self) -> Result<Vec<Report>> {
         let figures = [CPU, "operations_per_s", "p50_us", "p99_us", "others_cores"];
-        let measure = |nth: usize| Ok(self.load(&self.all[nth])?.only(&figures));
+        let measure = |nth: usize| Ok(self.options.at_rate(&self.all[nth])?.only(&figures));
         self.options.by_turns(measure, |[one, two, four]: [Report; 3]| {
             let ratio = four.number(CPU).zip(one.number(CPU)).map(|(four, one)| four / one);
             report! { "1": one, "2": two, "4": four, "four_to_one": ratio }
         })
-    }
-
-    fn load(&self, cluster: &Cluster) -> Result<Report> {
-        let mut load = load::Options { rate: Some(self.options.rate), ..self.options.load() };
-        (load.target.endpoints, load.target.pids) = (cluster.endpoints(), cluster.pids());
-        Ok(load::measure(&load)?.1)
     }
 
     pub(super) fn during_backups(&self) -> Result<Vec<Report>> {
@@ -132,7 +125,7 @@ impl Clusters<'_> {
                     }
                     Ok(report! { "backups": count, "apart": apart })
                 });
-                let load = self.load(four);
+                let load = self.options.at_rate(four);
                 drop(done);
                 Ok(load?.only(&["p99_us", "max_us"]).and(backups.join().map_err(|_| BenchError::Thread)??))
             })

@@ -2,6 +2,7 @@
 
 mod costs;
 mod pinned;
+mod scrapes;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -35,7 +36,7 @@ pub(crate) struct Options {
     /// Busy sessions: of each generator in `pinned`, and of all together in `rate`.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(16..))]
     sessions: u32,
-    /// Cycles a second of all shards together, in `rate` and `backup`.
+    /// Cycles a second of all shards together, in `rate`, `backup` and `scrape`.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(4..))]
     rate: u64,
     /// Seconds between two deaths. Clients take a few to connect to a node that is back.
@@ -67,6 +68,8 @@ enum Trial {
     Failover,
     /// How long requests to four shards take at one rate, without backups and during backups.
     Backup,
+    /// How long requests to one shard with the most jobs take at one rate, without scrapes and during scrapes.
+    Scrape,
 }
 
 /// The name of a figure, what it says, and its digits behind the point.
@@ -84,6 +87,9 @@ pub(super) fn run(options: &Options) -> Result<()> {
     };
     if wants(Trial::Pinned) {
         show("pinned", pinned::ROWS, pinned::measure(options, &dir)?);
+    }
+    if wants(Trial::Scrape) {
+        show("scrape", scrapes::ROWS, scrapes::measure(options, &dir)?);
     }
     if [Trial::Idle, Trial::Rate, Trial::Failover, Trial::Backup].into_iter().any(wants) {
         let mut clusters = costs::Clusters::start(options, &dir)?;
@@ -120,6 +126,13 @@ impl Options {
     fn load(&self) -> load::Options {
         let (warmup, duration) = (self.warmup, self.duration);
         load::Options { sessions: self.sessions, warmup, duration, ..load::parse(&["--fenced"]) }
+    }
+
+    /// Measures that load at the one rate.
+    fn at_rate(&self, cluster: &Cluster) -> Result<Report> {
+        let mut load = load::Options { rate: Some(self.rate), ..self.load() };
+        (load.target.endpoints, load.target.pids) = (cluster.endpoints(), cluster.pids());
+        Ok(load::measure(&load)?.1)
     }
 
     /// Measures N set-ups in every round, and sums each round up.

@@ -142,6 +142,8 @@ fn cluster_version_of(protocol: u16) -> ClusterVersion {
         VERSION_STANDBYS => ClusterVersion::LIMITS,
         VERSION_RELAYS => ClusterVersion::WRITES,
         VERSION_REGISTERING => ClusterVersion::REGISTERING,
+        palisade_wire::VERSION_REJOIN => ClusterVersion::RESERVES,
+        palisade_wire::VERSION_PROBLEMS => ClusterVersion::OFFERS,
         _ => ClusterVersion::NEWEST,
     }
 }

@@ -200,6 +200,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::Pool { .. } | Query::ListPools { .. }, Reply::Pools { read, .. })
         | (Query::FindLocks { .. }, Reply::FoundLocks { read, .. })
         | (Query::ListJobResults { .. }, Reply::JobResults { read, .. })
+        | (Query::ListJobRecords { .. } | Query::JobRecord { .. }, Reply::JobRecords { read, .. })
         | (Query::DescribeSession { .. }, Reply::SessionKeys { read, .. })
         | (Query::ListWaits { .. }, Reply::Waits { read, .. })
         | (Query::PartById { .. } | Query::PartByToken { .. }, Reply::Part { read, .. })

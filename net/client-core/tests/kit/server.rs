@@ -133,6 +133,7 @@ impl Server {
             | Request::AcquirePlace { .. }
             | Request::ResizePool { .. }
             | Request::SetService(_)
+            | Request::UpdateJob(_)
             | Request::OpenSessionFor { .. }
             | Request::AttachMany { .. }
             | Request::WithToken { .. }

@@ -6,3 +6,4 @@ pub(crate) mod backup;
 pub(crate) mod backup_shards;
 pub(crate) mod limits;
 pub(crate) mod operator;
+pub(crate) mod schedules;

@@ -39,7 +39,7 @@ const TERMS_TRIED: u32 = 3;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Operator {
-    client: Client,
+    pub(super) client: Client,
     by: Name,
 }
 

@@ -52,6 +52,11 @@ impl JobRequest {
         JobRequest { inner: self.inner.retry_after(pause), ..self }
     }
 
+    /// Stores the job's schedule in the cluster. See [`crate::JobRequest::schedule`].
+    pub fn schedule(self, schedule: &crate::Schedule) -> JobRequest {
+        JobRequest { inner: self.inner.schedule(schedule), ..self }
+    }
+
     /// Ends the run `time` after it began. See [`crate::JobRequest::max_hold`].
     pub fn max_hold(self, time: Duration) -> JobRequest {
         JobRequest { inner: self.inner.max_hold(time), ..self }

@@ -1,4 +1,7 @@
 //! Jobs that run once, and their schedules.
 
 pub(crate) mod once;
+pub(crate) mod reports;
 pub(crate) mod schedule;
+pub(crate) mod timetable;
+pub(crate) mod updates;

@@ -12,6 +12,8 @@ use tokio::sync::oneshot;
 
 use crate::errors::error::{AcquireError, CallError, LostReason, name};
 use crate::errors::work_error::boxed_method;
+use crate::jobs::schedule::Schedule;
+use crate::jobs::updates;
 use crate::locks::block::{Block, OnDrop, on_thread};
 use crate::locks::guard::Guard;
 use crate::locks::lock::{Claimed, Queued, Request, check_max_hold, waiting_methods};
@@ -78,6 +80,7 @@ struct Slot {
     tries: u16,
     pause: Duration,
     on_pause: Option<OnPause>,
+    schedule: Option<Box<Schedule>>,
 }
 
 impl std::fmt::Debug for Slot {
@@ -97,7 +100,7 @@ waiting_methods!(JobRequest, "the request waits for one hour");
 
 impl JobRequest {
     pub(crate) fn new(source: Source, key: String, slot: String) -> JobRequest {
-        let slot = Slot { name: slot, tries: TRIES, pause: Duration::ZERO, on_pause: None };
+        let slot = Slot { name: slot, tries: TRIES, pause: Duration::ZERO, on_pause: None, schedule: None };
         JobRequest(Request::new(source, key, Class::Fenced), slot).wait(WAIT)
     }
 
@@ -125,6 +128,13 @@ impl JobRequest {
     /// rejected.
     pub fn max_hold(mut self, time: Duration) -> JobRequest {
         self.0.max_hold = Some(time);
+        self
+    }
+
+    /// Stores the job's schedule in the cluster, which then reports [missed runs](crate::Client::job_reports). Pass the
+    /// schedule from which you got the slot. A failure to store the schedule does not affect the job.
+    pub fn schedule(mut self, schedule: &Schedule) -> JobRequest {
+        self.1.schedule = Some(Box::new(schedule.clone()));
         self
     }
 
@@ -213,6 +223,9 @@ impl JobRequest {
             tries: if slot.pause.is_zero() { most } else { NonZeroU16::MIN },
             wait: request.wait,
         };
+        if let Some(schedule) = slot.schedule.take() {
+            updates::announce(request.source.shared(), &request.key, &schedule);
+        }
         let (began, wait) = (clock::now(), request.wait);
         let left = || time_of(wait).saturating_sub(clock::now().since(began));
         loop {

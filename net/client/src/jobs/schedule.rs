@@ -1,11 +1,13 @@
 //! Slot names derived from the clock: the times of a cron schedule, and calendar periods (`docs/use/once.md`).
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use croner::parser::{CronParser, FixedTimeRule};
 use croner::{Cron, CronError, JobType, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
+use palisade_types::Name;
+use palisade_types::schedules::JobSchedule;
 
 use crate::system::clock;
 
@@ -16,6 +18,8 @@ const UTC: [&str; 4] = ["UTC", "GMT", "Etc/UTC", "Etc/GMT"];
 const SHIFT_MAX: SignedDuration = SignedDuration::from_hours(3);
 /// A schedule is never due if its zone skips so many of its times in a row. A date has every weekday sooner.
 const SKIPS_MAX: usize = 16;
+/// So many times of a schedule include its shortest interval, such as that at the end of an hour or a month.
+const INTERVALS: usize = 64;
 
 /// A cron schedule. Use it to compute slot names on which all hosts agree, even if they start early or late.
 ///
@@ -23,7 +27,7 @@ const SKIPS_MAX: usize = 16;
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
 /// # async fn backup() -> std::io::Result<()> { Ok(()) }
 /// let schedule = palisade_client::Schedule::in_zone("59 23 * * *", "Europe/Berlin")?;
-/// session.once("nightly", schedule.slot()?, async |_| backup().await).await?;
+/// session.job("nightly", schedule.slot()?).schedule(&schedule).run(async |_| backup().await).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -31,6 +35,9 @@ const SKIPS_MAX: usize = 16;
 pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
+    /// The expression as it was given, with single spaces.
+    expression: String,
+    max_early: Duration,
 }
 
 /// An error from computing a slot name. A retry does not help, so report it to the person who configured the job.
@@ -60,7 +67,7 @@ impl Schedule {
     /// # Errors
     /// Returns a [`ScheduleError`] if the expression is invalid or the time zone cannot be loaded.
     pub fn local(expression: &str) -> Result<Schedule, ScheduleError> {
-        Ok(Schedule { cron: parse(expression)?, zone: local_zone()? })
+        Schedule::new(expression, local_zone)
     }
 
     /// Parses a cron expression in a named time zone, such as `Europe/Berlin`. Use it if the scheduler has its own
@@ -69,7 +76,88 @@ impl Schedule {
     /// # Errors
     /// Returns a [`ScheduleError`] if the expression is invalid or the time zone cannot be loaded.
     pub fn in_zone(expression: &str, zone: &str) -> Result<Schedule, ScheduleError> {
-        Ok(Schedule { cron: parse(expression)?, zone: named_zone(zone)? })
+        Schedule::new(expression, || named_zone(zone))
+    }
+
+    fn new(
+        expression: &str,
+        zone: impl FnOnce() -> Result<TimeZone, ScheduleError>,
+    ) -> Result<Schedule, ScheduleError> {
+        let (cron, expression) =
+            (parse(expression)?, expression.split_whitespace().collect::<Vec<_>>().join(" "));
+        Ok(Schedule { cron, zone: zone()?, expression, max_early: Duration::MAX })
+    }
+
+    /// Takes a slot at most this long before it is due. An earlier start gets the slot that has passed, so a trial by
+    /// hand cannot take tonight's slot. Give all hosts the same value.
+    #[must_use]
+    pub fn max_early(self, time: Duration) -> Schedule {
+        Schedule { max_early: time, ..self }
+    }
+
+    /// What the cluster stores. Returns `None` if the expression is too long for that.
+    pub(crate) fn stored(&self, grace: Option<Duration>) -> Option<JobSchedule> {
+        // Hosts that spell UTC differently would keep replacing each other's schedule.
+        let is_utc = self.zone.to_offset(Timestamp::MIN).is_zero()
+            && self.zone.following(Timestamp::MIN).next().is_none();
+        let name = if is_utc { Some("UTC") } else { self.zone.iana_name() };
+        let grace_ms = grace.map(|grace| u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
+        Some(JobSchedule::new(
+            Name::new(&self.expression).ok()?,
+            name.and_then(|it| Name::new(it).ok()),
+            grace_ms,
+        ))
+    }
+
+    /// Returns the shortest time between two slots, apart from changes of the clocks.
+    pub fn shortest_interval(&self) -> Duration {
+        let in_utc = Schedule { zone: TimeZone::UTC, ..self.clone() };
+        let times: Vec<Timestamp> = match self.has_a_date() {
+            true => in_utc.times_after(Timestamp::UNIX_EPOCH).take(INTERVALS).collect(),
+            false => Vec::new(),
+        };
+        times.windows(2).map(|pair| pair[1].duration_since(pair[0]).unsigned_abs()).min().unwrap_or_default()
+    }
+
+    fn times_after(&self, start: Timestamp) -> impl Iterator<Item = Timestamp> {
+        let next = |at: &Timestamp| {
+            let next = self.cron.find_next_occurrence(&at.to_zoned_datetime(self.zone.clone()), false);
+            next.ok().map(|due| due.timestamp())
+        };
+        std::iter::successors(Some(start), next).skip(1)
+    }
+
+    /// The last `count` times up to `now`, followed by the next time.
+    pub(crate) fn times_around(&self, now: Timestamp, count: usize) -> Result<Vec<Timestamp>, ScheduleError> {
+        let never = || ScheduleError::Expression("the schedule is never due".into());
+        // The search below would take seconds to reach the end of the calendar.
+        if !self.has_a_date() || self.is_always_skipped(now) {
+            return Err(never());
+        }
+        // A time that the zone skips or repeats must be one instant, whether it lies ahead or behind. So the search
+        // backwards only says where the search forwards begins.
+        let earlier = |at: Timestamp, by| at.checked_sub(by).map_err(|_| ScheduleError::Clock);
+        let mut start = now;
+        for _ in 0..=count {
+            let before =
+                self.cron.find_previous_occurrence(&start.to_zoned_datetime(self.zone.clone()), true);
+            start = earlier(
+                before.map_or(start, |due| due.timestamp().min(start)),
+                SignedDuration::from_secs(1),
+            )?;
+        }
+        let change = self.zone.following(earlier(start, SHIFT_MAX)?).next().map(|it| it.timestamp());
+        if change.is_some_and(|change| change.duration_since(start) <= SHIFT_MAX) {
+            start = earlier(start, 2 * SHIFT_MAX)?;
+        }
+        let mut times = Vec::new();
+        for due in self.times_after(start) {
+            times.push(due);
+            if due > now {
+                return Ok(times.split_off(times.len().saturating_sub(count + 1)));
+            }
+        }
+        Err(never())
     }
 
     /// Returns the slot name for the scheduled time nearest to now, in UTC, such as `2026-10-25T22:59Z`. Pass the name
@@ -87,24 +175,12 @@ impl Schedule {
     /// Fails for the same reasons as [`Schedule::slot`].
     pub fn slot_at(&self, time: SystemTime) -> Result<String, ScheduleError> {
         let now = timestamp(time)?;
-        let never = || ScheduleError::Expression("the schedule is never due".into());
-        // The search below would take seconds to reach the end of the calendar.
-        if !self.has_a_date() || self.is_always_skipped(now) {
-            return Err(never());
+        let mut times = self.times_around(now, 1)?;
+        if times.len() > 1 && times[1].duration_since(now).unsigned_abs() > self.max_early {
+            times.pop();
         }
-        let zoned = |time: Timestamp| time.to_zoned_datetime(self.zone.clone());
-        // A time that the zone skips or repeats must be one instant, whether it lies ahead or behind. So the search
-        // backwards only says where the search forwards begins.
-        let before = self.cron.find_previous_occurrence(&zoned(now), true).map_or(now, |due| due.timestamp());
-        let mut at = before.checked_sub(SHIFT_MAX).map_err(|_| ScheduleError::Clock)?;
-        let mut nearest = None;
-        while at <= now
-            && let Ok(next) = self.cron.find_next_occurrence(&zoned(at), false)
-        {
-            at = next.timestamp();
-            nearest = nearest.into_iter().chain([at]).min_by_key(|due| due.duration_since(now).abs());
-        }
-        Ok(nearest.ok_or_else(never)?.strftime("%FT%H:%MZ").to_string())
+        let nearest = times.into_iter().min_by_key(|due| due.duration_since(now).abs());
+        Ok(slot_name(nearest.expect("there is a next time")))
     }
 
     /// Whether it names a day of a leap year, on whichever weekday that falls.
@@ -165,6 +241,17 @@ impl Period {
         };
         time.to_zoned_datetime(zone).strftime(format).to_string()
     }
+}
+
+pub(crate) fn slot_name(due: Timestamp) -> String {
+    due.strftime("%FT%H:%MZ").to_string()
+}
+
+/// Returns the time at which a slot is due, if the slot has the name that a [`Schedule`] gives it.
+pub fn slot_time(slot: &str) -> Option<SystemTime> {
+    let due = Some(slot).filter(|slot| slot.len() == "2026-10-25T22:59Z".len() && slot.ends_with('Z'))?;
+    let seconds = u64::try_from(due.parse::<Timestamp>().ok()?.as_second()).ok()?;
+    Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
 fn timestamp(time: SystemTime) -> Result<Timestamp, ScheduleError> {
@@ -240,7 +327,7 @@ mod tests {
     ];
 
     fn schedule(expression: &str, zone: &str) -> Schedule {
-        Schedule { cron: parse(expression).unwrap(), zone: TimeZone::posix(zone).unwrap() }
+        Schedule::new(expression, || Ok(TimeZone::posix(zone).unwrap())).unwrap()
     }
 
     fn at(text: &str) -> Timestamp {

@@ -5,5 +5,6 @@ pub(crate) mod listing;
 pub(crate) mod readers;
 pub(crate) mod reads;
 pub(crate) mod scatter;
+pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod waits;

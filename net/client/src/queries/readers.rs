@@ -35,6 +35,7 @@ macro_rules! with_reads {
             fn runs(key: &str, before: Option<$crate::Epoch>, rows: u32) -> $crate::Page<$crate::SlotRun>;
             fn jobs(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::SlotRun>;
             fn job_results(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::JobResult>;
+            fn job_reports(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::JobReport>;
             fn session_keys(session: $crate::SessionId) -> $crate::Answer<$crate::SessionKeys>;
             fn session_parts(session: $crate::SessionId) -> Vec<$crate::SessionId>;
             fn pool(key: &str) -> $crate::Answer<Option<$crate::PoolRow>>;

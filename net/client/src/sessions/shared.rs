@@ -125,6 +125,13 @@ impl Shared {
         self.answer(answer).await.inspect_err(|error| self.note_failure(awaited.1, error))
     }
 
+    /// The same for a call that the application has not made, so that no job depends on it.
+    pub(crate) async fn ask_aside<T>(&self, work: impl FnOnce(Answer<T>) -> Work) -> Result<T, CallError> {
+        let (reply, answer) = oneshot::channel();
+        let _awaited = self.begin(work(reply))?;
+        self.answer(answer).await
+    }
+
     /// A job that carries on after a close has failed one of its calls is only half done.
     pub(crate) fn note_failure(&self, began: Tag, error: &CallError) {
         if matches!(error, CallError::SessionLost(reason) if reason.is_close()) {

@@ -20,6 +20,7 @@ mod record;
 mod recovery;
 mod refusals;
 mod resources;
+mod schedules;
 mod search;
 mod service;
 mod set_limits;
@@ -170,7 +171,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
 }
 
 pub(crate) fn version_12() -> Vec<(String, Message)> {
-    recovery::all()
+    [recovery::all(), schedules::all()].concat()
 }
 
 pub(crate) fn version_11() -> Vec<(String, Message)> {

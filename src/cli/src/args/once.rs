@@ -19,9 +19,15 @@ pub(crate) struct OnceArgs {
     /// Derive the slot from this cron schedule, such as '0 4 * * *'.
     ///
     /// The slot is the scheduled time that is nearest to now, in this host's time zone. `once` does not wait for that
-    /// time, so start `once` from cron or a timer.
+    /// time, so start `once` from cron or a timer. The cluster stores the schedule, and reports missed runs.
     #[arg(long, value_name = "CRON")]
     pub(crate) schedule: Option<String>,
+    /// Take a scheduled slot at most this long before it is due.
+    ///
+    /// An earlier start gets the slot that has passed, so a trial by hand cannot take tonight's slot. This applies only
+    /// with --schedule.
+    #[arg(long, env = "PALISADE_MAX_EARLY", value_name = "TIME", value_parser = duration)]
+    pub(crate) max_early: Option<Duration>,
     /// Run once per `hour`, `day` or `week`, or once for a name such as a version.
     ///
     /// `hour`, `day` and `week` mean the current period, according to this host's clock and time zone. The command
@@ -119,4 +125,31 @@ pub(crate) enum JobVerb {
         #[command(flatten)]
         why: super::Why,
     },
+    /// Declare when a job must run, so that a missed run is reported.
+    ///
+    /// `once --schedule` stores its schedule automatically. Use this command for a job that has `--slot`, that has never
+    /// run, or whose hosts store a wrong schedule.
+    Expect(ExpectArgs),
+}
+
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("when").args(["schedule", "none", "auto"]).required(true))]
+pub(crate) struct ExpectArgs {
+    /// The key of the job.
+    pub(crate) key: String,
+    /// Expect a run at each time of this cron schedule, such as '0 4 * * *'.
+    #[arg(long, value_name = "CRON")]
+    pub(crate) schedule: Option<String>,
+    /// Read the schedule in this time zone, such as Europe/Berlin [default: this host's zone].
+    #[arg(long, value_name = "ZONE", conflicts_with_all = ["none", "auto"])]
+    pub(crate) zone: Option<String>,
+    /// Report a run that has not started this long after it was due [default: learned from recent starts].
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with_all = ["none", "auto"])]
+    pub(crate) grace: Option<Duration>,
+    /// Expect no runs, even if the job's hosts store a schedule.
+    #[arg(long)]
+    pub(crate) none: bool,
+    /// Let the job's hosts replace the declared schedule again.
+    #[arg(long)]
+    pub(crate) auto: bool,
 }

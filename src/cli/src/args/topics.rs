@@ -215,7 +215,11 @@ const INTERVENE: &[Topic] = &[
     topic(
         "job",
         ALL,
-        &["palisade job pause nightly --reason 'the database is moving'", "palisade job resume nightly"],
+        &[
+            "palisade job pause nightly --reason 'the database is moving'",
+            "palisade job resume nightly",
+            "palisade job expect invoices --schedule '0 5 1 * *' --zone Europe/Berlin",
+        ],
     ),
     topic("retire", ALL, &["palisade retire report"]),
     topic("acts", ALL, &["palisade acts"]),
@@ -332,8 +336,8 @@ const TOOLS: &[Topic] = &[
         &[],
         &[
             "palisade sql postgres --table report --key db/report --strict > protect.sql",
-            "palisade sql mysql --table orders --key 'order/%s' --column id --strict > protect.sql",
-            "palisade sql postgres --table outbox --key relay --operations update,delete --strict",
+            "palisade sql mysql --table orders --key 'order/%s' --column id --strict",
+            "palisade sql postgres --table outbox --key relay --operations update,delete",
         ],
     ),
     topic(

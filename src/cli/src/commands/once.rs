@@ -1,6 +1,7 @@
 //! `palisade once`: runs a command unless a success of its slot is on record, and records how it ended.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 use palisade_client::{
@@ -8,12 +9,16 @@ use palisade_client::{
     SlotRun, Turn,
 };
 use palisade_os::{clock, stdio};
+use palisade_types::Name;
+use palisade_types::schedules::JobChange;
+use tokio::task::JoinSet;
 
+use super::scheduled::Start;
 use super::slot;
 use crate::args::{Global, OnceArgs, WaitArgs};
 use crate::connect;
 use crate::exec::hold::{
-    GOODBYE, Got, Granted, LastHolder, Wanted, farewell, holder_now, in_session, unless_ended,
+    GOODBYE, Got, Granted, LastHolder, Trouble, Wanted, farewell, holder_now, in_session, unless_ended,
 };
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure, before_hints};
@@ -22,6 +27,27 @@ use crate::output::stored::run_text;
 
 /// The pause before a waiter opens a new session.
 const REST: Duration = Duration::from_millis(200);
+/// How long an exit waits for the cluster to store what the job does not depend on.
+const UPDATES_WITHIN: Duration = Duration::from_secs(2);
+
+/// Changes of the job's record, which are sent in the background. Their failure never stops the job.
+#[derive(Clone)]
+struct Updates {
+    client: Client,
+    key: String,
+    sending: Rc<RefCell<JoinSet<()>>>,
+}
+
+impl Updates {
+    fn send(&self, change: JobChange) {
+        let (client, key) = (self.client.clone(), self.key.clone());
+        self.sending.borrow_mut().spawn(async move { drop(client.update_job(&key, change).await) });
+    }
+
+    async fn finish(self) {
+        let _ = tokio::time::timeout(UPDATES_WITHIN, self.sending.take().join_all()).await;
+    }
+}
 
 /// Waits for its turn, runs, records.
 pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> {
@@ -32,47 +58,75 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
         ));
     }
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
-    let slot = match &args.schedule {
-        Some(expression) => slot::scheduled(expression, now)?,
+    let start = args.schedule.as_ref().map(|it| Start::new(it, args.max_early, now)).transpose()?;
+    let slot = match &start {
+        Some(start) => start.slot.clone(),
         None => slot::resolve(args.slot.as_deref().unwrap_or_default(), now)?,
     };
-    let OnceArgs { no_wait, quiet, conflict_code, .. } = args;
+    let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
+    let updates = Updates { client, key: args.key.to_string(), sending: Rc::default() };
+    let end = take_turn(global, &args, (&slot, start.as_ref()), &updates, &mut signals).await;
+    updates.finish().await;
+    end
+}
+
+async fn take_turn(
+    global: &Global,
+    args: &OnceArgs,
+    (slot, start): (&str, Option<&Start>),
+    updates: &Updates,
+    signals: &mut Signals,
+) -> Result<u8, Failure> {
+    let OnceArgs { no_wait, quiet, conflict_code, .. } = *args;
     let longest = if no_wait { Duration::ZERO } else { args.wait };
     let began = clock::moment();
     let left = || longest.saturating_sub(clock::moment().since(began));
-    let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
+    let client = &updates.client;
     // The outage that ends the run ends the waiters' sessions too. If they all left, nobody would run the slot.
-    let abandoned = Cell::new(None);
+    let (abandoned, was_refused) = (Cell::new(None), Cell::new(false));
     loop {
         let get = async |session: &Session, queued: LastHolder| {
             if let Some(old) = abandoned.get() {
-                end_session(&client, old).await;
+                end_session(client, old).await;
             }
-            let turn = ask(session, &args, &slot, left(), &queued).await;
+            start.and_then(Start::announcement).into_iter().for_each(|change| updates.send(change));
+            let turn = ask(session, args, slot, left(), &queued).await;
             abandoned.set(turn.as_ref().is_err_and(is_expiry).then(|| session.id()));
             if turn.as_ref().is_err_and(|error| *error == AcquireError::TimedOut)
                 && !queued.has_waited()
-                && holder_now(global, &client, &args.key).await.is_none()
+                && holder_now(global, client, &args.key).await.is_none()
             {
                 return Ok(Got::End(Err(nowhere(
                     &args.key,
                     "the wait timed out before the cluster accepted the request",
                 ))));
             }
-            judge(&args, &slot, turn)
+            match (start, &turn) {
+                (Some(start), Ok(Turn::Run(_))) => start.warn_if_early_by_hand(&args.key),
+                (Some(start), Ok(Turn::Over(last))) if last.state == RunState::Done => {
+                    start.explain_unusual_skip(client, last).await;
+                }
+                _ => {}
+            }
+            judge(args, slot, updates, turn).inspect_err(|_| was_refused.set(true))
         };
         let (key, session, command) = (&*args.key, &args.session, &*args.command);
         let wait = &WaitArgs { no_wait, wait: Some(left()), quiet, conflict_code };
         let wanted = Wanted { key, session, wait, command, tells_wait: args.verbose };
-        match in_session(global, &client, &mut signals, wanted, get).await {
+        match in_session(global, client, signals, wanted, get).await {
             Err(failure)
                 if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>
             {
-                tell(&args, format_args!("{}", before_hints(&failure, "; retrying")));
+                tell(args, format_args!("{}", before_hints(&failure, "; retrying")));
+            }
+            Err(failure) if was_refused.get() && failure.code == conflict_code && !quiet => {
+                let message = before_hints(&failure, format!("; slot {slot} was not started here"));
+                return Err(Failure::new(conflict_code, message));
             }
             end => return end,
         }
-        if let Err(code) = unless_ended(tokio::time::sleep(REST), &mut signals).await? {
+        was_refused.set(false);
+        if let Err(code) = unless_ended(tokio::time::sleep(REST), signals).await? {
             return Ok(code);
         }
     }
@@ -130,13 +184,19 @@ fn tell(args: &OnceArgs, what: std::fmt::Arguments<'_>) {
 fn judge(
     args: &OnceArgs,
     slot: &str,
+    updates: &Updates,
     turn: Result<Turn<Run>, AcquireError>,
 ) -> Result<Got<Running>, AcquireError> {
     let key = &*args.key;
     match turn {
         Ok(Turn::Run(run)) => {
             tell(args, format_args!("running slot {slot} under {}", run.fence()));
-            Ok(Got::Grant(Running { run, slot: slot.to_owned(), max_time: args.max_time }))
+            Ok(Got::Grant(Running {
+                run,
+                slot: slot.to_owned(),
+                max_time: args.max_time,
+                updates: updates.clone(),
+            }))
         }
         Ok(Turn::Over(last)) if last.state == RunState::Done => {
             tell(args, format_args!("slot {slot} is {}", run_text(&last)));
@@ -189,6 +249,7 @@ struct Running {
     run: Run,
     slot: String,
     max_time: Option<Duration>,
+    updates: Updates,
 }
 
 impl Granted for Running {
@@ -206,13 +267,23 @@ impl Granted for Running {
         self.max_time
     }
 
+    fn note_trouble(&self, trouble: Trouble) {
+        let (are_alive, names) = match trouble {
+            Trouble::Killed(names) => (false, names),
+            Trouble::Unkillable(names) => (true, names),
+        };
+        if let Ok(names) = Name::new(&names) {
+            self.updates.send(JobChange::Processes { epoch: self.run.fence().epoch(), are_alive, names });
+        }
+    }
+
     fn loss(&self, reason: LostReason) -> Failure {
         let again = format!("; slot {} may run again", self.slot);
         Failure::new(exit::LOST, before_hints(super::lock::lost(&self.run, reason), again))
     }
 
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {
-        let Running { run, slot, max_time } = self;
+        let Running { run, slot, max_time, .. } = self;
         let key = run.fence().key().clone();
         let has_hung = max_time.is_some() && status == exit::TOO_LONG;
         if status != 0 && !has_hung && signals.was_told_to_stop(status).await {

@@ -3,8 +3,8 @@
 mod waited;
 
 use palisade_client::{
-    Answer, CallError, Client, Consistency, JobResult, LockRow, NoteRow, Page, PoolRow, ReadMark,
-    SessionClaim, SessionId, SessionKeys, SessionRow, Wait, shard_of,
+    Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
+    SessionId, SessionKeys, SessionRow, Wait, shard_of,
 };
 use palisade_os::stdio;
 use serde::Serialize;
@@ -17,6 +17,7 @@ use crate::args::{
 use crate::connect::{self, shards};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
+use crate::output::jobs::Job;
 use crate::output::names::{self, ActorJson};
 use crate::output::row::{Brief, in_shard, merged, rows};
 use crate::output::stored::{self, Stored};
@@ -304,15 +305,15 @@ async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
 pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let kind = Kind {
         plural: "jobs",
-        headings: columns::JOBS,
-        cells: columns::job,
+        headings: output::jobs::HEADINGS,
+        cells: Job::cells,
         origin: "a job is listed from its first `palisade once` until it is retired",
-        key: |job: &JobResult| &job.newest.key,
-        json: stored::JobJson::new,
-        text: stored::job_text,
+        key: |job: &Job| &job.key,
+        json: output::jobs::JobJson::new,
+        text: Job::text,
     };
     let read = async |client: &Client, after: Option<&str>, rows| {
-        stored::job_results(client, args.how, &args.prefix, after, rows).await
+        output::jobs::page(client, args.how, &args.prefix, after, rows).await
     };
     kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }

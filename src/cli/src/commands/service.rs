@@ -53,6 +53,7 @@ pub(crate) async fn job(global: &Global, args: &JobArgs) -> Result<u8, Failure> 
             let row = merged(row, holder.map(|holder| HeldJson::new(Some(&holder))));
             say(global, row, revision, &format!("{key} is paused"), &rest.unwrap_or_default())
         }
+        JobVerb::Expect(args) => super::expect::run(global, &client, args).await,
         JobVerb::Resume { key, why } => {
             let revision = judged(key, operator_of(&client, &why.by)?.resume(key, &why.reason).await)?;
             let row = Brief::Paused { key, paused: false, revision: revision.0 };
@@ -76,7 +77,7 @@ fn pool_and_place(PlaceArgs { key, place }: &PlaceArgs) -> Result<(&str, u16), F
     })
 }
 
-fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<LogIndex, Failure> {
+pub(super) fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<LogIndex, Failure> {
     done.map_err(|error| match &error {
         CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
             Failure::new(exit::REFUSED, format!("{key}: {reason}"))
@@ -93,7 +94,7 @@ fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<LogIndex, Fail
 }
 
 /// Prints what is so now, and what else there is to know.
-fn say(
+pub(super) fn say(
     global: &Global,
     row: impl Serialize,
     revision: LogIndex,

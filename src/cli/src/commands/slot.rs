@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use palisade_client::{Period, Schedule, ScheduleError};
+use palisade_client::{Period, ScheduleError};
 
 use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
@@ -20,12 +20,7 @@ const NOTHING: [&str; 6] = ["null", "undefined", "None", "nil", "<nil>", "<no va
 /// What templates and formats of dates leave behind.
 const UNFILLED: [&str; 4] = ["{{", "#{", "{date}", "YYYY"];
 
-/// The slot of a schedule at this time.
-pub(crate) fn scheduled(expression: &str, now: SystemTime) -> Result<String, Failure> {
-    Schedule::local(expression).and_then(|schedule| schedule.slot_at(now)).map_err(failure)
-}
-
-fn failure(error: ScheduleError) -> Failure {
+pub(crate) fn failure(error: ScheduleError) -> Failure {
     match error {
         ScheduleError::Expression(_) => Failure::usage(format!("--schedule: {error}")),
         ScheduleError::Zone(_) => Failure::new(exit::CONFIG, format!("TZ: {error}")),

@@ -204,6 +204,10 @@ impl<'a> Job<'a> {
         } else if !std::mem::take(&mut self.awaits_echo) {
             self.order(Order::Interrupt);
         }
+        // A stopped command would not act on the signal.
+        if self.paused && matches!(number, libc::SIGTERM | libc::SIGHUP | libc::SIGINT) {
+            self.signal(Signal::CONT);
+        }
     }
 
     /// Whether nothing of the command is left.

@@ -39,7 +39,6 @@ const LAST_WORD: Duration = Duration::from_millis(100);
 
 /// What went wrong with a command's processes. The text lists their names and process ids, in at most 200 bytes of
 /// printable ASCII.
-#[expect(dead_code, reason = "no grant records its trouble yet")]
 pub(crate) enum Trouble {
     /// The command has exited, and these processes that it left behind are being killed.
     Killed(String),

@@ -135,7 +135,13 @@ async fn follow(
                 Some(Report::Stopped(signal)) if job.asks_in_vain(signal) => return Over::NoKeyboard,
                 Some(Report::Stopped(signal)) => job.stopped(signal),
                 Some(Report::Ended(status)) => code = Some(status),
-                Some(Report::LeftBehind(_)) => tell_killed(held, job, waits_all),
+                Some(Report::LeftBehind(count)) => {
+                    // Only a signal ends a wait for all, and work that it cuts short is not a success.
+                    if waits_all && count > 0 && code == Some(0) {
+                        code = Some(exit::of_signal(libc::SIGTERM));
+                    }
+                    tell_killed(held, job, waits_all);
+                }
                 // It is being ended, whatever has been renewed since.
                 Some(Report::Overdue) => {
                     overdue = Some(if withholds { Over::StayedStopped } else { Over::Overdue });

@@ -1,11 +1,11 @@
 //! The listings as tables, for a terminal: the headings of each, and the cells of a row.
 
 use palisade_client::{
-    ActionRow, FoundLock, HolderInfo, JobResult, LockRow, NoteRow, PoolRow, ResourceRow, SessionClaim,
-    SessionRow, ShardId, Standing, ValueRow,
+    ActionRow, FoundLock, HolderInfo, LockRow, NoteRow, PoolRow, ResourceRow, SessionClaim, SessionRow,
+    ShardId, Standing, ValueRow,
 };
 
-use super::stored::{Role, class_name, drained_places, earlier_failure};
+use super::stored::{Role, class_name, drained_places};
 use super::time::TimeOfDay;
 use super::{act_object, bytes_text, protectors, span};
 
@@ -49,16 +49,6 @@ pub(crate) const NOTES: &[&str] = &["KEY", "EPOCH", "NOTE"];
 
 pub(crate) fn note(row: &NoteRow) -> Vec<String> {
     vec![row.key.to_string(), row.note.epoch.to_string(), bytes_text(&row.note.value)]
-}
-
-pub(crate) const JOBS: &[&str] = &["KEY", "LAST SLOT", "RESULT", "TRY", "TIME", "HOST"];
-
-pub(crate) fn job(job: &JobResult) -> Vec<String> {
-    let run = &job.newest;
-    let failure = earlier_failure(job).map(|run| format!("; {} {}", run.slot, run.state)).unwrap_or_default();
-    let result = format!("{}{failure}{}", run.state, if job.paused.is_some() { "; paused" } else { "" });
-    let (time, host) = (TimeOfDay::ago(run.ago_ms).local(), who(run.owner.as_deref()));
-    vec![run.key.to_string(), run.slot.to_string(), result, run.tries.to_string(), time, host]
 }
 
 pub(crate) const POOLS: &[&str] = &["KEY", "PLACES", "HELD", "WAITING", "DRAINED"];

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use palisade_client::{
-    CallError, Class, Client, Description, Epoch, HolderInfo, JobResult, LockRow, Note, NoteRow,
-    OutOfService, Page, PoolRow, Refusal, RunState, SessionId, SlotRun, Tenure, shard_of,
+    CallError, Class, Client, Description, Epoch, HolderInfo, LockRow, Note, NoteRow, OutOfService, Page,
+    PoolRow, Refusal, RunState, SessionId, SlotRun, Tenure, shard_of,
 };
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::pool::{PLACE_MARK, place_of};
@@ -13,6 +13,7 @@ use crate::args::How;
 use crate::commands::reads::ask;
 use crate::connect;
 use crate::exit::Failure;
+use crate::output::jobs::{self, Job, JobStateJson};
 use crate::output::row::rows;
 use crate::output::time::TimeOfDay;
 use crate::output::{BytesJson, bytes_text, span, word};
@@ -23,23 +24,6 @@ pub(crate) fn if_supported<T>(answer: Result<T, CallError>) -> Result<Option<T>,
         Ok(answer) => Ok(Some(answer)),
         Err(CallError::Refused(Refusal::NotYet { .. })) => Ok(None),
         Err(error) => Err(connect::failure(&error)),
-    }
-}
-
-/// A page of jobs. The oldest nodes with jobs tell only the newest run of each.
-pub(crate) async fn job_results(
-    client: &Client,
-    how: How,
-    prefix: &str,
-    after: Option<&str>,
-    rows: u32,
-) -> Result<Page<JobResult>, CallError> {
-    match ask!(how, client, job_results(prefix, after, rows)) {
-        Err(CallError::Refused(Refusal::NotYet { .. })) => {
-            let Page { rows, more, read } = ask!(how, client, jobs(prefix, after, rows))?;
-            Ok(Page { rows: rows.into_iter().map(|run| JobResult::new(run, None, 0)).collect(), more, read })
-        }
-        answer => answer,
     }
 }
 
@@ -61,7 +45,7 @@ pub(crate) struct Stored {
     pub(crate) pool: Option<PoolRow>,
     /// The grants among its transitions. `describe` fills them in.
     pub(crate) holders: Vec<Tenure>,
-    job: Option<JobResult>,
+    job: Option<Job>,
     /// Of a place that is drained.
     drained: Option<OutOfService>,
     /// Of a pool: which grant holds which place.
@@ -77,7 +61,11 @@ impl Stored {
         slots: u32,
     ) -> Result<Stored, Failure> {
         let mut stored = Stored { drained: drain_of(client, how, &of.key).await?, ..Stored::default() };
-        let Some(class) = of.class else { return Ok(stored) };
+        let Some(class) = of.class else {
+            // A job can be expected before its first run.
+            stored.job = if_supported(jobs::find(client, how, &of.key).await)?.flatten();
+            return Ok(stored);
+        };
         stored.note = if_supported(ask!(how, client, note(&of.key)))?.and_then(|answer| answer.value);
         let mut left = if class == Class::Fenced { slots } else { 0 };
         while left > 0 {
@@ -88,10 +76,7 @@ impl Stored {
             stored.runs.extend(page.rows);
         }
         if stored.is_job() {
-            // A key is the first of those that begin with it. Other shards need not answer.
-            let home = client.shard(shard_of(&of.key, client.shards().await?));
-            let page = if_supported(job_results(&home, how, &of.key, None, 1).await)?;
-            stored.job = page.and_then(|mut page| page.rows.pop()).filter(|job| job.newest.key == of.key);
+            stored.job = if_supported(jobs::find(client, how, &of.key).await)?.flatten();
         }
         if class != Class::Election && !stored.is_job() {
             stored.pool = if_supported(ask!(how, client, pool(&of.key)))?.and_then(|answer| answer.value);
@@ -117,7 +102,7 @@ impl Stored {
 
     /// Whether the job is paused, or the pool has drained places.
     pub(crate) fn is_out_of_service(&self) -> bool {
-        self.job.as_ref().is_some_and(|job| job.paused.is_some())
+        self.job.as_ref().is_some_and(|job| job.pause().is_some())
             || self.pool.as_ref().is_some_and(|pool| !pool.drained.is_empty())
     }
 
@@ -130,7 +115,7 @@ impl Stored {
         let of_pool = self.pool.iter().flat_map(|pool| &pool.drained);
         let drained = of_pool.map(|(place, out)| format!("place {place} {}", out_text(out)));
         let drained = drained.chain(self.drained.iter().map(out_text)).map(|how| ("drained", how));
-        drained.chain(self.job.iter().flat_map(|job| &job.paused).map(|out| ("paused", out_text(out))))
+        drained.chain(self.job.iter().filter_map(Job::pause).map(|out| ("paused", out_text(out))))
     }
 
     /// What there is to add to a description, for people.
@@ -144,9 +129,10 @@ impl Stored {
             format!("  {} {} {}", run.slot, run_text(run), TimeOfDay::ago(run.ago_ms).local())
         };
         let out = self.out_of_service().map(|(what, how)| format!("{what:<9} {how}"));
-        let failure = self.job.iter().filter_map(earlier_failure);
-        let failure = failure.map(|run| format!("failure   slot {} {}", run.slot, run_text(run)));
-        out.chain(failure).chain(note).chain(heading).chain(self.runs.iter().map(run))
+        out.chain(self.job.iter().flat_map(Job::lines))
+            .chain(note)
+            .chain(heading)
+            .chain(self.runs.iter().map(run))
     }
 }
 
@@ -262,35 +248,8 @@ pub(crate) fn note_text(row: &NoteRow) -> String {
     format!("{:<32} epoch {:<8} {}", row.key.as_str(), row.note.epoch.0, bytes_text(&row.note.value))
 }
 
-/// The failure of a job, unless its newest run shows it.
-pub(crate) fn earlier_failure(job: &JobResult) -> Option<&SlotRun> {
-    job.failure.as_ref().filter(|run| run.epoch != job.newest.epoch)
-}
-
-pub(crate) fn job_text(job: &JobResult) -> String {
-    let run = &job.newest;
-    let time = TimeOfDay::ago(run.ago_ms).local();
-    let mut text = format!("{:<24} {:<20} {time:<25} {}", run.key.as_str(), word(&run.slot), run_text(run));
-    text.extend(earlier_failure(job).map(|run| format!("; slot {} {}", word(&run.slot), run_text(run))));
-    text.extend(job.paused.as_ref().map(|out| format!("; paused {}", out_text(out))));
-    text
-}
-
-rows! {
-    pub(crate) struct JobJson(job: &JobResult) {
-        key: String = job.newest.key.to_string(),
-        ..newest: RunJson = RunJson::new(&job.newest),
-        ..state: JobStateJson = JobStateJson::new(job),
-    }
-
-    struct JobStateJson(job: &JobResult) {
-        ?failure: Option<RunJson> = job.failure.as_ref().map(RunJson::new),
-        ?paused: Option<palisade_proxy::OutOfService> = job.paused.clone().map(Into::into),
-    }
-}
-
 /// Only the reason is free text, and it ends the line.
-fn out_text(out: &OutOfService) -> String {
+pub(crate) fn out_text(out: &OutOfService) -> String {
     format!("for {}, by {}: {}", span(out.ago_ms), word(&out.by), out.reason)
 }
 
@@ -299,7 +258,7 @@ pub(crate) fn drained_places(pool: &PoolRow) -> String {
 }
 
 rows! {
-    struct RunJson(run: &SlotRun) {
+    pub(crate) struct RunJson(run: &SlotRun) {
         tries: u16 = run.tries,
         epoch: u64 = run.epoch.0,
         owner: Option<String> = run.owner.as_deref().map(String::from),

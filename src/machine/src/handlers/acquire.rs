@@ -53,6 +53,9 @@ impl Machine {
         if !self.access.may_claim(owner, wish.spelled) && !self.mutants.has(Mutant::AdmittedIsAllowed) {
             return effects.push(Effect::Reply(self.no_claim(owner, ticket, &wish.key)));
         }
+        if let (Some(once), Wanted::Known(job)) = (&wish.once, &wish.key) {
+            self.note_request(at, *job, &once.slot);
+        }
         if let Some((outcome, reply)) = self.refusal(at, owner, ticket, &wish) {
             self.finish_ticket(owner, ticket, outcome, wish.purpose());
             return effects.push(Effect::Reply(reply));

@@ -8,6 +8,7 @@ pub(crate) mod budgets;
 pub(crate) mod downgrade;
 pub(crate) mod election;
 pub(crate) mod ending;
+pub(crate) mod expectations;
 pub(crate) mod grant;
 pub(crate) mod limits;
 pub(crate) mod lost;

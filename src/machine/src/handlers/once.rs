@@ -130,6 +130,7 @@ impl Machine {
         let first = before.map_or((*epoch, at.clock_ms), |(epoch, run)| run.first(epoch));
         let first = (self.version >= ClusterVersion::SERVICE).then_some(first);
         let owner = self.sessions.records[self.claims.records[claim].session].owner.clone();
+        self.expectations.change(key, |record| record.remarks.retain(|remark| remark.slot != slot));
         let (state, tries) = (RunState::Running, tries.saturating_add(1));
         self.jobs.record(key, *epoch, Run { slot, state, tries, stops, owner, clock_ms: at.clock_ms, first });
     }
@@ -213,6 +214,7 @@ impl Machine {
 
     pub(crate) fn check_jobs(&self) {
         self.jobs.check();
+        self.expectations.check();
         assert!(self.locks.records.iter().all(|(_, lock)| self.runs_fit(lock)));
         assert!(self.claims.records.iter().all(|(slot, claim)| self.bid_fits(slot, claim)));
         assert!(self.jobs.bids.iter().all(|(claim, bid)| self.claims.records[*claim].lock == bid.lock));

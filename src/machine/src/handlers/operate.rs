@@ -239,6 +239,7 @@ impl Machine {
         self.unmark_all(slot, key);
         self.write_note(slot, None, &[]);
         self.jobs.forget(key);
+        self.expectations.remove(key);
         self.pools.sizes.remove(key);
         self.access.count(None, key, Use::Kept, -i32::from(self.locks.records[slot].role != Role::Lock));
         self.locks.reclaim(slot);

@@ -73,7 +73,10 @@ impl Machine {
         match (place, in_service) {
             (Some(_), true) => self.admit_to_pool(at, lock, effects),
             (None, false) => self.dismiss_unstarted(at, lock, effects),
-            _ => {}
+            (None, true) => {
+                self.expectations.change(&self.locks.records[lock].key, |it| it.since_ms = at.clock_ms);
+            }
+            (Some(_), false) => {}
         }
         Ok(at.index)
     }

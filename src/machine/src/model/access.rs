@@ -6,8 +6,10 @@ use alloc::sync::Arc;
 
 use palisade_types::Actor;
 use palisade_types::access::{Document, Need, Verb};
+use palisade_types::schedules::JobChange;
 
 use super::*;
+use crate::handlers::expectations;
 
 impl Model {
     /// See `Machine::access`.
@@ -170,6 +172,16 @@ impl Model {
             Deed::SetService(order) => self
                 .set_service(at, &caller, order, effects)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
+            // No grant depends on a schedule, so the model keeps none.
+            Deed::UpdateJob(_) if self.version < ClusterVersion::SCHEDULES => {
+                Reply::Refused(expectations::too_early())
+            }
+            Deed::UpdateJob(update) => {
+                let is_a_lock = matches!(update.change, JobChange::Declare { schedule: Some(_) })
+                    && self.locks.get(&update.key).is_some_and(|lock| lock.runs.is_empty());
+                let refusal = self.lacks(&caller, update.need()).or(is_a_lock.then(expectations::is_a_lock));
+                refusal.map_or(Reply::OperatorDone { action: at.index }, Reply::Refused)
+            }
             Deed::ResizePool { key, from, to } => self.resize(at, &caller, &key, [from, to], effects),
         };
         effects.insert(first, Effect::Reply(reply));

@@ -211,6 +211,14 @@ impl Jobs {
         self.list_if_failed(key);
     }
 
+    /// Counts a run that is still under way as a failure, until its result is recorded.
+    pub(crate) fn count_as_failure(&mut self, key: &Key, epoch: Epoch) {
+        let run = &self.runs[&(key.clone(), epoch)];
+        let failure = (run.slot.clone(), run.first(epoch).0);
+        self.by_key.get_mut(key).expect("the key is a job").failures.insert(epoch, failure);
+        self.list_if_failed(key);
+    }
+
     fn list_if_failed(&mut self, key: &Key) {
         if self.by_key[key].has_failed() {
             self.failed.insert(key.clone(), ());
@@ -287,6 +295,11 @@ impl Jobs {
     pub(crate) fn bidders(&self, lock: Slot, slot: &Name, tries: u16) -> Vec<Slot> {
         let bound = |tries, asked| Bid { lock, slot: slot.clone(), tries, asked: LogIndex(asked) };
         self.bidders.range(bound(0, 0)..=bound(tries, u64::MAX)).map(|(_, claim)| *claim).collect()
+    }
+
+    pub(crate) fn has_bidder(&self, lock: Slot, slot: &Name) -> bool {
+        let first = Bid { lock, slot: slot.clone(), tries: 0, asked: LogIndex(0) };
+        self.bidders.range(first..).next().is_some_and(|(bid, _)| bid.lock == lock && bid.slot == *slot)
     }
 
     pub(crate) fn freeze(&mut self) {

@@ -9,6 +9,7 @@ pub(crate) mod calendar;
 pub(crate) mod candidates;
 pub(crate) mod claims;
 pub(crate) mod ended;
+pub(crate) mod expectations;
 pub(crate) mod history;
 pub(crate) mod holders;
 pub(crate) mod idle;

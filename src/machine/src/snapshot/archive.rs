@@ -47,6 +47,7 @@ pub(crate) struct Freeze {
     service: Option<v5::Service>,
     service_acts: Option<u32>,
     packed: Option<u32>,
+    expectations: Option<u32>,
 }
 
 impl Machine {
@@ -80,6 +81,7 @@ impl Machine {
             service: (format >= 5).then(|| self.service_record()),
             service_acts: (format >= 6).then(|| self.service.acts.len() as u32),
             packed: (format >= 7).then(|| self.locks.packed.count(By::Key) as u32),
+            expectations: (format >= 8).then(|| self.expectations.by_key.len() as u32),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -100,6 +102,7 @@ impl Machine {
         self.pools.sizes.freeze();
         self.service.marks.freeze();
         self.service.acts.freeze();
+        self.expectations.by_key.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -130,6 +133,7 @@ impl Machine {
         self.pools.sizes.thaw(garbage);
         self.service.marks.thaw(garbage);
         self.service.acts.thaw(garbage);
+        self.expectations.by_key.thaw(garbage);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -262,6 +266,10 @@ impl Machine {
             section::SERVICE_ACTS => self.service_act_chunk(BYTES),
             section::PACKED_COUNT => freeze.packed.take().map(|count| chunk(at, &Vec::from([count]))),
             section::PACKED => self.packed_chunk(),
+            section::EXPECTATION_COUNT => {
+                freeze.expectations.take().map(|count| chunk(at, &Vec::from([count])))
+            }
+            section::EXPECTATIONS => self.expectation_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

@@ -90,8 +90,11 @@ pub(crate) mod section {
     /// Only from format 7 on: see [`super::v7`].
     pub(crate) const PACKED_COUNT: u16 = 39;
     pub(crate) const PACKED: u16 = 40;
-    pub(crate) const LAST: u16 = PACKED;
-    /// Only in format 8, and before the head: see [`super::v8`].
+    /// Only from format 8 on: see [`super::v8`].
+    pub(crate) const EXPECTATION_COUNT: u16 = 41;
+    pub(crate) const EXPECTATIONS: u16 = 42;
+    pub(crate) const LAST: u16 = EXPECTATIONS;
+    /// Always in format 8, and before the head: see [`super::v8`].
     pub(crate) const PROVISIONAL: u16 = u16::MAX;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
@@ -157,6 +160,7 @@ fn format_at(version: ClusterVersion) -> u16 {
         ClusterVersion::REPEATS,
         ClusterVersion::BUDGETS,
         ClusterVersion::PACKING,
+        ClusterVersion::SCHEDULES,
     ];
     1 + steps.into_iter().map(|step| u16::from(version >= step)).sum::<u16>()
 }

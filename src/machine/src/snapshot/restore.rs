@@ -221,6 +221,8 @@ impl Restore {
         self.missing[usize::from(section::SERVICE_ACT_COUNT)] =
             u64::from(format_at(self.machine.version) >= 6);
         self.missing[usize::from(section::PACKED_COUNT)] = u64::from(format_at(self.machine.version) >= 7);
+        self.missing[usize::from(section::EXPECTATION_COUNT)] =
+            u64::from(format_at(self.machine.version) >= 8);
         self.has_head = true;
         Ok(1)
     }
@@ -387,6 +389,13 @@ fn take_uncounted(
         section::PACKED => to.together("a packed key or its resource has another record", v7::packed, |it| {
             m.restore_packed(&it)
         }),
+        section::EXPECTATION_COUNT => to.all(FIELD, v7::count, |count| {
+            missing[usize::from(section::EXPECTATIONS)] = count.into();
+            true
+        }),
+        section::EXPECTATIONS => {
+            to.all("schedules are not in order", v8::expectation, |it| m.restore_expectation(it))
+        }
         _ => to.all("lost claims do not match their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }

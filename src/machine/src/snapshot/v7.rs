@@ -36,7 +36,7 @@ impl Machine {
     }
 }
 
-/// The one record of [`section::PACKED_COUNT`].
+/// The one record of a section that counts those of the next.
 pub(super) fn count(count: &rkyv::Archived<u32>) -> Option<u32> {
     Some(count.to_native())
 }

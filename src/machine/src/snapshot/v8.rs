@@ -1,11 +1,19 @@
-//! Format 8 of snapshots adds one chunk, which marks the state of a restored node as provisional.
+//! What format 8 adds to format 7: the schedules of jobs, and a chunk that marks a restored state as provisional.
 //!
 //! That chunk comes first, and all other chunks keep the format of the cluster's version. A build that cannot settle the
 //! floors thus refuses the snapshot, and can run the cluster again once the floors are settled.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{SnapshotFault, frame, seal, section};
+use palisade_types::schedules::Expectation;
+use palisade_types::{Key, Reader, Writer};
+use rkyv::{Archive, Serialize};
+
+use super::archive::chunk;
+use super::{SnapshotFault, frame, restore, seal, section};
+use crate::machine::Machine;
+use crate::records::expectations;
 
 const FORMAT: u16 = 8;
 
@@ -20,4 +28,41 @@ pub(super) fn provisional_since(format: u16, count: u32, payload: &[u8]) -> Resu
         (FORMAT, 1, Ok(bytes)) => Ok(u64::from_le_bytes(bytes)),
         _ => Err(SnapshotFault::Damaged { chunk: 0, what: "it must contain exactly one time" }),
     }
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Expected {
+    key: String,
+    /// An [`Expectation`], with the bytes that it has in the protocol.
+    record: Vec<u8>,
+}
+
+impl Machine {
+    pub(super) fn expectation_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+        let all =
+            self.expectations.by_key.give(bytes_max, |key, it| expectations::bytes(key, it) as usize)?;
+        let records = all.into_iter().map(|(key, expectation)| {
+            let mut record = Vec::new();
+            expectation.encode(&mut Writer(&mut record));
+            Expected { key: key.as_str().into(), record }
+        });
+        Some(chunk(section::EXPECTATIONS, &records.collect()))
+    }
+
+    /// False if the record is empty, does not follow the last, or exceeds the budget.
+    pub(super) fn restore_expectation(&mut self, (key, record): (Key, Expectation)) -> bool {
+        let follows = self.expectations.by_key.last_key_value().is_none_or(|(last, _)| *last < key);
+        let is_stored = follows
+            && expectations::bytes(&key, &record) > 0
+            && self.expectations.change(&key, |it| *it = record);
+        self.fail_if_unkillable(&key);
+        is_stored
+    }
+}
+
+pub(super) fn expectation(archived: &ArchivedExpected) -> Option<(Key, Expectation)> {
+    let mut reader = Reader::new(&archived.record);
+    let record = Expectation::decode(&mut reader).ok()?;
+    reader.finish().ok()?;
+    Some((restore::name(&archived.key)?, record))
 }

@@ -165,7 +165,7 @@ fn replayed(limits: ClusterLimits, log: &[(Applied, Vec<u8>)], mutants: Mutants)
 }
 
 /// No clock helps: the floor is what the state gives.
-fn share_of(mut machine: Machine, share: Option<Share>) -> Machine {
+pub(super) fn share_of(mut machine: Machine, share: Option<Share>) -> Machine {
     let at = Applied { index: machine.applied().next(), clock_ms: 77 };
     machine.restore_share(at, Epoch(0), name("palisade restore"), name("from a backup"), share).unwrap();
     machine

@@ -31,7 +31,7 @@ impl World {
         self.machine.limits().rows[limit as usize].used.unwrap()
     }
 
-    fn restored(&mut self) -> Machine {
+    pub(super) fn restored(&mut self) -> Machine {
         let chunks = snapshot::chunks(&mut self.machine);
         snapshot::restore(random::small(), &chunks, 5, Mutants::NONE).unwrap()
     }

@@ -199,12 +199,12 @@ fn a_freeze_that_is_given_up_leaves_nothing_behind() {
     assert_eq!((machine.digest(), chunks(&mut machine)), (digest, whole));
 }
 
-/// Makes the golden file of format 7 anew, which is right only until the format is released:
+/// Makes the golden file of the schedules in format 8 anew, which is right only until the format is released:
 /// `cargo test -p palisade-machine --lib print_the_golden -- --ignored --nocapture | sed -n 's/^golden //p' | xxd -r -p`
 #[test]
 #[ignore = "prints bytes"]
 fn print_the_golden_file() {
-    let mut machine = reserves::some_of_everything().machine;
+    let mut machine = expectations::some_of_everything().machine;
     for line in chunks(&mut machine).concat().chunks(64) {
         let hex: alloc::string::String = line.iter().map(|b| alloc::format!("{b:02x}")).collect();
         std::println!("\ngolden {hex}");

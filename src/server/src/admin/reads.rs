@@ -7,10 +7,11 @@ use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use palisade_client::JobReport;
 use palisade_client::upstream::read_waits;
 use palisade_proxy::page::{self, Access, Host, Unanswered};
 use palisade_types::findings::JobResult;
-use palisade_types::{Caller, Reply, ShardId};
+use palisade_types::{Caller, Key, Reply, ShardId};
 use palisade_wire::Query;
 
 use super::port::Origin;
@@ -96,4 +97,40 @@ pub(super) async fn jobs_of(core: &CoreView, caller: &Arc<Caller>) -> Vec<JobRes
         }
     }
     jobs
+}
+
+/// The jobs whose runs were missed, or whose schedules this node cannot check.
+#[derive(Default)]
+pub(super) struct Misses {
+    /// These two numbers cover all keys and name none, so they need no permission to read.
+    pub(super) missed: usize,
+    pub(super) not_monitored: usize,
+    /// The first of the jobs with a missed run that the caller may read.
+    pub(super) keys: Vec<Key>,
+}
+
+/// Each page is one short turn of a core, and the calendar is searched on another thread.
+pub(super) async fn misses(cores: &[&CoreView], caller: &Arc<Caller>) -> Option<Misses> {
+    let mut misses = cores.first().map(|_| Misses::default())?;
+    for core in cores {
+        let (mut after, mut is_over, mut tried) = (None, false, 0);
+        while !is_over {
+            let page = request(core, |reply| Event::ExpectedJobs(after.take(), reply)).await.ok()?;
+            let Reply::JobRecords { rows, more, .. } = page else { return None };
+            (after, is_over) = (rows.last().map(|record| record.key.clone()), !more);
+            let check = move || rows.into_iter().map(JobReport::from).collect::<Vec<_>>();
+            for report in tokio::task::spawn_blocking(check).await.ok()? {
+                misses.not_monitored += usize::from(report.not_monitored.is_some());
+                misses.missed += usize::from(report.missed.is_some());
+                if report.missed.is_some() && tried < JOBS_WITH_SERIES {
+                    tried += 1;
+                    let query = Query::ListRuns { key: report.key.clone(), before: None, rows: 1 };
+                    if let Ok(Reply::Runs { .. }) = read(core, Arc::clone(caller), query).await {
+                        misses.keys.push(report.key);
+                    }
+                }
+            }
+        }
+    }
+    Some(misses)
 }

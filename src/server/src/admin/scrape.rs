@@ -32,6 +32,8 @@ pub(super) struct Scrape {
     deadlocks: Option<reads::DeadlockCounts>,
     /// The jobs that the scraper may read.
     jobs: Vec<JobResult>,
+    /// Absent if no shard could tell.
+    misses: Option<reads::Misses>,
     now_ms: u64,
     guard: Arc<Guard>,
 }
@@ -40,9 +42,10 @@ impl Scrape {
     pub(super) async fn gather(cores: &Cores, caller: &Arc<Caller>) -> Scrape {
         let node = NodeHealth::gather(cores).await;
         let answering: Vec<_> = node.each.iter().filter(|shard| shard.report.is_some()).collect();
-        // The old state of a shard that is behind could show a deadlock that never was.
+        // The old state of a shard that is behind could show a deadlock or a missed run that never was.
         let current = answering.iter().filter(|shard| shard.health.node.is_none());
-        let deadlocks = reads::deadlocks(&current.map(|shard| &shard.core).collect::<Vec<_>>()).await;
+        let current: Vec<_> = current.map(|shard| &shard.core).collect();
+        let (deadlocks, misses) = (reads::deadlocks(&current).await, reads::misses(&current, caller).await);
         let mut jobs = Vec::new();
         for shard in answering {
             jobs.extend(reads::jobs_of(&shard.core, caller).await);
@@ -53,6 +56,7 @@ impl Scrape {
             node,
             deadlocks,
             jobs,
+            misses,
             now_ms: agreed_ms.unwrap_or_else(clock::wall_ms),
             guard: cores[0].guard(),
         }
@@ -142,6 +146,17 @@ const ACTIVITY: &[Family<Scrape>] = families! {
     gauge "palisade_suspected_deadlocks" in state = |it| one(it.deadlocks?.suspected);
     /// 1 if the job counts as failed. A paused job never counts as failed.
     gauge "palisade_job_failed" {key} in jobs = |it| it.per_job(|job| Some(job.has_failed().into()));
+    /// 1 for each job whose latest due slot was not started.
+    ///
+    /// The series exists only during the miss, for the first 500 such jobs of each shard.
+    gauge "palisade_job_missed" {key} in jobs =
+        |it| each(it.misses.iter().flat_map(|misses| &misses.keys).map(|key| ([key.as_str()], 1)));
+    /// Jobs whose latest due slot was not started.
+    ///
+    /// All jobs in this node's shards count, even those that the scraper may not `read`.
+    gauge "palisade_jobs_missed" in jobs = |it| one(it.misses.as_ref()?.missed);
+    /// Jobs whose schedule this node cannot check, for example because it lacks their time zone.
+    gauge "palisade_jobs_not_monitored" in jobs = |it| one(it.misses.as_ref()?.not_monitored);
     /// 1 if the job is paused.
     gauge "palisade_job_paused" {key} in jobs = |it| it.per_job(|job| Some(job.paused.is_some().into()));
     /// Unix time of the first run of a job that has never succeeded.

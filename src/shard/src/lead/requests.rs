@@ -198,6 +198,9 @@ impl Lead {
                 order.by = Name::new(&on_record(replica.clients.caller(conn), &order.by)).unwrap_or(order.by);
                 self.submit_deed(replica, conn, Deed::SetService(*order), origin, priority)
             }
+            Request::UpdateJob(update) => {
+                self.submit_deed(replica, conn, Deed::UpdateJob(*update), origin, priority)
+            }
             Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
             Request::Operate { by, reason, act } => {
                 self.take_order(replica, (conn, id), priority, by, reason, act)

@@ -74,6 +74,7 @@ impl Replica {
             | Query::ListNotes { .. }
             | Query::ListJobs { .. }
             | Query::ListPools { .. }
+            | Query::ListJobRecords { .. }
             | Query::ListJobResults { .. } => list_readable(&self.machine, query, readable, read, clock_ms),
             Query::Search(search) => {
                 Reply::Matches { read, matches: matches(&self.machine, search, readable, clock_ms).into() }
@@ -99,6 +100,9 @@ impl Replica {
             Query::ListRuns { key, before, rows } => {
                 let (rows, more) = self.machine.list_runs(key, *before, page(*rows), clock_ms);
                 Reply::Runs { read, rows, more }
+            }
+            Query::JobRecord { key } => {
+                Reply::JobRecords { read, rows: [self.machine.job_record(key, clock_ms)].into(), more: false }
             }
             Query::Pool { key } => {
                 let row = self.machine.pool(key).map(|row| self.machine.with_drained(row, clock_ms));
@@ -203,6 +207,12 @@ fn list_readable(
                 machine.list_job_results(*failed, prefix, after.as_deref(), rows, clock_ms)
             });
             Reply::JobResults { read, rows, more }
+        }
+        Query::ListJobRecords { expected, prefix, after, rows } => {
+            let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                machine.list_job_records(*expected, prefix, after.as_deref(), rows, clock_ms)
+            });
+            Reply::JobRecords { read, rows, more }
         }
         _ => unreachable!("`look_up` answers the other queries"),
     }

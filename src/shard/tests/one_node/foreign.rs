@@ -94,7 +94,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             Q::KeyActors { .. } | Q::FindLocks { .. } | Q::PartByToken { .. } | Q::Audit { .. } => vec![],
             Q::ListLocks { .. } | Q::ListValues { .. } | Q::ListNotes { .. } | Q::ListPools { .. } => vec![],
             Q::ListRuns { .. } | Q::ListJobs { .. } | Q::ListJobResults { .. } => vec![],
-            Q::Search(_) => vec![],
+            Q::Search(_) | Q::JobRecord { .. } | Q::ListJobRecords { .. } => vec![],
             Q::ListResources { .. }
             | Q::ListOperatorActs { .. }
             | Q::ListActions { .. }
@@ -108,7 +108,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         },
         R::OpenSession { .. } | R::OpenSessionFor { .. } | R::Watch { .. } | R::Unwatch { .. } => vec![],
         R::ClaimResource { .. } | R::ResizePool { .. } | R::SetAccess { .. } | R::SetLimits { .. } => vec![],
-        R::SetService(_) => vec![],
+        R::SetService(_) | R::UpdateJob(_) => vec![],
         R::Status | R::StandBy | R::Unreached { .. } => vec![],
     }
 }

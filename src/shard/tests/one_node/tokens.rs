@@ -42,6 +42,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::SetLimits { .. }
         | Request::ResizePool { .. }
         | Request::SetService(_)
+        | Request::UpdateJob(_)
         | Request::StandBy
         | Request::Unreached { .. }
         | Request::Operate { .. }

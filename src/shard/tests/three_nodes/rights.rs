@@ -5,6 +5,7 @@ use std::num::NonZeroU16;
 use palisade_types::access::{Rule, Verb};
 use palisade_types::findings::LockState;
 use palisade_types::history::{HistoryPosition, HistoryQuery};
+use palisade_types::schedules::{JobChange, JobUpdate};
 use palisade_types::search::Search;
 use palisade_types::write::{Change, Write};
 use palisade_types::{Epoch, PoolSize, Selector, ServiceOrder, SnapshotId, Value};
@@ -71,6 +72,13 @@ fn request(what: &str, session: SessionId) -> Request {
                 ServiceOrder { key, place: None, in_service: false, as_of, by, reason }.into(),
             )
         }
+        "UpdateJob of an operator" => {
+            Request::UpdateJob(JobUpdate { key, change: JobChange::Undeclare }.into())
+        }
+        "UpdateJob of a host" => {
+            let change = JobChange::Processes { epoch: Epoch(1), are_alive: false, names: name("upload") };
+            Request::UpdateJob(JobUpdate { key, change }.into())
+        }
         "Downgrade" => Request::Downgrade { session, ticket, holds },
         "Proclaim" => Request::Proclaim { session, ticket, leads: holds, value },
         "SetNote" => Request::SetNote { session, ticket, holds, value, release: false },
@@ -124,6 +132,8 @@ fn query(what: &str, session: SessionId) -> Query {
         "ListNotes" => Query::ListNotes { prefix, after: None, rows },
         "ListJobs" => Query::ListJobs { prefix, after: None, rows },
         "ListJobResults" => Query::ListJobResults { failed: false, prefix, after: None, rows },
+        "JobRecord" => Query::JobRecord { key },
+        "ListJobRecords" => Query::ListJobRecords { expected: false, prefix, after: None, rows },
         "FindLocks" => Query::FindLocks { state: LockState::Any, prefix, rows },
         "DescribeSession" => Query::DescribeSession { session },
         "PartById" => Query::PartById { session },

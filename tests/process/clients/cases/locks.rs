@@ -265,6 +265,9 @@ fn a_schedule_names_the_slot_and_a_pause_lies_between_tries(scene: &Scene) {
     let run = &scene.post("/v1/jobs/runs", json!({ "key": key }))["items"][0];
     assert!(run["slot"].as_str().is_some_and(|slot| slot.ends_with("-02-28T15:00Z")), "{run}");
     assert_eq!(json!([run["state"], run["tries"]]), json!(["done", 2]));
+    let stored = json!({ "expression": "0 0 29 2 *", "zone": "Asia/Tokyo", "declared": false });
+    let report = || scene.post("/v1/jobs/reports", json!({ "prefix": key }));
+    until("the schedule is stored", || (report()["items"][0]["schedule"] == stored).then_some(()));
 }
 
 fn newest_run(scene: &Scene, key: &str) -> Value {

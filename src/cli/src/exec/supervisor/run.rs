@@ -263,6 +263,11 @@ impl Supervisor {
     }
 
     fn pass_on(&mut self, number: i32) {
+        if number == libc::SIGTERM && self.leftovers == Leftovers::Await {
+            // Whoever stops the command does not want to wait for the rest of it, even if the command handles the signal.
+            self.leftovers = Leftovers::End;
+            self.patience = self.patience.map(|end| end.min(clock::moment() + self.kill_after));
+        }
         if self.all_had(number) {
             return;
         }

@@ -7,6 +7,7 @@
 //!                        4 set limits: revision u64, changes
 //!                        5 resize pool: from u16, to u16, key name
 //!                        6 set service: as in `palisade_types::service`
+//!                        7 update job: as in `palisade_types::schedules`
 //!                        9 explain wait: session, ticket u64, how many u8, so many grants u64
 //! ```
 
@@ -15,6 +16,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::access::{Document, Need, Verb};
+use palisade_types::schedules::JobUpdate;
 use palisade_types::waits::HeldGrants;
 use palisade_types::{
     Actor, Caller, DecodeError, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply, ServiceOrder,
@@ -67,6 +69,8 @@ pub enum Deed<'a> {
     },
     /// Drains a place or pauses a job, or undoes that.
     SetService(ServiceOrder),
+    /// Stores the schedule of a job, or a remark on one of its runs.
+    UpdateJob(JobUpdate),
 }
 
 impl<'a> Named<'a> {
@@ -111,6 +115,10 @@ impl<'a> Named<'a> {
                 w.u8(6);
                 order.encode(w);
             }
+            Deed::UpdateJob(update) => {
+                w.u8(7);
+                update.encode(w);
+            }
         }
         bytes
     }
@@ -146,6 +154,7 @@ impl<'a> Named<'a> {
                 key: r.name()?,
             },
             6 => Deed::SetService(ServiceOrder::decode(&mut r)?),
+            7 => Deed::UpdateJob(JobUpdate::decode(&mut r)?),
             other => return Err(DecodeError::Unknown { what: "deed", value: other.into() }),
         };
         r.finish()?;
@@ -185,6 +194,9 @@ impl Machine {
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
             Deed::SetService(order) => self
                 .set_service(at, &caller, order, effects)
+                .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
+            Deed::UpdateJob(update) => self
+                .update_job(at, &caller, update)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
             Deed::ResizePool { key, from, to } => self
                 .resize(at, &caller, &key, [from, to], effects)

@@ -1,0 +1,41 @@
+//! Reads the schedules of jobs, with their recent slots.
+
+use palisade_client_core::Query;
+use palisade_types::Reply;
+use palisade_types::schedules::JobRecord;
+
+use super::reads::{Page, range};
+use crate::cluster::client::{Client, unexpected};
+use crate::errors::error::{CallError, name};
+use crate::jobs::reports::JobReport;
+
+impl Client {
+    /// Lists one page of the jobs under `prefix`, each with its schedule and its recent slots, starting after the key
+    /// `after`. Use it to find runs that did not happen. The page includes jobs that are expected, but have never run.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Client::note`].
+    pub async fn job_reports(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+    ) -> Result<Page<JobReport>, CallError> {
+        let (prefix, after) = range(prefix, after)?;
+        match self.gather(Query::ListJobRecords { expected: false, prefix, after, rows }).await? {
+            Reply::JobRecords { read, rows, more } => {
+                Ok(Page { rows: rows.into_iter().map(JobReport::from).collect(), more, read })
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// For `palisade once`, which may lack the permission to read.
+    #[doc(hidden)]
+    pub async fn own_job_record(&self, key: &str) -> Result<Option<JobRecord>, CallError> {
+        match self.query(Query::JobRecord { key: name("key", key)? }).await? {
+            Reply::JobRecords { mut rows, .. } => Ok(rows.pop()),
+            other => Err(unexpected(&other)),
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Stored schedules, missed runs and killed work, as the command line, the metrics and the web UI show them.
+
+use palisade_client::{Client, ClientConfig, Once, Schedule};
+use palisade_types::limits::JOBS_MAX;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::storage::backup::{now, restore_all};
+use crate::support::asking::{eventually, run};
+use crate::support::browser::{Browser, section};
+use crate::support::night::{is_installed, newest_cluster};
+use crate::support::shell::{UNTIL_GO, has};
+use crate::support::{Cluster, half_the_host, one_cluster, until};
+
+/// A daily schedule in UTC that is due in about three hours.
+fn tonight() -> String {
+    format!("'0 {} * * *'", (now() / 3_600 + 3) % 24)
+}
+
+pub(crate) fn schedule_of(cluster: &Cluster, key: &str) -> Value {
+    cluster.object(&format!("--timeout 1m jobs {key}"))["schedule"].clone()
+}
+
+/// Waits until a job that is due every minute has missed a slot, however short its grace is.
+fn until_a_minute_begins() {
+    let minute = now() / 60;
+    until("half a minute", || (now() >= minute * 60 + 30).then_some(()));
+    until("the next minute", || (now() / 60 > minute).then_some(()));
+}
+
+#[test]
+fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let expect = |key| format!("palisade job expect {key} --schedule '* * * * *' --zone UTC --grace 1s");
+    cluster.prints("palisade once sync --slot 2026-01-01T00:00Z -- true");
+    cluster.prints("! palisade once sync --slot 2026-01-02T00:00Z --tries 1 -- false");
+    cluster.prints("palisade once paused --slot a -- true; palisade job pause paused --reason r");
+    has(&cluster.prints(&expect("never")), "no job with this key has run yet");
+    cluster.prints(&format!("{}; {}", expect("sync"), expect("paused")));
+    let missed = || cluster.object("jobs sync")["missed"]["slot"].as_str().map(String::from);
+    until_a_minute_begins();
+    let slot = until("a miss", missed);
+    has(&cluster.prints("palisade jobs sync"), &format!("; missed slot {slot}"));
+    has(&cluster.prints("palisade describe sync"), "job expect sync --none");
+    has(&cluster.prints("palisade describe never"), "next due");
+    for node in 1..=3 {
+        assert_eq!(cluster.metric(node, "palisade_jobs_missed"), 2);
+        has(&cluster.ask(node, "/metrics"), "\npalisade_job_missed{key=\"sync\"} 1\n");
+    }
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
+    browser.sees("main", &["sync", &slot, "never"]);
+    browser.sees(&section("Jobs"), &["has never run", "missed"]);
+    browser.value("location.hash = '#/key/sync'");
+    browser.sees("main", &["* * * * *"]);
+    has(&browser.sees(".strip", &["–"]).replace('\n', ""), "✓✕–");
+
+    cluster.prints("palisade job expect never --none");
+    cluster.prints("TZ=UTC palisade once sync --schedule '* * * * *' -- true");
+    assert_eq!((missed(), cluster.prints("palisade jobs never 2>/dev/null")), (None, String::new()));
+}
+
+#[test]
+fn schedules_outlast_a_failover_and_a_restore() {
+    let _one = one_cluster();
+    let mut cluster = newest_cluster();
+    cluster.prints("TZ=Asia/Tokyo palisade once cron --schedule '0  4 * * *' -- true");
+    cluster.prints("palisade job expect declared --schedule @monthly --zone Europe/Berlin --grace 2h");
+    run(async {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).unwrap();
+        let (session, schedule) =
+            (client.session().open().await.unwrap(), Schedule::in_zone("@daily", "UTC"));
+        let job = session.job("rust", "s").schedule(&schedule.unwrap());
+        assert!(matches!(job.run(async |_| std::io::Result::Ok(())).await, Ok(Once::Ran(()))));
+        let reports = || client.job_reports("rust", None, 1);
+        eventually("it is stored", || async { reports().await.ok()?.rows.pop()?.schedule }).await;
+    });
+    let stored = |cluster: &Cluster| ["cron", "declared", "rust"].map(|key| schedule_of(cluster, key));
+    let wanted = [
+        json!({ "expression": "0 4 * * *", "zone": "Asia/Tokyo", "declared": false }),
+        json!({ "expression": "@monthly", "zone": "Europe/Berlin", "grace_ms": 7_200_000, "declared": true }),
+        json!({ "expression": "@daily", "zone": "UTC", "declared": false }),
+    ];
+    assert_eq!(stored(&cluster), wanted);
+    cluster.kill_node(cluster.leader_of("cron"));
+    assert_eq!(stored(&cluster), wanted);
+    cluster.prints("palisade backup saved");
+    restore_all(&mut cluster, "saved");
+    assert_eq!(stored(&cluster), wanted);
+}
+
+#[test]
+fn a_wrong_schedule_is_refused_and_one_that_cannot_be_checked_says_so() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    for (options, words) in [
+        ("--schedule '0 4 * *' --zone UTC", "has 4"),
+        ("--schedule '0 4 30 2 *' --zone UTC", "never due"),
+        ("--schedule @daily --zone Berlin", "--zone"),
+        ("--none --grace 1h", "--grace"),
+    ] {
+        cluster.ends(&format!("palisade job expect j {options}"), 64, words);
+    }
+    assert_eq!(cluster.prints("TZ=JST-9 palisade once j --schedule @daily -- echo ran"), "ran");
+    has(&cluster.prints("palisade jobs"), "; not monitored");
+    assert_eq!(cluster.metric(cluster.leader_of("j"), "palisade_jobs_not_monitored"), 1);
+    // This schedule is too long to store.
+    let minutes = ["0"; 300].join(",");
+    assert_eq!(
+        cluster.prints(&format!("palisade once long --schedule '{minutes} 4 * * *' -- echo ran")),
+        "ran"
+    );
+}
+
+#[test]
+fn a_trial_takes_tonights_slot_unless_max_early_is_set_and_only_an_unusual_skip_speaks() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let once = |key| format!("TZ=UTC palisade once {key} --schedule {} -- printenv PALISADE_SLOT", tonight());
+    let [early, careful] = [once("a"), format!("PALISADE_MAX_EARLY=5m {}", once("b"))];
+    let [taken, passed] = [&early, &careful].map(|line| cluster.prints(line));
+    let time = |slot: &str| slot.parse::<jiff::Timestamp>().unwrap().as_second() as u64;
+    assert!(time(&passed) < now() && now() < time(&taken), "{passed}, {taken}");
+    for line in [early, careful] {
+        assert_eq!(cluster.prints(&format!("{line} 2>&1")), "");
+    }
+    // The scheduler is hours away from a job that is due in two minutes of the day.
+    let far = format!("TZ=UTC palisade once c --schedule '0,1 {} * * *' -- true", (now() / 3_600 + 6) % 24);
+    assert_eq!(cluster.prints(&format!("{far} 2>&1")), "");
+    cluster.ends(&far, 0, "in the time zone UTC");
+}
+
+#[test]
+fn a_pasted_line_warns_of_its_early_slot_and_replaces_no_schedule() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    cluster.prints("TZ=UTC palisade once j --schedule '0 0 29 2 *' -- true");
+    let line = format!("TZ=UTC palisade once j --schedule {} -- true >log 2>&1", tonight());
+    cluster.prints(&format!("script --quiet --return --command \"{line}\" /dev/null"));
+    has(&cluster.prints("cat log"), "the scheduled run is skipped");
+    assert_eq!(schedule_of(&cluster, "j")["expression"], "0 0 29 2 *");
+}
+
+#[test]
+fn the_record_names_killed_processes_and_slots_that_were_given_up() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let script = "sleep 600 & until grep -q sleep /proc/$!/comm; do :; done";
+    cluster.ends(
+        &format!("palisade once j --slot a --kill-after 100ms -- sh -c '{script}'"),
+        0,
+        "sleep (pid",
+    );
+    has(&cluster.prints("palisade describe j"), "killed    in slot a: sleep (pid");
+    let mut slow = cluster.spawn(&format!("palisade once j --slot b -- sh -c 'echo; {UNTIL_GO}'"));
+    slow.line();
+    cluster.ends("palisade once j --slot c -n -- true", 1, "slot c was not started here");
+    cluster.prints("touch go");
+    assert_eq!(slow.wait().code(), Some(0));
+    has(&cluster.prints("palisade jobs"), "; given up slot c");
+    cluster.prints("palisade once j --slot c -- true");
+    assert_eq!(cluster.object("jobs")["missed"], Value::Null);
+}
+
+#[test]
+#[ignore = "slow: .ci/long asks for it"]
+fn among_the_most_jobs_the_miss_of_the_last_one_is_named() {
+    let _half = half_the_host();
+    let cluster = newest_cluster();
+    let key = |n: usize| format!("job/{n:05}");
+    run(async {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).unwrap();
+        let mut workers = JoinSet::new();
+        for first in 0..100 {
+            let session = client.session().open().await.unwrap();
+            workers.spawn(async move {
+                for n in (first..JOBS_MAX).step_by(100) {
+                    let schedule = Schedule::in_zone(&format!("{} {} 29 2 *", n % 60, n / 60 % 24), "UTC");
+                    let job = session.job(key(n), "s").schedule(&schedule.unwrap());
+                    job.run(async |_| std::io::Result::Ok(())).await.unwrap();
+                }
+            });
+        }
+        workers.join_all().await;
+    });
+    let last = key(JOBS_MAX - 1);
+    assert_eq!(cluster.metric(1, "palisade_jobs_missed"), 0);
+    cluster.prints(&format!("palisade job expect {last} --schedule '* * * * *' --zone UTC --grace 1s"));
+    (0..2).for_each(|_| until_a_minute_begins());
+    until("the miss", || (cluster.metric(1, "palisade_jobs_missed") == 1).then_some(()));
+    has(&cluster.ask(1, "/metrics"), &format!("\npalisade_job_missed{{key=\"{last}\"}} 1\n"));
+    assert_eq!(
+        cluster.prints("palisade jobs | awk '/missed/ { print $1 } END { print NR }'"),
+        format!("{last}\n{JOBS_MAX}")
+    );
+}

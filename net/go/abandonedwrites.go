@@ -88,7 +88,7 @@ func (c *Client) retryLapsed(ctx context.Context) {
 			copies = append(copies, newCall(release.request))
 		}
 		a.mu.Unlock()
-		newLane(c.proxies).add(copies[first:]...)
+		newLane(c.proxies, batchCallsMax).add(copies[first:]...)
 	}
 	for _, release := range copies {
 		_ = c.proxies.await(ctx, &release.task)

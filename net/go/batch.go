@@ -27,14 +27,15 @@ var errFallback = errors.New("the proxy cannot wait for several keys in one requ
 type lane struct {
 	ps         *proxies
 	resumeTime time.Duration
+	callsMax   int // Of one flight.
 
 	mu               sync.Mutex
 	flights          map[*flight][]*call // With the calls that each began with.
 	releases, others []*call             // Some may be over.
 }
 
-func newLane(ps *proxies) *lane {
-	return &lane{ps: ps, resumeTime: resumeTime, flights: map[*flight][]*call{}}
+func newLane(ps *proxies, callsMax int) *lane {
+	return &lane{ps: ps, resumeTime: resumeTime, callsMax: callsMax, flights: map[*flight][]*call{}}
 }
 
 func (l *lane) add(calls ...*call) {
@@ -60,7 +61,7 @@ func (l *lane) landed(f *flight, left []*call, pause time.Duration) {
 		time.AfterFunc(pause, func() { l.add(left...) })
 	}
 	l.mu.Lock()
-	calls, isNextFull := l.flights[f], len(l.releases)+len(l.others) >= batchCallsMax
+	calls, isNextFull := l.flights[f], len(l.releases)+len(l.others) >= l.callsMax
 	l.mu.Unlock()
 	if len(calls) == 1 || isNextFull || !l.ps.routines.spawn(func() { l.freeWhenResumed(f, calls) }) {
 		l.free(f)
@@ -127,7 +128,7 @@ func (l *lane) dispatchAndUnlock() {
 
 // takeLocked returns the calls of the next flight. The first call may have any size, because it can go alone.
 func (l *lane) takeLocked(sizeMax int) []*call {
-	calls := make([]*call, 0, min(len(l.releases)+len(l.others), batchCallsMax))
+	calls := make([]*call, 0, min(len(l.releases)+len(l.others), l.callsMax))
 	size, answerSize := 0, 0
 	for _, queue := range []*[]*call{&l.releases, &l.others} {
 		for ; len(*queue) > 0; (*queue)[0], *queue = nil, (*queue)[1:] {
@@ -136,7 +137,7 @@ func (l *lane) takeLocked(sizeMax int) []*call {
 				continue
 			}
 			size, answerSize = size+c.size(), answerSize+c.answerSize()
-			if len(calls) > 0 && (len(calls) == batchCallsMax || size > sizeMax || answerSize > batchAnswerBytesMax) {
+			if len(calls) > 0 && (len(calls) == l.callsMax || size > sizeMax || answerSize > batchAnswerBytesMax) {
 				return calls
 			}
 			calls = append(calls, c)

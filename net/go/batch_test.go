@@ -307,3 +307,39 @@ func TestACallThatTimesOutBehindSilentFlightsMovesThemOn(t *testing.T) {
 	}
 	t.Fatal("no call has got past the silent proxy")
 }
+
+func TestEachRequestForASlotGoesAloneAndNamesItsJob(t *testing.T) {
+	longest := strings.Repeat("k", 512)
+	named := map[string]string{
+		"nightly": "nightly", "a/é +%\r\n": "a%2F%C3%A9%20+%25%0D%0A", longest: longest,
+		"": "", "\xff": "", strings.Repeat("é", 257): "",
+	}
+	m, gate, sent := newMock(t), make(chan struct{}), make(chan [2]string, 100)
+	m.always(after(gate, func(w http.ResponseWriter, r *http.Request) {
+		sent <- [2]string{r.URL.Path, r.Header.Get("Palisade-Job")}
+		problem(400, "bad_request", "")(w, r)
+	}))
+	client, ended, missing := connect(t, Config{URL: m.URL}), make(chan error), map[[2]string]int{}
+	client.proxies.now = func() time.Duration { return time.Hour } // No attempt becomes overdue.
+	for key, header := range named {
+		missing[[2]string{"/v1/jobs/slot", header}]++
+		go func() {
+			job := Job{Key: key, Schedule: "@daily", Zone: "UTC"}
+			_, err := client.Once(background, job, func(context.Context, *Run) error { return nil })
+			ended <- err
+		}()
+	}
+	until(func() bool {
+		client.slots.mu.Lock()
+		defer client.slots.mu.Unlock()
+		return len(client.slots.others) == len(named)-flightsMax
+	})
+	close(gate)
+	for range named {
+		says(t, <-ended, "bad_request")
+		request := <-sent
+		if missing[request]--; missing[request] < 0 {
+			t.Fatalf("unexpected request %q", request)
+		}
+	}
+}

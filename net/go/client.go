@@ -100,6 +100,7 @@ type Client struct {
 	closing  func() error
 	lookups  *lane // For calls that a proxy answers alone.
 	lists    *lane // For reads that need every shard, and for stale reads.
+	slots    *lane // A request for a slot has a header of its own, so it goes alone.
 
 	releaseTime time.Duration   // How long a call waits for its release.
 	stopTime    time.Duration   // How long Close waits for blocks.
@@ -148,8 +149,9 @@ func New(config Config) (*Client, error) {
 		owner:    cmp.Or(config.Owner, fmt.Sprintf("%s:%d", cmp.Or(host, "unknown"), os.Getpid())),
 		tied:     config.Tied,
 		routines: newGroup(),
-		lookups:  newLane(proxies),
-		lists:    newLane(proxies),
+		lookups:  newLane(proxies, batchCallsMax),
+		lists:    newLane(proxies, batchCallsMax),
+		slots:    newLane(proxies, 1),
 		lanes:    map[int]*lane{},
 		sessions: map[int]*session{},
 		shards:   map[string]shard{},

@@ -197,6 +197,9 @@ func (ps *proxies) encode(c *connection, a *attempt) []byte {
 	if token := ps.token.get(); token != "" {
 		add("\r\nAuthorization: Bearer ", token)
 	}
+	if a.request.job != "" {
+		add("\r\nPalisade-Job: ", a.request.job)
+	}
 	add("\r\n\r\n")
 	c.buffer = append(b, b[:size]...)
 	return c.buffer[size:]

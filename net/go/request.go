@@ -45,6 +45,8 @@ type request struct {
 	wait    time.Duration // How long a proxy may hold the request. Is sent unless it is 0.
 	// The key of a claim. Otherwise one that the caller may watch, to learn a cluster that a proxy does not name.
 	key string
+	// If set: the value of the header Palisade-Job. Such a call must not go in a batch.
+	job string
 
 	isClaim, isPool, isRead, isList bool
 

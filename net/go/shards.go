@@ -108,7 +108,7 @@ func (c *Client) shardLocked(key string) (at shard, isKnown bool) {
 
 func (c *Client) laneLocked(at shard) *lane {
 	if c.lanes[at.Number] == nil {
-		c.lanes[at.Number] = newLane(c.proxies)
+		c.lanes[at.Number] = newLane(c.proxies, batchCallsMax)
 	}
 	return c.lanes[at.Number]
 }

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
+
+const keyBytesMax = 512
 
 func (c *Client) slotOf(ctx context.Context, job Job) (string, error) {
 	if job.Schedule == "" && job.Zone == "" {
@@ -26,8 +30,16 @@ func (c *Client) slotOf(ctx context.Context, job Job) (string, error) {
 	defer cancel()
 	answer, err := askFor[struct {
 		Slot string `json:"slot"`
-	}](ctx, c.proxies, c.lookups, request{path: "/v1/jobs/slot", fields: content, isHasty: true})
+	}](ctx, c.proxies, c.slots, request{path: "/v1/jobs/slot", fields: content, job: jobHeader(job.Key), isHasty: true})
 	return answer.Slot, err
+}
+
+// jobHeader is the header value that has the proxy store a job's schedule. It is empty if no job can have such a key.
+func jobHeader(key string) string {
+	if len(key) > keyBytesMax || !utf8.ValidString(key) {
+		return ""
+	}
+	return url.PathEscape(key)
 }
 
 // checkZone refuses a period if Go has taken UTC for a zone that it cannot load: this host would have slots of its own.

@@ -27,6 +27,8 @@ export class Attempt {
   check?: Attempt;
   /** Why it has not been sent yet. */
   obstacle?: string;
+  /** The `header` of the only call that it carries. */
+  header?: string;
 
   /** How many attempts that it carries are open. */
   #carried = 0;
@@ -70,6 +72,8 @@ export interface Repeat {
   hasty?: boolean;
   /** Whether to give up if the cluster has not been upgraded for this request. */
   needsUpgrade?: boolean;
+  /** A further header line. A call that has one must not go in a batch. */
+  header?: string;
   /** How long the proxy is asked to wait. */
   waitMs?: () => number;
   /** Of a request about a session's life: how much time it has left. */

@@ -181,6 +181,7 @@ export class Batches {
   }
 
   async #sendPlain(flight: Flight, { path, body, text, call, attempt }: Rider): Promise<void> {
+    flight.header = call.attempts.repeat.header;
     call.attempts.succeeded(attempt, await this.proxies.send(flight, path, body, call.key, text));
   }
 

@@ -19,7 +19,7 @@ import { LockHolder } from "./reentry.js";
 import { Registry } from "./registry.js";
 import { Sessions } from "./sessions.js";
 import { checkMaxHold, checkOptions, resolveSettings } from "./settings.js";
-import { resolveSlot } from "./slots.js";
+import { jobHeader, resolveSlot } from "./slots.js";
 import { claimTurn } from "./turn.js";
 import type * as types from "./types.js";
 import { pending, throwIfAborted, type Trigger } from "./waiting.js";
@@ -401,7 +401,7 @@ export class Client implements AsyncDisposable {
     const [closing, startedAt] = [this.#closing, newestHold()];
     let begun: Run | undefined;
     try {
-      const slot = await this.#slot(options);
+      const slot = await this.#slot(key, options);
       const turn = await pending(claimTurn(this.#sessions, key, slot, options, closing.begun));
       if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
       if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
@@ -609,19 +609,19 @@ export class Client implements AsyncDisposable {
     return options?.reentrant || this.#callers.tracksAll ? this.#callers.track(locks, run) : run();
   }
 
-  async #slot({ slot, schedule, zone, signal }: types.OnceOptions): Promise<string> {
+  async #slot(key: string, { slot, schedule, zone, signal }: types.OnceOptions): Promise<string> {
     if (schedule === undefined && zone === undefined) return resolveSlot(slot, new Date());
     if (slot !== undefined || schedule === undefined || zone === undefined) {
       throw new TypeError("a job needs either `slot`, or `schedule` with a `zone` such as Europe/Berlin or UTC");
     }
     const fields = { schedule, zone, time: Math.floor(Date.now() / 1000) };
-    return (await this.#read<{ slot: string }>("/v1/jobs/slot", fields, { signal })).slot;
+    return (await this.#read<{ slot: string }>("/v1/jobs/slot", fields, { signal }, jobHeader(key))).slot;
   }
 
-  async #read<T>(path: string, fields: object, options: types.ReadOptions = {}): Promise<T> {
+  async #read<T>(path: string, fields: object, options: types.ReadOptions = {}, header?: string): Promise<T> {
     checkOptions(options, "consistency", "signal");
     const body: object = { ...fields, consistency: options.consistency };
-    const repeat = { signals: [options.signal, this.#closing.over], until: now() + OUTAGE_MS, brief: true };
+    const repeat = { signals: [options.signal, this.#closing.over], until: now() + OUTAGE_MS, brief: true, header };
     return this.#closing.call(this.#sessions.shards.read<T>(path, body, repeat), options.signal);
   }
 }

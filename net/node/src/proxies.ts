@@ -127,6 +127,7 @@ export class Proxies {
     let headers = `content-type: application/json\r\naccept-encoding: identity\r\npalisade-request: ${nonce}\r\n`;
     if (bearer) headers += `authorization: Bearer ${bearer}\r\n`;
     if (this.cluster.wanted) headers += `palisade-cluster: ${this.cluster.wanted}\r\n`;
+    if (attempt.header) headers += attempt.header;
     return (attempt.exchange = route.pool(lane, isRetry, trusted).post(path, headers, body));
   }
 

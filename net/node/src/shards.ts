@@ -27,11 +27,14 @@ export class Shards {
   readonly #batches = new Map<Shard, Batches>();
   readonly #lookups: Batches;
   readonly #lists: Batches;
+  /** A request for a slot has a header of its own, so it goes alone. */
+  readonly #slots: Batches;
   #readsBlindly = false;
 
   constructor(proxies: Proxies) {
     this.#proxies = proxies;
     this.#lists = new Batches(proxies, LISTS_MAX);
+    this.#slots = new Batches(proxies, 1);
     this.#lookups = new Batches(proxies);
     // One lookup goes first, because its answer may spare all others.
     this.#lookups.isSerial = true;
@@ -78,6 +81,7 @@ export class Shards {
   async read<T>(path: string, body: { key?: string; consistency?: string }, repeat: Repeat): Promise<T> {
     const { key } = body;
     const sendBy = (batches: Batches): Promise<T> => batches.call(path, () => body, repeat, subjectOf(body));
+    if (path === "/v1/jobs/slot") return sendBy(this.#slots);
     // A stale read needs no leader, so it must not wait with calls that do.
     if (key === undefined || body.consistency === "stale") return sendBy(this.#lists);
     if (this.knows(key)) return sendBy(this.batchesOf(this.of(key)));

@@ -77,3 +77,11 @@ function week(at: Date): string {
   const year = new Date(thursday).getUTCFullYear();
   return `${year}-W${two(Math.floor((thursday - Date.UTC(year, 0, 1)) / DAY_MS / 7) + 1)}`;
 }
+
+const KEY_BYTES_MAX = 512;
+
+/** The header line that has the proxy store a job's schedule. Nothing if no job can have such a key. */
+export function jobHeader(key: unknown): string | undefined {
+  if (typeof key !== "string" || key === "" || Buffer.byteLength(key) > KEY_BYTES_MAX) return undefined;
+  return /\p{Surrogate}/u.test(key) ? undefined : `palisade-job: ${encodeURIComponent(key)}\r\n`;
+}

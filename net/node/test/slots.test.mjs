@@ -3,6 +3,7 @@ import process from "node:process";
 import { test } from "node:test";
 
 import { resolveSlot } from "../dist/slots.js";
+import { clientOf, mock } from "./support.mjs";
 
 test("a name that was meant to change is refused", () => {
   const misses = ["", " ", undefined, "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "${date}", "%F"];
@@ -41,4 +42,21 @@ test("a zone that cannot be loaded is not taken for UTC", () => {
     process.env.TZ = zone;
     assert.match(resolveSlot("week", new Date()), /-W/);
   }
+});
+
+test("each request for a slot goes alone and names its job", async (t) => {
+  const proxy = await mock(t, {
+    "jobs/slot": () => ({ slot: "s" }),
+    "jobs/once": () => ({ status: 400, code: "bad_request" }),
+  });
+  const client = clientOf(t, proxy.url);
+  const keys = ["nightly", "a/é😀 +%\r\n", "k".repeat(512), "", "\ud800", "é".repeat(257)];
+  const runs = keys.map((key) => client.once(key, { schedule: "@daily", zone: "UTC" }, assert.fail));
+  await Promise.all(runs.map((run) => assert.rejects(run, { code: "bad_request" })));
+  const named = proxy.seen.filter(({ headers }) => "palisade-job" in headers);
+  assert.deepEqual(named.map(({ path, headers }) => `${path} ${headers["palisade-job"]}`).sort(), [
+    "jobs/slot a%2F%C3%A9%F0%9F%98%80%20%2B%25%0D%0A",
+    `jobs/slot ${"k".repeat(512)}`,
+    "jobs/slot nightly",
+  ]);
 });

@@ -113,12 +113,14 @@ _quote = json.encoder.encode_basestring_ascii
 class Request:
     """The `parts` of a batch are its calls, and those of a wait are the requests of its claims."""
 
-    __slots__ = ("body", "data", "parts", "path", "size", "unanswered")
+    __slots__ = ("body", "data", "header", "parts", "path", "size", "unanswered")
 
     def __init__(self, path: str, body: Json, parts: Sequence[Request] = ()) -> None:
         self.path = path
         self.body = body
         self.parts = parts
+        # A further header line. A call that has one must not go in a batch.
+        self.header = ""
         # How many attempts have been sent without a definite rejection. Each of them may have taken effect.
         self.unanswered = 0
         if path == BATCH:

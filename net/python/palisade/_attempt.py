@@ -114,7 +114,8 @@ class Attempt:
         head = (
             f"POST {endpoint.prefix}{self._path} HTTP/1.1\r\nHost: {endpoint.authority}\r\n"
             f"Content-Type: application/json\r\nContent-Length: {len(data)}\r\nPalisade-Request: {self._id}\r\n"
-            f"Accept-Encoding: identity\r\n{self._sender.cluster.header}{settings.authorization()}\r\n"
+            f"Accept-Encoding: identity\r\n{self._sender.cluster.header}{settings.authorization()}"
+            f"{self.request.header}\r\n"
         )
         self.connection = self.route.take(self._path in (OPEN, RENEW)) if self.is_reused else None
         if self.connection is None:

@@ -16,7 +16,7 @@ from ._errors import Closed
 from ._exit import Exit
 from ._explain import Explainer
 from ._io import BLOCKING, Io, Signal, now, run
-from ._lanes import LISTS, Call
+from ._lanes import LISTS, SLOTS, Call
 from ._local_queue import LocalQueues
 from ._max_hold import MaxHolds
 from ._proxies import Proxies, Terms
@@ -133,6 +133,12 @@ class Core:
         key = None if body.get("consistency") == "stale" else body.get("key")
         lane = await shards.lane_of_read(io, key, terms) if isinstance(key, str) else shards.lanes.of(io, LISTS)
         return await lane.send(Call(path, body, terms))
+
+    async def ask_for_slot(self, io: Io, body: Json, header: str) -> Json:
+        self.check_open()
+        call = Call("/v1/jobs/slot", body, self.read_terms())
+        call.header = header
+        return await self.shards.lanes.of(io, SLOTS).send(call)
 
     async def close(self, io: Io) -> None:
         if not self.is_exiting:

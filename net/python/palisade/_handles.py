@@ -475,6 +475,7 @@ class BaseJob:
 
     async def _fields(self) -> Json:
         if self._slot is None:
-            named = await self._core().read(self._io, "/v1/jobs/slot", {**self._schedule, "time": int(time.time())})
+            body = {**self._schedule, "time": int(time.time())}
+            named = await self._core().ask_for_slot(self._io, body, _slots.job_header(self.key))
             return {"slot": named["slot"], "tries": self._tries}
         return {"slot": _slots.resolve(self._slot() if callable(self._slot) else self._slot), "tries": self._tries}

@@ -39,6 +39,9 @@ SILENT_TICKS = 4
 # The lanes beside those of the shards.
 LOOKUPS = "lookups"
 LISTS = "lists"
+SLOTS = "slots"
+# A request for a slot has a header of its own, so it goes alone.
+_CALLS_MAX_OF: dict[object, int] = {LISTS: LISTS_MAX, SLOTS: 1}
 
 
 class Call(Request):
@@ -73,15 +76,13 @@ class Lanes:
         self._lanes: dict[tuple[Loop | None, object], Lane] = {}
 
     def of(self, io: Io, name: int | str | None) -> Lane:
-        """The lane of a shard, so that a dead shard holds up no other, or `LOOKUPS` or `LISTS`."""
+        """The lane of a shard, so that a dead shard holds up no other, or `LOOKUPS`, `LISTS` or `SLOTS`."""
         if lane := self._lanes.get((io.loop(), name)):
             return lane
         for known in self._lanes.copy():
             if known[0] and known[0].is_closed():
                 self._lanes.pop(known, None)
-        lane = Lane(
-            self._proxies, io, None if isinstance(name, str) else name, LISTS_MAX if name == LISTS else CALLS_MAX
-        )
+        lane = Lane(self._proxies, io, None if isinstance(name, str) else name, _CALLS_MAX_OF.get(name, CALLS_MAX))
         return self._lanes.setdefault((io.loop(), name), lane)
 
 

@@ -18,6 +18,18 @@ _NEAR_MISS = (
 _NOTHING = ("null", "undefined", "None", "nil", "<nil>", "<no value>")
 # Values of TZ that need no file: UTC, the host's zone, and a rule of POSIX.
 _FILELESS = r"(Etc/)?(UTC|GMT)|/etc/localtime|(<[^>]+>|[A-Za-z]{3,})[+-]?[0-9].*|"
+KEY_BYTES_MAX = 512
+
+
+def job_header(key: object) -> str:
+    """The header line that has the proxy store a job's schedule. It is empty if no job can have such a key."""
+    from urllib.parse import quote
+
+    try:
+        data = key.encode() if isinstance(key, str) else b""
+    except UnicodeEncodeError:
+        return ""
+    return f"Palisade-Job: {quote(data, safe='')}\r\n" if 0 < len(data) <= KEY_BYTES_MAX else ""
 
 
 def check(slot: str) -> None:

@@ -41,6 +41,29 @@ class Batches(unittest.TestCase):
         self.server = Server(self, answer)
         return asyncio.run(within())
 
+    def test_each_request_for_a_slot_goes_alone_and_names_its_job(self):
+        named = {"nightly": "nightly", "a/é +%\r\n": "a%2F%C3%A9%20%2B%25%0D%0A", "k" * 512: "k" * 512}
+        keys = [*named, "", "\ud800", "é" * 257]
+
+        def answer(path, body):
+            if path == "/v1/jobs/slot":
+                return response({"slot": "s"})
+            return problem(400, "bad_request") if path == "/v1/jobs/once" else granting(path, body)
+
+        async def work(run):
+            self.fail("the job was refused")
+
+        async def main(client):
+            self.server.heads.clear()
+            runs = [client.once(key, schedule="@daily", zone="UTC").run(work) for key in keys]
+            for error in await asyncio.gather(*runs, return_exceptions=True):
+                self.assertIsInstance(error, palisade.Refused)
+
+        self.run_with(answer, main)
+        self.assertEqual([path for path, _ in self.server.requests].count("/v1/jobs/slot"), len(keys))
+        sent = [head["Palisade-Job"] for head in self.server.heads if "Palisade-Job" in head]
+        self.assertCountEqual(sent, named.values())
+
     def read_all(self, answer):
         async def main(client):
             self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)

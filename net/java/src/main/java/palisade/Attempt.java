@@ -281,6 +281,9 @@ final class Attempt {
         if (token != null) {
             head.append("\r\nAuthorization: Bearer ").append(token);
         }
+        if (request.job != null) {
+            head.append("\r\nPalisade-Job: ").append(request.job);
+        }
         var all = new ByteArrayOutputStream(head.length() + 4 + body.length);
         all.writeBytes(head.append("\r\n\r\n").toString().getBytes(StandardCharsets.US_ASCII));
         all.writeBytes(body);

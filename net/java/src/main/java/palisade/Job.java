@@ -1,5 +1,7 @@
 package palisade;
 
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.ZoneId;
 import java.time.ZonedDateTime;
@@ -12,6 +14,8 @@ import java.util.Objects;
  * <p>A job is immutable. Each method returns a modified copy.
  */
 public final class Job {
+    private static final int KEY_BYTES_MAX = 512;
+
     private final String key;
     /** A slot, or a schedule if there is a zone. */
     private final String when;
@@ -134,8 +138,16 @@ public final class Job {
     private String askForSlot(Client client, Limit limit) throws InterruptedException {
         var call = new Call("/v1/jobs/slot",
                 Json.members("schedule", when, "zone", zone, "time", System.currentTimeMillis() / 1000));
+        call.job = jobHeader();
         call.isHasty = true;
         call.decode = body -> body.get("slot").text();
-        return client.proxies.ask(call, client.sessions.lookups, client.hub.closed, limit.forResponse()).result();
+        return client.proxies.ask(call, client.sessions.slots, client.hub.closed, limit.forResponse()).result();
+    }
+
+    /** The header value that has the proxy store the schedule. Null if no job can have such a key. */
+    private String jobHeader() {
+        var utf8 = StandardCharsets.UTF_8;
+        boolean fits = !key.isEmpty() && key.getBytes(utf8).length <= KEY_BYTES_MAX && utf8.newEncoder().canEncode(key);
+        return fits ? URLEncoder.encode(key, utf8).replace("+", "%20") : null;
     }
 }

@@ -16,13 +16,19 @@ final class Lane {
     private static final long ANSWER_BYTES_MAX = 8L * Request.LIST_BYTES_MAX;
 
     private final Proxies proxies;
+    private final int callsMax;
     private final Set<Flight> flights = new HashSet<>();
     private final Set<Call> releases = new LinkedHashSet<>();
     private final Set<Call> others = new LinkedHashSet<>();
     private boolean isDispatching;
 
     Lane(Proxies proxies) {
+        this(proxies, CALLS_MAX);
+    }
+
+    Lane(Proxies proxies, int callsMax) {
         this.proxies = proxies;
+        this.callsMax = callsMax;
     }
 
     void add(List<Call> calls) {
@@ -97,7 +103,7 @@ final class Lane {
             for (var call : queue) {
                 size += call.size();
                 answerSize += call.answerSize();
-                boolean fits = calls.size() < CALLS_MAX && size <= sizeMax && answerSize <= ANSWER_BYTES_MAX;
+                boolean fits = calls.size() < callsMax && size <= sizeMax && answerSize <= ANSWER_BYTES_MAX;
                 if (!fits && !calls.isEmpty()) {
                     return calls;
                 }

@@ -37,6 +37,8 @@ class Request {
     long wait;
     /** The key of a claim. Otherwise one that the caller may watch, to learn a cluster that a proxy does not name. */
     String key;
+    /** If set: the value of the header Palisade-Job. Such a call must not go in a batch. */
+    String job;
     boolean isClaim;
     boolean isPool;
     boolean hasQuarantine;

@@ -22,6 +22,8 @@ final class Sessions {
     final Lane lookups;
     /** For reads that need every shard, and for stale reads. */
     final Lane lists;
+    /** A request for a slot has a header of its own, so it goes alone. */
+    final Lane slots;
     /** Of all sessions that this client has opened. */
     final Set<String> ids = new HashSet<>();
     /** The family that new sessions join, or null. */
@@ -46,6 +48,7 @@ final class Sessions {
         this.isTied = isTied;
         explainer = new Explainer(this, holding);
         lookups = new Lane(proxies);
+        slots = new Lane(proxies, 1);
         lists = new Lane(proxies);
         proxies.identity.onMove = () -> {
             forgetShards();

@@ -21,6 +21,8 @@ final class FakeProxy implements AutoCloseable {
     private final Map<String, Queue<String>> scripts = new ConcurrentHashMap<>();
     private final Queue<Map.Entry<String, Json>> requests = new ConcurrentLinkedQueue<>();
 
+    /** The path and the value of each request with the header Palisade-Job. */
+    final Queue<String> jobs = new ConcurrentLinkedQueue<>();
     /** Runs before an open is answered. */
     volatile Runnable onOpen = () -> { };
 
@@ -57,6 +59,7 @@ final class FakeProxy implements AutoCloseable {
         String path = exchange.getRequestURI().getPath();
         var body = Json.parse(exchange.getRequestBody().readAllBytes());
         requests.add(Map.entry(path, body));
+        exchange.getRequestHeaders().getOrDefault("Palisade-Job", List.of()).forEach(job -> jobs.add(path + " " + job));
         if (path.equals(Request.OPEN)) {
             onOpen.run();
         }

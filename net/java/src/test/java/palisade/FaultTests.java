@@ -8,6 +8,7 @@ import static palisade.Suite.has;
 import static palisade.Suite.until;
 
 import java.time.Duration;
+import java.time.ZoneOffset;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -41,6 +42,23 @@ final class FaultTests {
             proxy.script(Request.RENEW, problem(503, "unavailable", ""));
             new Suite.Aside<>(() -> client.lock("k", LockOptions.advisory()));
             log.await("cannot reach the cluster");
+        }
+    }
+
+    void eachRequestForASlotGoesAloneAndNamesItsJob() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script("/v1/jobs/slot", "200 {'slot':'s'}").script(Request.ONCE, problem(400, "bad_request", ""));
+            var runs = new TreeMap<String, Suite.Aside<?>>();
+            var keys = List.of("nightly", "a/\u00e9 +%\r\n", "k".repeat(512), "", "\ud800", "\u00e9".repeat(257));
+            for (String key : keys) {
+                var job = Job.scheduled(key, "@daily", ZoneOffset.UTC);
+                runs.put(key, new Suite.Aside<>(() -> client.once(job, run -> { })));
+            }
+            runs.remove("\ud800").fails(IllegalArgumentException.class);
+            runs.values().forEach(run -> run.fails(RefusedException.class));
+            equal(proxy.jobs.stream().sorted().toList(), List.of("/v1/jobs/slot a%2F%C3%A9%20%2B%25%0D%0A",
+                    "/v1/jobs/slot " + "k".repeat(512), "/v1/jobs/slot nightly"));
+            equal(proxy.sent("/v1/jobs/slot", "zone").size(), 6);
         }
     }
 

@@ -95,10 +95,17 @@ impl Raft {
     /// A voter that could do better than this leader: it is there, keeps up, is fit, and has a disk that works and has
     /// room. Of several, the one with most stranded clients.
     pub fn successor(&self) -> Option<NodeId> {
+        self.successor_among(|_| true)
+    }
+
+    /// The same, of the voters that the caller allows.
+    pub fn successor_among(&self, is_allowed: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let (messages, bytes) = (self.config.inflight_messages_max, self.config.inflight_bytes_max);
         // A full window is no lag if all that is committed has arrived.
         let is_close = |peer: &Progress| peer.match_index >= self.commit || peer.has_room(messages, bytes);
-        let able = self.following_voters().filter(|(_, peer)| peer.condition.could_lead() && is_close(peer));
+        let able = self
+            .following_voters()
+            .filter(|(node, peer)| peer.condition.could_lead() && is_close(peer) && is_allowed(*node));
         able.max_by_key(|(_, peer)| (peer.condition.standing.stranded, peer.match_index))
             .map(|(node, _)| node)
     }
@@ -120,7 +127,13 @@ impl Raft {
 
     /// A voter that could lead in the place of this leader, whose disk has failed: it is there, keeps up, and has room.
     pub fn voter_with_room(&self) -> Option<NodeId> {
-        let able = self.following_voters().filter(|(_, peer)| !peer.condition.is_full);
+        self.voter_with_room_among(|_| true)
+    }
+
+    /// The same, of the voters that the caller allows.
+    pub fn voter_with_room_among(&self, is_allowed: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let able =
+            self.following_voters().filter(|(node, peer)| !peer.condition.is_full && is_allowed(*node));
         able.max_by_key(|(_, peer)| (peer.condition.could_lead(), peer.match_index)).map(|(node, _)| node)
     }
 

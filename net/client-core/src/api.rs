@@ -225,6 +225,8 @@ pub enum CallRequest {
         reason: Name,
         act: OperatorAct,
     },
+    /// The same, but a membership change or a transfer ignores the links and problems that the members report.
+    OperateForced { by: Name, reason: Name, act: OperatorAct },
     /// Says what the caller of a queued claim holds. [`crate::Router::explain_wait`] makes it.
     ExplainWait { session: SessionId, ticket: Ticket, holding: palisade_types::waits::HeldGrants },
     /// Replaces the access document.
@@ -266,6 +268,7 @@ impl From<CallRequest> for Request {
             }
             CallRequest::Status => Request::Status,
             CallRequest::Operate { by, reason, act } => Request::Operate { by, reason, act },
+            CallRequest::OperateForced { by, reason, act } => Request::OperateForced { by, reason, act },
             CallRequest::ResizePool { key, from, to } => Request::ResizePool { key, from, to },
             CallRequest::SetService(order) => Request::SetService(order),
             CallRequest::UpdateJob(update) => Request::UpdateJob(update),

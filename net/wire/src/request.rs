@@ -100,6 +100,8 @@ pub enum Request {
         reason: Name,
         act: OperatorAct,
     },
+    /// The same, but a membership change or a transfer ignores the links and problems that the members report.
+    OperateForced { by: Name, reason: Name, act: OperatorAct },
     /// Turns an exclusive grant into a shared one under a new ticket, as a new grant. Repeating it is
     /// harmless.
     Downgrade {
@@ -314,6 +316,7 @@ impl Request {
                 Request::FinishRun { session, ticket, holds, status }
             }
             Request::ReleaseOverheld { session, ticket } => Request::Release { session, ticket },
+            Request::OperateForced { by, reason, act } => Request::Operate { by, reason, act },
             other => other,
         }
     }

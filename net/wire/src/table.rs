@@ -150,6 +150,10 @@ macro_rules! with_requests {
                     wire: 1, cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
                     permission: ToAct(act), log: Act(act),
                 }
+                OperateForced { by, reason, act } = 0x0132 {
+                    wire: 12, cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
+                    permission: ToAct(act), log: Act(act),
+                }
                 ResizePool { from, to, key } = 0x01f3 {
                     wire: 7, cluster: Some(V::POOLS), sender: Operator, session: Names [], key: One(key),
                     permission: OfCaller(Need::Key(Operate, key)), log: Grows,

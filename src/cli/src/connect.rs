@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use palisade_client::{CallError, Client, ClientConfig, ClusterId, ClusterIdentity, ConnectError, Refusal};
 use palisade_os::stdio;
+use palisade_types::BadRequestKind;
 use palisade_types::time::Span;
 use tracing_subscriber::EnvFilter;
 
@@ -224,6 +225,9 @@ pub(crate) fn outage(waited: Duration) -> Failure {
 pub(crate) fn code(error: &CallError) -> u8 {
     match error {
         _ if error.is_not_allowed() => exit::NOT_ALLOWED,
+        CallError::Refused(refusal) if refusal.bad_request_kind() == Some(BadRequestKind::Disruptive) => {
+            exit::REFUSED
+        }
         CallError::Name { .. } | CallError::Beyond { .. } => exit::USAGE,
         CallError::Refused(Refusal::ClassMismatch { .. } | Refusal::BadRequest { .. }) => exit::USAGE,
         CallError::Refused(

@@ -18,6 +18,7 @@ use crate::pins::PinWalks;
 use crate::reads::follower::FollowerReads;
 use crate::reads::queue::ReadQueue;
 use crate::replica::Replica;
+use crate::replica::continuity::Facts;
 use crate::watch::Watches;
 
 /// One Raft group wired to its log and its state machine.
@@ -227,10 +228,12 @@ impl Shard {
 
     /// This node is about to stop: if it leads, another should. An error means that there is nothing to do.
     fn hand_over(&mut self, now: Time, out: &mut Actions) {
+        // The node stops in any case, so even a poor successor is better than none.
+        let to = self.replica.choose_successor(None, Facts::Reported).unwrap_or(None);
         let _ = match &mut self.lead {
-            Some(lead) => lead.begin_hand_over(&mut self.replica, now, None, None, out),
+            Some(lead) => lead.begin_hand_over(&mut self.replica, now, to, None, out),
             // Raft may have won in this very turn. The `Lead` then finds the transfer under way.
-            None => self.replica.raft.transfer(now, None),
+            None => self.replica.raft.transfer(now, to),
         };
     }
 

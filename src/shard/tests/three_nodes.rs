@@ -26,6 +26,8 @@ mod agreement;
 mod backups;
 #[path = "three_nodes/cleanup.rs"]
 mod cleanup;
+#[path = "three_nodes/continuity.rs"]
+mod continuity;
 #[path = "three_nodes/deferral.rs"]
 mod deferral;
 #[path = "three_nodes/health.rs"]

@@ -57,6 +57,8 @@ kinds! {
     Overtaken = 13;
     /// A proxy tried to close a session that holds locks with quarantine.
     HoldsQuarantine = 14;
+    /// A membership change or a leadership transfer could interrupt the service, according to the members' reports.
+    Disruptive = 15;
 }
 
 impl BadRequestKind {

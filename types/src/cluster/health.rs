@@ -161,9 +161,21 @@ reasons! {
     TailInDoubt = 27, "tail_in_doubt", "the node's last log write is unreadable";
     Refused = 28, "refused", "a node's data directory was refused";
     OtherCluster = 29, "other_cluster", "a cluster from before or after a restore is running too";
+    DiskFailed = 30, "disk_failed", "a disk returns errors, or cannot be written";
+    FilesMissing = 31, "files_missing", "files are missing from a node's data directory";
+    Restarting = 32, "restarting", "a node keeps restarting";
+    WouldRefuse = 33, "would_refuse", "a voter would refuse clients that the leader serves";
+    ShardsDiffer = 34, "shards_differ", "the access policy or the limits differ between shards";
+    Expiries = 35, "expiries", "sessions expire unusually often";
+    Duplicate = 36, "duplicate", "a second process uses the identity of a member";
 }
 
 impl Reason {
+    /// Whether a node with this problem can neither store an entry nor vote.
+    pub fn stops_writes(self) -> bool {
+        matches!(self, Reason::DiskStalled | Reason::DiskFailed)
+    }
+
     /// Creates a [`Trouble`] with this reason and text.
     pub fn because(self, text: impl Into<String>) -> Trouble {
         Trouble { reason: self, text: text.into() }

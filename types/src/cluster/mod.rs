@@ -1,6 +1,7 @@
 //! The members of a cluster, their health, and operator actions.
 
 pub mod actions;
+pub mod continuity;
 pub mod doubt;
 pub mod health;
 pub mod members;

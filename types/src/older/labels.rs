@@ -45,6 +45,7 @@ impl BadRequestKind {
             Self::HoldsQuarantine => {
                 "the session holds locks with quarantine; hint: first release the tickets"
             }
+            Self::Disruptive => "this could interrupt the service: ",
         }
     }
 

@@ -134,6 +134,7 @@ impl Server {
             | Request::ResizePool { .. }
             | Request::SetService(_)
             | Request::UpdateJob(_)
+            | Request::OperateForced { .. }
             | Request::OpenSessionFor { .. }
             | Request::AttachMany { .. }
             | Request::WithToken { .. }

@@ -41,6 +41,7 @@ const TERMS_TRIED: u32 = 3;
 pub struct Operator {
     pub(super) client: Client,
     by: Name,
+    is_forced: bool,
 }
 
 /// The result of [`Operator::transfer`]. Check it before you stop the old leader.
@@ -63,7 +64,7 @@ impl Client {
     /// # Errors
     /// Returns [`CallError::Name`] if `by` is not a valid name.
     pub fn operator(&self, by: &str) -> Result<Operator, CallError> {
-        Ok(Operator { client: self.clone(), by: name("by", by)? })
+        Ok(Operator { client: self.clone(), by: name("by", by)?, is_forced: false })
     }
 
     /// Changes the size of a pool, and returns the revision of the change.
@@ -84,6 +85,15 @@ impl Client {
 }
 
 impl Operator {
+    /// Sets whether [`Operator::change_voters`] and [`Operator::transfer`] ignore the links and problems that the members
+    /// report. By default, both calls are refused with the kind `Disruptive` if they could interrupt the service.
+    ///
+    /// Even a forced call needs a majority of voters that answer the leader and write the log.
+    #[must_use]
+    pub fn force(self, is_forced: bool) -> Operator {
+        Operator { is_forced, ..self }
+    }
+
     /// Ends a session immediately, without waiting for its TTL, and returns the revision of the recorded action.
     ///
     /// Use it only if you are certain that the session's process is dead. If the process is alive, only fences stop its
@@ -265,11 +275,15 @@ impl Operator {
     }
 
     fn in_shard(&self, shard: ShardId) -> Operator {
-        Operator { client: self.client.shard(shard), by: self.by.clone() }
+        Operator { client: self.client.shard(shard), ..self.clone() }
     }
 
     async fn act(&self, act: OperatorAct, reason: &str) -> Result<LogIndex, CallError> {
-        let request = CallRequest::Operate { by: self.by.clone(), reason: name("reason", reason)?, act };
+        let (by, reason) = (self.by.clone(), name("reason", reason)?);
+        let request = match self.is_forced {
+            true => CallRequest::OperateForced { by, reason, act },
+            false => CallRequest::Operate { by, reason, act },
+        };
         self.client.operate(request).await
     }
 }

@@ -96,6 +96,9 @@ pub(crate) struct TransferArgs {
     /// Distribute the shard leaders evenly across the voters, using as few transfers as possible.
     #[arg(long, visible_alias = "rebalance", conflicts_with = "to")]
     pub(crate) spread: bool,
+    /// Continue even if the problems in `palisade status` show that this could interrupt the service.
+    #[arg(long)]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) shards: super::ShardsArg,
     #[command(flatten)]

@@ -60,6 +60,9 @@ pub(crate) enum MemberVerb {
         /// The learner's node ID.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         node: u32,
+        /// Continue even if the problems in `palisade status` show that this could interrupt the service.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         shards: ShardsArg,
         #[command(flatten)]
@@ -70,6 +73,9 @@ pub(crate) enum MemberVerb {
         /// The member's node ID.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         node: u32,
+        /// Continue even if the problems in `palisade status` show that this could interrupt the service.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         shards: ShardsArg,
         #[command(flatten)]
@@ -85,6 +91,9 @@ pub(crate) enum MemberVerb {
         /// The node ID of the learner to promote.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         new: u32,
+        /// Continue even if the problems in `palisade status` show that this could interrupt the service.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         shards: ShardsArg,
         #[command(flatten)]
@@ -116,9 +125,10 @@ pub(crate) struct MemberAddArgs {
 pub(crate) async fn run(global: &Global, args: MemberArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let choose = async |shards| Chosen::connect(global, client, shards).await;
-    let change = |come: Option<&u32>, go: Option<&u32>| change::Change {
+    let change = |come: Option<&u32>, go: Option<&u32>, force: &bool| change::Change {
         come: come.copied().map(NodeId),
         go: go.copied().map(NodeId),
+        is_forced: *force,
     };
     match &args.verb {
         MemberVerb::List(shards) => list(&choose(shards).await?).await,
@@ -130,17 +140,17 @@ pub(crate) async fn run(global: &Global, args: MemberArgs) -> Result<u8, Failure
             let place = Place::read(node)?;
             relocate(&choose(shards).await?, place, *force, why).await
         }
-        MemberVerb::Promote { node, shards, why } => {
-            change(Some(node), None).run(&choose(shards).await?, why).await
+        MemberVerb::Promote { node, force, shards, why } => {
+            change(Some(node), None, force).run(&choose(shards).await?, why).await
         }
-        MemberVerb::Remove { node, shards, why } => {
-            change(None, Some(node)).run(&choose(shards).await?, why).await
+        MemberVerb::Remove { node, force, shards, why } => {
+            change(None, Some(node), force).run(&choose(shards).await?, why).await
         }
         MemberVerb::Replace { old, new, .. } if old == new => Err(Failure::usage(format!(
             "node {old} cannot replace itself; hint: name the old voter first, and then the new learner"
         ))),
-        MemberVerb::Replace { old, new, shards, why } => {
-            change(Some(new), Some(old)).run(&choose(shards).await?, why).await
+        MemberVerb::Replace { old, new, force, shards, why } => {
+            change(Some(new), Some(old), force).run(&choose(shards).await?, why).await
         }
     }?;
     Ok(0)

@@ -7,7 +7,7 @@ use palisade_types::ShardId;
 
 use super::each_shard::Chosen;
 use super::operator::operator_of;
-use crate::args::{Global, TransferArgs, Why};
+use crate::args::{Global, TransferArgs};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::row::Brief;
@@ -29,9 +29,8 @@ pub(crate) async fn run(global: &Global, args: &TransferArgs) -> Result<u8, Fail
         }
         chosen.may_skip = false;
     }
-    let done = chosen
-        .each(async |shard| hand_over(&chosen, shard, leaders[shard.0 as usize], &args.why).await)
-        .await?;
+    let done =
+        chosen.each(async |shard| hand_over(&chosen, shard, leaders[shard.0 as usize], args).await).await?;
     match to {
         Some(to) if !done.contains(&true) => {
             let message = format!(
@@ -58,9 +57,10 @@ async fn hand_over(
     chosen: &Chosen<'_>,
     shard: ShardId,
     to: Option<NodeId>,
-    why: &Why,
+    args: &TransferArgs,
 ) -> Result<bool, Failure> {
-    let done = match operator_of(&chosen.client(shard), &why.by)?.transfer(to, &why.reason).await {
+    let operator = operator_of(&chosen.client(shard), &args.why.by)?.force(args.force);
+    let done = match operator.transfer(to, &args.why.reason).await {
         Err(CallError::Refused(Refusal::NotAVoter { .. })) if chosen.may_skip => return Ok(false),
         done => done.map_err(|e| no_transfer(&e))?,
     };

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use palisade_client::{CallError, Cause, Class, Refusal, UnavailableCause};
+use palisade_types::BadRequestKind;
 use palisade_types::time::Span;
 
 use crate::exit::with_hint;
@@ -73,6 +74,9 @@ fn after_refusal(refusal: &Refusal) -> Option<&'static str> {
             "use another key, or remove this one first. Remove a lasting key with `palisade delete`, and an \
              ephemeral key by stopping the process that put it",
         ),
+        _ if refusal.bad_request_kind() == Some(BadRequestKind::Disruptive) => {
+            Some("fix the problems that `palisade status` lists, or add --force to accept the risk")
+        }
         Refusal::OwnedByOther { .. } => Some(
             "wait for that session to end. A session that is not renewed ends within its TTL. If you are \
              sure that its process is dead, run `palisade report-dead --session SESSION --evidence TEXT`",

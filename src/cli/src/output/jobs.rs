@@ -143,9 +143,7 @@ impl Job {
             run.map(|run| run.tries.to_string()),
             run.map(|run| TimeOfDay::ago(run.ago_ms).local()),
             run.and_then(|run| run.owner.as_deref()).map(String::from),
-            self.report
-                .as_ref()
-                .and_then(|it| Some(ahead(it.next_due_ms?.saturating_sub(it.now_ms)))),
+            self.report.as_ref().and_then(|it| Some(ahead(it.next_due_ms?.saturating_sub(it.now_ms)))),
         ];
         cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
     }

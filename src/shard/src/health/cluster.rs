@@ -28,19 +28,16 @@ impl Replica {
     pub(super) fn absence(&self, raft: &Status, node: NodeId) -> Option<Problem> {
         let gets_snapshot =
             raft.peers.iter().any(|it| it.node == node && it.state == ProgressState::Snapshot);
-        let report = match node == self.config.node {
-            true => Some(&self.reports.own),
-            false => self.reports.fresh(self.seen).find(|(from, _)| *from == node).map(|(_, it)| &it.report),
-        };
-        let has_stalled = report
-            .iter()
-            .flat_map(|it| &it.problems)
-            .any(|it| it.is_own() && it.reason == Reason::DiskStalled);
+        let reported = self.report_of(node).into_iter().flat_map(|it| &it.problems);
+        let of_disk = reported.filter(|it| it.is_own()).map(|it| it.reason).find(|it| it.stops_writes());
         let seconds = self.commit_patience().as_secs();
         // In an idle cluster, a stalled disk lacks no entry.
-        let hindrance = self.inability(raft, node).or(has_stalled.then_some(Hindrance::Behind));
+        let hindrance = self.inability(raft, node).or(of_disk.map(|_| Hindrance::Behind));
         let (reason, text) = match hindrance.filter(|_| self.raft.leads())? {
-            _ if has_stalled => (Reason::DiskStalled, format!("the disk of node {node} has stalled")),
+            _ if of_disk == Some(Reason::DiskFailed) => {
+                (Reason::DiskFailed, format!("the disk of node {node} has failed"))
+            }
+            _ if of_disk.is_some() => (Reason::DiskStalled, format!("the disk of node {node} has stalled")),
             Hindrance::Silent => (Reason::Unreachable, unreachable(node).text),
             Hindrance::InRepair => (Reason::Repair, format!("node {node} is in repair")),
             _ if self.raft.is_full(node) => (Reason::DiskFull, format!("the disk of node {node} is full")),

@@ -20,6 +20,7 @@ use crate::lead::proposals::pending::{Origin, Proof};
 use crate::lead::sessions::callers::{delegated, on_record};
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
+use crate::replica::continuity::Facts;
 
 const NO_RESOURCE: &str = "a fenced acquire must name the resource that it protects";
 
@@ -203,7 +204,10 @@ impl Lead {
             }
             Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
             Request::Operate { by, reason, act } => {
-                self.take_order(replica, (conn, id), priority, by, reason, act)
+                self.take_order(replica, (conn, id), priority, (by, reason), act, Facts::Reported)
+            }
+            Request::OperateForced { by, reason, act } => {
+                self.take_order(replica, (conn, id), priority, (by, reason), act, Facts::Observed)
             }
             _ => Err(bad("expected a request that needs no session")),
         }
@@ -263,9 +267,9 @@ impl Lead {
         replica: &mut Replica,
         (conn, id): (ConnId, RequestId),
         priority: Priority,
-        by: Name,
-        reason: Name,
+        (by, reason): (Name, Name),
         act: OperatorAct,
+        facts: Facts,
     ) -> Result<(), Refusal> {
         let ends = act.ends();
         if ends.is_some_and(|session| session.shard != replica.config.shard) {
@@ -277,16 +281,16 @@ impl Lead {
                  new data directories",
             ));
         }
-        self.check_transfer(replica, &act)?;
-        self.check_members(replica, &act)?;
+        self.check_transfer(replica, &act, facts)?;
+        self.check_members(replica, &act, facts)?;
         let caller = Arc::clone(replica.clients.caller(conn));
         self.admit_deed(replica, &caller, priority)?;
         let release_now = ends.map_or(0, |session| self.releases_of(replica, replica.seen, session));
         let by = on_record(&caller, &by);
         let command = CommandRef::Operator { by: &by, reason: &reason, act: act.as_ref(), release_now };
         let origin = match act {
-            OperatorAct::Transfer { term, to } => Origin::Transfer { conn, id, term, to },
-            _ if act.is_of_members() => Origin::Members { conn, id },
+            OperatorAct::Transfer { term, to } => Origin::Transfer { conn, id, term, to, facts },
+            _ if act.is_of_members() => Origin::Members { conn, id, facts },
             _ => Origin::client(conn, id),
         };
         self.push_deed(replica, &Named { caller, deed: Deed::Plain(command) }, origin);

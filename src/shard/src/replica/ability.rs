@@ -1,7 +1,6 @@
-//! Which voters a leader can count on. The health status, the advice on restarts, changes of members and leadership
-//! transfers all use this one definition.
+//! What a leader observes of each member itself, without the members' reports.
 //!
-//! A voter is *able* if it answers, is not in repair, writes the log in time, and has free disk space. A full disk still
+//! A voter keeps up if it answers, is not in repair, writes the log in time, and has free disk space. A full disk still
 //! has a reserve for requests that free something. So if there is no quorum without full disks, the voters that write to
 //! their reserve count as able: they keep the sessions alive, and they commit the changes that replace them.
 
@@ -41,11 +40,5 @@ impl Replica {
     pub(crate) fn inability(&self, raft: &Status, node: NodeId) -> Option<Hindrance> {
         let others_suffice = || self.raft.membership().reached(|voter| self.hindrance(raft, voter).is_none());
         self.hindrance(raft, node).filter(|why| *why != Hindrance::DiskFull || others_suffice())
-    }
-
-    /// Whether this leader may try to transfer leadership to a voter. A new leader has not heard from every voter yet.
-    pub(crate) fn may_succeed(&self, node: NodeId) -> bool {
-        let why = self.inability(&self.raft.status(), node);
-        node != self.config.node && why.is_none_or(|why| why == Hindrance::Silent && !self.is_term_settled())
     }
 }

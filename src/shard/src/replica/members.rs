@@ -4,7 +4,8 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use palisade_raft::Membership;
+use palisade_raft::Status;
+use palisade_types::continuity::{Obstacle, Step};
 use palisade_types::limits::BEHIND_MAX;
 use palisade_types::members::check_new_id;
 use palisade_types::reply::{ClusterReport, MemberRow};
@@ -13,6 +14,7 @@ use palisade_types::{LogIndex, MemberRecord, Members, MembersError, Mutant, Node
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
 use crate::replica::ability::Hindrance;
+use crate::replica::continuity::Facts;
 
 impl Replica {
     /// The members in force, be they committed or not.
@@ -42,7 +44,7 @@ impl Replica {
     }
 
     /// The members that an order makes of those in force.
-    pub(crate) fn ordered_members(&self, act: &OperatorAct) -> Result<Members, Refusal> {
+    pub(crate) fn ordered_members(&self, act: &OperatorAct, facts: Facts) -> Result<Members, Refusal> {
         let Some(members) = self.members() else {
             return Err(bad("this cluster has no record of its members"));
         };
@@ -66,20 +68,15 @@ impl Replica {
         let changed = changed.map_err(Refusal::Members)?;
         match act {
             OperatorAct::ChangeVoters { come, go } if changed.is_joint() => {
-                self.must_be_able(*come, *go, &changed).map(|()| changed)
+                self.check_change(*come, *go, facts).map(|()| changed)
             }
             _ => Ok(changed),
         }
     }
 
-    /// The new voter must have caught up, and a majority of the new voters must be able. A change that lacks this
-    /// majority stops the cluster, and can be neither finished nor undone.
-    fn must_be_able(
-        &self,
-        come: Option<NodeId>,
-        go: Option<NodeId>,
-        changed: &Members,
-    ) -> Result<(), Refusal> {
+    /// The new voter must have caught up, and the new voters must be able to carry on. A change that lacks their majority
+    /// stops the cluster, and can be neither finished nor undone.
+    fn check_change(&self, come: Option<NodeId>, go: Option<NodeId>, facts: Facts) -> Result<(), Refusal> {
         let raft = self.raft.status();
         let behind = |node| raft.last.0.saturating_sub(raft.written_by(node).0);
         let is_close = |node| behind(node) <= BEHIND_MAX && raft.written_by(node).0 > 0;
@@ -88,37 +85,29 @@ impl Replica {
             let answers = self.hindrance(&raft, node) != Some(Hindrance::Silent);
             return Err(Refusal::NotCaughtUp { node, behind: behind(node), answers });
         }
-        // A cluster that depends on full disks must not come to depend on them even more.
-        let weakens = come.is_none() && go.is_some_and(is_well);
-        let counts = |node| {
-            if self.config.mutants.has(Mutant::AnsweringVoterIsAble) {
-                return node == self.config.node || (!self.misses_peer(node) && is_close(node));
-            }
-            if weakens { is_well(node) } else { self.inability(&raft, node).is_none() }
+        if self.config.mutants.has(Mutant::AnsweringVoterIsAble) && raft.peers.iter().all(|it| it.answers) {
+            return Ok(());
+        }
+        let keeps_up = |raft: &Status, node| self.inability(raft, node).is_none();
+        let check = |facts| self.check_step(Step::Change { come, go }, facts, keeps_up);
+        if let Err(Obstacle::TooFew { unable, .. }) = check(Facts::Observed)
+            && let Some(&node) = unable.iter().min()
+        {
+            let may_answer = self.may_keep_up(&raft, node) && !keeps_up(&raft, node);
+            return Err(if may_answer { BUSY } else { Refusal::Members(MembersError::NoMajority(node)) });
+        }
+        check(facts).map_err(|obstacle| self.refusal_for(&obstacle))
+    }
+
+    /// Whether a change may begin, because the voters that it needs have written this entry. A node that has just failed
+    /// still looks able, and so does a hung disk in an idle cluster.
+    pub(crate) fn new_voters_have_written(&self, act: &OperatorAct, facts: Facts, entry: LogIndex) -> bool {
+        let OperatorAct::ChangeVoters { come, go } = *act else { return true };
+        let has_written = |raft: &Status, node| {
+            (raft.written_by(node) >= entry || Some(node) == go) && self.inability(raft, node).is_none()
         };
-        match needed_voter(changed, counts) {
-            None => Ok(()),
-            // A new leader has not heard from every voter yet.
-            Some(node) if self.may_succeed(node) && self.misses_peer(node) => Err(BUSY),
-            Some(node) => Err(Refusal::Members(MembersError::NoMajority(node))),
-        }
+        self.config.mutants.has(Mutant::AnsweringVoterIsAble)
+            || come.is_none_or(|node| has_written(&self.raft.status(), node))
+                && self.check_step(Step::Change { come, go }, facts, has_written).is_ok()
     }
-
-    /// Whether a change may begin, because the new voter and a majority of the new voters have written this entry. A
-    /// node that has just failed still looks able, and so does a hung disk in an idle cluster.
-    pub(crate) fn new_voters_have_written(&self, changed: &Members, entry: LogIndex) -> bool {
-        if !changed.is_joint() || self.config.mutants.has(Mutant::AnsweringVoterIsAble) {
-            return true;
-        }
-        let raft = self.raft.status();
-        let has_written = |node| raft.written_by(node) >= entry && self.inability(&raft, node).is_none();
-        let mut incoming = changed.voters().filter(|node| !self.raft.is_voter(*node));
-        incoming.all(has_written) && needed_voter(changed, has_written).is_none()
-    }
-}
-
-/// One of the new voters that do not count, unless those that count are a majority.
-fn needed_voter(changed: &Members, counts: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-    let has_majority = Membership::new(changed.voters().collect()).reached(&counts);
-    changed.voters().find(|node| !has_majority && !counts(*node))
 }

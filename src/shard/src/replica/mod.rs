@@ -7,6 +7,7 @@ pub(crate) mod access;
 pub(crate) mod agreement;
 pub(crate) mod budget;
 mod cluster_clock;
+pub(crate) mod continuity;
 pub(crate) mod disk_full;
 pub(crate) mod fitness;
 pub(crate) mod hold_off;

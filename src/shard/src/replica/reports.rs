@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use palisade_types::layout::Blob;
 use palisade_types::overview::Overview;
-use palisade_types::problem::Problem;
+use palisade_types::problem::{Problem, Severity};
 use palisade_types::time::millis;
 use palisade_types::{NodeId, Time, layout};
 
@@ -48,6 +48,16 @@ layout! {
     struct Stamp { boot, ms }
 }
 
+impl HealthReport {
+    /// Whether both reports have the same links and problems, apart from figures and warnings.
+    fn says_the_same(&self, other: &HealthReport) -> bool {
+        let [own, others] = [self, other].map(|report| {
+            report.problems.iter().filter(|it| it.severity > Severity::Warning).map(Problem::key)
+        });
+        self.reaches == other.reaches && own.eq(others)
+    }
+}
+
 pub(crate) struct Received {
     pub(crate) at: Time,
     /// Zero until the peer has returned a stamp.
@@ -67,6 +77,8 @@ pub(crate) struct Reports {
     pub(crate) own: HealthReport,
     /// The last report of each peer, until its connection ends.
     pub(crate) received: BTreeMap<NodeId, Received>,
+    /// When a peer last reported other links or problems than before.
+    pub(crate) changed_at: Time,
     /// The last overview from a leader, and when it arrived.
     pub(crate) of_leader: Option<(Time, Box<Overview>)>,
     /// What this node shows to whoever asks.
@@ -93,6 +105,16 @@ impl Reports {
 impl Replica {
     fn stamp(&self, now: Time) -> Stamp {
         Stamp { boot: self.config.boot, ms: millis(now.since(Time::ZERO)) }
+    }
+
+    /// The current report of a member, which may be this node.
+    pub(crate) fn report_of(&self, node: NodeId) -> Option<&HealthReport> {
+        if node != self.config.node {
+            return self.reports.received.get(&node).filter(|it| it.is_fresh(self.seen)).map(|it| &it.report);
+        }
+        let sent = self.reports.own.sent;
+        (sent != Stamp::default() && self.seen < Time::from_millis(sent.ms) + MISSED_AFTER)
+            .then_some(&self.reports.own)
     }
 
     pub(crate) fn health_report(
@@ -122,6 +144,9 @@ impl Replica {
         let own = self.stamp(now);
         let echo = report.echoes.iter().find(|(node, it)| *node == self.config.node && it.boot == own.boot);
         let round_trip = Duration::from_millis(echo.map_or(0, |(_, it)| own.ms.saturating_sub(it.ms)));
+        if self.reports.received.get(&from).is_none_or(|last| !last.report.says_the_same(&report)) {
+            self.reports.changed_at = now;
+        }
         self.reports.received.insert(from, Received { at: now, round_trip, report });
         self.agree_on_date(now);
     }

@@ -79,7 +79,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             sessions.iter_mut().map(|(_, session)| session).collect()
         }
         R::WithToken { request, .. } => sessions_in(request),
-        R::Operate { act, .. } => match act {
+        R::Operate { act, .. } | R::OperateForced { act, .. } => match act {
             A::ReportDead { session } | A::Evict { session } => vec![session],
             A::ForceRelease { .. } | A::Retire { .. } | A::Transfer { .. } | A::Restore { .. } => vec![],
             A::AddMember { .. } | A::ChangeVoters { .. } => vec![],

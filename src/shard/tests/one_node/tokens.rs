@@ -46,6 +46,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::StandBy
         | Request::Unreached { .. }
         | Request::Operate { .. }
+        | Request::OperateForced { .. }
         | Request::ClaimResource { .. }
         | Request::Watch { .. }
         | Request::Unwatch { .. } => None,

@@ -14,12 +14,12 @@ enum Fault {
 
 const FAULTS: [Fault; 3] = [Fault::Silent, Fault::HungDisk, Fault::FullDisk];
 
-fn id(at: usize) -> u32 {
+pub(super) fn id(at: usize) -> u32 {
     at as u32 + 1
 }
 
 /// Three voters and the learner 4. Returns the leader first, and then the followers.
-fn cluster(mutants: Mutants) -> (Cluster, [usize; 3]) {
+pub(super) fn cluster(mutants: Mutants) -> (Cluster, [usize; 3]) {
     let settings = |config: &mut ShardConfig| {
         founded(config);
         (config.wal.segment_bytes, config.mutants) = (256 << 10, mutants);
@@ -32,7 +32,7 @@ fn cluster(mutants: Mutants) -> (Cluster, [usize; 3]) {
     (c, [0, 1, 2].map(|n| (leader + n) % 3))
 }
 
-fn can_lock(c: &mut Cluster) -> bool {
+pub(super) fn can_lock(c: &mut Cluster) -> bool {
     let Some(leader) = c.leader() else { return false };
     let token = SessionToken(u128::from(c.next_id) + 2);
     let asked =
@@ -111,7 +111,10 @@ fn neither_a_restart_nor_a_transfer_counts_on_a_voter_that_cannot_write() {
         c.pass(Duration::from_secs(6));
         c.exchange_health();
         let overview = c.nodes[leader].shard.overview().expect("members");
-        assert_eq!([well, hurt].map(|at| overview.can_spare(&overview.members[at])), [false, true]);
+        assert_eq!(
+            [well, hurt].map(|at| overview.can_spare(&overview.members[at])),
+            [false, fault != Fault::FullDisk]
+        );
         let answer = c.ask(leader, transfer(term(&c, leader), Some(id(hurt))));
         assert_eq!(answer, Reply::Refused(Refusal::NotHandedOver { leader: NodeId(id(leader)) }));
         let before = term(&c, leader);

@@ -109,6 +109,10 @@ fn request(what: &str, session: SessionId) -> Request {
             incarnation: Incarnation(4),
             address: name("d:1"),
         }),
+        "OperateForced transfer" => {
+            let act = OperatorAct::Transfer { term: Term(99), to: None };
+            Request::OperateForced { by: name("ann"), reason: name("a test"), act }
+        }
         "Operate change-voters" => operate(OperatorAct::ChangeVoters { come: Some(NodeId(9)), go: None }),
         read => Request::Read { consistency: Consistency::Linearizable, query: query(read, session) },
     }

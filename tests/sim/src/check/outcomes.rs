@@ -348,7 +348,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::Release { .. } | Request::ReleaseOverheld { .. } => "release",
         Request::Cancel { .. } => "cancel",
         Request::Status => "status",
-        Request::Operate { .. } => "operate",
+        Request::Operate { .. } | Request::OperateForced { .. } => "operate",
         Request::Downgrade { .. } => "downgrade",
         Request::Campaign { .. } => "campaign",
         Request::Proclaim { .. } => "proclaim",

@@ -32,6 +32,7 @@ const LAST_CALL: Duration = Duration::from_secs(2);
 pub(super) struct Change {
     pub(super) come: Option<NodeId>,
     pub(super) go: Option<NodeId>,
+    pub(super) is_forced: bool,
 }
 
 /// The action of a shard, or the node that it does not know, for which it was left out.
@@ -162,7 +163,8 @@ impl Change {
         why: &Why,
         left: &impl Fn() -> Duration,
     ) -> Result<Outcome, Failure> {
-        let (operator, timeout) = (operator_of(&chosen.client(shard), &why.by)?, chosen.global.timeout);
+        let operator = operator_of(&chosen.client(shard), &why.by)?.force(self.is_forced);
+        let timeout = chosen.global.timeout;
         let there = if chosen.count == 1 { "" } else { " in this shard" };
         let mut looks = 0;
         let state = Arc::new(Mutex::new(chosen.label(shard, "contacting the leader".to_owned())));

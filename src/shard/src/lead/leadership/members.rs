@@ -17,6 +17,7 @@ use crate::action::Actions;
 use crate::lead::Lead;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
+use crate::replica::continuity::Facts;
 
 /// An order that is on record and has not come to its end.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ pub(crate) struct Ordered {
     /// The revision of its record.
     action: LogIndex,
     act: OperatorAct,
+    facts: Facts,
     /// The entry that the new voters must write first. `None` once the change has begun.
     trial: Option<LogIndex>,
 }
@@ -49,15 +51,16 @@ fn is_done(members: &Members, act: &OperatorAct) -> bool {
 
 /// Begins the change if the new voters have written the entry `trial`. Returns whether the change has begun, now or
 /// through an earlier attempt.
-fn begin(replica: &mut Replica, now: Time, act: &OperatorAct, trial: LogIndex) -> Result<bool, Refusal> {
+fn begin(replica: &mut Replica, now: Time, order: &Ordered, trial: LogIndex) -> Result<bool, Refusal> {
+    let (act, facts) = (&order.act, order.facts);
     if replica.members().is_some_and(|members| is_done(&members.settled(), act)) {
         return Ok(true);
     }
     if !replica.raft.leads() {
         return Err(Refusal::NotLeader { leader: replica.raft.leader() });
     }
-    let members = replica.ordered_members(act)?;
-    if !replica.new_voters_have_written(&members, trial) {
+    let members = replica.ordered_members(act, facts)?;
+    if members.is_joint() && !replica.new_voters_have_written(act, facts, trial) {
         return Ok(false);
     }
     match replica.raft.change_members(now, &members, replica.clock.now_ms(now)) {
@@ -70,7 +73,12 @@ fn begin(replica: &mut Replica, now: Time, act: &OperatorAct, trial: LogIndex) -
 
 impl Lead {
     /// An operator's order to change the members may be put on record.
-    pub(crate) fn check_members(&self, replica: &Replica, act: &OperatorAct) -> Result<(), Refusal> {
+    pub(crate) fn check_members(
+        &self,
+        replica: &Replica,
+        act: &OperatorAct,
+        facts: Facts,
+    ) -> Result<(), Refusal> {
         if !act.is_of_members() || replica.machine.has_act(act) {
             return Ok(());
         }
@@ -78,7 +86,7 @@ impl Lead {
             return Err(BUSY);
         }
         replica.requires(ClusterVersion::MEMBERS)?;
-        replica.ordered_members(act).map(drop)
+        replica.ordered_members(act, facts).map(drop)
     }
 
     /// An order is on record: it is carried out as soon as that is safe.
@@ -86,8 +94,8 @@ impl Lead {
         &mut self,
         replica: &mut Replica,
         now: Time,
-        conn: ConnId,
-        id: RequestId,
+        (conn, id): (ConnId, RequestId),
+        facts: Facts,
         done: Reply,
         out: &mut Actions,
     ) {
@@ -102,7 +110,7 @@ impl Lead {
             return;
         };
         // A retried order has an old record, which proves nothing about the disks.
-        self.orders.push(Ordered { conn, id, action, act, trial: Some(replica.raft.commit()) });
+        self.orders.push(Ordered { conn, id, action, act, facts, trial: Some(replica.raft.commit()) });
         self.begin_orders(replica, now, out);
     }
 
@@ -113,7 +121,7 @@ impl Lead {
             return;
         }
         for order in take(&mut self.orders) {
-            match order.trial.map_or(Ok(true), |trial| begin(replica, now, &order.act, trial)) {
+            match order.trial.map_or(Ok(true), |trial| begin(replica, now, &order, trial)) {
                 Ok(true) => self.orders.push(Ordered { trial: None, ..order }),
                 Ok(false) => self.orders.push(order),
                 Err(refusal) => out.replies.push((order.conn, order.id, Reply::Refused(refusal))),

@@ -10,11 +10,13 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use palisade_types::{ConnId, Time};
+use palisade_types::continuity::Obstacle;
+use palisade_types::{ConnId, NodeId, Time};
 
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::replica::Replica;
+use crate::replica::continuity::Facts;
 use crate::replica::fitness::Unfit;
 use crate::replica::hold_off::HoldOff;
 
@@ -111,6 +113,23 @@ impl Succession {
     }
 }
 
+/// The voter that would serve clients better than a leader that is unfit for this reason.
+fn successor(replica: &Replica, why: Unfit) -> Option<NodeId> {
+    let best = |may_refuse_some: bool| {
+        let is_allowed = |node| match replica.check_successor(node, Facts::Reported) {
+            Err(Obstacle::RefusesClients(_)) => may_refuse_some,
+            checked => checked.is_ok(),
+        };
+        match why {
+            // Even a voter that is not fit serves more clients than a leader that cannot write.
+            Unfit::DiskFull | Unfit::DiskStalled => replica.raft.voter_with_room_among(is_allowed),
+            _ => replica.raft.successor_among(is_allowed),
+        }
+    };
+    let still_serves_all = matches!(why, Unfit::CertificateEnds | Unfit::Unsigned | Unfit::DiskStalled);
+    best(false).or_else(|| if still_serves_all { None } else { best(true) })
+}
+
 impl Lead {
     /// Begins a hand-over if there is a reason, a successor, and no hold-off.
     pub(crate) fn leave_if_unfit(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
@@ -126,20 +145,15 @@ impl Lead {
             self.succession.is_unreached(now, replica.raft.stranded()).then_some(Unfit::Unreached),
         ];
         let is_due = |why: &Unfit| replica.hold_offs[*why as usize].is_over(now);
-        let Some(why) = reasons.into_iter().flatten().find(is_due) else { return };
-        let to = match why {
-            // Even a voter that is not fit serves more clients than a leader that cannot write.
-            Unfit::DiskFull | Unfit::DiskStalled => replica.raft.voter_with_room(),
-            _ => replica.raft.successor(),
-        };
-        if !to.is_some_and(|to| replica.may_succeed(to)) {
+        let with_successor = |why| Some((why, successor(replica, why)?));
+        let Some((why, to)) = reasons.into_iter().flatten().filter(is_due).find_map(with_successor) else {
             return;
-        }
+        };
         // An idle disk that hangs looks healthy. The successor is invited only when it has stored this command.
         if !replica.space.is_full {
             self.push_no_op(replica);
         }
-        if self.begin_hand_over(replica, now, to, Some(why), out).is_ok() {
+        if self.begin_hand_over(replica, now, Some(to), Some(why), out).is_ok() {
             let mut timeouts = if replica.space.is_full { 0 } else { COMMIT_TIMEOUTS };
             if why == Unfit::DiskStalled {
                 // A commit that is unusually late may have come between two stalls of all disks.

@@ -13,12 +13,13 @@ use alloc::vec::Vec;
 use core::mem::take;
 
 use palisade_raft::TransferError;
-use palisade_types::{ConnId, NodeId, OperatorAct, Refusal, Reply, RequestId, Time};
+use palisade_types::{ConnId, NodeId, OperatorAct, Refusal, Reply, RequestId, Term, Time};
 
 use crate::action::{Actions, Note};
 use crate::lead::Lead;
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
+use crate::replica::continuity::Facts;
 use crate::replica::fitness::Unfit;
 
 /// A hand-over, as far as the shard has to do with it.
@@ -55,7 +56,12 @@ impl Lead {
     }
 
     /// An operator's order to hand over may be put on record.
-    pub(crate) fn check_transfer(&self, replica: &Replica, act: &OperatorAct) -> Result<(), Refusal> {
+    pub(crate) fn check_transfer(
+        &self,
+        replica: &Replica,
+        act: &OperatorAct,
+        facts: Facts,
+    ) -> Result<(), Refusal> {
         let OperatorAct::Transfer { term: asked, to } = *act else { return Ok(()) };
         if let Some(node) = to.filter(|to| !replica.raft.is_voter(*to)) {
             return Err(Refusal::NotAVoter { node });
@@ -66,10 +72,7 @@ impl Lead {
         let (term, leader) = (replica.raft.status().term, replica.config.node);
         if asked == self.term && to != Some(leader) {
             // An attempt holds up all commands until it times out.
-            let mut wanted = replica.raft.membership().voters();
-            wanted.retain(|voter| to.is_none_or(|to| to == *voter));
-            let is_possible = !replica.raft.leads() || wanted.iter().any(|voter| replica.may_succeed(*voter));
-            return if is_possible { Ok(()) } else { Err(Refusal::NotHandedOver { leader }) };
+            return if replica.raft.leads() { replica.choose_successor(to, facts).map(drop) } else { Ok(()) };
         }
         // It may be a repeat, on record in what is not applied yet.
         if !self.serving {
@@ -84,15 +87,18 @@ impl Lead {
         replica: &mut Replica,
         now: Time,
         (conn, id): (ConnId, RequestId),
-        act: OperatorAct,
+        (term, to, facts): (Term, Option<NodeId>, Facts),
         done: Reply,
         out: &mut Actions,
     ) {
-        let OperatorAct::Transfer { term, to } = act else { return };
         if self.term != term || !matches!(done, Reply::OperatorDone { .. }) {
             out.replies.push((conn, id, done));
             return;
         }
+        let to = match replica.choose_successor(to, facts) {
+            Ok(to) => to,
+            Err(refusal) => return out.replies.push((conn, id, Reply::Refused(refusal))),
+        };
         match self.begin_hand_over(replica, now, to, None, out) {
             Ok(()) | Err(TransferError::UnderWay) => self.handover.waiting.push((conn, id)),
             Err(_) => {

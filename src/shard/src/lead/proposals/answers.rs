@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use palisade_machine::Effect;
 use palisade_types::{
-    Block, ConnId, Fence, Mutant, NotedGrant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket, Time,
+    Block, ConnId, Fence, Mutant, NotedGrant, Outcome, Refusal, Reply, SessionId, Ticket, Time,
 };
 use palisade_wire::Push;
 
@@ -179,17 +179,12 @@ impl Lead {
                 }
                 out.replies.push((conn, id, reply));
             }
-            Some(Origin::Transfer { conn, id, term, to }) => {
-                self.transfer_recorded(
-                    replica,
-                    now,
-                    (conn, id),
-                    OperatorAct::Transfer { term, to },
-                    reply,
-                    out,
-                );
+            Some(Origin::Transfer { conn, id, term, to, facts }) => {
+                self.transfer_recorded(replica, now, (conn, id), (term, to, facts), reply, out);
             }
-            Some(Origin::Members { conn, id }) => self.members_recorded(replica, now, conn, id, reply, out),
+            Some(Origin::Members { conn, id, facts }) => {
+                self.members_recorded(replica, now, (conn, id), facts, reply, out)
+            }
             Some(Origin::WaitOver { session, ticket }) => {
                 self.push_wait_over(replica, session, ticket, reply, out)
             }

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use palisade_types::{ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, SessionId, Term, Ticket, Time};
 
 use crate::action::Actions;
+use crate::replica::continuity::Facts;
 
 /// How a connection shows that it may act for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +42,7 @@ pub(crate) enum Origin {
         term: Term,
         /// To whom.
         to: Option<NodeId>,
+        facts: Facts,
     },
     /// An operator's order to change the members: it is carried out once it is on record.
     Members {
@@ -48,6 +50,7 @@ pub(crate) enum Origin {
         conn: ConnId,
         /// Its number there.
         id: RequestId,
+        facts: Facts,
     },
     /// The leader's own: a claim's time to wait ran out. The answer is pushed to the session.
     WaitOver { session: SessionId, ticket: Ticket },
@@ -89,7 +92,7 @@ impl Origin {
         match self {
             Origin::Client { conn, id, .. }
             | Origin::Transfer { conn, id, .. }
-            | Origin::Members { conn, id } => Some((conn, id)),
+            | Origin::Members { conn, id, .. } => Some((conn, id)),
             Origin::TakeOver { asker } => asker,
             Origin::WaitOver { .. }
             | Origin::Expiry

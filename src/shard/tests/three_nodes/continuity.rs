@@ -1,0 +1,121 @@
+//! Membership changes and transfers heed what the members report.
+
+use palisade_types::health::Reason;
+use palisade_types::problem::{Problem, Severity, Subject};
+use palisade_types::{BadRequestKind, Mutants, Name};
+
+use super::ability::{can_lock, cluster, id};
+use super::members::change;
+use super::*;
+
+impl Cluster {
+    /// Lets time pass while the members send reports.
+    fn report_for(&mut self, seconds: u32) {
+        for _ in 0..2 * seconds {
+            self.pass(Duration::from_millis(500));
+            self.exchange_health();
+        }
+    }
+
+    fn report_missing_token(&mut self, leader: usize, at: usize) {
+        let problem = Problem::new(Reason::WouldRefuse, Severity::Warning, Subject::Node(NodeId(id(at))), "");
+        self.nodes[leader].shard.report_health(self.now, vec![problem], &[]);
+    }
+}
+
+fn forced(act: OperatorAct) -> Request {
+    let name = Name::new("test").expect("a name");
+    Request::OperateForced { by: name.clone(), reason: name, act }
+}
+
+fn is_disruptive(reply: &Reply) -> bool {
+    matches!(reply, Reply::Refused(it) if it.bad_request_kind() == Some(BadRequestKind::Disruptive))
+}
+
+fn with_followers_apart() -> (Cluster, [usize; 3]) {
+    let (mut c, voters @ [_, a, b]) = cluster(Mutants::NONE);
+    c.cut.extend([(a, b), (b, a)]);
+    c.report_for(3);
+    (c, voters)
+}
+
+#[test]
+fn a_leader_whose_followers_cannot_reach_each_other_is_removed_only_by_force() {
+    let (mut c, [leader, ..]) = with_followers_apart();
+    let removal = change(None, Some(id(leader)));
+    assert!(is_disruptive(&c.order(removal.clone())) && can_lock(&mut c));
+    c.send(leader, forced(removal));
+    c.report_for(3);
+    assert!(!can_lock(&mut c));
+}
+
+#[test]
+fn an_obstacle_that_has_just_been_reported_makes_the_client_retry() {
+    let (mut c, [leader, a, b]) = cluster(Mutants::NONE);
+    c.report_for(3);
+    c.cut.extend([(a, b), (b, a)]);
+    c.report_for(3);
+    let removal = members::operate(change(None, Some(id(leader))));
+    assert!(matches!(c.ask(leader, removal.clone()), Reply::Refused(Refusal::Busy { .. })));
+    c.report_for(2);
+    assert!(is_disruptive(&c.ask(leader, removal)));
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_stays_until_the_followers_can_elect_a_successor() {
+    let (mut c, [leader, ..]) = with_followers_apart();
+    c.nodes[leader].hung = Some(Vec::new());
+    for _ in 0..10 {
+        assert!(can_lock(&mut c) && c.leader() == Some(leader));
+        c.report_for(1);
+    }
+    assert!(is_disruptive(&c.ask(leader, transfer(term(&c, leader), None))));
+    c.cut.clear();
+    c.report_for(2);
+    assert!(can_lock(&mut c) && c.leader() != Some(leader));
+}
+
+#[test]
+fn no_transfer_chooses_a_voter_that_would_refuse_clients_unless_it_is_forced() {
+    for (which, how) in [1, 2].into_iter().flat_map(|n| ["any", "stop", "hang", "force"].map(|how| (n, how)))
+    {
+        let (mut c, voters @ [leader, ..]) = cluster(Mutants::NONE);
+        let (lacking, other, term) = (voters[which], voters[3 - which], term(&c, leader));
+        c.report_for(3);
+        c.report_missing_token(leader, lacking);
+        assert!(is_disruptive(&c.ask(leader, transfer(term, Some(id(lacking))))));
+        match how {
+            "any" => _ = c.send(leader, transfer(term, None)),
+            "stop" => c.turn(leader, Some(Input::HandOver)),
+            "hang" => c.nodes[leader].hung = Some(Vec::new()),
+            _ => {
+                _ = c.send(
+                    leader,
+                    forced(OperatorAct::Transfer { term: Term(term), to: Some(NodeId(id(lacking))) }),
+                )
+            }
+        }
+        can_lock(&mut c);
+        for _ in 0..3 {
+            c.exchange_health();
+            c.report_missing_token(leader, lacking);
+            c.pass(Duration::from_secs(1));
+        }
+        assert_eq!(c.leader(), Some(if how == "force" { lacking } else { other }), "{how}");
+    }
+}
+
+#[test]
+fn a_dead_voter_is_removed_or_replaced_whatever_the_others_report() {
+    for come in [None, Some(4)] {
+        let (mut c, [leader, other, dead]) = cluster(Mutants::NONE);
+        c.isolate(dead);
+        c.cut.extend([(other, 3), (3, other)]);
+        c.report_for(5);
+        let reasons = [Reason::DiskSlow, Reason::FilesMissing, Reason::Restarting, Reason::WouldRefuse];
+        let problems =
+            reasons.map(|it| Problem::new(it, Severity::Degraded, Subject::Node(NodeId(id(other))), ""));
+        c.nodes[leader].shard.report_health(c.now, problems.into(), &[]);
+        assert!(matches!(c.order(change(come, Some(id(dead)))), Reply::OperatorDone { .. }));
+    }
+}

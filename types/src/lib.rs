@@ -67,8 +67,8 @@ pub use base::{address, codec, hash, ids, layout, lease_clock, name, random, tim
 pub use capacity::limits;
 pub use changes::{audit, event, happened, history, watch};
 pub use cluster::{
-    actions, continuity, doubt, health, members, operator, overview, problem, restart, service, shards,
-    version,
+    actions, continuity, doubt, health, members, operator, overview, problem, restart, service,
+    shard_differences, shards, version,
 };
 pub use locks::{cause, fence, note, once, pool, schedules, signature, waits};
 pub use log::{backup, block, hard_state, snapshot, starts};

@@ -31,6 +31,7 @@ use crate::snapshots::Snapshots;
 use background::Job;
 
 mod background;
+mod next_start;
 mod snapshot_api;
 
 /// How long after the last batch an idle log writes the seal that proves it durable.

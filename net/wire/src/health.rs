@@ -11,8 +11,8 @@ use palisade_types::{DecodeError, NodeId, Reader, Writer};
 use crate::VERSION_PROBLEMS;
 use crate::parts::take;
 
-/// The health status for a client of this protocol version. A client fails on a reason that it does not know, so it gets
-/// `degraded` with the same text.
+/// The health status for a client of this protocol version. Before version 12, a client fails on a reason that it does not
+/// know, so it gets `degraded` with the same text.
 pub fn health_for(version: u16, mut health: Health) -> Health {
     for trouble in [&mut health.node, &mut health.cluster, &mut health.warning].into_iter().flatten() {
         trouble.reason = reason_for(version, trouble.reason);
@@ -23,9 +23,9 @@ pub fn health_for(version: u16, mut health: Health) -> Health {
 
 /// Does the same to a list of problems, for a client or a peer.
 pub fn reduce_problems(version: u16, problems: &mut [Problem]) {
-    // Older versions get no such list.
-    for problem in problems.iter_mut().filter(|_| version >= VERSION_PROBLEMS) {
-        problem.reason = reason_for(version, problem.reason);
+    // Older versions get no such list, and newer versions accept any reason.
+    for problem in problems.iter_mut().filter(|_| version == VERSION_PROBLEMS) {
+        problem.set_reason(reason_for(version, problem.reason));
     }
 }
 

@@ -348,3 +348,28 @@ fn a_refused_hello_has_its_reason_in_the_text_before_version_11_and_in_the_numbe
         assert_eq!(sent(11, &refused(reason.in_version(11), "reworded")), refused(reason, "reworded"));
     }
 }
+
+#[test]
+fn a_reason_of_a_later_release_is_read_as_degraded_and_passed_on_unchanged() {
+    use palisade_types::health::Reason;
+    use palisade_types::layout::Field;
+    use palisade_types::problem::{Problem, Severity, Subject};
+    use palisade_types::{Reader, Writer};
+    let bytes_of = |problem: &Problem| {
+        let mut bytes = Vec::new();
+        problem.put(&mut Writer(&mut bytes));
+        bytes
+    };
+    let problem = Problem::new(Reason::Limit, Severity::Refusing, Subject::Cluster, "key a; hint: b");
+    let mut bytes = bytes_of(&problem.with_hint("wait"));
+    bytes[0] = 200;
+    let read = Problem::take(&mut Reader::new(&bytes), "problem").unwrap();
+    assert_eq!((read.reason, read.severity), (Reason::Degraded, Severity::Refusing));
+    assert_eq!((&*read.cause(), read.hint.as_deref()), ("key a, hint: b", Some("wait")));
+    for (version, number) in [(11, Reason::Degraded as u8), (12, 200)] {
+        let mut sent = [read.clone()];
+        palisade_wire::reduce_problems(version, &mut sent);
+        assert_eq!(bytes_of(&sent[0]), [&[number], &bytes[1..]].concat());
+    }
+    assert_eq!(Reason::take(&mut Reader::new(&bytes), "reason"), Ok(Reason::Degraded));
+}

@@ -83,6 +83,16 @@ impl Clients {
         clients
     }
 
+    /// How many clients are connected, without standbys.
+    pub(crate) fn count(&self) -> usize {
+        self.queue.clients().min(self.capacity())
+    }
+
+    /// How many clients this node admits. Operators get in beyond that number.
+    pub(crate) fn capacity(&self) -> usize {
+        self.queue.clients_max()
+    }
+
     /// Hands the group what the sockets of any core report, and empties `news`.
     pub(crate) fn take(&mut self, news: &mut Vec<News>, now: Time, sockets: &mut Sockets, group: &mut Group) {
         for news in news.drain(..) {

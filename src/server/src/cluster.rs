@@ -1,6 +1,7 @@
 //! The other nodes: who they are, the links to them, and the messages of Raft on those links.
 
 mod boot;
+mod duplicates;
 pub(crate) mod founders;
 mod hellos;
 mod kin;
@@ -25,6 +26,7 @@ use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::{ClusterIdentity, LogIndex, NodeId, Time};
 use palisade_wire::{Member, RefusedReason};
 
+use self::duplicates::Duplicates;
 use self::hellos::Hello;
 use self::kin::{Kin, LastDialed};
 use self::peers::Peers;
@@ -97,6 +99,7 @@ pub(crate) struct Cluster {
     look_at: Time,
     /// The members whose directories this node has refused for good, until they take part again.
     refused: BTreeMap<NodeId, RefusedReason>,
+    duplicates: Duplicates,
     pub(crate) rejection: Option<(Verdict, String)>,
     /// For the encoding of one message.
     scratch: Vec<u8>,
@@ -129,6 +132,7 @@ impl Cluster {
             logged,
             look_at: now,
             refused: BTreeMap::new(),
+            duplicates: Duplicates::default(),
             rejoin,
             in_force,
             followed: (0, LogIndex(0)),
@@ -186,6 +190,7 @@ impl Cluster {
         let wait = self.probe.as_ref().map(|_| Reason::Forming.because(probe::UNFINISHED)).or(wait);
         let wait = wait.map(|trouble| health::own(node, Severity::NotReady, trouble));
         let refusals = self.refused.iter().filter_map(|(&peer, &reason)| self.refusal(peer, reason));
+        let refusals = refusals.chain(self.duplicates.problems(now));
         self.peers.lossy_links(node, now).chain(wait).chain(refusals).chain(self.kin.problem(now)).collect()
     }
 

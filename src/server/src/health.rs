@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use palisade_datadir::config::TlsMode;
-use palisade_shard::Shard;
+use palisade_shard::{Acceptance, Shard};
 use palisade_types::health::{Health, Reason, Trouble};
 use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::{NodeId, Time, doubt};
@@ -43,6 +43,26 @@ pub(crate) fn access_problems(node: NodeId, shard: Option<&Shard>, guard: &Guard
     all
 }
 
+/// At the leader: the members that would refuse some of this node's clients if they became the leader.
+pub(crate) fn successor_problems(shard: &Shard, clients: usize, guard: &Guard, now: Time) -> Vec<Problem> {
+    let problem = |(node, accepts): (NodeId, &Acceptance)| {
+        let unknown = || guard.credentials_in_use.missing_from(accepts.credentials.as_deref()?, now);
+        let (whom, hint) = match accepts.clients_max {
+            max if clients as u64 > max => (
+                format!("all but {max} of the {clients} clients"),
+                "raise `connections_max` or the limit on open files on that node",
+            ),
+            _ => (
+                format!("clients that use {}", unknown()?),
+                "give all nodes the same tokens, CAs and TLS settings",
+            ),
+        };
+        let cause = format!("if node {node} became the leader, it would refuse {whom}");
+        Some(Problem::new(Reason::WouldRefuse, Severity::Warning, Subject::Node(node), cause).with_hint(hint))
+    };
+    shard.acceptances().filter_map(problem).collect()
+}
+
 /// The health of a node that has no shard yet, because its cluster is not formed.
 pub(crate) fn forming(node: NodeId, mut problems: Vec<Problem>, missing: &[NodeId]) -> Health {
     if !missing.is_empty() || problems.iter().all(|it| it.reason != Reason::Forming) {
@@ -54,9 +74,12 @@ pub(crate) fn forming(node: NodeId, mut problems: Vec<Problem>, missing: &[NodeI
 }
 
 /// The health status of a node that takes no part in its cluster, and knows nothing of it.
-pub(crate) fn unready(trouble: Trouble) -> Health {
-    let mut health = Health::default();
-    (health.node, health.cluster) = (Some(trouble.clone()), Some(trouble));
+pub(crate) fn unready(node: Option<NodeId>, trouble: Trouble) -> Health {
+    let subject = node.map_or(Subject::Cluster, Subject::Node);
+    let mut problem = Problem::new(trouble.reason, Severity::NotReady, subject, &trouble.text);
+    problem.seen_by = node;
+    let mut health = Health::of(vec![problem]);
+    health.cluster = Some(trouble);
     health
 }
 

@@ -30,6 +30,7 @@ mod scrub;
 mod serve;
 mod settings;
 mod shard_threads;
+mod siblings;
 mod signing;
 mod sockets;
 mod startup;

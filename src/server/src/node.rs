@@ -29,6 +29,7 @@ use crate::heartbeat::{Heartbeat, PULSE};
 use crate::inbox::{Done, Event, Inbox, Owner, Report};
 use crate::metrics::Metrics;
 use crate::settings::Settings;
+use crate::siblings::Siblings;
 use crate::signing;
 use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
@@ -91,6 +92,7 @@ pub(crate) struct Node {
     /// As of the last turn: the leader, and whether this node serves as the leader.
     leadership: (Option<NodeId>, bool),
     journal: Journal,
+    siblings: Siblings,
     stopping: Option<Stopping>,
     fitness: FitnessMonitor,
     timer: TurnTimer,
@@ -117,6 +119,7 @@ impl Node {
             next_report: Time::ZERO,
             leadership: (None, false),
             journal: Journal::default(),
+            siblings: Siblings::default(),
             stopping: None,
             fitness: FitnessMonitor::default(),
             timer: TurnTimer::default(),
@@ -512,7 +515,8 @@ impl Node {
     fn compare_settings(&mut self, now: Time) {
         let Node { sockets, clients, cluster, group, context, .. } = self;
         if now >= context.settings.due {
-            clients.differences = context.settings.exchange(now, sockets, cluster, group);
+            clients.differences = context.settings.exchange(now, clients.capacity(), sockets, cluster, group);
+            group.shard().into_iter().for_each(|shard| context.disk_probe.follow(shard.wal()));
             context.metrics.settings_differences.set(clients.differences.len() as u64);
         }
     }
@@ -528,6 +532,9 @@ impl Node {
         let Some(report) = self.group.report_health(now, of_host, &older) else { return };
         let followed = self.leadership.0.filter(|leader| *leader != self.group.node());
         self.cluster.tell_health(now, self.group.id, &report, followed, &mut self.sockets);
+        let is_current = report.problems.iter().all(|it| it.severity != Severity::NotReady);
+        let current = self.group.shard().filter(|_| is_current);
+        self.siblings.compare(now, self.group.id, current, &self.context.siblings);
         self.journal.note(now, report.problems, self.group.node(), self.group.dir());
         let Some(overview) = self.group.shard().and_then(Shard::overview) else { return };
         if overview.leader == Some(self.group.node()) {
@@ -548,11 +555,15 @@ impl Node {
         let troubles = [
             self.context.pending.get().map(|why| (Severity::NotReady, Reason::Starting.because(why))),
             self.clients.limit_warning().map(|it| (when_full, it)),
-            self.context.disk_probe.trouble(now).filter(|_| shard.is_none_or(|it| it.wal().is_idle())),
         ];
         all.extend(troubles.into_iter().flatten().map(|(severity, it)| health::own(node, severity, it)));
         all.extend(self.clients.host_status(&self.sockets, &self.group).problems(node));
         all.extend(self.cluster.problems(now, &self.group));
+        all.extend(self.context.disk_probe.problems(now, node, shard));
+        all.extend(self.siblings.problems(now, node, &self.context.siblings));
+        if let Some(shard) = shard.filter(|it| it.is_leading()) {
+            all.extend(health::successor_problems(shard, self.clients.count(), self.sockets.guard(), now));
+        }
         all
     }
 

@@ -214,7 +214,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;
     start_scrub(&dir, config, &identity, &disk, view)?;
-    let disk_probe = DiskProbe::start(&dir.join(palisade_wal::IDENTITY_FILE), view.clone())
+    let disk_probe = DiskProbe::start(&dir, siblings.len(), view.clone())
         .map_err(|error| ServeError::Host { what: "cannot start the thread that probes the disk", error })?;
     let history = start_history(&dir, all, &disk, view)?;
     (shard.keeps_history, shard.searches_history) = (all.history.is_on(), true);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_datadir::config::NodeConfig;
 use palisade_fence::SigningKey;
-use palisade_shard::{Fact, Input, Profile};
+use palisade_shard::{Acceptance, Fact, Input, Profile};
 use palisade_tls::Certificate;
 use palisade_types::hash::hash128;
 use palisade_types::reply::Difference;
@@ -18,6 +18,8 @@ use crate::sockets::Sockets;
 use crate::tls::Guard;
 
 const TELL_EVERY: Duration = Duration::from_secs(1);
+/// More fingerprints would not fit a frame.
+const CREDENTIALS_MAX: usize = 100_000;
 const NOT_SET: &str = "not set";
 
 /// Keys with what is compared of them. Members of different builds compare these texts, so they must not change.
@@ -27,6 +29,8 @@ pub(crate) struct Settings {
     /// Those that change only with a restart.
     fixed: Described,
     profile: Profile,
+    /// The fingerprints of the credentials that this node accepts.
+    credentials: Vec<u64>,
     /// How often the guard had reloaded its files when the profile was made.
     reloads: Option<u64>,
     /// When to call [`Settings::exchange`] again.
@@ -62,13 +66,14 @@ impl Settings {
             ]);
         }
         let profile = Profile { signs: key.is_some(), ..Profile::default() };
-        Settings { fixed, profile, reloads: None, due: Time::ZERO }
+        Settings { fixed, profile, credentials: Vec::new(), reloads: None, due: Time::ZERO }
     }
 
     /// Tells the shard and the peers this node's settings. Returns the differences that are known by now.
     pub(crate) fn exchange(
         &mut self,
         now: Time,
+        clients_max: usize,
         sockets: &mut Sockets,
         cluster: &mut Cluster,
         group: &mut Group,
@@ -79,7 +84,13 @@ impl Settings {
             let all = self.fixed.iter().cloned().chain(of_files(sockets.guard()));
             let named = all.filter_map(|(key, value)| Name::new(key).ok().zip(Name::new(&value).ok()));
             self.profile.settings = named.collect();
+            self.credentials = sockets.guard().accepted_credentials();
+            sockets.guard().credentials_in_use.keep_only(&self.credentials);
         }
+        let differs = group.shard().is_some_and(|shard| !shard.differences().is_empty());
+        let credentials =
+            (differs && self.credentials.len() <= CREDENTIALS_MAX).then(|| self.credentials.clone());
+        self.profile.accepts = Some(Acceptance { clients_max: clients_max as u64, credentials });
         self.profile.is_fit = group.shard().is_some_and(|shard| shard.unfit().is_none());
         cluster.tell_settings(group.id, &self.profile, sockets);
         group.handle(now, Input::Fact(Fact::Settings { from: group.node(), profile: self.profile.clone() }));

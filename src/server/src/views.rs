@@ -4,7 +4,8 @@ use std::io;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use palisade_types::{NodeId, ShardId};
+use palisade_types::access::Document;
+use palisade_types::{LimitsReport, NodeId, ShardId};
 
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use crate::inbox::{Event, Inbox};
@@ -28,10 +29,18 @@ pub(crate) struct CoreView {
     pub(crate) heartbeat: Arc<Heartbeat>,
     pub(crate) socket_heartbeats: SocketHeartbeats,
     fate: Arc<Mutex<Fate>>,
+    settings: Arc<Mutex<Option<SharedSettings>>>,
     /// The same for all cores, as the guard is.
     pub(crate) pending: Pending,
     /// Set once the configuration is known.
     pub(crate) guard: Arc<OnceLock<Arc<Guard>>>,
+}
+
+/// The replicated settings that should be the same in all shards.
+#[derive(Clone)]
+pub(crate) struct SharedSettings {
+    pub(crate) policy: Option<Arc<Document>>,
+    pub(crate) limits: LimitsReport,
 }
 
 /// Whether a shard goes on at this node. The last one to end takes the process with it.
@@ -57,6 +66,7 @@ impl CoreView {
             heartbeat: Arc::new(Heartbeat::every(PULSE)),
             socket_heartbeats: Arc::default(),
             fate: Arc::default(),
+            settings: Arc::default(),
             pending: Pending::default(),
             guard: Arc::default(),
         })
@@ -84,6 +94,14 @@ impl CoreView {
 
     pub(crate) fn guard(&self) -> Arc<Guard> {
         self.guard.get().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn publish(&self, settings: Option<SharedSettings>) {
+        *self.settings.lock().unwrap_or_else(PoisonError::into_inner) = settings;
+    }
+
+    pub(crate) fn published(&self) -> Option<SharedSettings> {
+        self.settings.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn fate(&self) -> Fate {

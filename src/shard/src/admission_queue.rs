@@ -365,6 +365,11 @@ impl AdmissionQueue {
         self.places_left() == 0
     }
 
+    /// The limit on clients.
+    pub fn clients_max(&self) -> usize {
+        self.clients_max
+    }
+
     /// How many clients more would have room.
     pub fn places_left(&self) -> usize {
         (self.clients_max + self.operators.len()).saturating_sub(self.admitted.len())

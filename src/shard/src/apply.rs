@@ -4,7 +4,7 @@
 use alloc::string::ToString;
 
 use palisade_machine::{Applied, ApplyError, Effect};
-use palisade_types::{Block, Cause, Edge, LogIndex, Mutants, Time};
+use palisade_types::{Block, Cause, Edge, LogIndex, Mutants, Reply, Time};
 
 use crate::action::{Actions, Note, Stop};
 use crate::shard::Shard;
@@ -97,12 +97,18 @@ impl Shard {
             for effect in &effects {
                 self.replica.agreement.note(effect);
                 match *effect {
+                    Effect::Reply(Reply::Refused(ref refusal)) if origin.is_some() => {
+                        self.replica.note_refusal(now, refusal, command);
+                    }
                     Effect::Leaderships => self.replica.learn_leaderships(now),
                     Effect::SessionEnded { session, cause } => {
                         out.notes.push(Note::SessionEnded { session, cause });
                         // What is replayed or caught up on is no news.
                         if cause != Cause::Closed && self.replica.has_caught_up() {
                             let (owner, keys) = self.replica.machine.losses(session);
+                            if let (Cause::Expired { .. }, Some(key)) = (cause, keys.first()) {
+                                self.replica.expiries.on_expired(now, key, owner.as_ref());
+                            }
                             out.notes.push(Note::SessionLost { session, cause, owner, keys });
                         }
                     }

@@ -7,6 +7,7 @@ mod cluster;
 mod limits;
 mod node;
 mod overview;
+mod recurring;
 
 use alloc::vec::Vec;
 
@@ -37,6 +38,7 @@ impl Shard {
         }
         problems.extend(replica.cluster_problems());
         problems.extend(self.limit_problems());
+        problems.extend(replica.recurring_problems());
         let since_report = millis(now.since(Time::from_millis(self.replica.reports.own.sent.ms)));
         for problem in &mut problems {
             let earlier = self.replica.reports.own.problems.iter().find(|it| it.key() == problem.key());

@@ -70,7 +70,7 @@ pub use pins::PinMessage;
 pub use rejoin::RejoinTokens;
 pub use replica::access::REVOKED_WITHIN;
 pub use replica::agreement::{Compared, StateReport};
-pub use replica::fitness::{Fact, Profile, Unfit};
+pub use replica::fitness::{Acceptance, Fact, Profile, Unfit};
 pub use replica::lag::LAG_MAX;
 pub use replica::reports::{HealthReport, Stamp};
 pub use replica::snapshot::load::{StateError, StateLoader, read_state};

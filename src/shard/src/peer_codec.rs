@@ -67,6 +67,7 @@ const OVERVIEW: u8 = 34;
 const SETTINGS: u8 = 35;
 const HEALTH: u8 = 41;
 const OVERVIEW_WITH_PROBLEMS: u8 = 42;
+const SETTINGS_WITH_ACCEPTANCE: u8 = 43;
 /// A [`crate::history::Message`], which the driver passes to the keeper of the history and not to the shard.
 pub(crate) const HISTORY: u8 = 36;
 /// For [`crate::RejoinTokens`], which the driver holds.
@@ -210,7 +211,7 @@ pub fn encode_health(shard: ShardId, report: &HealthReport, out: &mut Vec<u8>) {
 pub fn encode_settings(shard: ShardId, profile: &Profile, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
-    w.u8(SETTINGS);
+    w.u8(if profile.accepts.is_some() { SETTINGS_WITH_ACCEPTANCE } else { SETTINGS });
     w.bool(profile.signs);
     w.bool(profile.is_fit);
     let count = u8::try_from(profile.settings.len()).unwrap_or(u8::MAX);
@@ -219,12 +220,14 @@ pub fn encode_settings(shard: ShardId, profile: &Profile, out: &mut Vec<u8>) {
         w.name(key);
         w.name(value);
     }
+    profile.accepts.iter().for_each(|accepts| accepts.put(&mut w));
 }
 
-fn decode_profile(r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
+fn decode_profile(kind: u8, r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
     let (signs, is_fit) = (r.bool("boolean")?, r.bool("boolean")?);
     let settings = (0..r.u8()?).map(|_| Ok((r.name()?, r.name()?))).collect::<Result<_, DecodeError>>()?;
-    Ok(Profile { signs, is_fit, settings })
+    let accepts = (kind == SETTINGS_WITH_ACCEPTANCE).then(|| Field::take(r, "acceptance")).transpose()?;
+    Ok(Profile { signs, is_fit, settings, accepts })
 }
 
 /// What a peer has sent, as an input of the shard that it names.
@@ -232,16 +235,26 @@ fn decode_profile(r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
 /// # Errors
 /// When the bytes are no message of a shard, whatever they are instead.
 pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), PeerCodecError> {
-    if !matches!(bytes.get(4), Some(&(REPORT | DATE | OVERVIEW | SETTINGS | HEALTH | OVERVIEW_WITH_PROBLEMS)))
-    {
+    if !matches!(
+        bytes.get(4),
+        Some(
+            &(REPORT
+                | DATE
+                | OVERVIEW
+                | SETTINGS
+                | SETTINGS_WITH_ACCEPTANCE
+                | HEALTH
+                | OVERVIEW_WITH_PROBLEMS)
+        )
+    ) {
         return decode(bytes).map(|(shard, message)| (shard, Input::Peer { from, message }));
     }
     let mut r = Reader::new(bytes);
     let (shard, kind) = (ShardId(r.u32()?), r.u8()?);
     let input = if kind == DATE {
         Input::Fact(Fact::PeerDate { from, today: r.u64()?.cast_signed() })
-    } else if kind == SETTINGS {
-        Input::Fact(Fact::Settings { from, profile: decode_profile(&mut r)? })
+    } else if kind == SETTINGS || kind == SETTINGS_WITH_ACCEPTANCE {
+        Input::Fact(Fact::Settings { from, profile: decode_profile(kind, &mut r)? })
     } else if kind == HEALTH {
         Input::Health { from, report: Field::take(&mut r, "report")? }
     } else if kind == OVERVIEW_WITH_PROBLEMS {
@@ -518,8 +531,10 @@ mod tests {
     #[test]
     fn settings_keep_their_bytes_and_no_prefix_of_them_is_a_message() {
         let setting = ["k", "v"].map(|text| palisade_types::Name::new(text).unwrap()).into();
-        let (profile, mut bytes) =
-            (Profile { signs: true, is_fit: false, settings: alloc::vec![setting] }, Vec::new());
+        let (profile, mut bytes) = (
+            Profile { signs: true, is_fit: false, settings: alloc::vec![setting], accepts: None },
+            Vec::new(),
+        );
         encode_settings(ShardId(4), &profile, &mut bytes);
         assert_eq!(bytes, [4, 0, 0, 0, 35, 1, 0, 1, 1, 0, b'k', 1, 0, b'v']);
         let (from, bytes) = (NodeId(2), Bytes::from(bytes));
@@ -558,5 +573,15 @@ mod tests {
         encode(ShardId(5), &samples()[4], VERSION, &mut bytes);
         let refused = PeerCodecError::OtherShard(ShardId(4), ShardId(5));
         assert_eq!(decode(&Bytes::from(bytes)), Err(refused));
+    }
+
+    #[test]
+    fn what_a_member_accepts_follows_its_settings() {
+        let accepts = Some(crate::Acceptance { clients_max: 7, credentials: Some([9].into()) });
+        let (sent, mut bytes) = (Profile { accepts, ..Profile::default() }, Vec::new());
+        encode_settings(ShardId(0), &sent, &mut bytes);
+        assert_eq!(bytes[4..], [43, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0]);
+        let read = decode_input(NodeId(1), &bytes.into());
+        assert!(matches!(read, Ok((_, Input::Fact(Fact::Settings { profile, .. }))) if profile == sent));
     }
 }

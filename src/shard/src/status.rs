@@ -15,7 +15,7 @@ use palisade_wal::{Repair, Wal};
 
 use crate::counters::Counters;
 use crate::lead::Lead;
-use crate::replica::fitness::Unfit;
+use crate::replica::fitness::{Acceptance, Unfit};
 use crate::shard::Shard;
 use crate::timings::Timings;
 use crate::watch::WatchCounters;
@@ -182,6 +182,11 @@ impl Shard {
     /// The settings in which other members differ from this node.
     pub fn differences(&self) -> Vec<Difference> {
         self.replica.fitness.differences(self.replica.config.node)
+    }
+
+    /// Which clients each of the other members would accept, as far as they have said so.
+    pub fn acceptances(&self) -> impl Iterator<Item = (NodeId, &Acceptance)> {
+        self.replica.fitness.acceptances().filter(|(node, _)| *node != self.replica.config.node)
     }
 
     /// Why clients could not use this node as their leader: its certificate, its clock, its share of the CPU, or the lack

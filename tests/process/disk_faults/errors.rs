@@ -7,8 +7,9 @@ use palisade_wal::{Note, Repair, RepairKind};
 
 use super::{Machines, QUICK, end_of, grants_go_on, nothing_is_lost, under_load};
 use crate::cluster::kill::everybody_caught_up;
+use crate::monitoring::advice::{until_advised, until_printed};
 use crate::support::asking::{eventually, leader, status};
-use crate::support::{Finished, finish, half_the_host, palisade};
+use crate::support::{Finished, finish, half_the_host, one_cluster, palisade};
 
 /// It ended with this status, and its last words say all of this.
 fn ended(end: &Finished, code: i32, says: &[&str]) {
@@ -228,4 +229,18 @@ fn a_disk_that_can_neither_allocate_nor_sync_a_directory_will_do() {
         grants_go_on(ledger, 50).await;
         everybody_caught_up(&machines.cluster).await;
     });
+}
+
+#[test]
+fn a_disk_that_fails_in_an_idle_cluster_is_not_counted_on_until_it_works_again() {
+    let _one = one_cluster();
+    let Some(machines) = Machines::start("") else { return };
+    let cluster = &machines.cluster;
+    until_advised(cluster, 1, "may be restarted");
+    machines.disk(3).fail(Rule::every(&[Call::Sync], Fault::Io).of("IDENTITY"));
+    until_printed(cluster, "palisade status", "[disk_failed");
+    until_advised(cluster, 1, "cannot count on node 3");
+    until_advised(cluster, 3, "until its disk works again");
+    machines.disk(3).heal();
+    until_advised(cluster, 1, "may be restarted");
 }

@@ -11,6 +11,7 @@ use palisade_disk_faults::small::{mount_ext4, mount_for_oneself, mount_partition
 
 use super::{Machines, QUICK, grants_go_on, under_load};
 use crate::cluster::kill::everybody_caught_up;
+use crate::monitoring::advice::until_advised;
 use crate::support::asking::{eventually, leader};
 use crate::support::{Cluster, finish, half_the_host, note};
 
@@ -186,5 +187,19 @@ fn a_disk_that_the_log_has_filled_is_freed_by_snapshots() {
             grants_go_on(ledger, 200).await;
             everybody_caught_up(cluster).await;
         });
+    });
+}
+
+#[test]
+fn a_node_without_room_for_a_start_is_not_restarted_although_its_log_has_room() {
+    with_own_mounts(|| {
+        let Some(machines) = small_machines("") else { return };
+        let cluster = &machines.cluster;
+        until_advised(cluster, 3, "may be restarted");
+        let foreign = fill(&cluster.node_dir(3));
+        until_advised(cluster, 3, "until its disk has free space");
+        assert_eq!(cluster.metric(3, "palisade_disk_full"), 0);
+        std::fs::remove_file(foreign).expect("the file is there");
+        until_advised(cluster, 3, "may be restarted");
     });
 }

@@ -1,5 +1,6 @@
 //! What a cluster reports: alerts, diagnoses, the history and the web UI.
 
+pub(crate) mod advice;
 mod alerts;
 mod history;
 mod history_kept;

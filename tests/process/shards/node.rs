@@ -110,6 +110,7 @@ fn a_shard_that_is_removed_ends_alone_and_the_node_with_its_last() {
     let warning = r#"palisade_trouble{scope="warning",reason="degraded"}"#;
     until_logged(&cluster, 3, "stopping this shard, which must not use its directory");
     until_says(cluster.port(3), "/metrics", &format!("{warning} 1"));
+    until_says(cluster.port(1), "/metrics", r#"severity="warning",reason="degraded",node="3""#);
     until_ready(&cluster, 3);
     has(&cluster.ask(3, "/healthz"), " 200 ");
     until("its lock is given up", || {

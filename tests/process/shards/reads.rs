@@ -254,6 +254,9 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
     has(&status(), "in shards 0,1,2, and 77 in shard 3");
     has(&status(), "the access policy of shard 3 differs from the policy of shards 0,1,2");
     has(&fails(&cluster, "palisade limits", 0), "77 in shard 3");
+    for words in ["77 in shard 3", "the access policy of shard 3 differs"] {
+        until(words, || cluster.ask(1, "/status").contains(words).then_some(()));
+    }
 
     cluster.prints("palisade limits set claims=5000");
     let limits = cluster.object("limits");
@@ -266,6 +269,7 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
     has(&fails(&cluster, "palisade access show", 0), "shard 3 differs");
     assert_eq!(client.apply_access(document(&[Verb::Read, Verb::Lock]), LogIndex(0)), Ok(revision));
     assert!(!status().contains("warning"), "a repetition mends it");
+    until("the nodes agree", || (!cluster.ask(1, "/status").contains("shards_differ")).then_some(()));
 
     // With this one its author gives up the right to read or replace it.
     std::fs::write(

@@ -1,6 +1,7 @@
 //! The layouts of the records inside requests and replies, as `net/PROTOCOL.md` specifies them. Where a later protocol
 //! version added fields, the row has the first form, and `palisade-wire` appends the rest.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::access::Document;
@@ -117,7 +118,6 @@ layout! {
 
     struct Health { node, cluster, warning, problems as Implied(Vec::new()) }
     struct Trouble { reason, text }
-    struct Problem { reason, severity, subject, seen_by, for_ms, awaited, text }
 }
 
 layout! {
@@ -167,7 +167,7 @@ numbered! {
     PoolSize: u16, "size of a pool", Self::get, Self::new;
     HistoryStop: u8, "history stop", |it| it as u8, Self::numbered;
     LockState: u8, "state of locks", |it| it as u8, |n| Self::ALL.iter().copied().find(|it| *it as u8 == n);
-    Reason: u8, "reason", |it| it as u8, |n| Self::ALL.iter().copied().find(|it| *it as u8 == n);
+    Reason: u8, "reason", |it| it as u8, |n| Some(Self::of_number(n));
     Severity: u8, "severity", |it| it as u8, |n| Self::ALL.iter().copied().find(|it| *it as u8 == n);
 }
 
@@ -197,6 +197,24 @@ impl Field<'_> for JobResult {
 
     fn take(r: &mut Reader<'_>, what: &'static str) -> Result<JobResult, DecodeError> {
         Ok(JobResult::new(Field::take(r, what)?, Field::take(r, what)?, r.u32()?))
+    }
+}
+
+impl Field<'_> for Problem {
+    fn put(&self, w: &mut Writer<'_>) {
+        (self.reason_number(), self.severity).put(w);
+        (self.subject, self.seen_by).put(w);
+        w.u64(self.for_ms);
+        self.awaited.put(w);
+        self.text.put(w);
+    }
+
+    fn take(r: &mut Reader<'_>, what: &'static str) -> Result<Problem, DecodeError> {
+        let (number, severity, subject) = (r.u8()?, Field::take(r, what)?, Field::take(r, what)?);
+        let (seen_by, for_ms, awaited) = (r.opt_node()?, r.u64()?, Field::take(r, "awaited")?);
+        let problem = Problem::new(Reason::of_number(number), severity, subject, String::take(r, "text")?);
+        let unknown_reason = (problem.reason as u8 != number).then_some(number);
+        Ok(Problem { seen_by, for_ms, awaited, unknown_reason, ..problem })
     }
 }
 

@@ -180,7 +180,7 @@ pub enum Refusal {
 /// The text that goes before the reason of a bad request, unless the reason has a label of its own.
 fn label(reason: &str) -> &'static str {
     match BadRequestKind::of(reason) {
-        Some(BadRequestKind::NotAllowed | BadRequestKind::Paused) => "",
+        Some(BadRequestKind::NotAllowed | BadRequestKind::Paused | BadRequestKind::Disruptive) => "",
         _ => "bad request: ",
     }
 }

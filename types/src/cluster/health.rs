@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::cluster::problem::{Problem, Severity, Subject};
+use crate::cluster::problem::{Problem, Severity, Subject, join_hint, split_hint};
 
 /// The health status that one node reports. The leader has the most complete view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,10 +60,10 @@ impl Health {
     /// Adds a warning. If there is a warning already, its reason is kept and the new text is appended to its text.
     pub fn warn(&mut self, trouble: Trouble) {
         self.warning = Some(match self.warning.take() {
-            Some(Trouble { reason, text }) => {
-                let (cause, hints) = text.split_at(text.find("; hint: ").unwrap_or(text.len()));
-                let hints = if trouble.text.ends_with(hints) { "" } else { hints };
-                reason.because(format!("{cause}; {trouble}{hints}"))
+            Some(first) => {
+                let (cause, hint) = split_hint(&first.text);
+                let both = format!("{cause}; {trouble}");
+                first.reason.because(join_hint(&both, hint.filter(|hint| !both.ends_with(hint))))
             }
             None => trouble,
         });
@@ -94,6 +94,15 @@ pub struct Trouble {
     pub reason: Reason,
     /// A human-readable description of the cause and the next step.
     pub text: String,
+}
+
+impl Trouble {
+    /// Rewrites the cause, and keeps the hint after it.
+    #[must_use]
+    pub fn map_cause(&self, rewrite: impl FnOnce(&str) -> String) -> Trouble {
+        let (cause, hint) = split_hint(&self.text);
+        self.reason.because(join_hint(&rewrite(cause), hint))
+    }
 }
 
 impl fmt::Display for Trouble {
@@ -162,7 +171,7 @@ reasons! {
     Refused = 28, "refused", "a node's data directory was refused";
     OtherCluster = 29, "other_cluster", "a cluster from before or after a restore is running too";
     DiskFailed = 30, "disk_failed", "a disk returns errors, or cannot be written";
-    FilesMissing = 31, "files_missing", "files are missing from a node's data directory";
+    Files = 31, "files", "files in a node's data directory are missing or inaccessible";
     Restarting = 32, "restarting", "a node keeps restarting";
     WouldRefuse = 33, "would_refuse", "a voter would refuse clients that the leader serves";
     ShardsDiffer = 34, "shards_differ", "the access policy or the limits differ between shards";
@@ -171,6 +180,16 @@ reasons! {
 }
 
 impl Reason {
+    /// The reason with this number in the protocol. Reasons that later releases add are read as [`Reason::Degraded`].
+    pub fn of_number(number: u8) -> Reason {
+        Self::ALL.iter().copied().find(|it| *it as u8 == number).unwrap_or(Reason::Degraded)
+    }
+
+    /// Whether only a node's peers can see this problem of the node. The leader may not be among those peers.
+    pub fn is_seen_by_peers(self) -> bool {
+        matches!(self, Reason::Restarting | Reason::Duplicate)
+    }
+
     /// Whether a node with this problem can neither store an entry nor vote.
     pub fn stops_writes(self) -> bool {
         matches!(self, Reason::DiskStalled | Reason::DiskFailed)

@@ -10,6 +10,7 @@ pub mod overview;
 pub mod problem;
 pub mod restart;
 pub mod service;
+pub mod shard_differences;
 pub mod shards;
 pub(crate) mod status;
 pub mod version;

@@ -197,7 +197,7 @@ impl Overview {
                 self.problems.retain(|it| it.is_own() || (it.subject, it.reason) != same);
             }
             // All members see a problem of the cluster, and only the leader knows whether the cluster is down.
-            let is_news = problem.subject == Subject::Cluster
+            let is_news = (problem.subject == Subject::Cluster || problem.reason.is_seen_by_peers())
                 && problem.severity < Severity::Down
                 && !known.contains(&same);
             if is_viewer || problem.is_own() || is_news {

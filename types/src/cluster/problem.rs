@@ -24,6 +24,21 @@ pub struct Problem {
     pub awaited: Vec<NodeId>,
     /// The cause and the next step, for people. "This node" means `seen_by`.
     pub text: String,
+    /// The next step alone. `text` ends with it too, because released programs show only that field.
+    pub hint: Option<String>,
+    /// The number of a reason that this build does not know. A node passes it on unchanged.
+    pub(crate) unknown_reason: Option<u8>,
+}
+
+/// Separates the cause from the next step in the protocol, and in error messages.
+const HINT: &str = "; hint: ";
+
+pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
+    text.split_once(HINT).map_or((text, None), |(cause, hint)| (cause, Some(hint)))
+}
+
+pub(super) fn join_hint(cause: &str, hint: Option<&str>) -> String {
+    hint.map_or_else(|| cause.into(), |hint| [cause, HINT, hint].concat())
 }
 
 /// What a problem means for clients, from the mildest to the worst. The numbers are those of the protocol.
@@ -84,8 +99,9 @@ impl Subject {
 }
 
 impl Problem {
-    /// Creates a problem that has just been found.
+    /// Creates a problem that has just been found. If `text` is an error message with a hint, the problem gets that hint.
     pub fn new(reason: Reason, severity: Severity, subject: Subject, text: impl Into<String>) -> Problem {
+        let text = text.into();
         Problem {
             reason,
             severity,
@@ -93,13 +109,31 @@ impl Problem {
             seen_by: None,
             for_ms: 0,
             awaited: Vec::new(),
-            text: text.into(),
+            hint: split_hint(&text).1.map(String::from),
+            text,
+            unknown_reason: None,
         }
+    }
+
+    /// Sets the next step. All of the present text becomes the cause, so a key or owner in it cannot pose as a hint.
+    #[must_use]
+    pub fn with_hint(self, hint: &str) -> Problem {
+        let cause = self.text.replace(HINT.trim_end(), ", hint:");
+        Problem { text: join_hint(&cause, Some(hint)), hint: Some(hint.into()), ..self }
+    }
+
+    /// Replaces the reason, for a receiver that fails on reasons which it does not know.
+    pub fn set_reason(&mut self, reason: Reason) {
+        (self.reason, self.unknown_reason) = (reason, None);
+    }
+
+    pub(crate) fn reason_number(&self) -> u8 {
+        self.unknown_reason.unwrap_or(self.reason as u8)
     }
 
     /// What makes two sightings the same problem, although the figures in their texts change.
     pub fn key(&self) -> (Subject, u8, Severity) {
-        (self.subject, self.reason as u8, self.severity)
+        (self.subject, self.reason_number(), self.severity)
     }
 
     /// Whether the problem concerns the node that sees it, or one of that node's links.
@@ -109,15 +143,15 @@ impl Problem {
 
     /// The cause, in words that name the node.
     pub fn cause(&self) -> String {
-        let cause = self.text.split_once("; hint: ").map_or(&*self.text, |(cause, _)| cause);
+        let (cause, _) = split_hint(&self.text);
         self.seen_by
             .filter(|_| self.is_own())
             .map_or_else(|| cause.into(), |node| format!("node {node}: {cause}"))
     }
 
-    /// The next step, if the text gives one.
+    /// The next step, if there is one.
     pub fn hint(&self) -> Option<&str> {
-        Some(self.text.split_once("; hint: ")?.1)
+        self.hint.as_deref()
     }
 
     /// The problem as a part of a [`crate::health::Health`], where a tail in doubt has always counted as a repair.
@@ -129,8 +163,7 @@ impl Problem {
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.cause())?;
-        self.hint().map_or(Ok(()), |hint| write!(f, "; hint: {hint}"))
+        f.write_str(&join_hint(&self.cause(), self.hint()))
     }
 }
 
@@ -159,12 +192,7 @@ impl HostStatus {
     pub fn problems(&self, node: NodeId) -> Vec<Problem> {
         let settings = self.differences.iter().map(|it| {
             let hint = "unless a rolling change is under way, give all nodes the same settings";
-            Problem::new(
-                Reason::Settings,
-                Severity::Warning,
-                Subject::Cluster,
-                format!("{}; hint: {hint}", it.text),
-            )
+            Problem::new(Reason::Settings, Severity::Warning, Subject::Cluster, &it.text).with_hint(hint)
         });
         let links = self.links.iter().flatten().filter_map(|link| {
             let text = format!("no link to node {}: {}", link.node, link.down.as_ref()?);

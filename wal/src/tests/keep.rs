@@ -250,6 +250,10 @@ pub(crate) fn history(seed: u64, starts: u64, mutants: Mutants) -> Result<Vec<us
                 }
             }
         }
+        let files = node.run.disk.files();
+        if let Some(lost) = node.run.wal.needed_files().iter().find(|file| !files.contains(file)) {
+            return Err(std::format!("{lost} is needed, but does not exist"));
+        }
         node = node.crash(&mut rng)?;
         let recovered = recover(&node.run.disk, mutants).map_err(|e| std::format!("{e}"))?;
         met[0] += usize::from(recovered.base.index > LogIndex(0));

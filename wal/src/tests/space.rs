@@ -158,3 +158,15 @@ fn a_snapshot_does_not_wait_for_blocks_that_have_no_room_but_does_wait_for_a_tru
         assert_eq!((found.snapshot, found.tail.last().0), (Some(id), if truncates { 3 } else { 6 }));
     }
 }
+
+#[test]
+fn a_log_names_all_files_that_hold_it() {
+    let mut run = Run::fresh();
+    for _ in 0..12 {
+        run.append(1, 10);
+        run.settle();
+    }
+    let needed = run.wal.needed_files();
+    run.disk.files().iter().filter(|file| !needed.contains(file)).for_each(|file| run.disk.remove(file));
+    assert_eq!(run.recovered().blocks, run.log);
+}

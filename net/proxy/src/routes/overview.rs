@@ -282,18 +282,14 @@ impl Words<'_> {
         }
         let host = |(node, parts): (NodeId, Vec<(ShardId, Member)>)| {
             let is_asked = self.host.is_some_and(|host| host.node == Some(node));
-            let is_known =
-                self.each.iter().all(|(shard, word)| word.is_ok() || (is_asked && self.is_elsewhere(*shard)));
             let troubled: Vec<_> =
                 parts.iter().filter(|(_, it)| it.trouble.is_some()).map(|(shard, _)| *shard).collect();
             let trouble = parts.iter().find_map(|(_, it)| it.trouble.clone()).map(|why| {
                 if troubled.len() == parts.len() { why } else { format!("{}: {why}", named(&troubled)) }
             });
             let (shard, first) = parts.first()?;
-            let of_shards = self.known().filter(|(_, word)| word.member(node).is_some());
-            let unknown =
-                (!is_known).then(|| RestartAdvice::Unknown("not all shards have answered".to_owned()));
-            let advice = of_shards.map(|(_, word)| word.restart_advice(node)).chain(unknown).max()?;
+            let shards = self.each.iter().filter(|(shard, _)| !(is_asked && self.is_elsewhere(*shard)));
+            let advice = RestartAdvice::for_process(node, shards.map(|(_, word)| word.as_deref().ok()));
             let address =
                 node_address(&first.address.0, *shard).and_then(|it| palisade_types::Name::new(&it).ok());
             Some(Member {

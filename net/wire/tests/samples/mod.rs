@@ -171,7 +171,10 @@ pub(crate) fn all() -> Vec<(String, Message)> {
 }
 
 pub(crate) fn version_12() -> Vec<(String, Message)> {
-    [recovery::all(), schedules::all()].concat()
+    let act = OperatorAct::Transfer { term: Term(7), to: None };
+    let forced = Request::OperateForced { by: name("ann"), reason: name("repairs"), act };
+    let forced = ("request operate, forced".to_owned(), Message::Request(RequestId(0xa1b2), forced));
+    [recovery::all(), schedules::all(), vec![forced]].concat()
 }
 
 pub(crate) fn version_11() -> Vec<(String, Message)> {

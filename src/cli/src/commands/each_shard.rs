@@ -2,6 +2,7 @@
 
 use palisade_client::{Client, ClusterReport};
 use palisade_types::ShardId;
+pub(crate) use palisade_types::shard_differences::named;
 use palisade_types::shards::all_shards;
 use serde::Serialize;
 
@@ -78,10 +79,4 @@ impl<'a> Chosen<'a> {
     pub(crate) fn say(&self, shard: ShardId, row: impl Serialize, text: String) -> Result<(), Failure> {
         output::print(self.global, row::in_shard(row, shard, self.count), self.label(shard, text))
     }
-}
-
-/// `shard 2`, or `shards 2,3`: as `--shard` takes them.
-pub(crate) fn named(shards: &[ShardId]) -> String {
-    let numbers: Vec<String> = shards.iter().map(ToString::to_string).collect();
-    format!("{} {}", if shards.len() == 1 { "shard" } else { "shards" }, numbers.join(","))
 }

@@ -52,7 +52,7 @@ fn fullest(all: &[(ShardId, LimitsReport)]) -> LimitsReport {
 fn show(global: &Global, report: &LimitsReport, all: &[(ShardId, LimitsReport)]) -> Result<u8, Failure> {
     let (mut row, mut text) = (LimitsJson::new(report), table(report));
     if all.len() > 1 {
-        shards::differing_limits(all).iter().for_each(|warning| remark(warning));
+        shards::differing_limits(all).iter().for_each(|it| remark(&format!("warning: {it}")));
         row.shards = all.iter().map(|(_, report)| LimitsJson::new(report)).collect();
         text += &format!(
             "\neach limit applies to each of the {} shards separately; IN USE shows the fullest shard",

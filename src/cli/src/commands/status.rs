@@ -8,7 +8,7 @@ mod table;
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, HealthStatus, LimitsReport, ShardId, Trouble};
+use palisade_client::{CallError, Client, HealthStatus, ShardId, Trouble};
 use palisade_types::SHARDS_MAX;
 use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::time::Span;
@@ -18,7 +18,7 @@ use super::each_shard::named;
 use super::why;
 use crate::args::{Global, ShardsArg, StatusArgs};
 use crate::connect::endpoint_status::{self, Survey, Surveyor};
-use crate::connect::shards::{self, Access, grouped, told};
+use crate::connect::shards::{self, grouped, told};
 use crate::connect::{self, outage};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -61,6 +61,9 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         check_cluster(global, &surveys)?;
         return restart::answer(global, shards, &surveys, node);
     }
+    if serving.len() > 1 {
+        problems::compare_shards(&client, serving, &mut surveys).await?;
+    }
     let led: Vec<ShardId> = surveys
         .iter()
         .filter(|survey| survey.newest().is_some_and(|status| status.leader.is_some()))
@@ -84,9 +87,6 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         let why =
             format!("only shard 0 of {shards} answered in time; hint: retry, or choose shards with --shard");
         return Err(Failure::new(exit::UNAVAILABLE, why));
-    }
-    if serving.len() > 1 {
-        differences(&client, serving).await?.iter().for_each(|text| remark(text));
     }
     let line = |(trouble, of): (String, Vec<ShardId>)| {
         let place = if of.len() == shards as usize { String::new() } else { format!(" in {}", named(&of)) };
@@ -199,20 +199,6 @@ async fn trouble(survey: &Survey, leader: LeaderAsked, time: Duration) -> Option
             Some(format!("no quorum answered through the leader{leader} within {}{why}", Span::from(time)))
         }),
     }
-}
-
-/// Where the access documents or the limits of these shards differ, as far as this client may read them.
-async fn differences(client: &Client, serving: Vec<ShardId>) -> Result<Vec<String>, Failure> {
-    let read = |shard| {
-        let client = client.shard(shard);
-        async move { (shard, tokio::join!(Access::read(&client), client.limits())) }
-    };
-    let (mut documents, mut limits): (_, Vec<(ShardId, LimitsReport)>) = (Vec::new(), Vec::new());
-    for (shard, (access, report)) in shards::each(serving.into_iter().map(read)).await? {
-        documents.extend(access.ok().map(|access| (shard, access)));
-        limits.extend(report.ok().map(|report| (shard, report.value)));
-    }
-    Ok(shards::differing_access(&documents).into_iter().chain(shards::differing_limits(&limits)).collect())
 }
 
 /// The first line of a shard that has problems, unless an error will follow.

@@ -1,11 +1,10 @@
 //! Commands that ask several shards, and how they name them.
 
-use std::collections::BTreeSet;
-
-use palisade_client::{CallError, Client, ClusterLimit, Document, LimitsReport, LogIndex, ShardId};
+use palisade_client::{CallError, Client, Document, LimitsReport, LogIndex, Problem, ShardId};
+pub(crate) use palisade_types::shard_differences::{differing_limits, grouped};
+use palisade_types::shard_differences::{differing_policies, named};
 use palisade_types::shards::{all_shards, shard_of_prefix};
 
-use crate::commands::each_shard::named;
 use crate::exit::{self, Failure};
 
 /// Whether a node has said that there are several. It waits for none.
@@ -34,18 +33,6 @@ pub(crate) async fn each<T: Send + 'static>(
     Ok(results)
 }
 
-/// Each different thing once, in the order of their coming, with the shards that it is said of.
-pub(crate) fn grouped<T: PartialEq>(all: impl IntoIterator<Item = (ShardId, T)>) -> Vec<(T, Vec<ShardId>)> {
-    let mut groups: Vec<(T, Vec<ShardId>)> = Vec::new();
-    for (shard, thing) in all {
-        match groups.iter_mut().find(|(known, shards)| *known == thing && !shards.contains(&shard)) {
-            Some((_, shards)) => shards.push(shard),
-            None => groups.push((thing, vec![shard])),
-        }
-    }
-    groups
-}
-
 /// Each different text once. One that does not hold for all of so many shards begins with those that it holds for.
 pub(crate) fn told(shards: u32, texts: impl IntoIterator<Item = (ShardId, String)>) -> Vec<String> {
     let line = |(text, of): (String, Vec<ShardId>)| {
@@ -65,25 +52,6 @@ pub(crate) async fn limits(client: &Client) -> Result<Vec<(ShardId, LimitsReport
     Ok(all?)
 }
 
-/// A warning for each limit that these shards do not agree on.
-pub(crate) fn differing_limits(all: &[(ShardId, LimitsReport)]) -> Vec<String> {
-    let rows = || all.iter().flat_map(|(shard, report)| report.rows.iter().map(|row| (*shard, row)));
-    let warning = |limit: ClusterLimit| {
-        let values =
-            grouped(rows().filter(|(_, row)| row.limit == limit).map(|(shard, row)| (shard, row.value)));
-        let each: Vec<String> =
-            values.iter().map(|(value, of)| format!("{value} in {}", named(of))).collect();
-        (each.len() > 1).then(|| {
-            format!(
-                "warning: the limit {limit} is {}; hint: run `palisade limits set` again to give all shards \
-                 the same value",
-                each.join(", and ")
-            )
-        })
-    };
-    rows().map(|(_, row)| row.limit).collect::<BTreeSet<_>>().into_iter().filter_map(warning).collect()
-}
-
 /// What this client can learn of a shard's access document.
 pub(crate) struct Access {
     revision: LogIndex,
@@ -92,6 +60,11 @@ pub(crate) struct Access {
 }
 
 impl Access {
+    /// Whether there is a policy that this client may not read.
+    pub(crate) fn is_hidden(&self) -> bool {
+        self.revision.0 > 0 && self.document.is_none()
+    }
+
     pub(crate) async fn read(client: &Client) -> Result<Access, CallError> {
         let report = match client.access().await {
             Err(error) if error.is_not_allowed() => client.whoami().await,
@@ -104,13 +77,6 @@ impl Access {
 
 /// A warning if these shards are seen to have different documents. Their revisions differ anyway. One that this client may
 /// read is another than one that it may not.
-pub(crate) fn differing_access(all: &[(ShardId, Access)]) -> Option<String> {
-    let groups = grouped(all.iter().map(|(shard, it)| (*shard, (it.revision.0 > 0, &it.document))));
-    let ((_, first), others) = groups.split_first().filter(|(_, others)| !others.is_empty())?;
-    let others: BTreeSet<ShardId> = others.iter().flat_map(|(_, shards)| shards).copied().collect();
-    Some(format!(
-        "warning: the access policy of {} differs from the policy of {}; hint: run `palisade access apply` again",
-        named(&Vec::from_iter(others)),
-        named(first)
-    ))
+pub(crate) fn differing_access(all: &[(ShardId, Access)]) -> Option<Problem> {
+    differing_policies(all.iter().map(|(shard, it)| (*shard, (it.revision.0 > 0, &it.document))))
 }

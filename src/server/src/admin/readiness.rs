@@ -16,7 +16,7 @@ use palisade_types::problem::{Problem, Severity};
 use super::request;
 use crate::health;
 use crate::inbox::{Event, Report};
-use crate::views::{CoreView, Cores, Fate};
+use crate::views::{CoreView, Cores};
 
 /// The health of one shard.
 pub(super) struct ShardHealth {
@@ -46,7 +46,7 @@ impl ShardHealth {
                 ShardHealth { core, status: StatusCode::SERVICE_UNAVAILABLE, health, report: Some(report) }
             }
             Err((status, why)) => {
-                let health = health::unready(health::unusable(&core.guard()).unwrap_or(why));
+                let health = health::unready(core.node, health::unusable(&core.guard()).unwrap_or(why));
                 ShardHealth { core, status, health, report: None }
             }
         }
@@ -57,8 +57,6 @@ impl ShardHealth {
 pub(crate) struct NodeHealth {
     /// One for each running shard.
     pub(super) each: Vec<ShardHealth>,
-    /// A warning that a shard has ended, and its directory is still there.
-    ended: Option<Trouble>,
 }
 
 impl NodeHealth {
@@ -69,11 +67,7 @@ impl NodeHealth {
             // A panic there has ended the process.
             each.extend(answer.await.ok());
         }
-        let ended = cores.iter().find_map(|core| match core.fate() {
-            Fate::Rejected(why) => Some(Reason::Degraded.because(named(core, &why))),
-            Fate::Runs | Fate::Gone => None,
-        });
-        NodeHealth { each, ended }
+        NodeHealth { each }
     }
 
     /// The trouble of the lowest shard that has one of this kind. Its text names all that have.
@@ -86,10 +80,7 @@ impl NodeHealth {
             1 => format!(" (shard {} also has a problem)", others[0]),
             _ => format!(" (shards {} also have problems)", others.join(", ")),
         };
-        // The hint stays last.
-        let (cause, hint) =
-            trouble.text.split_at(trouble.text.find("; hint: ").unwrap_or(trouble.text.len()));
-        Some((shard.status, trouble.reason.because(named(&shard.core, cause) + &also + hint)))
+        Some((shard.status, trouble.map_cause(|cause| named(&shard.core, cause) + &also)))
     }
 
     /// Why clients should go to another node. A shard without a leader has none at any node, so it keeps no client from
@@ -118,7 +109,7 @@ impl NodeHealth {
         let mut whole = Health::default();
         whole.node = first(|health| health.node.as_ref());
         whole.cluster = first(|health| health.cluster.as_ref());
-        whole.warning = first(|health| health.warning.as_ref()).or_else(|| self.ended.clone());
+        whole.warning = first(|health| health.warning.as_ref());
         whole
     }
 

@@ -159,6 +159,9 @@ impl Cluster {
         if let Err((reason @ (RefusedReason::OldCopy | RefusedReason::Outdated), _)) = met {
             self.refused.insert(node, reason);
         }
+        if let (Err((RefusedReason::Twice, _)), Some(conn)) = (&met, sockets.get(conn)) {
+            self.duplicates.on_refused(now, node, conn.remote.ip());
+        }
         match met {
             Ok(Met::Wait) => self.keep_waiting(hello, sockets),
             Ok(Met::Ask) if hello.is_answer => {

@@ -5,7 +5,8 @@ use palisade_shard::{Actions, HealthReport, Profile, RejoinTokens, history, peer
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
 use palisade_wire::{
-    Frame, VERSION_PROBLEMS, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS, reduce_problems,
+    Frame, VERSION_PROBLEMS, VERSION_RECOVERY, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS,
+    reduce_problems,
 };
 
 use super::Cluster;
@@ -81,7 +82,10 @@ impl Cluster {
 
     /// The same for this node's settings.
     pub(crate) fn tell_settings(&mut self, shard: ShardId, profile: &Profile, sockets: &mut Sockets) {
-        self.tell_all(VERSION_SETTINGS, sockets, |_, out| peer_codec::encode_settings(shard, profile, out));
+        self.tell_all(VERSION_SETTINGS, sockets, |version, out| match version {
+            VERSION_RECOVERY.. => peer_codec::encode_settings(shard, profile, out),
+            _ => peer_codec::encode_settings(shard, &Profile { accepts: None, ..profile.clone() }, out),
+        });
     }
 
     /// Sends this node's report on its health to the peers that understand it.

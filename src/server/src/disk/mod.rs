@@ -14,6 +14,7 @@
 mod background;
 mod batch;
 mod earlier;
+mod examination;
 mod executor;
 mod files;
 pub(crate) mod probe;

@@ -42,7 +42,7 @@ pub(super) fn has_room_beside(dir: &Path, bytes: u64) -> bool {
 }
 
 /// The file, and half as much again for snapshots, which let the log go that has filled the disk.
-fn needed(bytes: u64) -> u64 {
+pub(super) fn needed(bytes: u64) -> u64 {
     bytes + bytes / 2
 }
 

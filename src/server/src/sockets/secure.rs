@@ -209,6 +209,7 @@ impl Sockets {
                 guard.refused_clients.note(now, conn.remote.ip(), why);
             }
         })?;
+        let pass = guard.track(conn.channel(), pass, now);
         self.secure.reviews.extend(pass.ends().map(|ends| (ends, id)));
         conn.pass = Some(Box::new(pass));
         Ok(())

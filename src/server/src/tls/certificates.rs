@@ -12,7 +12,7 @@ use palisade_tls::{
     Authorities, Certificate, ClientCertificates, FileError, Files, Identity, NotMember, ServerCertificate,
     check_member, member_config, server_config, unix_now,
 };
-use palisade_types::{NodeId, Time};
+use palisade_types::{Name, NodeId, Time};
 
 /// The contents of [`TlsFiles`].
 #[derive(Debug)]
@@ -69,6 +69,10 @@ impl Certificates {
     pub(crate) fn bundles(&self) -> (&[Certificate], &[Certificate]) {
         let all = self.authorities.certificates();
         all.split_at(all.len() - self.peer_authorities.as_ref().map_or(0, |peers| peers.certificates().len()))
+    }
+
+    pub(super) fn authority_names(&self) -> impl Iterator<Item = &Name> {
+        self.authorities.certificates().iter().flat_map(Certificate::names)
     }
 
     pub(super) fn log_warnings(&self) {

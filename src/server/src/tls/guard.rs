@@ -20,6 +20,7 @@ use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Name, Refusal, ShardId, Time};
 
 use super::certificates::{Certificates, Proof};
+use super::in_use::{Credential, CredentialsInUse, Use};
 use super::issuers::{Issuers, Listed};
 use super::lock;
 use super::refusals::RefusedClients;
@@ -43,6 +44,7 @@ pub(crate) struct Pass {
     proof: Option<Arc<Proof>>,
     token: Option<TokenHash>,
     _listed: Option<Listed>,
+    _uses: [Option<Use>; 2],
 }
 
 impl Pass {
@@ -84,6 +86,7 @@ pub(crate) struct Guard {
     /// What each shard that runs knows of who may see the status of this node.
     rights: Mutex<BTreeMap<ShardId, Rights>>,
     pub(crate) issuers: Issuers,
+    pub(crate) credentials_in_use: CredentialsInUse,
     pub(crate) refused_clients: RefusedClients,
     pub(crate) not_allowed: Metric,
     pub(crate) handshakes: Metric,
@@ -300,7 +303,39 @@ impl Guard {
         let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.to_string())?;
         let caller = Arc::new(caller.with_admins(&self.settings.admins));
         let _listed = proof.as_ref().map(|proof| self.issuers.list(proof.chain[0].issuer(), &caller));
-        Ok(Pass { caller, proof, token, _listed })
+        Ok(Pass { caller, proof, token, _listed, _uses: [None, None] })
+    }
+
+    /// Counts a client's credentials as in use, until its pass is dropped.
+    pub(crate) fn track(&self, channel: &Channel, pass: Pass, now: Time) -> Pass {
+        let of_channel = match channel {
+            Channel::Plain => Some(Credential::Plain),
+            Channel::Tls(None) => pass.token.is_none().then_some(Credential::AnonymousTls),
+            Channel::Tls(Some(proof)) => self.certificates().and_then(|set| {
+                let is_trusted = |issuer: &Name| set.authority_names().any(|name| name == issuer);
+                proof
+                    .chain
+                    .iter()
+                    .filter_map(Certificate::issuer)
+                    .rfind(is_trusted)
+                    .map(Credential::Authority)
+            }),
+        };
+        let token = pass.token.and_then(|hash| Some(Credential::Token(hash, self.name_of(&hash).ok()?)));
+        Pass { _uses: [of_channel, token].map(|it| Some(self.credentials_in_use.add(&it?, now))), ..pass }
+    }
+
+    /// The sorted fingerprints of all credentials that [`Guard::admit`] accepts.
+    pub(crate) fn accepted_credentials(&self) -> Vec<u64> {
+        let mut all = Vec::from_iter((!self.needs_tls(&Channel::Plain)).then_some(Credential::Plain));
+        if let Some(set) = self.certificates() {
+            all.extend(self.settings.allows_anonymous.then_some(Credential::AnonymousTls));
+            all.extend(set.authority_names().cloned().map(Credential::Authority));
+        }
+        if let Some(tokens) = self.tokens() {
+            all.extend(tokens.entries().map(|(hash, name)| Credential::Token(*hash, name.clone())));
+        }
+        all.iter().map(Credential::fingerprint).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Whether clients on this channel are refused because it is not encrypted.

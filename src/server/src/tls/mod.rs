@@ -9,6 +9,7 @@ mod certificates;
 mod guard;
 mod handshake;
 mod handshakes;
+mod in_use;
 mod issuers;
 mod refusals;
 mod renewal;

@@ -26,14 +26,12 @@ type Row = (&'static str, u64, u64, u64, &'static str);
 
 fn problem(subject: Subject, (what, used, limit, room, hint): Row) -> Option<Problem> {
     if used.saturating_add(room) > limit {
-        let text = format!(
-            "{what} has reached its limit of {limit}, so requests for more are refused; hint: {hint}"
-        );
-        return Some(Problem::new(Reason::Limit, Severity::Refusing, subject, text));
+        let text = format!("{what} has reached its limit of {limit}, so requests for more are refused");
+        return Some(Problem::new(Reason::Limit, Severity::Refusing, subject, text).with_hint(hint));
     }
     (used > limit.saturating_mul(NEAR_LIMIT_PERCENT) / 100).then(|| {
-        let text = format!("{what} is at {}% of its limit; hint: {hint}", used * 100 / limit);
-        Problem::new(Reason::Limit, Severity::Warning, subject, text)
+        let text = format!("{what} is at {}% of its limit", used * 100 / limit);
+        Problem::new(Reason::Limit, Severity::Warning, subject, text).with_hint(hint)
     })
 }
 

@@ -81,7 +81,7 @@ impl Replica {
         (own.abs_diff(agreed) > CLOCK_TOLERANCE_MS).then(|| {
             Reason::Clock.because(format!(
                 "this node's wall clock is {} {} the other nodes' clocks; hint: check the time service on \
-                 its host",
+                 its host. If that clock is right, the clocks of most other nodes are wrong",
                 Span::from(Duration::from_secs(own.abs_diff(agreed).saturating_add(500) / 1_000)),
                 if own > agreed { "ahead of" } else { "behind" }
             ))

@@ -37,7 +37,9 @@ impl Replica {
         let full_disks: Vec<_> = nodes().filter(|node| self.raft.is_full(*node)).map(full_disk).collect();
         let report = |node| self.report_of(node).filter(|_| facts == Facts::Reported);
         let member = |node| {
-            let reported = [node, own].into_iter().filter_map(report).flat_map(|it| &it.problems);
+            let reported = nodes().filter_map(report).flat_map(|it| &it.problems);
+            let reported =
+                reported.filter(|it| it.is_own() || it.seen_by == Some(own) || it.reason.is_seen_by_peers());
             let reaches = report(node).map(|it| &it.reaches[..]);
             let problems = reported.chain(&full_disks);
             Member::new(node, self.raft.is_voter(node), keeps_up(&raft, node), reaches, problems)

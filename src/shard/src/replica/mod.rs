@@ -25,7 +25,7 @@ use alloc::boxed::Box;
 
 use palisade_machine::Machine;
 use palisade_raft::{ConfigError, InDoubt, Raft, Restored};
-use palisade_types::{Edge, LogIndex, NodeId, Term, Time};
+use palisade_types::{Edge, Key, LogIndex, NodeId, Term, Time};
 use palisade_wal::{Recovered, Repair, RepairKind, Wal};
 
 use self::access::{Clients, Rates, Staleness};
@@ -40,7 +40,7 @@ use self::leaderships::Leaderships;
 use self::pace::{Bounds, Pace};
 use self::reports::Reports;
 use self::snapshot::Snapshots;
-use self::unrest::{Elections, Overload};
+use self::unrest::{Elections, Expiries, Overload, Restarts};
 use self::versions::Versions;
 use crate::config::ShardConfig;
 use crate::counters::Counters;
@@ -63,6 +63,10 @@ pub(crate) struct Replica {
     pub(crate) reports: Reports,
     pub(crate) elections: Elections,
     pub(crate) overload: Overload,
+    pub(crate) restarts: Restarts,
+    pub(crate) expiries: Expiries,
+    /// When a waiter was last refused because a queue was full, and the key.
+    pub(crate) full_queue: Option<(Time, Key)>,
     pub(crate) leaderships: Leaderships,
     pub(crate) snapshots: Snapshots,
     pub(crate) space: Space,
@@ -139,6 +143,9 @@ impl Replica {
             reports: Reports::default(),
             elections: Elections::default(),
             overload: Overload::default(),
+            restarts: Restarts::default(),
+            expiries: Expiries::default(),
+            full_queue: None,
             leaderships: Leaderships::default(),
             snapshots: Snapshots::default(),
             space: Space::default(),

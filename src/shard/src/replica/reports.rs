@@ -147,6 +147,7 @@ impl Replica {
         if self.reports.received.get(&from).is_none_or(|last| !last.report.says_the_same(&report)) {
             self.reports.changed_at = now;
         }
+        self.restarts.on_report(now, from, report.sent.boot);
         self.reports.received.insert(from, Received { at: now, round_trip, report });
         self.agree_on_date(now);
     }

@@ -112,7 +112,7 @@ fn a_dead_voter_is_removed_or_replaced_whatever_the_others_report() {
         c.isolate(dead);
         c.cut.extend([(other, 3), (3, other)]);
         c.report_for(5);
-        let reasons = [Reason::DiskSlow, Reason::FilesMissing, Reason::Restarting, Reason::WouldRefuse];
+        let reasons = [Reason::DiskSlow, Reason::Files, Reason::Restarting, Reason::WouldRefuse];
         let problems =
             reasons.map(|it| Problem::new(it, Severity::Degraded, Subject::Node(NodeId(id(other))), ""));
         c.nodes[leader].shard.report_health(c.now, problems.into(), &[]);

@@ -154,3 +154,40 @@ fn an_idle_cluster_is_down_if_a_majority_reports_stalled_disks() {
         assert_eq!(c.nodes[leader].shard.health().cluster.map(|it| it.reason), reason);
     }
 }
+
+#[test]
+fn a_crash_loop_is_listed_even_if_only_a_follower_has_seen_it() {
+    let mut c = Cluster::founded_with(founded);
+    let leader = c.leader().expect("a leader");
+    let [witness, looping] = [1, 2].map(|n| (leader + n) % 3);
+    c.pass(3 * SECOND);
+    assert_eq!(c.problems(), []);
+    for restarts in 1..=4 {
+        let mut report = c.nodes[looping].shard.report_health(c.now, Vec::new(), &[]);
+        report.sent.boot += restarts;
+        c.turn(witness, Some(Input::Health { from: id(looping), report: report.into() }));
+    }
+    assert_eq!(c.problems(), [(Severity::Degraded, Reason::Restarting, Subject::Node(id(looping)))]);
+    let removal = c.ask(leader, operate(change(None, Some(id(witness).0))));
+    assert!(matches!(removal, Reply::Refused(_)), "{removal:?}");
+    c.pass(11 * SECOND);
+    assert_eq!(c.problems(), []);
+}
+
+#[test]
+fn holders_that_keep_expiring_are_listed_and_idle_sessions_are_not() {
+    for holds in [false, true] {
+        let mut c = Cluster::founded_with(founded);
+        let leader = c.leader().expect("a leader");
+        for token in (1..=12).map(SessionToken) {
+            let open = Request::OpenSession { token, ttl_ms: 2_000, owner: None, incarnation: None };
+            let Reply::Opened { session, .. } = c.ask(leader, open) else { panic!("no session") };
+            if holds {
+                assert!(matches!(c.ask(leader, acquire(session, 1)), Reply::Granted { .. }));
+            }
+            c.pass(4 * SECOND);
+        }
+        let listed = holds.then_some((Severity::Warning, Reason::Expiries, Subject::Cluster));
+        assert_eq!(c.problems(), listed.as_slice());
+    }
+}

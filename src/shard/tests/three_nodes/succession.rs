@@ -280,7 +280,7 @@ fn a_connection_that_stands_by_speaks_for_no_session_until_it_attaches_again() {
 /// All tell each other whether they sign. A node for which `signs` gives nothing is of an earlier release.
 fn tell_settings(c: &mut Cluster, signs: impl Fn(usize) -> Option<bool>) {
     for (at, signs) in (0..3).filter_map(|at| Some((at, signs(at)?))) {
-        let profile = Profile { signs, is_fit: c.nodes[at].shard.unfit().is_none(), settings: Vec::new() };
+        let profile = Profile { signs, is_fit: c.nodes[at].shard.unfit().is_none(), ..Profile::default() };
         let fact = Fact::Settings { from: NodeId(at as u32 + 1), profile };
         (0..3).for_each(|to| c.turn(to, Some(Input::Fact(fact.clone()))));
     }

@@ -60,7 +60,7 @@ async fn warn_of_differences(client: &Client) -> Result<(), Failure> {
             )),
         }
     }
-    shards::differing_access(&all).iter().for_each(|warning| remark(warning));
+    shards::differing_access(&all).iter().for_each(|it| remark(&format!("warning: {it}")));
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! The list of problems that `palisade status` shows. The command is one more observer: it knows whom it cannot reach, and
 //! it carries the reports of nodes that cannot send them to the leader.
 
-use palisade_client::{HostStatus, Problem, Reason, Severity, ShardId, Subject};
+use palisade_client::{Client, HostStatus, Problem, Reason, Severity, ShardId, Subject};
 use palisade_server::status::expiry_warning;
 use palisade_tls::EXPIRY_WARNING;
 use palisade_types::problem::across_shards;
@@ -9,6 +9,8 @@ use palisade_types::time::Span;
 
 use crate::commands::each_shard::named;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
+use crate::connect::shards::{self, Access};
+use crate::exit::Failure;
 
 /// Adds what this command has seen to the overview. `outage` says why this command could not take a lock.
 pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
@@ -51,6 +53,35 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
         overview.problems.push(Problem::new(Reason::NoQuorum, Severity::Down, Subject::Cluster, why));
     }
     overview.sort_problems();
+}
+
+/// Adds the differences between the serving shards. A node compares only the shards that it hosts, and older nodes do not
+/// compare them at all.
+pub(super) async fn compare_shards(
+    client: &Client,
+    serving: Vec<ShardId>,
+    surveys: &mut [Survey],
+) -> Result<(), Failure> {
+    let read = |shard| {
+        let client = client.shard(shard);
+        async move { (shard, tokio::join!(Access::read(&client), client.limits())) }
+    };
+    let (mut policies, mut limits) = (Vec::new(), Vec::new());
+    for (shard, (access, report)) in shards::each(serving.into_iter().map(read)).await? {
+        policies.extend(access.ok().map(|access| (shard, access)));
+        limits.extend(report.ok().map(|report| (shard, report.value)));
+    }
+    let mut found = shards::differing_limits(&limits);
+    found.extend(shards::differing_access(&policies));
+    let readable = policies.iter().filter(|(_, it)| !it.is_hidden()).count().min(limits.len());
+    // What this command has just read is newer than the nodes' reports.
+    let has_read_all = readable == client.shards().await? as usize;
+    for overview in surveys.iter_mut().filter_map(|survey| survey.overview.as_mut()) {
+        let is_replaced = |it: &Problem| has_read_all || found.iter().any(|own| own.text == it.text);
+        overview.problems.retain(|it| it.reason != Reason::ShardsDiffer || !is_replaced(it));
+        overview.problems.extend(found.iter().cloned());
+    }
+    Ok(())
 }
 
 /// A node of an older release lists its expiring certificates only in the status of its host.

@@ -11,12 +11,8 @@ use crate::connect::endpoint_status::Survey;
 use crate::exit::{self, Failure};
 use crate::output::{self, row::rows};
 
-/// One process runs all shards of a node, so each shard must be able to do without it.
 pub(super) fn advice(shards: u32, surveys: &[Survey], node: NodeId) -> RestartAdvice {
-    let overviews = || surveys.iter().filter_map(|survey| survey.overview.as_ref());
-    let unseen = (overviews().count() < shards as usize).then(no_overview);
-    let said = overviews().filter(|it| it.member(node).is_some()).map(|it| it.restart_advice(node));
-    said.chain(unseen).max().unwrap_or_else(|| RestartAdvice::Unknown("it is not a known member".into()))
+    RestartAdvice::for_process(node, (0..shards as usize).map(|at| surveys.get(at)?.overview.as_ref()))
 }
 
 fn no_overview() -> RestartAdvice {

@@ -16,8 +16,8 @@ use palisade_types::reply::Difference;
 use palisade_types::{ConnId, NodeId, Time};
 
 use self::dates::Dates;
-pub use self::settings::Profile;
 use self::settings::Profiles;
+pub use self::settings::{Acceptance, Profile};
 use self::starvation::Starvation;
 use self::stranded::Stranded;
 use crate::replica::Replica;
@@ -169,6 +169,10 @@ impl Fitness {
     /// A member may come back with other settings, or with an earlier build.
     pub(crate) fn on_lost(&mut self, node: NodeId) {
         self.profiles.forget(node);
+    }
+
+    pub(crate) fn acceptances(&self) -> impl Iterator<Item = (NodeId, &Acceptance)> {
+        self.profiles.acceptances()
     }
 
     pub(crate) fn differences(&self, own: NodeId) -> Vec<Difference> {

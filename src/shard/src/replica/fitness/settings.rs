@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_types::reply::Difference;
-use palisade_types::{Name, NodeId, Time};
+use palisade_types::{Name, NodeId, Time, layout};
 
 /// How long the word of a member counts. Members repeat it every second.
 const FRESH: Duration = Duration::from_secs(5);
@@ -24,6 +24,21 @@ pub struct Profile {
     pub is_fit: bool,
     /// Keys of `palisade.toml`, each with a value or a fingerprint that is no secret.
     pub settings: Vec<(Name, Name)>,
+    /// Absent before protocol version 12.
+    pub accepts: Option<Acceptance>,
+}
+
+/// Which clients a member would accept as the leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acceptance {
+    pub clients_max: u64,
+    /// A fingerprint of each accepted token, CA and kind of anonymous connection, in ascending order. The list can be long,
+    /// so a member sends it only while the members' settings differ.
+    pub credentials: Option<Vec<u64>>,
+}
+
+layout! {
+    struct Acceptance { clients_max, credentials }
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +62,10 @@ impl Profiles {
     pub(super) fn lacks_key(&self, own: NodeId, is_voter: impl Fn(NodeId) -> bool) -> bool {
         self.0.get(&own).is_some_and(|(_, profile)| !profile.signs)
             && self.0.iter().any(|(node, (_, other))| other.signs && other.is_fit && is_voter(*node))
+    }
+
+    pub(super) fn acceptances(&self) -> impl Iterator<Item = (NodeId, &Acceptance)> {
+        self.0.iter().filter_map(|(node, (_, profile))| Some((*node, profile.accepts.as_ref()?)))
     }
 
     pub(super) fn differences(&self, own: NodeId) -> Vec<Difference> {

@@ -371,5 +371,6 @@ fn a_reason_of_a_later_release_is_read_as_degraded_and_passed_on_unchanged() {
         palisade_wire::reduce_problems(version, &mut sent);
         assert_eq!(bytes_of(&sent[0]), [&[number], &bytes[1..]].concat());
     }
-    assert_eq!(Reason::take(&mut Reader::new(&bytes), "reason"), Ok(Reason::Degraded));
+    let trouble = palisade_types::health::Trouble::take(&mut Reader::new(&[200, 0, 0]), "trouble");
+    assert_eq!(trouble.map(|it| it.reason), Ok(Reason::Degraded));
 }

@@ -1,7 +1,6 @@
 //! The layouts of the records inside requests and replies, as `net/PROTOCOL.md` specifies them. Where a later protocol
 //! version added fields, the row has the first form, and `palisade-wire` appends the rest.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::access::Document;
@@ -26,7 +25,7 @@ use crate::cluster::health::{Health, Reason, Trouble};
 use crate::cluster::members::Charter;
 use crate::cluster::operator::{ActRef, OperatorAct, OperatorRow};
 use crate::cluster::overview::{Load, MemberState, Overview};
-use crate::cluster::problem::{Problem, Severity, Subject};
+use crate::cluster::problem::{Problem, Severity, Subject, hint_in};
 use crate::cluster::service::OutOfService;
 use crate::cluster::version::ClusterVersion;
 use crate::layout;
@@ -117,7 +116,11 @@ layout! {
     }
 
     struct Health { node, cluster, warning, problems as Implied(Vec::new()) }
-    struct Trouble { reason, text }
+    struct Trouble { reason | unknown_reason as REASON, text }
+    struct Problem {
+        reason | unknown_reason as REASON, severity, subject, seen_by, for_ms, awaited, text,
+        hint as Implied(hint_in(&text)),
+    }
 }
 
 layout! {
@@ -132,6 +135,16 @@ const CLASS_OR_ZERO: Custom<Option<Class>> = Custom(
     |r| match r.rest() {
         [0, ..] => r.u8().map(|_| None),
         _ => Class::take(r, "class").map(Some),
+    },
+);
+
+/// A reason that a later release has added is read as `degraded`, and keeps its number.
+const REASON: Custom<(Reason, Option<u8>)> = Custom(
+    |w, (reason, unknown)| w.u8(unknown.unwrap_or(*reason as u8)),
+    |r| {
+        let number = r.u8()?;
+        let known = Reason::ALL.iter().find(|it| **it as u8 == number);
+        Ok(known.map_or((Reason::Degraded, Some(number)), |reason| (*reason, None)))
     },
 );
 
@@ -167,7 +180,6 @@ numbered! {
     PoolSize: u16, "size of a pool", Self::get, Self::new;
     HistoryStop: u8, "history stop", |it| it as u8, Self::numbered;
     LockState: u8, "state of locks", |it| it as u8, |n| Self::ALL.iter().copied().find(|it| *it as u8 == n);
-    Reason: u8, "reason", |it| it as u8, |n| Some(Self::of_number(n));
     Severity: u8, "severity", |it| it as u8, |n| Self::ALL.iter().copied().find(|it| *it as u8 == n);
 }
 
@@ -197,24 +209,6 @@ impl Field<'_> for JobResult {
 
     fn take(r: &mut Reader<'_>, what: &'static str) -> Result<JobResult, DecodeError> {
         Ok(JobResult::new(Field::take(r, what)?, Field::take(r, what)?, r.u32()?))
-    }
-}
-
-impl Field<'_> for Problem {
-    fn put(&self, w: &mut Writer<'_>) {
-        (self.reason_number(), self.severity).put(w);
-        (self.subject, self.seen_by).put(w);
-        w.u64(self.for_ms);
-        self.awaited.put(w);
-        self.text.put(w);
-    }
-
-    fn take(r: &mut Reader<'_>, what: &'static str) -> Result<Problem, DecodeError> {
-        let (number, severity, subject) = (r.u8()?, Field::take(r, what)?, Field::take(r, what)?);
-        let (seen_by, for_ms, awaited) = (r.opt_node()?, r.u64()?, Field::take(r, "awaited")?);
-        let problem = Problem::new(Reason::of_number(number), severity, subject, String::take(r, "text")?);
-        let unknown_reason = (problem.reason as u8 != number).then_some(number);
-        Ok(Problem { seen_by, for_ms, awaited, unknown_reason, ..problem })
     }
 }
 

@@ -94,6 +94,8 @@ pub struct Trouble {
     pub reason: Reason,
     /// A human-readable description of the cause and the next step.
     pub text: String,
+    /// The number of a reason that this build does not know.
+    pub(crate) unknown_reason: Option<u8>,
 }
 
 impl Trouble {
@@ -180,11 +182,6 @@ reasons! {
 }
 
 impl Reason {
-    /// The reason with this number in the protocol. Reasons that later releases add are read as [`Reason::Degraded`].
-    pub fn of_number(number: u8) -> Reason {
-        Self::ALL.iter().copied().find(|it| *it as u8 == number).unwrap_or(Reason::Degraded)
-    }
-
     /// Whether only a node's peers can see this problem of the node. The leader may not be among those peers.
     pub fn is_seen_by_peers(self) -> bool {
         matches!(self, Reason::Restarting | Reason::Duplicate)
@@ -197,6 +194,6 @@ impl Reason {
 
     /// Creates a [`Trouble`] with this reason and text.
     pub fn because(self, text: impl Into<String>) -> Trouble {
-        Trouble { reason: self, text: text.into() }
+        Trouble { reason: self, text: text.into(), unknown_reason: None }
     }
 }

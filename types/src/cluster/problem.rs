@@ -37,6 +37,10 @@ pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
     text.split_once(HINT).map_or((text, None), |(cause, hint)| (cause, Some(hint)))
 }
 
+pub(crate) fn hint_in(text: &impl AsRef<str>) -> Option<String> {
+    split_hint(text.as_ref()).1.map(String::from)
+}
+
 pub(super) fn join_hint(cause: &str, hint: Option<&str>) -> String {
     hint.map_or_else(|| cause.into(), |hint| [cause, HINT, hint].concat())
 }
@@ -109,7 +113,7 @@ impl Problem {
             seen_by: None,
             for_ms: 0,
             awaited: Vec::new(),
-            hint: split_hint(&text).1.map(String::from),
+            hint: hint_in(&text),
             text,
             unknown_reason: None,
         }
@@ -127,13 +131,9 @@ impl Problem {
         (self.reason, self.unknown_reason) = (reason, None);
     }
 
-    pub(crate) fn reason_number(&self) -> u8 {
-        self.unknown_reason.unwrap_or(self.reason as u8)
-    }
-
     /// What makes two sightings the same problem, although the figures in their texts change.
     pub fn key(&self) -> (Subject, u8, Severity) {
-        (self.subject, self.reason_number(), self.severity)
+        (self.subject, self.unknown_reason.unwrap_or(self.reason as u8), self.severity)
     }
 
     /// Whether the problem concerns the node that sees it, or one of that node's links.

@@ -89,8 +89,16 @@ struct Search {
     open: BinaryHeap<(u8, usize, usize)>,
 }
 
-/// Returns the number of different states of the nodes, or a broken rule with the events that lead to it.
-pub(super) fn explore(bounds: Bounds, mutants: Mutants) -> Result<usize, String> {
+#[derive(Debug)]
+pub(super) struct Coverage {
+    /// The number of different states of the nodes.
+    pub(super) states: usize,
+    /// In some order of events, a node has overwritten a durable block.
+    pub(super) has_overwritten: bool,
+}
+
+/// Returns what the search has covered, or a broken rule with the events that lead to it.
+pub(super) fn explore(bounds: Bounds, mutants: Mutants) -> Result<Coverage, String> {
     let mut search = Search::default();
     let first = search.first_state(bounds, mutants);
     search.add(first);
@@ -106,7 +114,7 @@ pub(super) fn explore(bounds: Bounds, mutants: Mutants) -> Result<usize, String>
             }
         }
     }
-    Ok(search.widest.len())
+    Ok(Coverage { states: search.widest.len(), has_overwritten: search.steps.has_overwritten })
 }
 
 /// Lets an event happen to node 1, and then everything that follows if nothing fails, while node 1 is a voter.

@@ -220,6 +220,11 @@ impl Host {
         }
     }
 
+    /// Whether the disk has another block at an index that was already on the disk of `before`.
+    pub(super) fn has_overwritten(&self, before: &Host) -> bool {
+        self.disk.blocks.iter().zip(&before.disk.blocks).any(|(new, old)| new.edge() != old.edge())
+    }
+
     pub(super) fn asks(&self, tag: u64) -> bool {
         self.raft.repair.as_ref().is_some_and(|repair| repair.query.tag == tag)
     }

@@ -6,7 +6,7 @@ mod steps;
 
 use palisade_types::{Mutant, Mutants};
 
-use self::explore::{Bounds, explore};
+use self::explore::{Bounds, Coverage, explore};
 use self::host::Change;
 
 const NOTHING: Bounds = Bounds {
@@ -23,11 +23,11 @@ const LOST_TAIL: Bounds = Bounds { blocks: 1, lost_tails: 1, ..NOTHING };
 const LOST_LOG: Bounds = Bounds { blocks: 1, lost_logs: 1, ..NOTHING };
 const LEADER_LEAVES: Bounds = Bounds { leader_leaves: true, ..LOST_TAIL };
 
-fn is_safe(bounds: Bounds) {
-    match explore(bounds, Mutants::NONE) {
-        Ok(states) => std::println!("{states} states within {bounds:?}"),
-        Err(story) => panic!("within {bounds:?}:\n{story}"),
-    }
+fn is_safe(bounds: Bounds) -> Coverage {
+    let coverage =
+        explore(bounds, Mutants::NONE).unwrap_or_else(|story| panic!("within {bounds:?}:\n{story}"));
+    std::println!("{} states within {bounds:?}", coverage.states);
+    coverage
 }
 
 #[test]
@@ -38,6 +38,12 @@ fn no_order_of_events_loses_a_commit() {
     is_safe(Bounds { blocks: 0, change: Some(Change::Promote(3)), ..LOST_TAIL });
     is_safe(Bounds { blocks: 0, elections: 1, ..LOST_TAIL });
     is_safe(Bounds { crashes: 1, ..LEADER_LEAVES });
+}
+
+#[test]
+fn an_election_overwrites_a_proposed_block_only_if_the_block_is_not_committed() {
+    let coverage = is_safe(Bounds { blocks: 1, elections: 1, ..NOTHING });
+    assert!(coverage.has_overwritten, "these bounds must lead to a conflict between two logs");
 }
 
 #[test]

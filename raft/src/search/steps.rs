@@ -57,6 +57,8 @@ pub(super) struct Steps {
     /// Each with the position of the node that it happens to.
     pub(super) events: Vec<(usize, Event)>,
     event_ids: HashMap<(usize, String), EventId>,
+    /// Some step has overwritten a durable block.
+    pub(super) has_overwritten: bool,
 }
 
 impl Steps {
@@ -85,6 +87,7 @@ impl Steps {
         let mut host = self.host(id).clone();
         let (from, sent) = (host.raft.config.id, host.handle(&self.events[event].1));
         let next = if sent.is_some() { self.host_id(host) } else { id };
+        self.has_overwritten |= self.host(next).has_overwritten(self.host(id));
         let arrival =
             |(to, message): (NodeId, _)| self.event_id(to.0 as usize - 1, Event::Receive(from, message));
         let step = Rc::new(Step { next, sent: sent.into_iter().flatten().map(arrival).collect() });

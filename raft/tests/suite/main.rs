@@ -4,10 +4,12 @@
 mod announcements;
 mod cluster;
 mod contradictions;
+mod doubts;
 mod elections;
 mod faults;
 mod judge;
 mod leases;
+mod leaving;
 mod members;
 mod paper;
 mod promises;

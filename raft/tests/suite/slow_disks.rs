@@ -228,3 +228,17 @@ fn a_commit_gets_the_whole_timeout_however_long_the_cluster_was_quiet() {
         assert_eq!((status.term, status.commit), (term, block.last()), "seed {seed}");
     }
 }
+
+#[test]
+fn a_missed_block_gets_the_whole_timeout_however_long_the_cluster_was_quiet() {
+    for quiet in [0, 1_500, 10_000] {
+        let mut timed = Timed::led_by(1, 3, 1, |_| ());
+        timed.run(ms(quiet));
+        timed.cut.extend([(1, 2), (1, 3), (2, 1), (3, 1)]);
+        timed.cluster.propose(1, "lost").expect("it leads");
+        timed.run(ms(5));
+        timed.cut.retain(|(from, _)| *from != 1);
+        timed.run(ms(1_500));
+        assert!(timed.all_follow(1), "after {quiet} ms");
+    }
+}

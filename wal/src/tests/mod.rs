@@ -19,6 +19,7 @@ mod slots;
 mod snapshots;
 mod space;
 mod table;
+mod window;
 
 use alloc::collections::VecDeque;
 use alloc::vec;

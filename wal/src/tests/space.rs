@@ -160,6 +160,51 @@ fn a_snapshot_does_not_wait_for_blocks_that_have_no_room_but_does_wait_for_a_tru
 }
 
 #[test]
+fn on_a_full_disk_a_snapshot_waits_for_every_change_except_a_block_that_has_no_room() {
+    // The segment has room for four blocks. So the change is being written, is the first to wait, or waits in line.
+    for before in [3, 4, 5] {
+        for change in ["block", "term", "truncation", "installation"] {
+            let mut run = Run::fresh();
+            run.disk.set_quota(Some(0));
+            for _ in 0..before {
+                run.append(1, 10);
+                run.settle();
+            }
+            // The log tries to make a segment only a second later.
+            run.disk.set_quota(None);
+            match change {
+                "block" => {
+                    run.log.push(super::block(&run.log, 1, 1, 10));
+                    run.wal.append(9, None, None, run.log[before..].to_vec(), run.log[0].last());
+                }
+                "term" => run.append(2, 10),
+                "truncation" => {
+                    run.log.pop();
+                    let keep = run.log[before - 2].last();
+                    run.wal.append(9, None, Some(keep), alloc::vec![], keep);
+                }
+                _ => {
+                    run.log.push(super::block(&run.log, 1, 1, 10));
+                    let id = run.snapshot();
+                    run.wal.install(9, id);
+                    run.log.push(super::block(&run.log, 1, 1, 10));
+                }
+            }
+            run.begin();
+            let slow_writes = core::mem::take(&mut run.open_ops);
+            let id = run.hand_snapshot(run.log.last().unwrap().edge(), 1);
+            run.settle();
+            assert!(run.wal.is_out_of_space());
+            let overtakes = change == "block" && before >= 4;
+            assert_eq!(run.wal.snapshot() == Some(id), overtakes, "{change} after {before} blocks");
+            run.open_ops = slow_writes;
+            run.pass(1000);
+            assert_eq!(run.recovered().snapshot, Some(id), "{change} after {before} blocks");
+        }
+    }
+}
+
+#[test]
 fn a_log_names_all_files_that_hold_it() {
     let mut run = Run::fresh();
     for _ in 0..12 {

@@ -30,10 +30,14 @@ mod cleanup;
 mod continuity;
 #[path = "three_nodes/deferral.rs"]
 mod deferral;
+#[path = "three_nodes/full.rs"]
+mod full;
 #[path = "three_nodes/health.rs"]
 mod health;
 #[path = "three_nodes/holds.rs"]
 mod holds;
+#[path = "three_nodes/hurry.rs"]
+mod hurry;
 #[path = "three_nodes/members.rs"]
 mod members;
 #[path = "three_nodes/offers.rs"]

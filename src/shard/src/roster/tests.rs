@@ -427,6 +427,15 @@ fn two_nodes_admit_each_other_after_any_number_of_starts() {
 }
 
 #[test]
+fn a_node_that_only_cannot_prove_its_start_is_not_called_an_old_copy() {
+    let mut all = formed();
+    let mut hello = after_crash_loop(&all[1], 100).hello(NodeId(1));
+    hello.known.clear();
+    let refusal = all[0].meet(&hello, false, Holding::default()).unwrap_err();
+    assert_eq!(refusal.0, RefusedReason::Stranger);
+}
+
+#[test]
 fn a_crash_loop_does_not_prevent_the_formation() {
     for is_formed in [false, true] {
         let (mut one, mut two) = (first(1), first(2));

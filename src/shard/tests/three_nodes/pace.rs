@@ -39,3 +39,22 @@ fn beside_other_callers_only_a_release_with_a_waiter_skips_the_gap() {
         assert_eq!(is_immediate(&mut c, leader, Request::Release { session, ticket: Ticket(1) }), has_waiter);
     }
 }
+
+#[test]
+fn a_session_that_was_in_eight_blocks_in_a_row_no_longer_waits_for_other_callers() {
+    let mut c = Cluster::new(|config| config.light_commands = 1_000);
+    let (session, leader) = (c.open(), c.leader().expect("a leader"));
+    let other = |c: &mut Cluster| {
+        let token = SessionToken(c.next_id.into());
+        c.send(leader, Request::OpenSession { token, ttl_ms: 0, owner: None, incarnation: None });
+    };
+    (0..7).for_each(|_| other(&mut c));
+    c.settle();
+    c.pass(Duration::from_millis(5));
+    for ticket in 1..=8 {
+        assert!(!is_immediate(&mut c, leader, acquire(session, ticket)), "{ticket}");
+        (0..6).for_each(|_| other(&mut c));
+        c.settle();
+    }
+    assert!(is_immediate(&mut c, leader, acquire(session, 9)));
+}

@@ -17,7 +17,7 @@ use super::*;
 const TABLE: &str = include_str!("../../../../docs/internals/access.md");
 
 /// Each request that the table names, with its verbs and what they are needed for.
-fn rows() -> Vec<(&'static str, Vec<Verb>, &'static str)> {
+pub(super) fn rows() -> Vec<(&'static str, Vec<Verb>, &'static str)> {
     let words = |cell: &'static str| cell.split('`').skip(1).step_by(2);
     let mut rows = Vec::new();
     for line in TABLE.lines().filter(|line| line.starts_with("| `")) {
@@ -29,7 +29,7 @@ fn rows() -> Vec<(&'static str, Vec<Verb>, &'static str)> {
 }
 
 /// A request about the key "k", which the session holds under ticket 1.
-fn request(what: &str, session: SessionId) -> Request {
+pub(super) fn request(what: &str, session: SessionId) -> Request {
     let (key, ticket, holds, token) = (key(), Ticket(2), Ticket(1), SessionToken(1));
     let (value, wait) = (Value::from(&b"v"[..]), Wait::No);
     let operate = |act| Request::Operate { by: name("ann"), reason: name("a test"), act };

@@ -51,7 +51,7 @@ pub(crate) fn fill(c: &mut Cluster, session: SessionId) -> u64 {
 }
 
 /// The disks get to what was put off.
-fn catch_up(c: &mut Cluster) {
+pub(crate) fn catch_up(c: &mut Cluster) {
     for (at, op) in c.put_off.take().expect("it was put off") {
         let id = op.id();
         c.nodes[at].disk.begin(op);

@@ -447,8 +447,10 @@ mod tests {
     fn refusals_with_the_same_code_have_different_causes_that_the_manual_lists() {
         let manual = include_str!("../../../docs/reference/http.md");
         let limits = LimitKind::ALL.iter().map(|kind| kind.exceeded(1_u32));
-        // The HTTP API has no request that can be overtaken.
-        let kinds = BadRequestKind::ALL.iter().filter(|kind| **kind != BadRequestKind::Overtaken);
+        // The HTTP API has no request that can be overtaken, and none that changes members or leaders.
+        let kinds = BadRequestKind::ALL
+            .iter()
+            .filter(|kind| !matches!(kind, BadRequestKind::Overtaken | BadRequestKind::Disruptive));
         let others =
             [Refusal::DiskFull { node: palisade_types::NodeId(1) }, Refusal::NotLeader { leader: None }];
         let mut seen = BTreeSet::new();

@@ -64,10 +64,13 @@ fn an_obstacle_that_has_just_been_reported_makes_the_client_retry() {
 #[test]
 fn a_leader_with_a_hung_disk_stays_until_the_followers_can_elect_a_successor() {
     let (mut c, [leader, ..]) = with_followers_apart();
+    let session = c.open_for(60_000);
     c.nodes[leader].hung = Some(Vec::new());
-    for _ in 0..10 {
-        assert!(can_lock(&mut c) && c.leader() == Some(leader));
+    for ticket in 1..=10 {
+        let asked = c.send(leader, acquire(session, ticket));
+        c.send(leader, Request::Release { session, ticket: Ticket(ticket) });
         c.report_for(1);
+        assert!(matches!(c.take(leader, asked), Some(Reply::Granted { .. })));
     }
     assert!(is_disruptive(&c.ask(leader, transfer(term(&c, leader), None))));
     c.cut.clear();

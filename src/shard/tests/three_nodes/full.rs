@@ -172,7 +172,10 @@ fn every_kind_of_request_passes_only_if_it_frees_something_or_needs_no_log() {
             "CloseSession" | "Release" | "ReleaseOverheld" | "Cancel" | "Delete" => [Always; 2],
             "FinishRun" | "StopRun" | "SetAccess" | "SetLimits" => [Always; 2],
             "Operate force-release" | "Operate report-dead" | "Operate evict" => [Always; 2],
-            "Operate transfer" | "Operate add-member" | "Operate change-voters" => [Always; 2],
+            "Operate transfer"
+            | "OperateForced transfer"
+            | "Operate add-member"
+            | "Operate change-voters" => [Always; 2],
             "OpenSession" | "OpenSessionFor" => [Never, Rationed],
             "Once" | "OnceOnOffer" | "UpdateJob of an operator" | "UpdateJob of a host" => [Never; 2],
             "Downgrade" | "Proclaim" | "ExplainWait" | "ClaimResource" => [Never; 2],

@@ -69,6 +69,7 @@ pub struct Wal {
     /// What was accepted by [`Wal::append`].
     accepted: Accepted,
     queue: VecDeque<Queued>,
+    queued_bytes: u64,
     commit_hint: LogIndex,
     /// What of that a batch has put on record.
     recorded: LogIndex,
@@ -182,6 +183,7 @@ impl Wal {
                 term: tail.edge.term,
             },
             queue: VecDeque::new(),
+            queued_bytes: 0,
             // Of a log that is to be begun anew first of all, nothing is true of what is on the disk.
             commit_hint: if tail.restart.is_some() { LogIndex(0) } else { tail.committed },
             recorded: tail.committed,
@@ -225,6 +227,7 @@ impl Wal {
             (end.last, end.chain, end.term) = (block.last(), Some(block.chain()), block.term());
             // Small blocks fill the disk with padding, which counts half, as it does toward the next snapshot.
             let bytes = block.bytes().len();
+            self.queued_bytes += bytes as u64;
             self.snapshots.logged(bytes.max(batch_span(bytes) as usize / 2));
         }
         self.committed = self.committed.max(commit_hint);
@@ -326,6 +329,11 @@ impl Wal {
         seal.unwrap_or(Time::FAR).min(retry.unwrap_or(Time::FAR)).min(self.snapshots.deadline())
     }
 
+    /// The bytes of the blocks that wait in memory for their write to begin.
+    pub fn queued_bytes(&self) -> u64 {
+        self.queued_bytes
+    }
+
     /// Bytes of the log: what its batches take up, not what is allocated ahead.
     pub fn log_bytes(&self) -> u64 {
         let before: u64 = self.begins.iter().map(|b| b.used).sum();
@@ -401,6 +409,7 @@ impl Wal {
                     break;
                 }
                 flight.body_len += len;
+                self.queued_bytes -= block.bytes().len() as u64;
                 flight.blocks.extend(queued.blocks.pop_front());
             }
             if !queued.blocks.is_empty() {

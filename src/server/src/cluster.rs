@@ -11,6 +11,7 @@ mod messages;
 mod names;
 mod peers;
 mod probe;
+pub(crate) mod redial;
 pub(crate) mod rejoin;
 
 use std::collections::BTreeMap;

@@ -54,7 +54,7 @@ pub(crate) fn successor_problems(shard: &Shard, clients: usize, guard: &Guard, n
             ),
             _ => (
                 format!("clients that use {}", unknown()?),
-                "give all nodes the same tokens, CAs and TLS settings",
+                "finish the change of tokens, CAs or TLS settings on all nodes",
             ),
         };
         let cause = format!("if node {node} became the leader, it would refuse {whom}");

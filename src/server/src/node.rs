@@ -19,6 +19,7 @@ use palisade_types::{ConnId, NodeId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
 use crate::clients::Clients;
+use crate::cluster::redial::Redial;
 use crate::cluster::{Cluster, Verdict};
 use crate::disk::probe::DiskProbe;
 use crate::fitness::FitnessMonitor;
@@ -67,6 +68,7 @@ pub(crate) struct Context {
     pub(crate) signing_key: Option<SigningKey>,
     pub(crate) settings: Settings,
     pub(crate) disk_probe: DiskProbe,
+    pub(crate) redial: Redial,
 }
 
 /// A peer has turned the directory away for good.
@@ -535,6 +537,8 @@ impl Node {
         let is_current = report.problems.iter().all(|it| it.severity != Severity::NotReady);
         let current = self.group.shard().filter(|_| is_current);
         self.siblings.compare(now, self.group.id, current, &self.context.siblings);
+        let address = |&peer| Some((peer, self.sockets.get(self.cluster.peers.conn(peer)?)?.remote));
+        self.context.redial.follow(report.reaches.iter().filter_map(address));
         self.journal.note(now, report.problems, self.group.node(), self.group.dir());
         let Some(overview) = self.group.shard().and_then(Shard::overview) else { return };
         if overview.leader == Some(self.group.node()) {
@@ -560,6 +564,7 @@ impl Node {
         all.extend(self.clients.host_status(&self.sockets, &self.group).problems(node));
         all.extend(self.cluster.problems(now, &self.group));
         all.extend(self.context.disk_probe.problems(now, node, shard));
+        all.extend(self.context.redial.problems(node));
         all.extend(self.siblings.problems(now, node, &self.context.siblings));
         if let Some(shard) = shard.filter(|it| it.is_leading()) {
             all.extend(health::successor_problems(shard, self.clients.count(), self.sockets.guard(), now));

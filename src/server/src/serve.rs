@@ -27,6 +27,7 @@ use crate::check::{check_members, pass_trials, place, verdict_on_node};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::founders::SharedFounders;
+use crate::cluster::redial::Redial;
 use crate::cluster::rejoin::Rejoin;
 use crate::cluster::{Cluster, NodeWide};
 use crate::disk::probe::DiskProbe;
@@ -216,6 +217,8 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     start_scrub(&dir, config, &identity, &disk, view)?;
     let disk_probe = DiskProbe::start(&dir, siblings.len(), view.clone())
         .map_err(|error| ServeError::Host { what: "cannot start the thread that probes the disk", error })?;
+    let redial = Redial::start(view.clone())
+        .map_err(|error| ServeError::Host { what: "cannot start the thread that probes the links", error })?;
     let history = start_history(&dir, all, &disk, view)?;
     (shard.keeps_history, shard.searches_history) = (all.history.is_on(), true);
     let secure = secure(config, view)?;
@@ -260,6 +263,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         signing_key,
         settings,
         disk_probe,
+        redial,
     };
     Ok(Node::new(sockets, clients, cluster, group, context))
 }

@@ -164,8 +164,10 @@ impl ShardThreads {
         } else {
             tracing::error!(dir = %dir.display(), why, "{stopping}");
         }
+        // The peer's hint is meant for a node that has no other shard.
+        let cause = why.split_once("; hint: ").map_or(&*why, |(cause, _)| cause);
         let text = format!(
-            "stopped on this node: {why}; hint: if this node was meant to leave the shard, delete {}",
+            "stopped on this node: {cause}; hint: if this node was meant to leave the shard, delete {}",
             dir.display()
         );
         view.set_fate(Fate::Rejected(text));

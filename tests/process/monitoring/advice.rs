@@ -110,3 +110,14 @@ fn a_clone_of_the_leader_is_listed_and_the_leader_is_not_restarted() {
     until_printed(&cluster, "palisade status", &format!("keeps connecting as node {leader}"));
     until_advised(&cluster, leader, "the second process");
 }
+
+#[test]
+fn a_removal_that_one_shard_cannot_afford_changes_no_shard() {
+    let _one = one_cluster();
+    let cluster = Cluster::start_sharded(2);
+    until_advised(&cluster, 1, "may be restarted");
+    cluster.prints("rm node-3/1/shard-0001/wal-*");
+    until_advised(&cluster, 1, "cannot count on node 3");
+    cluster.ends("palisade member remove 1", 1, "shard 1: a majority needs");
+    assert_eq!(cluster.prints("palisade member list").matches("voter").count(), 6);
+}

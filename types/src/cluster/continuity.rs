@@ -22,6 +22,8 @@ pub enum Step {
     Change { come: Option<NodeId>, go: Option<NodeId> },
     /// Transfers leadership to a voter.
     Transfer(NodeId),
+    /// The same, away from a leader that fails its clients. Any successor that can commit is an improvement.
+    Rescue(NodeId),
 }
 
 /// Why a step could interrupt the service.
@@ -31,7 +33,7 @@ pub enum Obstacle {
     /// Too few of the remaining voters are able. `unable` is empty if there would be too few in any case.
     #[error("a majority needs {needed} able voters, and the cluster cannot count on {}", named(.unable.iter().copied()))]
     TooFew { needed: usize, unable: Vec<NodeId> },
-    #[error("node {0} cannot write to its log")]
+    #[error("node {0} is not able to lead")]
     CannotLead(NodeId),
     #[error("too few of the remaining voters reach each other")]
     Disconnected,
@@ -54,6 +56,8 @@ enum Ability {
     Unable,
     /// The member writes its log, but may be too slow for an election or may fail soon.
     Impaired,
+    /// The member lacks only disk space.
+    Full,
     Able,
 }
 
@@ -89,6 +93,7 @@ impl<'a> Member<'a> {
 fn ability_despite(problem: &Problem) -> Ability {
     match (problem.reason, problem.severity) {
         (reason, _) if reason.stops_writes() => Ability::Unable,
+        (Reason::DiskFull, Severity::Degraded) => Ability::Full,
         // An election takes several writes, so holders could lose their leases on a slow disk.
         (Reason::DiskSlow, _) | (_, Severity::Degraded | Severity::NotReady) => Ability::Impaired,
         _ => Ability::Able,
@@ -105,19 +110,24 @@ fn refuses_clients(problem: &Problem) -> bool {
 impl Step {
     /// Checks that the voters that remain after this step can commit, and serve the clients of the present leader.
     ///
-    /// A step that gives up an able voter needs a majority of able voters. Any other step may be what repairs the
-    /// cluster, so it also counts on impaired voters.
+    /// A step that gives up a working voter or an able leader needs a majority of able voters. Any other step may be what
+    /// repairs the cluster, so it also counts on impaired voters.
     ///
     /// # Errors
     /// Returns the first obstacle that is known. Whatever a member has not reported is not an obstacle.
     pub fn check(self, leader: NodeId, members: &[Member<'_>]) -> Result<Evidence, Obstacle> {
-        let is_able = |node| members.iter().any(|it| it.node == node && it.ability == Ability::Able);
-        let (come, gone, weakens) = match self {
-            Step::Stop(node) => (None, Some(node), true),
-            Step::Change { come, go } => (come, go, come.is_none() && go.is_some_and(is_able)),
-            Step::Transfer(_) => (None, None, false),
+        let ability =
+            |node| members.iter().find(|it| it.node == node).map_or(Ability::Unable, |it| it.ability);
+        let (come, gone, least) = match self {
+            Step::Stop(node) => (None, Some(node), Ability::Able),
+            // Of several full disks, one may have to go before a larger one can take its place.
+            Step::Change { come: None, go: Some(go) } if ability(go) > Ability::Unable => {
+                (None, Some(go), ability(go).max(Ability::Full))
+            }
+            Step::Change { come, go } => (come, go, Ability::Impaired),
+            Step::Transfer(_) if ability(leader) == Ability::Able => (None, None, Ability::Able),
+            Step::Transfer(_) | Step::Rescue(_) => (None, None, Ability::Impaired),
         };
-        let least = if weakens { Ability::Able } else { Ability::Impaired };
         let remaining =
             || members.iter().filter(|it| (it.votes || Some(it.node) == come) && Some(it.node) != gone);
         let needed = (remaining().count() + usize::from(matches!(self, Step::Stop(_)))) / 2 + 1;
@@ -127,9 +137,9 @@ impl Step {
         }
         let find = |node| counted.iter().copied().find(|it| it.node == node);
         let (next_leader, refusal) = match self {
-            Step::Transfer(to) => {
+            Step::Transfer(to) | Step::Rescue(to) => {
                 let successor = find(to).ok_or(Obstacle::CannotLead(to))?;
-                (Some(successor), successor.refusal)
+                (Some(successor), successor.refusal.filter(|_| self == Step::Transfer(to)))
             }
             // Any voter may win the election. A winner that is not ready transfers leadership automatically.
             _ if gone == Some(leader) => {
@@ -137,7 +147,7 @@ impl Step {
                     remaining().filter(|it| it.ability > Ability::Unable).filter_map(|it| it.refusal);
                 (None, refusals.find(|it| it.severity != Severity::NotReady))
             }
-            _ if weakens => (find(leader), None),
+            _ if least > Ability::Impaired => (find(leader), None),
             // The leader sees that these voters keep up, whatever is wrong with its links.
             _ => return Ok(Evidence::Complete),
         };
@@ -185,7 +195,8 @@ mod tests {
     use super::*;
 
     /// Node 1 leads. Each letter is a member: `v` a voter, `l` a learner, `o` a voter that sends no reports, `x` a silent
-    /// voter, `h` a hung disk, `f` a failed disk, `s` a slow disk, `t` a missing token, and `c` an expired certificate.
+    /// voter, `h` a hung disk, `f` a failed disk, `s` a slow disk, `d` a full disk, `t` a missing token, and
+    /// `c` an expired certificate.
     fn verdict(letters: &str, cuts: &[(u32, u32)], step: Step) -> char {
         let nodes = || (1..).map(NodeId).zip(letters.chars());
         let problem = |(node, letter)| {
@@ -193,6 +204,7 @@ mod tests {
                 'h' => (Reason::DiskStalled, Severity::Degraded),
                 'f' => (Reason::DiskFailed, Severity::Degraded),
                 's' => (Reason::DiskSlow, Severity::Warning),
+                'd' => (Reason::DiskFull, Severity::Degraded),
                 't' => (Reason::WouldRefuse, Severity::Warning),
                 'c' => (Reason::Certificate, Severity::NotReady),
                 _ => return None,
@@ -223,16 +235,19 @@ mod tests {
             ("vvxl", &[], "nny nny yyy yn"),
             ("vvhl", &[], "nny nny yyy yn"),
             ("vvfl", &[], "nny nny yyy yn"),
-            ("vvsl", &[], "nny nny yyy yy"),
-            ("sssl", &[], "nnn yyy yyy yy"),
-            ("vsxl", &[(2, 1)], "nnn nny yyy dn"),
+            ("vvsl", &[], "nny nny yyy yn"),
+            ("sssl", &[], "nnn nnn yyy yy"),
+            ("vssl", &[], "nnn nnn yyy nn"),
+            ("vddl", &[], "nnn nyy yyy nn"),
+            ("vsxl", &[(2, 1)], "nnn nny yyy nn"),
             ("vvvl", &[(2, 3)], "dyy dyy yyy yy"),
             ("vvvl", &[(2, 3), (4, 2), (4, 3)], "dyy dyy dyy yy"),
             ("vvvl", &[(3, 1)], "ydy ydy yyy yy"),
             ("hvvl", &[], "ynn ynn yyy yy"),
             ("hvvl", &[(2, 3)], "dnn dnn yyy dd"),
             ("vvtl", &[], "ryy ryy ryy yr"),
-            ("vvcl", &[], "nny nny yyy yr"),
+            ("vvcl", &[], "nny nny yyy yn"),
+            ("svcl", &[], "nnn nnn yyy yr"),
             ("vool", &[], "?yy ?yy yyy yy"),
             ("vvvxl", &[], "nnny yyyy yyyy yyn"),
             ("vvvvvl", &[(2, 3), (2, 4), (2, 5)], "yyyyy yyyyy yyyyy dyyy"),
@@ -249,5 +264,12 @@ mod tests {
             ];
             assert_eq!(verdicts.join(" "), expected, "{members} {cuts:?}");
         }
+    }
+
+    #[test]
+    fn a_rescue_needs_only_a_successor_that_can_be_elected() {
+        let verdicts =
+            ["vss", "vtt", "vdx", "vhv", "hvv"].map(|it| verdict(it, &[(2, 3)], Step::Rescue(NodeId(2))));
+        assert_eq!(verdicts, ['y', 'y', 'y', 'n', 'd']);
     }
 }

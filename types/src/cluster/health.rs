@@ -179,6 +179,7 @@ reasons! {
     ShardsDiffer = 34, "shards_differ", "the access policy or the limits differ between shards";
     Expiries = 35, "expiries", "sessions expire unusually often";
     Duplicate = 36, "duplicate", "a second process uses the identity of a member";
+    NewConnections = 37, "new_connections", "a link between two nodes works, but new connections fail";
 }
 
 impl Reason {

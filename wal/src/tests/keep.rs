@@ -250,9 +250,10 @@ pub(crate) fn history(seed: u64, starts: u64, mutants: Mutants) -> Result<Vec<us
                 }
             }
         }
-        let files = node.run.disk.files();
-        if let Some(lost) = node.run.wal.needed_files().iter().find(|file| !files.contains(file)) {
-            return Err(std::format!("{lost} is needed, but does not exist"));
+        for (file, len) in node.run.wal.needed_files() {
+            if !node.run.disk.read(&file).is_ok_and(|bytes| bytes.len() as u64 >= len) {
+                return Err(std::format!("{file} is needed with {len} bytes"));
+            }
         }
         node = node.crash(&mut rng)?;
         let recovered = recover(&node.run.disk, mutants).map_err(|e| std::format!("{e}"))?;

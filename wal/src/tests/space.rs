@@ -211,7 +211,7 @@ fn a_log_names_all_files_that_hold_it() {
         run.append(1, 10);
         run.settle();
     }
-    let needed = run.wal.needed_files();
+    let needed: alloc::vec::Vec<_> = run.wal.needed_files().into_iter().map(|it| it.0).collect();
     run.disk.files().iter().filter(|file| !needed.contains(file)).for_each(|file| run.disk.remove(file));
     assert_eq!(run.recovered().blocks, run.log);
 }

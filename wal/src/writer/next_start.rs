@@ -9,17 +9,17 @@ use crate::hard::hard_state_file;
 use crate::segment::segment_file;
 
 impl Wal {
-    /// The files from which a start recovers this log. Each of them exists, unless somebody else has removed it.
-    pub fn needed_files(&self) -> Vec<String> {
-        let shard = self.config.shard;
-        let kept = self.snapshots.floor()..self.active.number + u64::from(self.is_open());
-        let segments = self.begins.iter().map(|it| it.segment).filter(|number| kept.contains(number));
-        let snapshot = self.snapshot().map(|id| snapshot_file(shard, id.last));
-        segments
-            .map(|number| segment_file(shard, number))
-            .chain(snapshot)
-            .chain([hard_state_file(shard)])
-            .collect()
+    /// The files that this log and its recovery need, each with its least length. All of them exist, unless somebody else
+    /// has removed them.
+    pub fn needed_files(&self) -> Vec<(String, u64)> {
+        let (shard, kept) = (self.config.shard, self.snapshots.floor()..self.active.number);
+        let closed =
+            self.begins.iter().filter(|it| kept.contains(&it.segment)).map(|it| (it.segment, it.used));
+        let open = self.is_open().then_some(self.active).into_iter().chain(self.spare);
+        let segments = closed.chain(open.map(|it| (it.number, it.size)));
+        let snapshot = self.snapshot().map(|id| (snapshot_file(shard, id.last), id.bytes));
+        let others = snapshot.into_iter().chain([(hard_state_file(shard), 1)]);
+        segments.map(|(number, len)| (segment_file(shard, number), len)).chain(others).collect()
     }
 
     /// The size of the segment that a start creates, and how many bytes the start can free for it.

@@ -5,6 +5,7 @@ mod arrival;
 mod change;
 mod history;
 mod learner;
+mod precheck;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

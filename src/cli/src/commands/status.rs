@@ -8,7 +8,7 @@ mod table;
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, HealthStatus, ShardId, Trouble};
+use palisade_client::{CallError, Client, HealthStatus, Overview, ShardId, Trouble};
 use palisade_types::SHARDS_MAX;
 use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::time::Span;
@@ -99,6 +99,14 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     let silent = surveys.iter().rfind(|survey| survey.is_silent());
     let step = silent.map_or("", |survey| outage::next_step(global, survey));
     Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}", troubles.join("\n"))))
+}
+
+/// The overviews that `status` would show of these shards, for a command that needs most of its timeout for other work.
+pub(super) async fn overviews(global: &Global, shards: Vec<ShardId>) -> Vec<(ShardId, Overview)> {
+    let surveyor = Surveyor::new(&global.endpoints, STATUS_TIME.min(global.timeout / 4));
+    let mut surveys = surveyor.ask_each(shards).await.unwrap_or_default();
+    surveys.iter_mut().for_each(|survey| problems::add_own_view(survey, None));
+    surveys.into_iter().filter_map(|survey| Some((survey.shard, survey.overview?))).collect()
 }
 
 /// Fails if the endpoints are of the wrong cluster, or do not show their status to this client.

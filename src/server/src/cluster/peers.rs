@@ -62,6 +62,8 @@ struct Link {
     fallback: Option<ConnId>,
     /// Why it does not stand.
     why_down: String,
+    /// Where the peer has connected from while this link was down.
+    seen_at: Option<IpAddr>,
     /// The setting for which the last attempt has failed.
     mismatch: Option<Mismatch>,
     /// An attempt has ended, in whatever way.
@@ -230,7 +232,7 @@ impl Peers {
             link.state = State::Linked { conn };
             link.pause = PAUSE_MIN;
             link.reported.clear();
-            link.mismatch = None;
+            (link.mismatch, link.seen_at) = (None, None);
             (link.why_down, self.has_news) = ("the connection was lost".to_owned(), true);
         }
     }
@@ -358,6 +360,8 @@ impl Peers {
     ) -> Option<ConnId> {
         if let Some(link) = self.links.get_mut(&node) {
             from.into_iter().for_each(|from| self.names.on_seen(link.address(), from));
+            link.seen_at =
+                from.filter(|_| !matches!(link.state, State::Linked { .. })).map(|ip| ip.to_canonical());
             link.hurry(now);
         }
         self.incoming.insert(node, conn)
@@ -409,7 +413,7 @@ impl Peers {
             State::Linked { conn } => {
                 LinkStatus::up(*node, tls != TlsMode::Off && link.fallback != Some(conn))
             }
-            _ => LinkStatus::down(*node, link.why_down.clone()),
+            _ => LinkStatus::down(*node, link.describe_failure()),
         };
         std::mem::take(&mut self.has_news).then(|| self.links.iter().map(status).collect())
     }
@@ -467,6 +471,7 @@ impl Link {
             reported: BTreeSet::new(),
             fallback: None,
             why_down: "still connecting".to_owned(),
+            seen_at: None,
             mismatch: None,
             was_tried: false,
             has_rival: false,
@@ -486,6 +491,16 @@ impl Link {
         }
         self.addresses = addresses;
         self
+    }
+
+    /// A peer that connects from another address may have moved.
+    fn describe_failure(&self) -> String {
+        match self.seen_at.zip(self.address().parse::<SocketAddr>().ok()) {
+            Some((seen, dialed)) if seen != dialed.ip() && !seen.is_loopback() => {
+                format!("the peer connects from {seen}, but its address is {dialed}: {}", self.why_down)
+            }
+            _ => self.why_down.clone(),
+        }
     }
 
     fn hurry(&mut self, now: Time) {

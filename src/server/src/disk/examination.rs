@@ -1,10 +1,12 @@
 //! Asks the file system whether a node could write to its directory, and start from it. These calls can block.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use palisade_datadir::directory::LOCK_FILE;
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE};
 use rustix::fs::{Access, Advice, Mode, OFlags, access, fadvise, open, statvfs};
 
@@ -13,7 +15,8 @@ use super::room;
 /// What a start needs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Needs {
-    pub(super) files: Vec<String>,
+    /// Each with its least length.
+    pub(super) files: Vec<(String, u64)>,
     pub(super) free_bytes: u64,
 }
 
@@ -21,37 +24,61 @@ pub(super) struct Needs {
 pub(super) enum Defect {
     /// The disk has returned this error.
     Failed(String),
-    /// A file or directory, and what is wrong with it.
-    File(PathBuf, &'static str),
+    /// A file, and what has happened to it.
+    Lost(PathBuf, &'static str),
+    Forbidden(PathBuf),
     NoRoom,
 }
 
 pub(super) struct Directory {
     path: PathBuf,
     identity: File,
+    /// The inode of each needed file when it was first seen, or `None` once the file has been too short. The node keeps
+    /// writing to a file that it has open, so putting a copy in its place repairs nothing.
+    inodes: BTreeMap<String, Option<u64>>,
 }
 
 impl Directory {
     pub(super) fn open(path: &Path) -> io::Result<Directory> {
-        Ok(Directory { path: path.to_owned(), identity: File::open(path.join(IDENTITY_FILE))? })
+        Ok(Directory {
+            path: path.to_owned(),
+            identity: File::open(path.join(IDENTITY_FILE))?,
+            inodes: BTreeMap::new(),
+        })
     }
 
     /// Checks names, permissions and free space, which the kernel usually knows without reading the disk.
-    pub(super) fn check(&self, needs: &Needs) -> Result<(), Defect> {
-        for file in needs.files.iter().map(String::as_str).chain([BOOT_FILE]) {
-            let path = self.path.join(file);
-            for path in path.ancestors().take(2) {
-                classify(path, access(path, Access::READ_OK | Access::WRITE_OK).map_err(io::Error::from))?;
-            }
-        }
-        let path = self.path.join(IDENTITY_FILE);
-        match [path.metadata(), self.identity.metadata()].map(|seen| seen.map(|it| (it.dev(), it.ino()))) {
-            [Ok(named), Ok(open)] if named != open => return Err(Defect::File(path, "was replaced")),
-            [named, _] => classify(&path, named.map(drop))?,
+    pub(super) fn check(&mut self, needs: &Needs) -> Result<(), Defect> {
+        let fixed = [(BOOT_FILE, 1), (IDENTITY_FILE, 1)];
+        let files: BTreeMap<&str, u64> =
+            needs.files.iter().map(|(file, len)| (&**file, *len)).chain(fixed).collect();
+        self.inodes.retain(|file, _| files.contains_key(&**file));
+        let checked: Vec<_> = files.into_iter().map(|(file, len)| self.check_file(file, len)).collect();
+        checked.into_iter().collect::<Result<(), _>>()?;
+        // A start creates this file if it is missing.
+        if let forbidden @ Err(Defect::Forbidden(_)) = permits(&self.path.join(LOCK_FILE), Access::WRITE_OK) {
+            return forbidden;
         }
         let lacks_inodes = statvfs(&self.path).is_ok_and(|seen| seen.f_files > 0 && seen.f_favail == 0);
         let lacks_bytes = room::free(&self.path).is_some_and(|free| free < needs.free_bytes);
         if lacks_inodes || lacks_bytes { Err(Defect::NoRoom) } else { Ok(()) }
+    }
+
+    fn check_file(&mut self, file: &str, len: u64) -> Result<(), Defect> {
+        let path = self.path.join(file);
+        permits(
+            &path,
+            if file == IDENTITY_FILE { Access::READ_OK } else { Access::READ_OK | Access::WRITE_OK },
+        )?;
+        permits(path.parent().unwrap_or(&self.path), Access::READ_OK | Access::WRITE_OK)?;
+        let Ok(seen) = path.metadata() else { return Ok(()) };
+        let known = self.inodes.entry(file.to_owned()).or_insert(Some(seen.ino()));
+        *known = known.filter(|_| seen.len() >= len);
+        match *known {
+            Some(inode) if inode == seen.ino() => Ok(()),
+            Some(_) => Err(Defect::Lost(path, "was replaced")),
+            None => Err(Defect::Lost(path, "was truncated")),
+        }
     }
 
     /// Reads past the page cache and syncs once, because a sync alone need not reach a device without a write cache.
@@ -70,12 +97,16 @@ impl Directory {
     }
 }
 
+fn permits(path: &Path, what: Access) -> Result<(), Defect> {
+    classify(path, access(path, what).map_err(io::Error::from))
+}
+
 /// Other errors say nothing about the disk, such as a lack of memory or an interrupted call.
 fn classify(path: &Path, result: io::Result<()>) -> Result<(), Defect> {
     let Err(error) = result else { return Ok(()) };
     Err(match error.raw_os_error() {
-        Some(libc::ENOENT | libc::ENOTDIR) => Defect::File(path.to_owned(), "is missing"),
-        Some(libc::EACCES) => Defect::File(path.to_owned(), "cannot be read and written by the node's user"),
+        Some(libc::ENOENT | libc::ENOTDIR) => Defect::Lost(path.to_owned(), "is missing"),
+        Some(libc::EACCES) => Defect::Forbidden(path.to_owned()),
         Some(libc::ENOSPC | libc::EDQUOT) => Defect::NoRoom,
         Some(
             libc::EIO
@@ -98,12 +129,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_defective_if_a_needed_file_is_missing_or_replaced_or_room_is_lacking() {
+    fn a_directory_is_defective_if_a_needed_file_is_missing_replaced_or_truncated_or_room_is_lacking() {
         let (dir, all) = (tempfile::tempdir().unwrap(), [IDENTITY_FILE, BOOT_FILE, "log"]);
         let path = |file| dir.path().join(file);
         all.iter().for_each(|file| fs::write(path(*file), "x").unwrap());
-        let (directory, needs) =
-            (Directory::open(dir.path()).unwrap(), Needs { files: vec!["log".into()], free_bytes: 1 });
+        let (mut directory, needs) =
+            (Directory::open(dir.path()).unwrap(), Needs { files: vec![("log".into(), 1)], free_bytes: 1 });
         assert_eq!(
             directory.check(&needs).and(directory.exercise(false)).and(directory.exercise(true)),
             Ok(())
@@ -112,19 +143,25 @@ mod tests {
         assert_eq!(directory.check(&Needs { free_bytes: u64::MAX, ..needs.clone() }), Err(Defect::NoRoom));
         for file in all {
             fs::rename(path(file), path("aside")).unwrap();
-            assert_eq!(directory.check(&needs), Err(Defect::File(path(file), "is missing")));
+            assert_eq!(directory.check(&needs), Err(Defect::Lost(path(file), "is missing")));
+            fs::copy(path("aside"), path(file)).unwrap();
+            assert_eq!(directory.check(&needs), Err(Defect::Lost(path(file), "was replaced")));
             fs::rename(path("aside"), path(file)).unwrap();
+            assert_eq!(directory.check(&needs), Ok(()));
         }
-        fs::write(path("aside"), "x").unwrap();
-        fs::rename(path("aside"), path(IDENTITY_FILE)).unwrap();
-        assert_eq!(directory.check(&needs), Err(Defect::File(path(IDENTITY_FILE), "was replaced")));
+        // Later writes make a truncated file long again.
+        for content in ["", "x"] {
+            fs::write(path("log"), content).unwrap();
+            assert_eq!(directory.check(&needs), Err(Defect::Lost(path("log"), "was truncated")));
+        }
+        assert_eq!(directory.check(&Needs::default()).and(directory.check(&needs)), Ok(()));
     }
 
     #[test]
     fn only_errors_of_the_disk_count_against_it() {
         let of = |errno| classify(Path::new("f"), Err(io::Error::from_raw_os_error(errno))).err();
         assert!([libc::EIO, libc::EROFS].map(of).iter().all(|it| matches!(it, Some(Defect::Failed(_)))));
-        assert!(matches!(of(libc::EACCES), Some(Defect::File(..))));
+        assert!(matches!(of(libc::EACCES), Some(Defect::Forbidden(_))));
         assert_eq!([libc::ENOSPC, libc::EDQUOT].map(of), [const { Some(Defect::NoRoom) }; 2]);
         assert_eq!([libc::EMFILE, libc::EOPNOTSUPP, libc::EINTR].map(of), [None, None, None]);
     }

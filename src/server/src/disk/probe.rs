@@ -47,7 +47,7 @@ impl DiskProbe {
         let (dir, probe) =
             (Directory::open(dir)?, DiskProbe { shards: shards as u64, ..DiskProbe::default() });
         let (name, shared) = (view.thread_name("probe"), probe.clone());
-        std::thread::Builder::new().name(name).spawn(move || shared.run(&dir, &view))?;
+        std::thread::Builder::new().name(name).spawn(move || shared.run(dir, &view))?;
         Ok(probe)
     }
 
@@ -63,7 +63,7 @@ impl DiskProbe {
         self.state().needs = Needs { files: wal.needed_files(), free_bytes };
     }
 
-    fn run(&self, dir: &Directory, view: &CoreView) {
+    fn run(&self, mut dir: Directory, view: &CoreView) {
         let (mut last, mut took) = (None, Duration::ZERO);
         for number in (1_u64..).take_while(|_| view.fate() == Fate::Runs) {
             let batches = view.metrics.log_batches.get();
@@ -74,7 +74,7 @@ impl DiskProbe {
             let writes = number % PROBES_PER_WRITE == 0 || last.is_some() || took >= SLOW;
             let of_io = began.and_then(|_| dir.exercise(writes).err());
             let needs = self.state().needs.clone();
-            let found = of_io.or_else(|| dir.check(&needs).err());
+            let found = of_io.or(dir.check(&needs).err());
             took = began.map_or(Duration::ZERO, |at| clock::now().since(at));
             // The log may just have replaced a file or taken room, so those defects count when they are seen twice.
             let defect = found.clone().filter(|it| matches!(it, Defect::Failed(_)) || found == last);
@@ -114,15 +114,20 @@ fn problem(node: NodeId, defect: Defect) -> Problem {
             format!("this node's disk has failed ({error}), so its next write will end the process"),
             "repair the disk, or replace the node",
         ),
-        Defect::File(path, what) => (
+        Defect::Lost(path, what) => (
             Reason::Files,
             format!("{} {what}, so this node could not start again with its data", path.display()),
-            "keep the node running, and take a backup now. Then undo the change, or replace the node",
+            "take a backup now, because the node can exit when its log file is full. Then replace the node",
+        ),
+        Defect::Forbidden(path) => (
+            Reason::Files,
+            format!("this node's user lacks permissions for {}", path.display()),
+            "restore the owner and the mode, and do not restart the node until then",
         ),
         Defect::NoRoom => (
             Reason::DiskFull,
             "this node's disk has no room for the next log file".to_owned(),
-            "free disk space, and do not restart the node until then",
+            "free disk space or inodes, and do not restart the node until then",
         ),
     };
     Problem::new(reason, Severity::Degraded, Subject::Node(node), cause).with_hint(hint)

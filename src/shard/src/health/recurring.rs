@@ -41,7 +41,7 @@ impl Replica {
                     Span::from(took)
                 );
                 Problem::new(Reason::Restarting, Severity::Degraded, Subject::Node(node), cause).with_hint(
-                    "read that node's log, and look for kills by its memory limit or liveness probe",
+                    "unless the restarts were planned, read that node's log, and check its memory limit",
                 )
             });
         loops.chain(self.expiry_problem()).chain(self.queue_problem())

@@ -1,5 +1,6 @@
 //! Gives [`Step::check`] what a leader knows, and turns the result into a refusal or a successor.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -44,7 +45,8 @@ impl Replica {
             let problems = reported.chain(&full_disks);
             Member::new(node, self.raft.is_voter(node), keeps_up(&raft, node), reaches, problems)
         };
-        step.check(own, &nodes().map(member).collect::<Vec<_>>()).map(drop)
+        let members: Vec<_> = BTreeSet::from_iter(nodes()).into_iter().map(member).collect();
+        step.check(own, &members).map(drop)
     }
 
     /// Whether a member keeps up, or may yet turn out to. A new leader has not heard from every voter.
@@ -53,12 +55,10 @@ impl Replica {
     }
 
     /// At the leader: checks a transfer to another voter.
-    pub(crate) fn check_successor(&self, to: NodeId, facts: Facts) -> Result<(), Obstacle> {
+    pub(crate) fn check_transfer(&self, step: Step, facts: Facts) -> Result<(), Obstacle> {
         // A vote is a write, so a leader whose disk has stalled cannot vote for its successor.
         let is_stalled = |node| node == self.config.node && self.is_outrun();
-        self.check_step(Step::Transfer(to), facts, |raft, node| {
-            self.may_keep_up(raft, node) && !is_stalled(node)
-        })
+        self.check_step(step, facts, |raft, node| self.may_keep_up(raft, node) && !is_stalled(node))
     }
 
     /// The target of a transfer that was requested with this target or without any. `None` lets Raft choose the first voter
@@ -71,10 +71,16 @@ impl Replica {
         let leader = self.config.node;
         let mut wanted = self.raft.membership().voters();
         wanted.retain(|&it| {
-            it != leader && to.is_none_or(|to| to == it) && self.check_successor(it, Facts::Observed).is_ok()
+            it != leader
+                && to.is_none_or(|to| to == it)
+                && self.check_transfer(Step::Rescue(it), Facts::Observed).is_ok()
         });
-        let is_safe = |node| wanted.contains(&node) && self.check_successor(node, facts).is_ok();
-        let obstacle = wanted.iter().find_map(|&node| self.check_successor(node, facts).err());
+        let check = |node| match facts {
+            Facts::Observed => Ok(()),
+            Facts::Reported => self.check_transfer(Step::Transfer(node), facts),
+        };
+        let is_safe = |node| wanted.contains(&node) && check(node).is_ok();
+        let obstacle = wanted.iter().find_map(|&node| check(node).err());
         match (wanted.iter().copied().find(|&node| is_safe(node)), obstacle) {
             (Some(_), None) => Ok(to),
             (Some(first), Some(_)) => Ok(self.raft.voter_with_room_among(is_safe).or(Some(first))),

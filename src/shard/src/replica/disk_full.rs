@@ -115,9 +115,10 @@ impl Replica {
         is_due
     }
 
-    /// Whether the log has reached its limit, so that what needs room is refused.
+    /// Whether the log has reached its limit, so that what needs room is refused. A leader whose disk hangs keeps its
+    /// new entries in memory, where the same limit applies.
     pub(crate) fn is_log_full(&self) -> bool {
-        self.wal.log_bytes() >= self.config.log_bytes_max
+        self.wal.log_bytes().max(self.wal.queued_bytes()) >= self.config.log_bytes_max
     }
 
     /// Whether the log is near its limit.

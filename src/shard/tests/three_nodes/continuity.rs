@@ -122,3 +122,25 @@ fn a_dead_voter_is_removed_or_replaced_whatever_the_others_report() {
         assert!(matches!(c.order(change(come, Some(id(dead)))), Reply::OperatorDone { .. }));
     }
 }
+
+#[test]
+fn a_leader_that_stays_with_a_hung_disk_keeps_no_more_than_the_limit_of_the_log_in_memory() {
+    const LIMIT: u64 = 1 << 20;
+    let mut c = Cluster::founded_with(|config| {
+        members::founded(config);
+        (config.wal.segment_bytes, config.log_bytes_max) = (LIMIT / 4, LIMIT);
+    });
+    let (leader, session) = (c.leader().expect("a leader"), c.open_for(600_000));
+    let [a, b] = [1, 2].map(|n| (leader + n) % 3);
+    c.cut.extend([(a, b), (b, a)]);
+    c.report_for(3);
+    c.nodes[leader].hung = Some(Vec::new());
+    for ticket in (1..100).map(Ticket) {
+        c.send(leader, Request::Put { session, ticket, key: key(), value: [7; 16_000][..].into() });
+        c.report_for(1);
+    }
+    assert!((LIMIT..LIMIT + 50_000).contains(&c.nodes[leader].shard.wal().queued_bytes()));
+    c.unhang(leader);
+    c.report_for(1);
+    assert_eq!(c.nodes[leader].shard.wal().queued_bytes(), 0);
+}

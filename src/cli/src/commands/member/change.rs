@@ -46,6 +46,9 @@ impl Change {
             true => global.timeout.saturating_sub(clock::now().since(began)),
             false => Duration::MAX,
         };
+        if let Some(go) = self.go.filter(|_| !self.is_forced) {
+            super::precheck::check(chosen, self.come, go).await?;
+        }
         let (come, go) = (self.come.map(|node| node.0), self.go.map(|node| node.0));
         let change = async |shard| {
             self.check_old_votes(chosen, shard).await?;

@@ -10,7 +10,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use palisade_types::continuity::Obstacle;
+use palisade_types::continuity::Step;
 use palisade_types::{ConnId, NodeId, Time};
 
 use crate::action::Actions;
@@ -115,11 +115,8 @@ impl Succession {
 
 /// The voter that would serve clients better than a leader that is unfit for this reason.
 fn successor(replica: &Replica, why: Unfit) -> Option<NodeId> {
-    let best = |may_refuse_some: bool| {
-        let is_allowed = |node| match replica.check_successor(node, Facts::Reported) {
-            Err(Obstacle::RefusesClients(_)) => may_refuse_some,
-            checked => checked.is_ok(),
-        };
+    let best = |step: fn(NodeId) -> Step| {
+        let is_allowed = |node| replica.check_transfer(step(node), Facts::Reported).is_ok();
         match why {
             // Even a voter that is not fit serves more clients than a leader that cannot write.
             Unfit::DiskFull | Unfit::DiskStalled => replica.raft.voter_with_room_among(is_allowed),
@@ -127,7 +124,7 @@ fn successor(replica: &Replica, why: Unfit) -> Option<NodeId> {
         }
     };
     let still_serves_all = matches!(why, Unfit::CertificateEnds | Unfit::Unsigned | Unfit::DiskStalled);
-    best(false).or_else(|| if still_serves_all { None } else { best(true) })
+    best(Step::Transfer).or_else(|| if still_serves_all { None } else { best(Step::Rescue) })
 }
 
 impl Lead {

@@ -15,9 +15,14 @@ func TestObserveYieldsEachLeaderOnce(t *testing.T) {
 	client, key := cluster(t)
 	next, stop := iter.Pull2(client.Observe(background, key))
 	defer stop()
+	mayBeVacant := false
 	sees := func(value string, leadership *Leadership) {
 		t.Helper()
 		leader, err, _ := next()
+		if leader == nil && err == nil && mayBeVacant {
+			leader, err, _ = next()
+		}
+		mayBeVacant = false
 		check(t, err)
 		if equal(t, leader == nil, leadership == nil); leader != nil {
 			equal(t, leader.Value, value)
@@ -44,6 +49,7 @@ func TestObserveYieldsEachLeaderOnce(t *testing.T) {
 	awaitWaiters(t, client, key, 1)
 	check(t, first.Resign(background))
 	second := <-elected
+	mayBeVacant = true // Nobody leads while the turn is only an offer.
 	sees("b", second)
 	check(t, second.Resign(background))
 	sees("", nil)

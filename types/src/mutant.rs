@@ -313,6 +313,14 @@ mutants! {
     Z5: TokenJudgedWithoutRound = 134,
     /// A session that is kept by its token expires while a socket core is held up.
     Z6: RoamingIgnoresCores = 135,
+    /// A proxy may close a session that holds a lock with quarantine.
+    Z7: ProxyCloseLiftsQuarantine = 226,
+
+    // Offers.
+    /// Watchers are told of an offer as if it were a grant.
+    OF1: OfferIsAnnounced = 227,
+    /// A new leader does not time the offers of earlier leaders.
+    OF2: InheritedOfferNotTimed = 228,
 
     // Admission of clients.
     /// While many wait to be let in, who has waited longest is turned away, and soon comes again.

@@ -186,7 +186,8 @@ class Observe(WithCluster, unittest.TestCase):
                 self.assertEqual(next(leaders)[:2], ("b", "rival"))
                 successor = in_thread(self.client.elect(self.key, "c").acquire)
                 self.until_claims(1, 1)
-            self.assertEqual(next(leaders).value, "c")
+            # Nobody leads while the turn is only an offer.
+            self.assertEqual((next(leaders) or next(leaders)).value, "c")
             successor.result(PATIENCE).release()
             self.assertIsNone(next(leaders))
         self.assertEqual(list(leaders), [])

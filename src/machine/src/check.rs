@@ -34,6 +34,7 @@ impl Machine {
         self.candidates.check();
         self.check_notes();
         self.check_jobs();
+        self.check_offers();
         self.check_pools();
         self.check_service();
         let noted = self

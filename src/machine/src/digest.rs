@@ -345,6 +345,7 @@ impl Machine {
             State::Held => 1,
             State::Ending => 2,
             State::Quarantined => 3,
+            State::Offered => 4,
         });
         d.name(claim.resource.as_ref());
         if let Some((campaign, value)) = self.candidates.said(slot) {

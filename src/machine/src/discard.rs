@@ -41,6 +41,7 @@ impl Machine {
         values.discard(garbage);
         self.resources.discard(garbage);
         self.notes.by_key.discard(garbage);
+        self.offers.discard(garbage);
         self.jobs.discard(garbage);
         self.pools.discard(garbage);
         self.service.discard(garbage);

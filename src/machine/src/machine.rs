@@ -33,6 +33,7 @@ use crate::records::limits::LimitsPast;
 use crate::records::locks::Locks;
 use crate::records::lost::Lost;
 use crate::records::notes::Notes;
+use crate::records::offers::Offers;
 use crate::records::past::When;
 use crate::records::places::Pools;
 use crate::records::receipts::AllReceipts;
@@ -65,7 +66,7 @@ pub enum Effect {
         /// What to show the resource.
         fence: Fence,
     },
-    /// A waiter holds the key of its job. Its run starts, and counts as a try, when it repeats its request.
+    /// A key is reserved for a waiter. The waiter gets the fence, and a job's run starts, when it repeats its request.
     Offered { session: SessionId, ticket: Ticket },
     /// An operator took a claim's key away; its session lives on.
     Forced { session: SessionId, ticket: Ticket },
@@ -134,6 +135,8 @@ pub struct SessionView<'a> {
 pub enum ClaimView {
     /// It holds its key, under this fence.
     Held(Fence),
+    /// Its key is reserved for it until it accepts.
+    Offered,
     /// It stands in the queue.
     Queued,
 }
@@ -219,6 +222,7 @@ pub struct Machine {
     pub(crate) locks: Locks,
     pub(crate) claims: Claims,
     pub(crate) holders: Holders,
+    pub(crate) offers: Offers,
     /// What campaigns say.
     pub(crate) candidates: Candidates,
     /// Keys whose waiters may enter as soon as an entry has room, in the order in which they are let in.
@@ -280,6 +284,7 @@ impl Machine {
             locks: Locks::new(hasher, limits.idle_keys),
             claims: Claims::new(),
             holders: Holders::new(),
+            offers: Offers::default(),
             candidates: Candidates::default(),
             due: VecDeque::new(),
             shared_grants: 0,
@@ -498,6 +503,7 @@ impl Machine {
         let claim = self.sessions.records[slot].open.find(ticket)?;
         Some(match self.claims.records[claim].state {
             State::Queued => ClaimView::Queued,
+            State::Offered => ClaimView::Offered,
             State::Held | State::Ending | State::Quarantined => ClaimView::Held(self.fence(claim)),
         })
     }
@@ -616,14 +622,15 @@ impl Machine {
     }
 
     pub(crate) fn view<'a>(&self, session: &'a Session) -> SessionView<'a> {
+        let offered = self.ungranted(self.offers.of_session(session.opened)).count() as u32;
         SessionView {
             session: self.id(session.opened),
             ttl_ms: session.ttl_ms(),
             token: session.token,
             owner: session.owner.as_ref(),
             incarnation: session.incarnation.as_ref(),
-            held: session.open.held,
-            waiting: session.waiting(),
+            held: session.open.held - offered,
+            waiting: session.waiting() + offered,
             quarantined: !session.is_live(),
             values: session.values(),
         }

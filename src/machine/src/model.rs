@@ -81,6 +81,8 @@ struct Claim {
     once: Option<(Name, u16)>,
     /// A grant from the queue is only an offer to it.
     on_offer: bool,
+    /// It is among the holders, but only as an offer, which nobody is shown.
+    is_reserved: bool,
     /// It is for a place: the size that it would give a new pool.
     pool: Option<u16>,
     /// When it was queued or granted.
@@ -326,13 +328,11 @@ impl Model {
             Command::Sweep { releases } => self.sweep(at, releases, effects),
             Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death, .. } => {
                 let claim = Claim { resource, mode, wait, on_death, ..self.claim(at, session, ticket) };
-                let reply = self.acquire(at, key, class, claim);
-                effects.push(Effect::Reply(reply));
+                self.acquire(at, key, class, claim, effects);
             }
             Command::Campaign { session, ticket, key, value, wait } => {
                 let claim = Claim { value: Some(value), wait, ..self.claim(at, session, ticket) };
-                let reply = self.acquire(at, key, Class::Election, claim);
-                effects.push(Effect::Reply(reply));
+                self.acquire(at, key, Class::Election, claim, effects);
             }
             Command::Release { session, ticket } | Command::ReleaseOverheld { session, ticket } => {
                 self.release(at, session, ticket, effects)
@@ -361,7 +361,7 @@ impl Model {
                     on_death,
                     ..self.claim(at, session, ticket)
                 };
-                effects.push(Effect::Reply(self.acquire(at, key, class, claim)));
+                self.acquire(at, key, class, claim, effects);
             }
             Command::Once { session, ticket, key, slot, tries, wait, on_offer } => {
                 let claim = Claim {
@@ -370,7 +370,7 @@ impl Model {
                     on_offer,
                     ..self.claim(at, session, ticket)
                 };
-                effects.push(Effect::Reply(self.acquire(at, key, Class::Fenced, claim)));
+                self.acquire(at, key, Class::Fenced, claim, effects);
             }
             Command::FinishRun { session, ticket, holds, status, stopped } => {
                 self.finish_run(at, (session, ticket, holds), (status, stopped), effects);

@@ -26,6 +26,7 @@ mod names;
 mod new_keys;
 mod news;
 mod notes;
+mod offers;
 mod once;
 mod operators;
 mod packed;

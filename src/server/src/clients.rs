@@ -2,7 +2,6 @@
 
 mod admission;
 mod bulk;
-mod quarantine;
 mod relays;
 mod rights;
 pub(crate) mod socket_cores;
@@ -106,11 +105,6 @@ impl Clients {
                 News::Request(conn, id, Request::Status)
                     if group.shard().is_none()
                         && let Some(refusal) = rights::status_refusal(conn, sockets) =>
-                {
-                    group.reply(conn, id, Reply::Refused(refusal));
-                }
-                News::Request(conn, id, ref request)
-                    if let Some(refusal) = quarantine::refusal(request, group) =>
                 {
                     group.reply(conn, id, Reply::Refused(refusal));
                 }

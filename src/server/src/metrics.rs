@@ -142,6 +142,8 @@ stored! {
     deferred: counter "palisade_requests_deferred_total" in requests = counters.deferred;
     /// Operator actions that this node reported as completed.
     operator_acts: counter "palisade_operator_acts_total" in state = counters.operator_acts;
+    /// Waiters that this node skipped as the leader, because they did not accept an offer in time.
+    waiters_skipped: counter "palisade_waiters_skipped_total" in state = counters.waiters_skipped;
     /// Leadership transfers that this node started.
     hand_overs: counter "palisade_hand_overs_total" in health = counters.hand_overs;
     /// Leadership transfers that timed out because no other node took over.

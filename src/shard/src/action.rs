@@ -79,6 +79,8 @@ pub enum Note {
         /// Sessions whose clocks it started.
         sessions: u64,
     },
+    /// It has withdrawn an offer, because the waiter did not accept in time.
+    WaiterSkipped { key: Key, session: SessionId, owner: Option<Name> },
     /// It hands its leadership over.
     HandingOver {
         /// To this node; or to whoever is able.

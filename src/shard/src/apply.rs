@@ -120,7 +120,7 @@ impl Shard {
                 lead.act_on_effect(&mut self.replica, now, origin, effect, out);
             }
             if let Some(origin) = origin {
-                lead.on_applied(&self.replica, now, origin);
+                lead.on_applied(&mut self.replica, now, origin, out);
             }
         }
         self.effects = effects;

@@ -33,6 +33,8 @@ pub struct Counters {
     pub stalled_ms: u64,
     /// Operators' actions answered as done by this node.
     pub operator_acts: u64,
+    /// Offers that this node withdrew as the leader.
+    pub waiters_skipped: u64,
     /// Snapshots of the own state that became durable.
     pub snapshots_taken: u64,
     /// Snapshots of a leader that took the place of the own state.

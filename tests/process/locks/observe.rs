@@ -43,7 +43,8 @@ fn a_killed_leader_leaves_a_vacancy_or_its_successor_and_a_cursor_goes_on_after_
         (described["waiting"] == 1).then_some(())
     });
     one.kill();
-    assert_eq!(brief(&json(&mut seen)), ("leader", 2, "two"), "in one step: nobody could find it vacant");
+    assert_eq!(brief(&json(&mut seen)), ("vacant", 1, ""), "until the second has accepted");
+    assert_eq!(brief(&json(&mut seen)), ("leader", 2, "two"));
     two.kill();
     let vacant = json(&mut seen);
     assert_eq!(brief(&vacant), ("vacant", 2, ""));
@@ -61,7 +62,7 @@ fn a_killed_leader_leaves_a_vacancy_or_its_successor_and_a_cursor_goes_on_after_
     let mut seen = Process::start(&mut cluster.command(flags));
     let line = json(&mut seen);
     assert_eq!((brief(&line), &line["present"]), (("leader", 3, "three"), &Value::Null));
-    // Nobody waited when it was killed, unless the fourth was there before its session had expired.
+    // There is no vacancy if the turn of the fourth came before it had asked for an offer.
     let mut line = json(&mut seen);
     if line["what"] == "vacant" {
         assert_eq!(brief(&line), ("vacant", 3, ""));

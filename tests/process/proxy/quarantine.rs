@@ -46,6 +46,7 @@ fn only_its_holder_or_an_operator_frees_a_lock_with_quarantine() {
     a_close_frees_all(&proxy);
     a_dead_waiter_leaves_the_queue(&proxy);
     a_waiter_that_has_hung_up_gets_only_an_offer(&proxy);
+    a_waiter_gets_a_grant_during_a_poll_and_only_an_offer_between_polls(&proxy);
     a_broken_tie_frees_nothing(&mut cluster, "palisade");
 }
 
@@ -112,7 +113,35 @@ fn a_waiter_that_has_hung_up_gets_only_an_offer(proxy: &Proxy) {
     // A release may overtake the leader's own commands, but this claim follows them.
     proxy.holder("{polled}later");
     proxy.post("/v1/sessions/close", &json!({"session": first})).ok();
-    until("the offer is withdrawn", || holder(proxy, "{polled}k").is_null().then_some(()));
+    until("the offer is withdrawn", || is_left_alone(proxy, "{polled}k"));
+}
+
+fn is_left_alone(proxy: &Proxy, key: &str) -> Option<()> {
+    let described = proxy.post("/v1/locks/describe", &json!({"key": key})).ok();
+    assert_eq!(described["holders"], json!([]));
+    (described["waiting"] == 0).then_some(())
+}
+
+fn a_waiter_gets_a_grant_during_a_poll_and_only_an_offer_between_polls(proxy: &Proxy) {
+    for polls_again in [true, false] {
+        let [key, other, later] = ["k", "other", "later"].map(|name| format!("{{{polls_again}}}{name}"));
+        let first = proxy.holder(&key);
+        let mut request = claim_in(&proxy.holder(&other), 2, &key);
+        request["wait_ms"] = 10.into();
+        assert_eq!(proxy.post(ACQUIRE, &request).status, 202);
+        let mut waiter = proxy.unix();
+        if polls_again {
+            request["wait_ms"] = 30_000.into();
+            waiter.send(ACQUIRE, &request);
+        }
+        proxy.holder(&later);
+        proxy.post("/v1/sessions/close", &json!({"session": first})).ok();
+        if polls_again {
+            assert_eq!(waiter.answer().status, 200);
+        } else {
+            until("the offer is withdrawn", || is_left_alone(proxy, &key));
+        }
+    }
 }
 
 /// The proxy of the tie never sees the claim. Its close also reaches a leader that has only just started.

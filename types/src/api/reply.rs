@@ -41,6 +41,15 @@ pub enum Class {
     Election,
 }
 
+impl Class {
+    /// Whether a waiter's turn comes as an offer, if its client can accept one. Other locks are granted directly, because
+    /// an offer costs one more commit.
+    #[doc(hidden)]
+    pub fn gets_offer(self, on_death: OnDeath) -> bool {
+        self == Class::Election || on_death == OnDeath::Quarantine
+    }
+}
+
 impl fmt::Display for Class {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

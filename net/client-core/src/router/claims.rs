@@ -6,8 +6,8 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use palisade_types::time::millis;
 use palisade_types::{
-    Class, Fence, Mode, Name, Note, OnDeath, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId,
-    ShardId, Signature, SlotRun, Ticket, Time,
+    Class, Fence, Mode, Name, Note, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, ShardId,
+    Signature, SlotRun, Ticket, Time,
 };
 use palisade_wire::{ClaimConflict, Keys, Push, Request, Wait};
 
@@ -404,8 +404,7 @@ impl Claims {
                     let now = out.now();
                     out.channel.touch(ConnectionId::first(claim.part.shard)).expect_push(now);
                     out.emit(Event::ClaimQueued { claim: id, place, holder });
-                    claim.wants_offer =
-                        claim.spec.class == Class::Election || claim.spec.on_death == OnDeath::Quarantine;
+                    claim.wants_offer = claim.spec.class.gets_offer(claim.spec.on_death);
                     if claim.wants_offer {
                         out.queue(claim.part.shard, Item::Claim(id));
                     }

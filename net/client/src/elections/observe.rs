@@ -75,7 +75,7 @@ impl ObserveRequest {
 /// A stream of an election's leaders, for clients that need to know where to send work.
 ///
 /// The stream yields the current leader or vacancy, and then every change in order, with the leader's fence and value.
-/// If leadership passes directly to the next candidate, no vacancy is reported. Like a [`Watch`], an observer
+/// The election is vacant until the next candidate has accepted its turn. Like a [`Watch`], an observer
 /// reconnects automatically, and reports when changes were skipped or may have been missed. Dropping the observer stops
 /// it. As a [`Stream`], an observer ends after its first error.
 ///

@@ -74,9 +74,18 @@ impl Wanted {
     }
 
     fn can_be_offered(&self) -> bool {
-        self.has_quarantine() || matches!(self, Wanted::Leadership { .. })
+        match *self {
+            Wanted::Lock { class, on_death, .. } | Wanted::Place { class, on_death, .. } => {
+                class.gets_offer(on_death)
+            }
+            Wanted::Leadership { .. } => Class::Election.gets_offer(OnDeath::Release),
+            Wanted::Run { .. } => false,
+        }
     }
 }
+
+/// A caller with this wait only joins the queue, and may not ask again for a long time.
+const JOIN_ONLY: Duration = Duration::from_millis(1);
 
 pub(super) struct Claim {
     owner: Owner,
@@ -191,13 +200,33 @@ impl Claim {
     ) -> Result<Answer, Problem> {
         tokio::select! {
             biased;
-            answer = self.ask(call, session, ticket, wait) => answer,
+            answer = self.poll(call, session, ticket, wait) => answer,
             () = async { Box::pin(call.stopping()).await } => Err(Problem::stopping()),
             // The caller has probably gone, so the wait ends. One that has only closed its sending side gets an answer.
             () = async { Box::pin(call.serving.link.stopped_sending()).await } => {
                 Box::pin(self.stop_waiting(call, session, ticket)).await
             }
         }
+    }
+
+    /// A caller that dies between two polls must not cause a quarantine, so its turn becomes an offer. During a poll the
+    /// caller expects a grant, so the proxy accepts the offer.
+    async fn poll(
+        &self,
+        call: &Call,
+        session: &Session,
+        ticket: Ticket,
+        wait: Duration,
+    ) -> Result<Answer, Problem> {
+        let answer = self.ask(call, session, ticket, wait).await?;
+        if let Reply::Queued { session: part, .. } = answer.reply
+            && self.wanted.has_quarantine()
+            && wait > JOIN_ONLY
+            && Box::pin(ask_for_offer(call, (session.token(), part), ticket)).await
+        {
+            return Box::pin(self.ask(call, session, ticket, Duration::ZERO)).await;
+        }
+        Ok(answer)
     }
 
     async fn stop_waiting(&self, call: &Call, session: &Session, ticket: Ticket) -> Result<Answer, Problem> {
@@ -259,9 +288,11 @@ async fn size_of_pool(call: &Call, key: Key, consistency: Consistency) -> Option
 }
 
 /// Keeps the key from going to a waiter that has gone. If this fails, the claim is granted as usual.
-async fn ask_for_offer(call: &Call, handle: (SessionToken, SessionId), ticket: Ticket) {
-    if let Ok(upstream) = call.entry.upstreams.of_session(handle.0) {
-        let upstream = upstream.for_caller(call.entry.caller);
-        let _ = upstream.await_any(handle.1.shard, handle, vec![ticket], Duration::ZERO).await;
-    }
+///
+/// Returns whether the claim has already stopped waiting.
+async fn ask_for_offer(call: &Call, handle: (SessionToken, SessionId), ticket: Ticket) -> bool {
+    let Ok(upstream) = call.entry.upstreams.of_session(handle.0) else { return false };
+    let upstream = upstream.for_caller(call.entry.caller);
+    let awaited = upstream.await_any(handle.1.shard, handle, vec![ticket], Duration::ZERO).await;
+    awaited.is_ok_and(|it| it.ask_again.contains(&ticket) || it.granted.contains_key(&ticket))
 }

@@ -38,7 +38,7 @@ impl Machine {
         if let Some(claim) = record.open.find(ticket) {
             let reply = self.repeat_acquire(at, session, ticket, claim, &wish);
             if matches!(reply, Reply::Granted { .. }) {
-                self.accept(at, claim);
+                return self.accept(at, claim, &wish, effects);
             }
             return effects.push(Effect::Reply(reply));
         }

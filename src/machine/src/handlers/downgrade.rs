@@ -58,6 +58,7 @@ impl Machine {
     /// Ends an exclusive tenure, and makes of its claim one that wants to share the key that nobody
     /// holds for the moment.
     fn convert(&mut self, at: Applied, owner: Slot, claim: Slot, ticket: Ticket) {
+        self.unlist_offer(claim);
         let (epoch, barrier) = self.tenure_of(claim);
         let record = &mut self.claims.records[claim];
         let (before, lock, granted) = (record.ticket, record.lock, record.since);

@@ -8,7 +8,6 @@ use crate::handlers::repeats::Purpose;
 use crate::handlers::wish::Wish;
 use crate::machine::Machine;
 use crate::records::candidates::Candidate;
-use crate::records::claims::State;
 use crate::records::locks::Lock;
 
 impl Machine {
@@ -20,7 +19,7 @@ impl Machine {
 
     /// What the leader of an election says.
     pub(crate) fn leader_value(&self, lock: &Lock) -> Option<&Value> {
-        if lock.class != Class::Election || lock.holder == NONE {
+        if lock.class != Class::Election || lock.holder == NONE || !self.is_granted(lock.holder) {
             return None;
         }
         self.candidates.said(lock.holder).map(|(_, value)| value)
@@ -80,7 +79,7 @@ impl Machine {
             }
             return Err(Refusal::TicketFinished { ticket, outcome: record.tickets.outcome(ticket) });
         };
-        if self.claims.records[claim].state == State::Queued {
+        if !self.is_granted(claim) {
             return Err(BadRequestKind::StillWaiting.into());
         }
         Ok(claim)

@@ -230,7 +230,9 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> u32 {
         let mut budget = release_now.min(RELEASES_PER_ENTRY);
-        let held = |&(_, claim): &(Ticket, Slot)| self.claims.records[claim].state == State::Held;
+        let held = |&(_, claim): &(Ticket, Slot)| {
+            matches!(self.claims.records[claim].state, State::Held | State::Offered)
+        };
         let keys: Vec<Slot> = self.sessions.records[slot].open.iter().filter(held).map(|c| c.1).collect();
         if self.sessions.records[slot].open.is_empty() {
             self.sessions.records.remove(slot);

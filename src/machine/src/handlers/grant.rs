@@ -20,34 +20,52 @@ use crate::timings::Phase;
 
 impl Machine {
     /// Makes a claim a holder of a key that nobody holds, or of one that is shared and that it shares:
-    /// one epoch higher than the grant before. Returns its fence.
+    /// one epoch higher than the grant before. Returns its fence. For a claim on offer, the key is only reserved.
     pub(crate) fn grant(&mut self, at: Applied, lock: Slot, claim: Slot) -> Fence {
-        let record = &mut self.claims.records[claim];
-        let by = record.session;
-        let owner = &mut self.sessions.records[by];
+        let owner = &mut self.sessions.records[self.claims.records[claim].session];
         assert!(
             owner.is_live() || self.mutants.has(Mutant::GrantToEndedSession),
             "a grant only ever goes to a live session"
         );
         owner.open.held += 1;
-        record.state = State::Held;
+        self.claims.records[claim].state = State::Offered;
+        let (epoch, barrier) = self.reserve(lock, claim);
+        if self.locks.records[lock].resource != self.claims.records[claim].resource {
+            self.change_resource(lock, claim);
+        }
+        if !self.defers_grant(&self.claims.records[claim]) {
+            self.begin_hold(at, claim, (epoch, barrier));
+        }
+        Fence::new(self.locks.records[lock].key.clone(), epoch, barrier).expect("a grant's epoch is in range")
+    }
+
+    /// Puts a claim on a key under the next epoch. Returns that epoch and the barrier.
+    #[inline(always)]
+    pub(crate) fn reserve(&mut self, lock: Slot, claim: Slot) -> (Epoch, Epoch) {
         let held = &mut self.locks.records[lock];
-        self.stopwatch.stop(Phase::GrantedWait, record, held, &self.calendar);
-        record.since = at.when();
         assert!(held.epoch < Epoch::MAX, "epochs stay below 2^63");
         held.epoch.0 += 1;
         let epoch = held.epoch;
-        let has_other_resource = held.resource != record.resource;
-        let barrier = if record.is_shared() {
-            self.join_holders(lock, claim)
-        } else {
-            assert!(held.holder == NONE, "who holds exclusively holds alone");
-            held.holder = claim;
-            epoch
-        };
-        if has_other_resource {
-            self.change_resource(lock, claim);
+        if self.claims.records[claim].is_shared() {
+            return (epoch, self.join_holders(lock, claim));
         }
+        assert!(held.holder == NONE, "who holds exclusively holds alone");
+        held.holder = claim;
+        (epoch, epoch)
+    }
+
+    /// Ends the wait of a claim whose key is reserved for it.
+    #[inline(always)]
+    pub(crate) fn begin_hold(&mut self, at: Applied, claim: Slot, tenure: (Epoch, Epoch)) {
+        let record = &mut self.claims.records[claim];
+        self.stopwatch.stop(Phase::GrantedWait, record, &self.locks.records[record.lock], &self.calendar);
+        (record.state, record.since) = (State::Held, at.when());
+        self.tell_granted(at, claim, tenure);
+    }
+
+    #[inline(always)]
+    pub(crate) fn tell_granted(&mut self, at: Applied, claim: Slot, (epoch, barrier): (Epoch, Epoch)) {
+        let Claim { session: by, lock, .. } = self.claims.records[claim];
         let (held, owner) = (&self.locks.records[lock], &self.sessions.records[by]);
         let session = SessionId { shard: self.shard, opened: owner.opened };
         let what = match held.class {
@@ -56,7 +74,6 @@ impl Machine {
         };
         self.access.sign(self.news.len(), by);
         self.news.push(of_grant(at.index, held, session, owner.owner.as_ref(), what));
-        Fence::new(held.key.clone(), epoch, barrier).expect("a grant's epoch is in range")
     }
 
     /// Adds a claim to those that share its key; returns its barrier.
@@ -103,6 +120,10 @@ impl Machine {
         how: TransitionKind,
         effects: &mut Vec<Effect>,
     ) {
+        self.unlist_offer(claim);
+        if !self.claims.records[claim].is_granted() {
+            return self.drop_offer(at, claim, effects);
+        }
         let (epoch, barrier) = self.tenure_of(claim);
         let ended = self.remove_claim(claim);
         let lock = &self.locks.records[ended.lock];
@@ -110,9 +131,7 @@ impl Machine {
         let is_kept = lock.is_kept();
         let is_ordinary = how == TransitionKind::Released && !is_kept && lock.class != Class::Election;
         let details = if is_ordinary { None } else { self.final_details(&ended) };
-        let owner = &mut self.sessions.records[ended.session];
-        owner.open.remove(ended.ticket);
-        owner.open.held -= 1;
+        let owner = &self.sessions.records[ended.session];
         let session = owner.opened;
         let id = SessionId { shard: self.shard, opened: session };
         let what = Happened::Released { epoch, barrier, how };
@@ -124,11 +143,7 @@ impl Machine {
         let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);
         self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place, details });
         self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
-        if !owner.is_live() && owner.open.is_empty() {
-            self.sessions.records.remove(ended.session);
-            self.access.forget(ended.session);
-            self.deaths.remove(&session);
-        }
+        self.leave_session(&ended);
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
         self.locks.history_mut(ended.lock).record(tenure);
@@ -139,7 +154,7 @@ impl Machine {
             self.leave_note_or_job(at, ended.lock, how, effects);
         }
         if is_place {
-            return self.leave_place(at, ended.lock, epoch, effects);
+            return self.leave_place(at, ended.lock, Some(tenure), effects);
         }
         self.admit(at, ended.lock, effects);
     }
@@ -152,6 +167,19 @@ impl Machine {
         }
         if matches!(how, TransitionKind::SessionEnded(_)) && self.mutants.has(Mutant::NoteDiesWithSession) {
             self.write_note(lock, None, &[]);
+        }
+    }
+
+    /// Takes a claim that had its key off its session. An ended session is forgotten with its last key.
+    #[inline(always)]
+    pub(crate) fn leave_session(&mut self, claim: &Claim) {
+        let owner = &mut self.sessions.records[claim.session];
+        owner.open.remove(claim.ticket);
+        owner.open.held -= 1;
+        if !owner.is_live() && owner.open.is_empty() {
+            self.deaths.remove(&owner.opened);
+            self.sessions.records.remove(claim.session);
+            self.access.forget(claim.session);
         }
     }
 
@@ -266,6 +294,9 @@ impl Machine {
     /// Puts a key of an ended session in the backlog, for a later sweep to release.
     pub(crate) fn defer_release(&mut self, claim: Slot) {
         let record = &mut self.claims.records[claim];
+        if record.state == State::Offered {
+            record.flags |= flag::LAPSED;
+        }
         record.state = State::Ending;
         let is_shared = record.is_shared();
         let lock = &self.locks.records[record.lock];

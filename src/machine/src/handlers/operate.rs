@@ -146,7 +146,7 @@ impl Machine {
                 self.claims.unlink(list, claim);
             }
             State::Quarantined => self.leave_quarantine(owner, claim),
-            State::Held | State::Queued => {
+            State::Held | State::Offered | State::Queued => {
                 let session = self.id(self.sessions.records[owner].opened);
                 self.sessions.records[owner].tickets.finish(ticket, Outcome::Forced);
                 self.lose(session.opened, ticket);
@@ -159,6 +159,10 @@ impl Machine {
 
     /// The claim that holds a key, or a place of that pool, under this epoch.
     pub(crate) fn holder_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
+        self.claim_at(slot, epoch).filter(|claim| self.is_granted(*claim))
+    }
+
+    fn claim_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
         let lock = self.locks.records.get(slot)?;
         if lock.holder == NONE {
             return self.pools.holders(slot).find(|claim| self.tenure_of(*claim).0 == epoch);
@@ -231,7 +235,7 @@ impl Machine {
     }
 
     pub(crate) fn is_in_use(&self, slot: Slot) -> bool {
-        self.shown_holding(slot) > 0 || self.locks.records[slot].queue.len > 0
+        self.shown_holding(slot) > 0 || self.shown_waiting(slot) > 0
     }
 
     /// Removes the record of a free key, with its note, its slots and its pause, or its size and its drained places.

@@ -22,6 +22,7 @@ use crate::records::claims::{Claim, State, flag};
 use crate::records::idle::Rank;
 use crate::records::locks::{Lock, Role};
 use crate::records::packed::By;
+use crate::records::past::Tenure;
 use crate::records::tally::Use;
 
 /// Why a claim and a key do not fit, where a pool is concerned.
@@ -169,11 +170,18 @@ impl Machine {
     /// The holder of a place has left it. The next in the pool's queue enters.
     #[cold]
     #[inline(never)]
-    pub(crate) fn leave_place(&mut self, at: Applied, place: Slot, epoch: Epoch, effects: &mut Vec<Effect>) {
+    pub(crate) fn leave_place(
+        &mut self,
+        at: Applied,
+        place: Slot,
+        tenure: Option<Tenure>,
+        effects: &mut Vec<Effect>,
+    ) {
         let (pool, number) = self.pool_of(&self.locks.records[place].key).expect("a place has its pool");
         self.pools.free(pool, number, &mut self.garbage);
-        let tenure = *self.locks.history(place).tenure(epoch).expect("it has just ended");
-        self.locks.history_mut(pool).record(tenure);
+        if let Some(tenure) = tenure {
+            self.locks.history_mut(pool).record(tenure);
+        }
         self.admit(at, place, effects);
         self.admit_to_pool(at, pool, effects);
     }

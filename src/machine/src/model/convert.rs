@@ -98,10 +98,10 @@ impl Model {
     }
 
     pub(super) fn held_claim(&self, session: SessionId, ticket: Ticket) -> Result<(Key, Claim), Refusal> {
-        if let Some(held) = self.held_by(session, ticket) {
+        if let Some(held) = self.held_by(session, ticket).filter(|(_, it)| !it.is_reserved) {
             return Ok(held);
         }
-        if self.awaited_by(session, ticket).is_some() {
+        if self.awaited_by(session, ticket).is_some() || self.held_by(session, ticket).is_some() {
             return Err(Refusal::BadRequest {
                 reason: "the request with this ticket is still waiting for the lock".to_string(),
             });

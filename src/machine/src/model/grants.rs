@@ -20,6 +20,7 @@ impl Model {
             proclaimed: None,
             once: None,
             on_offer: false,
+            is_reserved: false,
             pool: None,
             since: (at.index, at.clock_ms),
             epoch: 0,
@@ -29,7 +30,39 @@ impl Model {
         }
     }
 
-    pub(super) fn acquire(&mut self, at: Applied, key: Key, class: Class, claim: Claim) -> Reply {
+    pub(super) fn acquire(
+        &mut self,
+        at: Applied,
+        key: Key,
+        class: Class,
+        claim: Claim,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (session, ticket) = (claim.session, claim.ticket);
+        let reply = self.answer_claim(at, key.clone(), class, claim);
+        let offer = self.held_by(session, ticket).filter(|(_, it)| it.is_reserved);
+        let (Reply::Granted { .. }, Some((held, offer))) = (&reply, offer) else {
+            return effects.push(Effect::Reply(reply));
+        };
+        if let Some(refusal) = self.may_not_lock(session, &key) {
+            self.finish(session, ticket, Outcome::Refused);
+            effects.push(Effect::Reply(Reply::Refused(refusal)));
+            return self.free(at, &held, offer.epoch, TransitionKind::Released, effects);
+        }
+        let lock = self.locks.get_mut(&held).expect("offered");
+        lock.holders.retain(|it| it.epoch != offer.epoch);
+        let mut claim = Claim { is_reserved: false, since: (at.index, at.clock_ms), ..offer };
+        if claim.epoch != lock.epoch {
+            lock.epoch += 1;
+            (claim.epoch, claim.barrier) =
+                (lock.epoch, lock.holders.first().map_or(lock.epoch, |it| it.epoch));
+        }
+        lock.holders.push(claim.clone());
+        self.tell_grant(&held, &claim);
+        effects.push(Effect::Reply(Reply::Granted { session, ticket, fence: fence(&held, &claim) }));
+    }
+
+    fn answer_claim(&mut self, at: Applied, key: Key, class: Class, claim: Claim) -> Reply {
         let (session, ticket) = (claim.session, claim.ticket);
         let Some(s) = self.live(session) else { return self.gone(session) };
         if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
@@ -93,12 +126,17 @@ impl Model {
         let mut claim = lock.queue.remove(0);
         lock.epoch += 1;
         lock.resource = claim.resource.clone();
-        claim.since = (at.index, at.clock_ms);
+        claim.is_reserved = claim.on_offer && claim.once.is_none() && self.version.0 >= 11;
+        if !claim.is_reserved {
+            claim.since = (at.index, at.clock_ms);
+        }
         claim.epoch = lock.epoch;
         claim.barrier = lock.holders.first().map_or(lock.epoch, |first| first.epoch);
         let fence = fence(key, &claim);
         lock.holders.push(claim.clone());
-        self.tell_grant(key, &claim);
+        if !claim.is_reserved {
+            self.tell_grant(key, &claim);
+        }
         fence
     }
 
@@ -114,6 +152,10 @@ impl Model {
         let lock = self.locks.get_mut(key).expect("a held key");
         let place = lock.holders.iter().position(|c| c.epoch == epoch).expect("a grant that holds");
         let old = lock.holders.remove(place);
+        if old.is_reserved {
+            self.admit(at, key, effects);
+            return self.pool_of(key).iter().for_each(|pool| self.admit(at, pool, effects));
+        }
         let ended = (at.index, at.clock_ms);
         let tenure = Tenure { session: old.session, epoch, granted: old.since, ended, how };
         keep(lock, tenure.clone());

@@ -49,7 +49,7 @@ impl Model {
             what,
         };
         for (key, lock) in &self.locks {
-            for claim in &lock.holders {
+            for claim in lock.granted() {
                 let (epoch, barrier) = (Epoch(claim.epoch), Epoch(claim.barrier));
                 let ending = self.live(claim.session).is_none();
                 let what = match said(claim) {

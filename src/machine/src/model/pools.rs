@@ -110,7 +110,8 @@ impl Model {
     pub fn pools(&self) -> Vec<PoolRow> {
         let row = |(key, lock): (&Key, &Lock)| {
             let size = PoolSize::new(lock.size?)?;
-            Some(PoolRow::new(key.clone(), size, self.holders(key).len() as u16, lock.queue.len() as u32))
+            let (holders, waiters) = self.shown(key);
+            Some(PoolRow::new(key.clone(), size, holders.len() as u16, waiters.len() as u32))
         };
         self.locks.iter().filter_map(row).collect()
     }

@@ -2,7 +2,29 @@
 
 use super::*;
 
+impl Lock {
+    pub(super) fn granted(&self) -> impl Iterator<Item = &Claim> {
+        self.holders.iter().filter(|claim| !claim.is_reserved)
+    }
+}
+
 impl Model {
+    /// The holders and the waiters that readers see. An offer counts as a wait.
+    pub(super) fn shown(&self, key: &Key) -> (Vec<&Claim>, Vec<&Claim>) {
+        let all = self.holders(key).into_iter().map(|(_, claim)| claim);
+        let (mut waiters, holders): (Vec<_>, Vec<_>) = all.partition(|claim| claim.is_reserved);
+        waiters.sort_by_key(|claim| claim.epoch);
+        waiters.extend(&self.locks[key].queue);
+        (holders, waiters)
+    }
+
+    /// Whether a claim of a live session has asked for quarantine, and has its key.
+    pub fn holds_with_quarantine(&self, session: SessionId, ticket: Ticket) -> bool {
+        self.live(session)
+            .and(self.held_by(session, ticket))
+            .is_some_and(|(_, it)| it.on_death == OnDeath::Quarantine)
+    }
+
     /// See `Machine::describe`.
     pub fn describe(&self, key: &Key, clock_ms: u64) -> Description {
         let mut description = Description {
@@ -21,13 +43,13 @@ impl Model {
         description.class = Some(lock.class);
         description.resource = lock.resource.clone();
         description.epoch = Epoch(lock.epoch);
-        description.holding = self.holders(key).len() as u32;
-        description.holders =
-            self.holders(key).iter().take(100).map(|(_, claim)| info(claim, clock_ms)).collect();
-        let leader = lock.holders.first();
+        let (holders, waiters) = self.shown(key);
+        description.holding = holders.len() as u32;
+        description.holders = holders.iter().take(100).map(|claim| info(claim, clock_ms)).collect();
+        let leader = lock.granted().next();
         description.value = leader.and_then(|c| c.proclaimed.clone().or(c.value.clone()));
-        description.waiting = lock.queue.len() as u32;
-        for claim in lock.queue.iter().take(100) {
+        description.waiting = waiters.len() as u32;
+        for claim in waiters.iter().take(100) {
             description.waiters.push(WaiterInfo {
                 session: claim.session,
                 owner: claim.owner.clone(),
@@ -40,7 +62,7 @@ impl Model {
             let ago_ms = clock_ms.saturating_sub(when.1);
             transitions.push(Transition { revision: when.0, kind, session, epoch: Epoch(epoch), ago_ms });
         };
-        for claim in &lock.holders {
+        for claim in lock.granted() {
             add(claim.since, TransitionKind::Granted, claim.session, claim.epoch);
         }
         for tenure in &lock.tenures {
@@ -67,13 +89,14 @@ impl Model {
         let mut all: Vec<LockRow> = Vec::new();
         for (key, lock) in &self.locks {
             if after.is_none_or(|after| key.as_str() > after) {
+                let (holders, waiters) = self.shown(key);
                 all.push(LockRow {
                     key: key.clone(),
                     class: lock.class,
                     epoch: Epoch(lock.epoch),
-                    holding: self.holders(key).len() as u32,
-                    holder: self.holder(key, clock_ms),
-                    waiting: lock.queue.len() as u32,
+                    holding: holders.len() as u32,
+                    holder: holders.first().map(|claim| info(claim, clock_ms)),
+                    waiting: waiters.len() as u32,
                 });
             }
         }
@@ -88,7 +111,7 @@ impl Model {
         let mut all: Vec<SessionRow> = Vec::new();
         let both = self.sessions.iter().map(|s| (s, false)).chain(self.quarantined.iter().map(|s| (s, true)));
         for (s, quarantined) in both.filter(|(s, _)| after.is_none_or(|after| s.id > after)) {
-            let holders = self.locks.values().flat_map(|l| &l.holders);
+            let holders = self.locks.values().flat_map(Lock::granted);
             let held = holders.filter(|c| c.session == s.id).count() as u32;
             all.push(SessionRow {
                 session: s.id,
@@ -116,7 +139,7 @@ fn info(claim: &Claim, clock_ms: u64) -> HolderInfo {
         incarnation: claim.incarnation.clone(),
         epoch: Epoch(claim.epoch),
         mode: claim.mode,
-        held_ms: clock_ms.saturating_sub(claim.since.1),
+        held_ms: if claim.is_reserved { 0 } else { clock_ms.saturating_sub(claim.since.1) },
         standing: claim.standing,
     }
 }

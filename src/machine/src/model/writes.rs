@@ -88,7 +88,7 @@ impl Model {
                     .filter(|it| *it != modified)
             }
             Guard::Held { key, epoch } => {
-                let mut holders = self.locks.get(key).into_iter().flat_map(|lock| &lock.holders);
+                let mut holders = self.locks.get(key).into_iter().flat_map(Lock::granted);
                 let is_held = holders.any(|it| it.epoch == epoch.0 && self.live(it.session).is_some());
                 (!is_held).then_some(LogIndex(0))
             }

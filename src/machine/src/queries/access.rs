@@ -42,7 +42,7 @@ impl Machine {
     /// The owners of the holders and waiters that [`Machine::describe`] shows.
     pub fn actors_of(&self, key: &Key) -> Vec<(SessionId, Actor)> {
         let Some(lock) = self.locks.find_slot(key.as_bytes()) else { return Vec::new() };
-        let waiters = self.claims.iter(&self.locks.records[lock].queue).map(|(claim, _)| claim);
+        let waiters = self.shown_waiters(lock);
         let row = |claim: Slot| {
             let session = self.claims.records[claim].session;
             Some((

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{DESCRIBE_WAITERS_MAX, TRANSITIONS_KEPT};
 use palisade_types::{
-    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, SessionToken,
-    Standing, Ticket, Transition, TransitionKind, WaiterInfo,
+    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, Standing, Ticket,
+    Transition, TransitionKind, WaiterInfo,
 };
 
 use crate::containers::slab::{NONE, Slot};
@@ -46,14 +46,10 @@ impl Machine {
         })
     }
 
-    /// The tickets of a live session's grants that have asked for quarantine. A wrong token finds none.
-    pub fn held_with_quarantine(
-        &self,
-        session: SessionId,
-        token: SessionToken,
-    ) -> impl Iterator<Item = Ticket> {
+    /// The tickets of a live session's grants that have asked for quarantine.
+    pub fn held_with_quarantine(&self, session: SessionId) -> impl Iterator<Item = Ticket> {
         let record = self.find_session(session).map(|slot| &self.sessions.records[slot]);
-        let claims = record.filter(|it| it.token == token).into_iter().flat_map(|it| it.open.iter());
+        let claims = record.into_iter().flat_map(|it| it.open.iter());
         claims.filter_map(|(ticket, claim)| {
             let claim = &self.claims.records[claim];
             (claim.state == State::Held && claim.guards_work()).then_some(ticket)
@@ -77,7 +73,8 @@ impl Machine {
             };
         };
         let (slot, lock) = (view.slot, &view.lock);
-        let waiters = self.claims.iter(&lock.queue).take(DESCRIBE_WAITERS_MAX).map(|(_, claim)| {
+        let waiters = self.shown_waiters(slot).take(DESCRIBE_WAITERS_MAX).map(|claim| {
+            let claim = &self.claims.records[claim];
             let session = &self.sessions.records[claim.session];
             WaiterInfo {
                 session: self.id(session.opened),
@@ -102,7 +99,7 @@ impl Machine {
             holding: self.shown_holding(slot),
             holders: self.shown_holders(slot).take(DESCRIBE_WAITERS_MAX).map(info).collect(),
             value: self.leader_value(lock).cloned(),
-            waiting: lock.queue.len,
+            waiting: self.shown_waiting(slot),
             waiters: waiters.collect(),
             transitions: transitions.collect(),
         }
@@ -132,8 +129,8 @@ impl Machine {
             class: lock.class,
             epoch: lock.epoch,
             holding: self.shown_holding(slot),
-            holder: self.holder_info(slot, clock_ms),
-            waiting: lock.queue.len,
+            holder: self.shown_holders(slot).next().map(|claim| self.claim_info(claim, clock_ms)),
+            waiting: self.shown_waiting(slot),
         }
     }
 
@@ -181,7 +178,7 @@ impl Machine {
         all
     }
 
-    /// The claims that hold a key, from the lowest epoch to the highest.
+    /// The claims that hold a key or have an offer of it, from the lowest epoch to the highest.
     pub(crate) fn holders_of(&self, slot: Slot) -> impl Iterator<Item = Slot> {
         let (alone, group) = self.alone_or_group(slot);
         alone.into_iter().chain(self.holders.iter(group).map(|hold| hold.claim))
@@ -189,7 +186,10 @@ impl Machine {
 
     pub(crate) fn newest_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
         let (alone, group) = self.alone_or_group(slot);
-        alone.into_iter().chain(self.holders.newest_first(group).map(|hold| hold.claim))
+        alone
+            .into_iter()
+            .chain(self.holders.newest_first(group).map(|hold| hold.claim))
+            .filter(|claim| self.is_granted(*claim))
     }
 
     /// The claim that holds a key alone, or the group that shares it.
@@ -212,14 +212,37 @@ impl Machine {
 
     /// The holders of a key, or those of a pool's places.
     pub(crate) fn shown_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
-        self.holders_of(slot).chain(self.pools.holders(slot))
+        self.holders_of(slot).chain(self.pools.holders(slot)).filter(|claim| self.is_granted(*claim))
     }
 
     pub(crate) fn shown_holding(&self, slot: Slot) -> u32 {
-        self.holding(slot) + u32::from(self.pools.held(slot))
+        self.holding(slot) + u32::from(self.pools.held(slot)) - self.offered(slot).count() as u32
     }
 
-    /// Of those that hold a key, the one with the lowest epoch; of a pool, that of the lowest place.
+    /// The claims that have an offer of a key or a pool, and then its queue.
+    pub(crate) fn shown_waiters(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        let queue = self.locks.records.get(slot).into_iter().flat_map(|lock| self.claims.iter(&lock.queue));
+        self.offered(slot).chain(queue.map(|(claim, _)| claim))
+    }
+
+    pub(crate) fn shown_waiting(&self, slot: Slot) -> u32 {
+        self.offered(slot).count() as u32 + self.locks.records.get(slot).map_or(0, |lock| lock.queue.len)
+    }
+
+    /// The claims for which a key, or a place of a pool, is only reserved.
+    pub(crate) fn offered(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        self.ungranted(self.offers.of_lock(slot))
+    }
+
+    pub(crate) fn ungranted(&self, claims: impl Iterator<Item = Slot>) -> impl Iterator<Item = Slot> {
+        claims.filter(|claim| !self.is_granted(*claim))
+    }
+
+    pub(crate) fn is_granted(&self, claim: Slot) -> bool {
+        self.claims.records[claim].is_granted()
+    }
+
+    /// The claim that keeps a new claim out, even if it has only an offer: the lowest epoch, or a pool's lowest place.
     pub(crate) fn holder_info(&self, lock: Slot, clock_ms: u64) -> Option<HolderInfo> {
         let holder = Some(self.locks.records.get(lock)?.holder).filter(|holder| *holder != NONE);
         holder.or_else(|| self.pools.holders(lock).next()).map(|claim| self.claim_info(claim, clock_ms))
@@ -235,11 +258,11 @@ impl Machine {
             incarnation: session.incarnation.clone(),
             epoch,
             mode: claim.mode(),
-            held_ms: self.calendar.ago(clock_ms, claim.since.clock_ms),
+            held_ms: if claim.is_granted() { self.calendar.ago(clock_ms, claim.since.clock_ms) } else { 0 },
             standing: match claim.state {
                 State::Ending => Standing::Ending,
                 State::Quarantined => Standing::Quarantined,
-                State::Held | State::Queued => Standing::Live,
+                State::Held | State::Offered | State::Queued => Standing::Live,
             },
         }
     }

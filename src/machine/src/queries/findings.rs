@@ -26,7 +26,8 @@ impl Machine {
         (load.applied, load.sessions) = (self.applied, self.sessions.live() as u64);
         let counts = self.claims.counts();
         (load.waiters, load.quarantined) = (counts.waiting, counts.quarantined);
-        load.held = self.claims.records.len() as u64 - counts.waiting - counts.standing_by;
+        let offered = self.ungranted(self.offers.all()).count() as u64;
+        load.held = self.claims.records.len() as u64 - counts.waiting - counts.standing_by - offered;
         load.longest_wait_ms = self.claims.heads().next().map_or(0, |claim| self.age_of(claim, now));
         load.failed_jobs = self.jobs.failed().len() as u64;
         load
@@ -59,9 +60,9 @@ impl Machine {
                 let claims = self.sessions.quarantined_after(LogIndex(0)).flat_map(|dead| dead.open.iter());
                 Box::new(claims.map(|(_, it)| is_in(it, State::Quarantined).then(|| (lock_of(it), Some(it)))))
             }
-            LockState::Led => Box::new(
-                self.candidates.claims().map(|it| (!is_in(it, State::Queued)).then(|| (lock_of(it), None))),
-            ),
+            LockState::Led => {
+                Box::new(self.candidates.claims().map(|it| self.is_granted(it).then(|| (lock_of(it), None))))
+            }
             _ => Box::new(self.locks.walk(By::Key, prefix, None).map(|lock| Some((lock, None)))),
         };
         let key = |lock| self.locks.key(lock);
@@ -119,7 +120,7 @@ impl Machine {
         (keys.row, keys.owner) = (Some(session_row(self.view(record))), record.owner.clone());
         keys.claims.extend(record.open.iter().map(|(_, claim)| SessionClaim {
             key: self.locks.records[self.claims.records[claim].lock].key.clone(),
-            epoch: (self.claims.records[claim].state != State::Queued).then(|| self.tenure_of(claim).0),
+            epoch: self.is_granted(claim).then(|| self.tenure_of(claim).0),
             for_ms: self.age_of(claim, now),
         }));
         keys.claims.compact_sort_by(|a, b| a.key.cmp(&b.key));

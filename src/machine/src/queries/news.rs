@@ -5,7 +5,7 @@ use palisade_types::{
 };
 
 use crate::containers::prefix::with_prefix;
-use crate::containers::slab::{NONE, Slot};
+use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::locks::Lock;
 use crate::records::session::Session;
@@ -222,12 +222,16 @@ impl Machine {
                 _ => Epoch(0),
             };
             let slot = self.locks.find_slot(key.as_bytes());
-            if let Some(slot) = slot.filter(|&slot| self.locks.records[slot].holder != NONE) {
+            if let Some(slot) = slot.filter(|&slot| self.holders_of(slot).any(|claim| self.is_granted(claim)))
+            {
                 if let Some(shown) = self.present_holders(slot, shown, left, &mut show) {
                     return Some(Place::Holder(key.clone(), shown));
                 }
             } else if shown == Epoch(0) {
-                let epoch = self.locks.last_epoch(key);
+                // The next grant must have a higher epoch than this row, and an offer may have reserved the last one.
+                let last = self.locks.last_epoch(key);
+                let offer = slot.and_then(|slot| self.offered(slot).last());
+                let epoch = Epoch(last.0 - u64::from(offer.is_some_and(|it| self.tenure_of(it).0 == last)));
                 left.take(0);
                 show(self.nobodys(self.applied, key, Happened::Free { epoch }));
             }
@@ -252,7 +256,7 @@ impl Machine {
         let mut last = behind;
         for claim in self.holders_of(slot) {
             let (epoch, barrier) = self.tenure_of(claim);
-            if epoch <= behind {
+            if epoch <= behind || !self.is_granted(claim) {
                 continue;
             }
             if left.left == 0 {

@@ -8,7 +8,6 @@ use palisade_types::search::{Claimant, Match, Matches, SEARCH_ROWS_MAX, Search};
 use palisade_types::{Key, Value, ValueRow};
 
 use crate::machine::Machine;
-use crate::records::claims::State;
 use crate::records::lookup::Found;
 use crate::records::packed::By;
 
@@ -81,7 +80,7 @@ impl Machine {
             }
             let record = &self.sessions.records[claim.session];
             if matcher.matches(record.owner.as_deref()) {
-                let (session, is_waiting) = (self.id(record.opened), claim.state == State::Queued);
+                let (session, is_waiting) = (self.id(record.opened), !claim.is_granted());
                 return found(record.owner.clone().map(|owner| Claimant { session, owner, is_waiting }));
             }
         }

@@ -51,7 +51,9 @@ impl Machine {
             State::Queued => {
                 (claim.lock, ClaimState::Waits { holding: self.claims.explained.get(&slot).cloned() })
             }
-            State::Held | State::Ending | State::Quarantined => {
+            // An offer ends without anybody's release, so it cannot be part of a deadlock.
+            _ if !claim.is_granted() => return None,
+            _ => {
                 let is_place = claim.flags & flag::PLACE != 0;
                 let pool = is_place.then(|| self.pool_of(&self.locks.records[claim.lock].key)).flatten();
                 let lock = pool.map_or(claim.lock, |(pool, _)| pool);

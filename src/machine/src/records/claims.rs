@@ -9,7 +9,7 @@
 use alloc::collections::BTreeSet;
 
 use palisade_types::waits::HeldGrants;
-use palisade_types::{Class, LogIndex, Mode, Name, Ticket};
+use palisade_types::{Class, LogIndex, Mode, Name, OnDeath, Ticket};
 
 use crate::containers::frozen::FreezableMap;
 use crate::containers::garbage::Garbage;
@@ -25,6 +25,8 @@ pub(crate) const CHUNK_MAX: u32 = 512;
 pub(crate) enum State {
     /// Stands in the queue of its key.
     Queued,
+    /// Its key is reserved for it, but it is shown as a waiter until it accepts.
+    Offered,
     /// Holds its key.
     Held,
     /// Holds its key, its session has ended, and it stands in the backlog.
@@ -48,7 +50,9 @@ pub(crate) mod flag {
     pub(crate) const PLACE: u8 = 16;
     /// Its turn is only an offer, until it asks again. A repetition need not say the same.
     pub(crate) const ON_OFFER: u8 = 32;
-    pub(crate) const ALL: u8 = 63;
+    /// It came into the backlog as an offer, so it has no grant to end.
+    pub(crate) const LAPSED: u8 = 64;
+    pub(crate) const ALL: u8 = 127;
 }
 
 /// One ticket's claim to one key: one cache line.
@@ -73,6 +77,16 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
+    /// Whether watchers and readers know it as a holder.
+    #[inline]
+    pub(crate) fn is_granted(&self) -> bool {
+        !matches!(self.state, State::Queued | State::Offered) && self.flags & flag::LAPSED == 0
+    }
+
+    pub(crate) fn on_death(&self) -> OnDeath {
+        if self.flags & flag::QUARANTINE == 0 { OnDeath::Release } else { OnDeath::Quarantine }
+    }
+
     /// Whether it asked for quarantine, and may know its fence.
     pub(crate) fn guards_work(&self) -> bool {
         self.flags & (flag::QUARANTINE | flag::ON_OFFER) == flag::QUARANTINE

@@ -19,6 +19,7 @@ pub(crate) mod locks;
 pub(crate) mod lookup;
 pub(crate) mod lost;
 pub(crate) mod notes;
+pub(crate) mod offers;
 pub(crate) mod open;
 pub(crate) mod packed;
 pub(crate) mod past;

@@ -67,11 +67,14 @@ pub(crate) fn state(state: State) -> u8 {
         State::Held => 1,
         State::Ending => 2,
         State::Quarantined => 3,
+        State::Offered => 4,
     }
 }
 
 pub(crate) fn to_state(code: u8) -> Option<State> {
-    [State::Queued, State::Held, State::Ending, State::Quarantined].into_iter().find(|&s| state(s) == code)
+    [State::Queued, State::Held, State::Ending, State::Quarantined, State::Offered]
+        .into_iter()
+        .find(|&s| state(s) == code)
 }
 
 pub(crate) fn outcome(outcome: Outcome) -> u8 {

@@ -54,6 +54,7 @@ impl Machine {
         )?;
         self.link_values(budget).await?;
         self.judge(budget).await?;
+        self.link_offers(budget).await?;
         self.count_all(budget).await;
         for _ in seen.dead {
             budget.one().await;
@@ -196,7 +197,7 @@ impl Machine {
             match claim.state {
                 State::Ending => ending += 1,
                 State::Queued => {}
-                State::Held | State::Quarantined => {
+                State::Offered | State::Held | State::Quarantined => {
                     require(is_alone, "a holder is also in a queue or in the backlog")?
                 }
             }
@@ -205,6 +206,17 @@ impl Machine {
             ending == self.wanted.len as u64 + u64::from(self.unwanted.len),
             "a key of an ended session is missing from the backlog",
         )
+    }
+
+    async fn link_offers(&mut self, budget: &mut StepBudget) -> Checked {
+        for (slot, claim) in self.claims.records.iter() {
+            budget.one().await;
+            require(self.offer_fits(claim), "a claim has an offer that it cannot get")?;
+            if let Some(offer) = self.offer(slot) {
+                self.offers.insert(&offer);
+            }
+        }
+        Ok(())
     }
 
     async fn link_due(&self, budget: &mut StepBudget) -> Checked {

@@ -125,7 +125,10 @@ impl Run {
         }
         let ticket = Ticket(ticket);
         let held = |t: &u64| {
-            matches!(self.world.machine.claim(session, Ticket(*t)), Some(crate::ClaimView::Held(_)))
+            matches!(
+                self.world.machine.claim(session, Ticket(*t)),
+                Some(crate::ClaimView::Held(_) | crate::ClaimView::Offered)
+            )
         };
         let other = (1..next).rev().find(held).filter(|_| rng.per_mille(800));
         let other = Ticket(other.unwrap_or_else(|| rng.between(low.min(next), next + 1)));
@@ -426,7 +429,7 @@ fn compare_claims(run: &Run) {
                     assert!(fence.barrier() <= holders[0].epoch, "nobody holds below {fence}");
                     held += 1;
                 }
-                crate::ClaimView::Queued => queued += 1,
+                crate::ClaimView::Queued | crate::ClaimView::Offered => queued += 1,
             }
         }
         assert_eq!((held, queued), (view.held, view.waiting));

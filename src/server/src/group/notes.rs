@@ -40,6 +40,10 @@ impl Group {
             Note::Serving { term, sessions } => {
                 tracing::info!(%node, %term, sessions, "serving as the leader")
             }
+            Note::WaiterSkipped { key, session, owner } => {
+                let (key, owner) = (key.as_str(), owner.as_deref());
+                tracing::info!(%node, key, %session, owner, "skipped a waiter that did not accept its turn in time");
+            }
             Note::HandingOver { to, why: Some(why) } => {
                 let (to, reason) = (to.map(|node| node.0), why.word());
                 tracing::warn!(%node, ?to, reason, "transferring leadership because {}", why.text());

@@ -13,14 +13,15 @@ mod proposals;
 mod requests;
 mod sessions;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::Garbage;
 use palisade_raft::Role;
-use palisade_types::{BlockBuilder, ConnId, LogIndex, NodeId, Refusal, Reply, SessionId, Term, Ticket, Time};
+use palisade_types::{BlockBuilder, ConnId, LogIndex, NodeId, Refusal, Reply, Term, Time};
 
+use self::claims::offers::Offers;
 use self::claims::wait_timers::Waits;
 use self::claims::waiter_conns::WaiterConns;
 use self::intake::deferral::Deferred;
@@ -87,8 +88,7 @@ pub(crate) struct Lead {
     drains: Drains,
     ends: Ends,
     waits: Waits,
-    /// The claims of live sessions that have missed an offer.
-    slow_waiters: BTreeMap<SessionId, BTreeSet<Ticket>>,
+    offers: Offers,
     handover: HandOver,
     pub(crate) succession: Succession,
     /// Operators that wait for members to change.
@@ -139,7 +139,7 @@ impl Lead {
             drains: Drains::new(replica.config.client_cores),
             ends: Ends::default(),
             waits: Waits::default(),
-            slow_waiters: BTreeMap::new(),
+            offers: Offers::default(),
             handover: HandOver::default(),
             succession: Succession::default(),
             orders: Vec::new(),
@@ -163,6 +163,7 @@ impl Lead {
         self.begin_clocks(replica, now);
         self.note_takeover(replica, now);
         self.begin_roll(replica, now);
+        self.offers.inherit(replica, now);
         self.raise_version(replica);
         self.tell_date(replica, now);
         out.notes.push(Note::Serving { term: self.term, sessions: replica.machine.counts().sessions });
@@ -202,6 +203,7 @@ impl Lead {
         self.lease_reads.iter().for_each(|read| read.redirect(leader, out));
         self.clocks.discard(garbage);
         self.waits.discard(garbage);
+        self.offers.discard(garbage);
         self.attachments.discard(garbage);
         self.waiter_conns.discard(garbage);
         out.notes.push(Note::Deposed { term: self.term, why });
@@ -247,7 +249,7 @@ impl Lead {
                 next = next.min(self.roll.due().max(replica.seen));
             }
             if self.has_share(replica, self.own.waits) {
-                next = next.min(self.waits.next());
+                next = next.min(self.waits.next()).min(self.offers.next());
             }
             if replica.machine.has_backlog() && !self.sweeping {
                 next = next.min(replica.seen + SWEEP_EVERY);
@@ -271,6 +273,7 @@ impl Lead {
         self.waiter_conns.check(&replica.machine);
         if self.serving {
             assert_eq!(replica.raft.status().role, Role::Leader, "only a leader serves");
+            self.offers.check(&replica.machine);
             let has_clock = |session| self.clocks.awaits_start(session) || self.clocks.runs(session);
             let lacks = replica.machine.sessions_iter().find(|live| !has_clock(live.session));
             assert!(lacks.is_none(), "a live session without a clock: {lacks:?}");

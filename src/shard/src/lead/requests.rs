@@ -76,6 +76,9 @@ impl Lead {
         request: Request,
     ) -> Result<(), Refusal> {
         self.check_request(replica, conn, proof, &request)?;
+        if proof == Proof::Token {
+            self.protect_quarantine(replica, &request)?;
+        }
         replica.pace.arrived(request.session(), self.open.count(), self.pending.len());
         let is_cleanup = replica.space.refuses_growth && cleanup::admits(replica, &request);
         let priority = if is_cleanup { Priority::Cleanup } else { priority };

@@ -1,5 +1,7 @@
 //! A waiter for a leadership, or for a lock with quarantine, must accept its turn.
 
+use palisade_types::ClusterVersion;
+
 use super::*;
 
 const TICKET: Ticket = Ticket(1);
@@ -17,9 +19,9 @@ fn guarded(session: SessionId) -> Request {
 }
 
 /// Raises the cluster version, and returns the leader.
-fn upgrade(c: &mut Cluster) -> usize {
+fn raise(c: &mut Cluster, to: ClusterVersion) -> usize {
     for (at, peer) in (0..3).flat_map(|at| [1, 2].map(|n| (at, (at + n) % 3))) {
-        let version = Some(palisade_types::ClusterVersion::NEWEST);
+        let version = Some(to);
         c.turn(at, Some(Input::Supports { node: NodeId(peer as u32 + 1), version }));
     }
     c.pass(Duration::from_millis(200));
@@ -32,8 +34,15 @@ fn after_a_release(
     claim: fn(SessionId) -> Request,
     awaits: bool,
 ) -> (usize, [SessionId; 2]) {
-    let at = upgrade(c);
-    let [holder, first, second] = [1, 2, 3].map(|token| {
+    let at = raise(c, ClusterVersion::NEWEST);
+    let [holder, first, second] = line_up(c, at, claim, awaits);
+    c.ask(at, Request::Release { session: holder, ticket: TICKET });
+    (at, [first, second])
+}
+
+/// Three sessions claim the key, with the tokens 1 to 3.
+fn line_up(c: &mut Cluster, at: usize, claim: fn(SessionId) -> Request, awaits: bool) -> [SessionId; 3] {
+    [1, 2, 3].map(|token| {
         let open = Request::OpenSession {
             token: SessionToken(token),
             ttl_ms: 10_000,
@@ -46,17 +55,17 @@ fn after_a_release(
             c.ask(at, Request::Await { session, tickets: vec![TICKET] });
         }
         session
-    });
-    c.ask(at, Request::Release { session: holder, ticket: TICKET });
-    (at, [first, second])
+    })
 }
 
+/// Whether the key is held or offered.
 fn is_held(c: &Cluster, at: usize) -> bool {
-    !c.nodes[at].shard.machine().describe(&key(), 0).holders.is_empty()
+    let machine = c.nodes[at].shard.machine();
+    machine.describe(&key(), 0).holding > 0 || machine.open_offers().next().is_some()
 }
 
 #[test]
-fn a_silent_waiter_loses_its_turn_once_and_keeps_its_ticket() {
+fn a_silent_waiter_loses_its_turn_and_keeps_its_ticket() {
     for claim in [campaign, guarded] {
         let mut c = Cluster::new(|_| ());
         let (at, [silent, live]) = after_a_release(&mut c, claim, true);
@@ -71,10 +80,11 @@ fn a_silent_waiter_loses_its_turn_once_and_keeps_its_ticket() {
         );
         c.ask(at, awaiting);
         c.ask(at, Request::Release { session: live, ticket: TICKET });
-        c.pass(Duration::from_secs(3));
-        assert!(c.nodes[at].shard.machine().has_offer(silent, TICKET));
-        c.pass(Duration::from_secs(10));
-        assert!(!is_held(&c, at), "its end causes no quarantine");
+        c.pass(Duration::from_millis(1_800));
+        assert!(c.nodes[at].shard.machine().has_offer(silent, TICKET), "a miss doubles the time");
+        c.pass(Duration::from_millis(300));
+        assert!(!is_held(&c, at));
+        assert_eq!(c.nodes[at].shard.counters().waiters_skipped, 2);
     }
 }
 
@@ -103,14 +113,59 @@ fn each_claim_of_a_silent_session_loses_its_turn() {
 }
 
 #[test]
-fn a_new_leader_withdraws_an_offer_that_keeps_a_waiter_out() {
+fn a_new_leader_withdraws_an_inherited_offer_although_no_client_asks() {
+    for claim in [campaign, guarded] {
+        let mut c = Cluster::new(|_| ());
+        let (old, [_, next]) = after_a_release(&mut c, claim, true);
+        c.pass(Duration::from_millis(200));
+        c.isolate(old);
+        c.pass_until(|c| c.leader().is_some_and(|at| at != old));
+        c.pass(Duration::from_millis(2_200));
+        assert!(c.nodes[c.leader().expect("a leader")].shard.machine().has_offer(next, TICKET));
+    }
+}
+
+#[test]
+fn a_claim_that_has_waited_since_before_the_upgrade_gets_an_offer() {
     let mut c = Cluster::new(|_| ());
-    let (old, [_, live]) = after_a_release(&mut c, campaign, true);
-    c.isolate(old);
-    c.pass_until(|c| c.leader().is_some_and(|at| at != old));
-    let at = c.leader().expect("a leader");
-    c.ask(at, Request::Attach { token: SessionToken(3), session: live });
-    c.ask(at, Request::Await { session: live, tickets: vec![TICKET] });
-    c.pass(Duration::from_millis(1_100));
-    assert!(matches!(c.ask(at, campaign(live)), Reply::Granted { .. }));
+    let at = raise(&mut c, ClusterVersion::RESERVES);
+    let [holder, first, _] = line_up(&mut c, at, guarded, true);
+    c.pass(Duration::from_secs(3));
+    raise(&mut c, ClusterVersion::NEWEST);
+    c.pass(Duration::from_secs(1));
+    c.ask(at, Request::Release { session: holder, ticket: TICKET });
+    assert!(c.nodes[at].shard.machine().has_offer(first, TICKET));
+}
+
+#[test]
+fn a_slow_waiter_gets_the_key_although_a_rival_always_waits() {
+    let mut c = Cluster::new(|_| ());
+    let (at, [slow, rival]) = after_a_release(&mut c, campaign, true);
+    c.ask(at, Request::Release { session: rival, ticket: TICKET });
+    let misses = (2..9).map(Ticket).position(|ticket| {
+        let (value, wait) = ([].into(), Wait::Forever);
+        c.ask(at, Request::Campaign { session: rival, ticket, key: key(), value, wait });
+        c.pass(Duration::from_secs(3));
+        c.ask(at, Request::Renew { sessions: vec![slow, rival] });
+        let reply = c.ask(at, campaign(slow));
+        c.ask(at, Request::Await { session: slow, tickets: vec![TICKET] });
+        c.ask(at, Request::Release { session: rival, ticket });
+        matches!(reply, Reply::Granted { .. })
+    });
+    assert_eq!(misses, Some(2));
+}
+
+#[test]
+fn a_proxy_closes_a_session_that_has_an_offer_but_not_one_that_holds_with_quarantine() {
+    let close = |token, session| Request::WithToken {
+        token: SessionToken(token),
+        request: Box::new(Request::CloseSession { session }),
+    };
+    let mut c = Cluster::new(|_| ());
+    let (at, [first, second]) = after_a_release(&mut c, guarded, true);
+    assert_eq!(c.ask(at, close(2, first)), Reply::SessionClosed { session: first });
+    c.ask(at, guarded(second));
+    assert_eq!(c.ask(at, close(3, second)), Reply::Refused(Refusal::holds_quarantine([TICKET].into_iter())));
+    c.ask(at, Request::Release { session: second, ticket: TICKET });
+    assert_eq!(c.ask(at, close(3, second)), Reply::SessionClosed { session: second });
 }

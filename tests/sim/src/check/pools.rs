@@ -83,6 +83,12 @@ impl Told {
             (Command::AcquirePlace { key, size, .. }, Reply::Granted { .. }) => {
                 self.sizes.entry(key).or_insert(size);
             }
+            // The waiter has lost its permission since the offer.
+            (Command::AcquirePlace { session, ticket, .. }, Reply::Refused(refusal))
+                if refusal.is_not_allowed() =>
+            {
+                self.let_go((session, ticket));
+            }
             (Command::Named { bytes }, Reply::OperatorDone { .. }) => {
                 if let Ok(Named { deed: Deed::ResizePool { key, to, .. }, .. }) = Named::decode(&bytes) {
                     self.sizes.insert(key, to);

@@ -71,6 +71,8 @@ pub struct Witness {
     offered: BTreeSet<(SessionId, Ticket)>,
     /// The offers whose fence no push may tell: those of jobs, and others until they are accepted.
     untold: BTreeSet<(SessionId, Ticket)>,
+    /// The grants that callers of proxies have heard of.
+    callers_grants: BTreeSet<(SessionId, Ticket)>,
     /// Grants that an operator ended, of which their holders may not know yet.
     ousted: BTreeSet<(Key, Epoch)>,
     /// Claims whose key an operator took away.
@@ -113,6 +115,7 @@ impl Witness {
             granted: BTreeMap::new(),
             offered: BTreeSet::new(),
             untold: BTreeSet::new(),
+            callers_grants: BTreeSet::new(),
             ousted: BTreeSet::new(),
             forced: BTreeSet::new(),
             epochs: BTreeMap::new(),
@@ -213,6 +216,7 @@ impl Witness {
         let mut effects = Vec::new();
         let decoded = unwrapped(command);
         decoded.iter().for_each(|command| self.kept_before(command));
+        decoded.iter().try_for_each(|command| self.judge_close(command))?;
         let at = Applied { index: self.index, clock_ms };
         if let Some(machine) = &mut self.rights.machine {
             gains::judge(machine, &self.model, at, command)?;
@@ -234,10 +238,11 @@ impl Witness {
             match effect {
                 Effect::Reply(reply) => {
                     if let Reply::Granted { session, ticket, fence } = &reply {
-                        self.on_grant(*session, *ticket, fence)?;
                         if kind != "once" && self.untold.remove(&(*session, *ticket)) {
                             *self.outcomes.entry(("offer", "accepted")).or_default() += 1;
+                            self.on_accepted(*session, *ticket, fence);
                         }
+                        self.on_grant(*session, *ticket, fence)?;
                     }
                     *self.outcomes.entry((kind, kind_of_reply(&reply))).or_default() += 1;
                     if let Some(subject) = subject.clone() {

@@ -27,6 +27,10 @@ impl Waits {
         self.by_time.insert((deadline, claim));
     }
 
+    pub(crate) fn runs(&self, session: SessionId, ticket: Ticket) -> bool {
+        self.by_claim.contains_key(&(session, ticket))
+    }
+
     /// The claim waits no longer.
     pub(crate) fn stop(&mut self, session: SessionId, ticket: Ticket) {
         if let Some(deadline) = self.by_claim.remove(&(session, ticket)) {

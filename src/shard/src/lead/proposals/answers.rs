@@ -33,12 +33,13 @@ impl Lead {
     }
 
     /// A command of this leader is applied, with all its effects.
-    pub(crate) fn on_applied(&mut self, replica: &Replica, now: Time, origin: Origin) {
+    pub(crate) fn on_applied(&mut self, replica: &mut Replica, now: Time, origin: Origin, out: &mut Actions) {
         match origin {
             Origin::Sweep => self.sweeping = false,
             Origin::Raise => self.raising = false,
             Origin::Date => self.date_due = now + DATE_EVERY,
             Origin::Pin => self.pins_proposed -= 1,
+            Origin::Withdrawal => self.offers.withdrawn(replica, out),
             Origin::Ages => self.ages_logged(),
             Origin::Roll { is_last: true } => self.roll_called(replica),
             _ => {}
@@ -60,7 +61,9 @@ impl Lead {
             }
             Effect::Offered { session, ticket } => {
                 self.end_wait(session, ticket, || Push::Offered { session, ticket }, out);
-                self.time_offer(replica, now, session, ticket);
+                if replica.machine.has_offer(session, ticket) {
+                    self.offers.start(now, session, ticket);
+                }
             }
             Effect::SlotOver { session, ticket, run } => {
                 self.end_wait(session, ticket, || Push::SlotOver { session, ticket, run }, out)
@@ -87,7 +90,7 @@ impl Lead {
             Effect::SessionEnded { session, cause } => {
                 self.clocks.remove(session);
                 self.waits.stop_session(session);
-                self.slow_waiters.remove(&session);
+                self.offers.end_session(session);
                 let (waiter_conns, attached) =
                     (self.waiter_conns.take_session(session), self.attachments.conn_of(session));
                 let conns = waiter_conns.into_iter().filter(|conn| Some(*conn) != attached).chain(attached);
@@ -197,6 +200,7 @@ impl Lead {
                 | Origin::Date
                 | Origin::Pin
                 | Origin::Offer
+                | Origin::Withdrawal
                 | Origin::Ages
                 | Origin::Roll { .. },
             )

@@ -64,8 +64,10 @@ pub(crate) enum Origin {
     Date,
     /// The leader's own: a resource claim is pinned or unpinned.
     Pin,
-    /// The leader's own: an offer is expected or withdrawn.
+    /// The leader's own: a waiter is put on offer.
     Offer,
+    /// The leader's own: an offer is withdrawn.
+    Withdrawal,
     /// The leader's own: how long ago leaderships began.
     Ages,
     /// The leader's own: who was heard.
@@ -101,6 +103,7 @@ impl Origin {
             | Origin::Date
             | Origin::Pin
             | Origin::Offer
+            | Origin::Withdrawal
             | Origin::Ages
             | Origin::Roll { .. } => None,
         }

@@ -27,6 +27,7 @@ impl Lead {
         self.tell_date(replica, now);
         self.suspect_due(replica, now, out);
         self.end_silent(replica, now);
+        self.tend_offers(replica, now);
         while self.has_share(replica, self.own.waits) {
             let Some(&(session, ticket)) = self.waits.take_due(now, 1).first() else { break };
             self.propose_wait_over(replica, session, ticket);
@@ -65,16 +66,11 @@ impl Lead {
     }
 
     fn propose_wait_over(&mut self, replica: &Replica, session: SessionId, ticket: Ticket) {
-        if replica.machine.has_offer(session, ticket) {
-            self.withdraw_offer(replica, session, ticket);
-        } else if matches!(replica.machine.claim(session, ticket), Some(ClaimView::Queued)) {
+        if matches!(replica.machine.claim(session, ticket), Some(ClaimView::Queued)) {
             let command = CommandRef::Cancel { session, ticket, timeout: true };
             self.push(replica, command, Origin::WaitOver { session, ticket });
-        } else {
-            // The offer was accepted in time.
-            return;
+            self.own.waits += 1;
         }
-        self.own.waits += 1;
     }
 
     /// Proposes the highest version that all members support, if the cluster is not there yet.

@@ -106,6 +106,14 @@ impl Witness {
         self.on_grant(session, ticket, &fence)
     }
 
+    /// A shared offer gives up its epoch if the key has had a later one since.
+    pub(super) fn on_accepted(&mut self, session: SessionId, ticket: Ticket, fence: &Fence) {
+        let reserved = self.granted.get(&(session, ticket));
+        if reserved.is_some_and(|it| it != fence && it.epoch() < self.epochs[it.key()]) {
+            self.granted.remove(&(session, ticket));
+        }
+    }
+
     pub(super) fn kept_reply(&mut self, asked: &Asked, reply: &Reply) -> Checked {
         let is_done = matches!(reply, Reply::Finished { outcome: Outcome::Done, .. });
         match (&asked.request, reply) {

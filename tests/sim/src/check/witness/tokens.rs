@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use palisade_machine::Command;
 use palisade_types::{Cause, Refusal, Reply, SessionId, SessionToken, Ticket};
+use palisade_wire::Request;
 
 use super::{Witness, is_the_shards};
 use crate::check::{Checked, demand};
@@ -19,6 +21,19 @@ impl Witness {
         (self.opened.len() - self.opened.values().collect::<BTreeSet<_>>().len()) as u64
     }
 
+    /// A caller that has not begun to close its session hears of a grant.
+    pub(crate) fn on_caller_granted(&mut self, session: SessionId, ticket: Ticket) {
+        self.callers_grants.insert((session, ticket));
+    }
+
+    /// T5: no close frees such a grant if it has quarantine. The model has not applied the command yet.
+    pub(super) fn judge_close(&self, command: &Command) -> Checked {
+        let Command::EndSession { session, cause: Cause::Closed, .. } = *command else { return Ok(()) };
+        let mut known = self.callers_grants.range((session, Ticket(0))..=(session, Ticket(u64::MAX)));
+        let freed = known.find(|(_, ticket)| self.model.holds_with_quarantine(session, *ticket));
+        demand(freed.is_none(), "T5", || format!("a proxy's close frees {freed:?}, which has quarantine"))
+    }
+
     pub(super) fn on_reply_with_token(
         &mut self,
         asked: &Asked,
@@ -33,6 +48,13 @@ impl Witness {
         match (&inner.request, refusal) {
             // The leader says so from its state, without an entry in the log.
             (request, Some(Refusal::SessionEnded { .. })) if request.session().is_some() => Ok(()),
+            (&Request::CloseSession { session }, Some(refusal))
+                if refusal.tickets_to_release().count() > 0 =>
+            {
+                let invented =
+                    refusal.tickets_to_release().find(|it| !self.granted.contains_key(&(session, *it)));
+                demand(invented.is_none(), "S8", || format!("{session} was never granted {invented:?}"))
+            }
             _ => self.on_reply(&inner, reply),
         }
     }

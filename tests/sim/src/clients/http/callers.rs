@@ -95,6 +95,13 @@ impl Session {
         }
     }
 
+    /// From here on, the caller releases only the tickets that a refusal of the close names.
+    fn close(&mut self) {
+        if !core::mem::replace(&mut self.is_closing, true) {
+            self.tickets.clear();
+        }
+    }
+
     /// The claim is to be asked for by itself, if the shared wait names it.
     fn stop_awaiting(&mut self, ticket: Ticket) {
         if let Some(Stage::Awaiting(request)) = self.tickets.get(&ticket) {
@@ -140,10 +147,10 @@ impl Session {
             let (need, question, _) = call(Need::Open, open, Duration::ZERO);
             return vec![(need, question, patience)];
         };
-        if self.is_closing {
+        if self.is_closing && self.tickets.is_empty() {
             return vec![call(Need::Close, Request::CloseSession { session }, Duration::ZERO)];
         }
-        let renewal = (local >= self.counts_from + ttl / 3).then_some((
+        let renewal = (!self.is_closing && local >= self.counts_from + ttl / 3).then_some((
             Need::Renewal,
             Question::Renew(token, session),
             patience,
@@ -198,7 +205,10 @@ fn draw_request(rng: &mut Rng, o: &WorkloadOptions, session: SessionId, ticket: 
             wait,
         },
         _ => {
-            let (key, on_death) = (draw_key(rng, o), OnDeath::Release);
+            let key = draw_key(rng, o);
+            // Only keys that few want, because a dead caller leaves them closed.
+            let closes = key.starts_with("cold") && ticket.0.is_multiple_of(3);
+            let on_death = if closes { OnDeath::Quarantine } else { OnDeath::Release };
             let class = if key.ends_with('3') { Class::Advisory } else { Class::Fenced };
             let resource = (class == Class::Fenced).then(|| key.clone());
             let mode = if rng.per_mille(o.shared) { Mode::Shared } else { Mode::Exclusive };
@@ -241,7 +251,7 @@ impl World {
         self.look_at_lease(caller)?;
         if self.phase == Phase::Quiet {
             let Some(session) = &mut self.http.callers[caller].session else { return Ok(()) };
-            (session.is_closing, session.tickets) = (true, BTreeMap::new());
+            session.close();
         } else {
             self.caller_acts(caller);
         }
@@ -316,7 +326,7 @@ impl World {
         let held = session.held().next().map(|(_, fence, ..)| fence.clone());
         match (rng.below(1_000), any, held) {
             (0..3, ..) => c.session = None,
-            (3..6, ..) => (session.is_closing, session.tickets) = (true, BTreeMap::new()),
+            (3..6, ..) => session.close(),
             (6..40, Some(ticket), _) => session.give_up(ticket),
             (40..70, _, Some(fence)) => self.force_release(&fence),
             (70..100, ..) => self.forge(caller),
@@ -341,7 +351,7 @@ impl World {
     pub(crate) fn close_callers_session(&mut self, id: SessionId) {
         let mut sessions = self.http.callers.iter_mut().filter_map(|caller| caller.session.as_mut());
         if let Some(session) = sessions.find(|session| session.id == Some(id)) {
-            (session.is_closing, session.tickets) = (true, BTreeMap::new());
+            session.close();
         }
     }
 
@@ -505,6 +515,9 @@ impl World {
                 }
                 _ => session.give_up(ticket),
             },
+            (Need::Close, Response::Failed(Failure::Refused(refusal))) => {
+                refusal.tickets_to_release().for_each(|ticket| session.give_up(ticket));
+            }
             (_, Response::Failed(_)) => {}
         }
         Ok(())
@@ -587,6 +600,7 @@ impl World {
             self.locks.on_holding(self.client_of_caller(caller), grant.fence, mode, leads, &others)?;
         }
         self.http.counts.grants += 1;
+        self.witness.on_caller_granted(grant.session, ticket);
         self.writers.on_grant(grant.fence);
         if let Some(session) = &mut self.http.callers[caller].session {
             session.tickets.insert(ticket, Stage::Holding(grant.fence.clone(), mode, self.now));

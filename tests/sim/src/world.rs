@@ -321,6 +321,9 @@ impl World {
 
     fn play(&mut self) -> Checked {
         self.begin();
+        if self.options.profile == Profile::Maintenance {
+            return self.play_maintenance();
+        }
         while !self.ended {
             self.step()?;
         }

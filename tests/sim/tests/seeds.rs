@@ -1,6 +1,8 @@
 //! The seeds that continuous integration plays: whole clusters and Raft alone, with no rule broken;
 //! and enough happens in them to mean something.
 
+#[path = "seeds/maintenance.rs"]
+mod maintenance;
 #[path = "seeds/notes.rs"]
 mod notes;
 #[path = "seeds/operators.rs"]
@@ -35,7 +37,7 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Swarm => 260,
         // Enough for each answer.
         Profile::Rough => 100,
-        Profile::Operators => 100,
+        Profile::Operators | Profile::Maintenance => 100,
         Profile::Rights => 24,
         Profile::Pools => 24,
         Profile::Tokens => 30,
@@ -253,7 +255,7 @@ fn raft_alone_breaks_no_rule() {
     let jobs = Profile::ALL
         .into_iter()
         .filter(|profile| !matches!(profile, Profile::Writes | Profile::Floods))
-        .filter(|profile| *profile != Profile::Operators)
+        .filter(|profile| !matches!(profile, Profile::Operators | Profile::Maintenance))
         .flat_map(|profile| (1_000..1_000 + RAFT_EACH).map(move |seed| Job::raft(profile, seed)));
     let (reports, failed) = play(jobs);
     assert!(failed.is_empty(), "{failed}");

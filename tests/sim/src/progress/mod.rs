@@ -2,4 +2,5 @@
 
 pub mod calm;
 pub mod incidents;
+pub(crate) mod maintenance;
 pub(crate) mod ways;

@@ -9,6 +9,7 @@ use palisade_types::{ClusterVersion, Mutants, Rng};
 use crate::environment::clock::SLEW_PPM_MAX;
 use crate::environment::network::Shape;
 use crate::nodes::admission::{self, AdmissionOptions};
+use crate::progress::maintenance;
 use crate::runs::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
@@ -34,6 +35,7 @@ impl Options {
             Profile::Invitations => Options::draw(seed, Profile::Leases).with_late_invitations(),
             Profile::Writes => writers::draw(seed),
             Profile::Operators => operators::draw(seed),
+            Profile::Maintenance => maintenance::draw(seed),
             _ => Options::draw_anew(seed, profile),
         }
     }
@@ -184,7 +186,7 @@ impl Options {
             | Profile::Proxies
             | Profile::Stalls
             | Profile::Tokens => {}
-            Profile::Invitations | Profile::Writes | Profile::Operators => {
+            Profile::Invitations | Profile::Writes | Profile::Operators | Profile::Maintenance => {
                 unreachable!("drawn as another profile")
             }
             Profile::SlowDisk => self.aim_at_slow_disks(rng),

@@ -61,11 +61,13 @@ pub enum Profile {
     Writes,
     /// Members that come and go, crash loops, full disks, and upgrades from the last releases.
     Operators,
+    /// Lasting faults in place of a storm, and every restart, change of members and transfer that the cluster permits.
+    Maintenance,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 22] = [
+    pub const ALL: [Profile; 23] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -88,6 +90,7 @@ impl Profile {
         Profile::Pools,
         Profile::Writes,
         Profile::Operators,
+        Profile::Maintenance,
     ];
 
     /// Its name on the command line.
@@ -115,6 +118,7 @@ impl Profile {
             Profile::Pools => "pools",
             Profile::Writes => "writes",
             Profile::Operators => "operators",
+            Profile::Maintenance => "maintenance",
         }
     }
 

@@ -110,6 +110,8 @@ pub struct Report {
     /// What happened to guarded writes.
     pub guarded: WriteCounts,
     pub operators: OperatorCounts,
+    /// How often each kind of step of the profile `maintenance` had each outcome.
+    pub maintenance: Counts,
     /// What happened to notes.
     pub notes: NoteCounts,
     /// What the hosts of the scheduled job did.
@@ -192,6 +194,7 @@ impl World {
             http: self.http_counts(),
             notes: self.note_counts,
             operators: self.operators.counts,
+            maintenance: self.operators.maintenance.clone(),
             ledger: self.ledger.clone(),
             lost: self.keeping.lost,
             closest: self.keeping.closest,

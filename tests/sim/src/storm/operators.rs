@@ -13,7 +13,7 @@ mod restores;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use palisade_types::{ClusterVersion, NodeId, Rng, Time};
+use palisade_types::{ClusterVersion, NodeId, Reply, Rng, Time};
 use palisade_wal::{BOOT_FILE, boot_file};
 use palisade_wire::Member;
 
@@ -24,6 +24,7 @@ pub(crate) use self::peers::RECONNECTION;
 pub(crate) use self::process::{BOOT_WRITE, Process};
 use self::restores::Restores;
 use crate::check::Checked;
+use crate::check::outcomes::Counts;
 use crate::environment::links::address;
 use crate::runs::options::{FaultOptions, Options, Profile, Rate};
 use crate::world::{Event, Phase, World};
@@ -37,7 +38,7 @@ pub struct OperatorOptions {
     /// The nodes that form the cluster. The other hosts are added later.
     pub initial_members: usize,
     /// The time between two orders.
-    pub orders: Rate,
+    pub orders: Option<Rate>,
     /// Some nodes fail to start again and again.
     pub crash_loops: Option<Rate>,
     /// Another program fills the disks of some nodes.
@@ -110,6 +111,10 @@ pub(crate) struct Operators {
     /// How many connections nodes have dialed.
     connections: u64,
     pub(crate) counts: OperatorCounts,
+    /// The latest reply of any node to an order.
+    pub(crate) last_reply: Option<Reply>,
+    /// In the profile `maintenance`: how often each kind of step had each outcome.
+    pub(crate) maintenance: Counts,
 }
 
 impl Operators {
@@ -122,6 +127,8 @@ impl Operators {
             knowledge: BTreeMap::new(),
             connections: 0,
             counts: OperatorCounts::default(),
+            last_reply: None,
+            maintenance: Counts::new(),
         }
     }
 }
@@ -150,7 +157,7 @@ pub(crate) fn draw(seed: u64) -> Options {
         if rng.per_mille(700) { ClusterVersion::REGISTERING } else { ClusterVersion::REPEATS };
     options.operators = Some(OperatorOptions {
         initial_members,
-        orders: Rate::draw(&mut rng, (300, 3_000), 1, 1),
+        orders: Some(Rate::draw(&mut rng, (300, 3_000), 1, 1)),
         crash_loops: rng.per_mille(400).then(|| Rate::draw(&mut rng, (8_000, 25_000), 10, 100)),
         full_disks: rng.per_mille(400).then(|| Rate::draw(&mut rng, (5_000, 15_000), 6_000, 30_000)),
         damages_learners: rng.per_mille(500),
@@ -159,11 +166,11 @@ pub(crate) fn draw(seed: u64) -> Options {
     options
 }
 
-fn id_of(node: usize) -> NodeId {
+pub(crate) fn id_of(node: usize) -> NodeId {
     NodeId(node as u32 + 1)
 }
 
-fn index_of(node: NodeId) -> usize {
+pub(crate) fn index_of(node: NodeId) -> usize {
     node.0 as usize - 1
 }
 
@@ -180,7 +187,7 @@ impl World {
             (host.peers, host.is_enabled) = ((0..o.initial_members).map(member).collect(), true);
         }
         self.queue.push(self.now, Event::Operators(OperatorEvent::Tick));
-        self.plan(Some(o.orders), OperatorEvent::Order);
+        self.plan(o.orders, OperatorEvent::Order);
         self.plan(o.crash_loops, OperatorEvent::CrashLoop);
         self.plan(o.full_disks, OperatorEvent::FullDisks);
         self.plan(o.restores, OperatorEvent::Restore);
@@ -210,7 +217,7 @@ impl World {
             }
             _ if self.phase != Phase::Storm => Ok(()),
             OperatorEvent::Order => {
-                self.plan(Some(o.orders), event);
+                self.plan(o.orders, event);
                 self.give_order()
             }
             OperatorEvent::CrashLoop => {

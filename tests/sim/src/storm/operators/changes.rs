@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Does to a host what `member add` does, unless an earlier attempt has.
-    fn format_learner(&mut self, node: usize, voters: &[NodeId]) -> OperatorAct {
+    pub(crate) fn format_learner(&mut self, node: usize, voters: &[NodeId]) -> OperatorAct {
         let initial = self.nodes.iter().filter(|n| n.identity.is_founder());
         let initial: Vec<_> = initial.map(|n| (n.id, n.identity.incarnation)).collect();
         let (n, host) = (&mut self.nodes[node], &mut self.operators.hosts[node]);
@@ -134,6 +134,7 @@ impl World {
     /// M2: an order is acknowledged only if the committed members were as it says, at some time since it arrived.
     pub(crate) fn look_at_order(&mut self, asked: &Asked, reply: &Reply) -> Checked {
         let Request::Operate { act, .. } = &asked.request else { return Ok(()) };
+        self.operators.last_reply = Some(reply.clone());
         let counts = &mut self.operators.counts;
         if let Reply::Refused(Refusal::NotCaughtUp { .. } | Refusal::Members(MembersError::NoMajority(_))) =
             reply

@@ -66,6 +66,10 @@ impl World {
         }
     }
 
+    pub(crate) fn fill_disk_for_good(&mut self, node: usize) {
+        self.operators.hosts[node].full_until = Some(Time::FAR);
+    }
+
     /// The other program takes whatever the node frees. After the storm, only a node that is healed gets space again.
     pub(super) fn keep_disk_full(&mut self, node: usize) {
         let full_until = &mut self.operators.hosts[node].full_until;

@@ -20,8 +20,8 @@ use palisade_machine::{Applied, Effect};
 use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind, LogIndex, Name,
-    OperatorAct, Outcome, Refusal, Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
+    BadRequestKind, Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind,
+    LogIndex, Name, OperatorAct, Outcome, Refusal, Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
 };
 use palisade_wire::{Push, Query, Request};
 
@@ -625,7 +625,7 @@ fn is_the_shards(refusal: &Refusal) -> bool {
         | Refusal::NotYet { .. }
         | Refusal::NotAttached { .. } => true,
         Refusal::QuotaExceeded { what, .. } => what == THE_LOG,
-        _ => false,
+        _ => refusal.bad_request_kind() == Some(BadRequestKind::Disruptive),
     }
 }
 

@@ -69,6 +69,8 @@ mutants! {
     B49: PromotedLearnerAbstains = 90,
     /// A change of members counts on every voter that answers, even if the voter cannot write.
     MB1: AnsweringVoterIsAble = 171,
+    /// A change of members ignores the links and problems that the members report.
+    MB2: ChangeIgnoresReports = 177,
 
     // Leadership transfer.
     /// A leader keeps its lease while it hands over.
@@ -79,6 +81,8 @@ mutants! {
     H3: LeaseAfterFailedTransfer = 70,
     /// A leader that hands over goes on proposing.
     H4: ProposeDuringTransfer = 71,
+    /// A transfer ignores the links and problems that the members report.
+    H5: TransferIgnoresReports = 178,
 
     // Repair.
     /// A node in repair grants votes.

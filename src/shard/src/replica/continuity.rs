@@ -8,7 +8,7 @@ use palisade_raft::Status;
 use palisade_types::continuity::{Member, Obstacle, Step};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{BadRequestKind, NodeId, Refusal};
+use palisade_types::{BadRequestKind, Mutant, NodeId, Refusal};
 
 use crate::refusals::BUSY;
 use crate::replica::Replica;
@@ -36,7 +36,11 @@ impl Replica {
         let nodes = || raft.peers.iter().map(|peer| peer.node).chain([own]);
         let full_disk = |node| Problem::new(Reason::DiskFull, Severity::Degraded, Subject::Node(node), "");
         let full_disks: Vec<_> = nodes().filter(|node| self.raft.is_full(*node)).map(full_disk).collect();
-        let report = |node| self.report_of(node).filter(|_| facts == Facts::Reported);
+        let ignores_reports = self.config.mutants.has(match step {
+            Step::Transfer(_) => Mutant::TransferIgnoresReports,
+            _ => Mutant::ChangeIgnoresReports,
+        });
+        let report = |node| self.report_of(node).filter(|_| facts == Facts::Reported && !ignores_reports);
         let member = |node| {
             let reported = nodes().filter_map(report).flat_map(|it| &it.problems);
             let reported =

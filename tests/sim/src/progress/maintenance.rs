@@ -75,7 +75,10 @@ impl World {
 impl Run<'_> {
     fn play(&mut self) -> Checked {
         demand(self.keeps_serving()?, "L1", || "a new cluster does not serve".into())?;
-        let (learners, first_faults) = (self.rng.below(3) as u32, self.rng.below(4) as u32);
+        let learners = self.rng.below(3) as u32;
+        // Most steps are harmless until the cluster has nearly as many faults as it can bear.
+        let most = 3 * self.voters().len() as u64 - 5;
+        let first_faults = if self.rng.per_mille(200) { 0 } else { self.rng.between(1, most) as u32 };
         for draw in 0..DRAWS {
             let Some(leader) = self.world.serving().map(id_of) else { break };
             if draw < learners {

@@ -44,7 +44,11 @@ impl Run<'_> {
         let (members, voters) = (self.members(), self.voters());
         let learners: Vec<NodeId> = members.iter().copied().filter(|it| !voters.contains(it)).collect();
         loop {
-            let node = if self.rng.per_mille(250) { leader } else { self.any_of(&members) };
+            let node = match (self.rng.below(4), voters.iter().find(|it| self.is_dead(**it))) {
+                (0, _) => leader,
+                (1, Some(dead)) => *dead,
+                _ => self.any_of(&members),
+            };
             let come = (!learners.is_empty()).then(|| self.any_of(&learners));
             let votes = voters.contains(&node);
             return match self.rng.below(16) {

@@ -152,10 +152,15 @@ impl Step {
             _ => return Ok(Evidence::Complete),
         };
         let is_connected = |assumes_links| {
-            has_connected(&counted, needed, next_leader, |a, b| {
-                // An older leader reports no links, but lists each voter that does not answer.
-                reported_link(a, b).unwrap_or(assumes_links || [a.node, b.node].contains(&leader))
-            })
+            let commits_under = |next| {
+                has_connected(&counted, needed, next, |a, b| {
+                    // An older leader reports no links, but lists each voter that does not answer.
+                    reported_link(a, b).unwrap_or(assumes_links || [a.node, b.node].contains(&leader))
+                })
+            };
+            // A successor that stands too late deposes the leader and then loses, because the log has grown. The old
+            // leader must then be able to win again, or the others must be able to hold an open election.
+            commits_under(next_leader) && (commits_under(find(leader)) || commits_under(None))
         };
         match refusal {
             _ if !is_connected(true) => Err(Obstacle::Disconnected),
@@ -245,6 +250,8 @@ mod tests {
             ("vvvl", &[(3, 1)], "ydy ydy yyy yy"),
             ("hvvl", &[], "ynn ynn yyy yy"),
             ("hvvl", &[(2, 3)], "dnn dnn yyy dd"),
+            ("hvvvl", &[(2, 3)], "dnnn yyyd yyyy ddd"),
+            ("vvvvl", &[(2, 3), (1, 4)], "dddy yyyy yyyy yyy"),
             ("vvtl", &[], "ryy ryy ryy yr"),
             ("vvcl", &[], "nny nny yyy yn"),
             ("svcl", &[], "nnn nnn yyy yr"),

@@ -5,6 +5,7 @@ use palisade_types::limits::JOBS_MAX;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::proxy::kit::{Proxy, includes};
 use crate::storage::backup::{now, restore_all};
 use crate::support::asking::{eventually, run};
 use crate::support::browser::{Browser, section};
@@ -164,6 +165,56 @@ fn the_record_names_killed_processes_and_slots_that_were_given_up() {
     has(&cluster.prints("palisade jobs"), "; given up slot c");
     cluster.prints("palisade once j --slot c -- true");
     assert_eq!(cluster.object("jobs")["missed"], Value::Null);
+}
+
+#[test]
+fn a_request_for_a_slot_replaces_the_schedule_of_the_job_that_it_names() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let proxy = Proxy::start(&cluster, "a", "");
+    let mut caller = proxy.tcp().retrying().with("Palisade-Job: team%2Fj");
+    for (expression, zone) in [("@daily", "UTC"), ("@weekly", "UTC"), ("@weekly", "Asia/Tokyo")] {
+        let stored = json!({ "expression": expression, "zone": zone, "declared": false });
+        until("the schedule is stored", || {
+            caller.post("/v1/jobs/slot", &json!({ "schedule": expression, "zone": zone })).ok();
+            let page = caller.post("/v1/jobs/reports", &json!({ "prefix": "team/j" })).ok();
+            (page["items"][0]["schedule"] == stored).then_some(())
+        });
+    }
+}
+
+#[test]
+fn the_pages_of_missed_jobs_leave_out_healthy_jobs() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    cluster.prints("palisade job expect b --schedule @yearly --zone UTC");
+    for key in ["a", "c"] {
+        let mut slow = cluster.spawn(&format!("palisade once {key} --slot x -- sh -c 'echo; {UNTIL_GO}'"));
+        slow.line();
+        cluster.ends(&format!("palisade once {key} --slot y -n -- true"), 1, "was not started");
+        cluster.prints("touch go");
+        assert_eq!(slow.wait().code(), Some(0));
+        cluster.prints("rm go");
+    }
+    let proxy = Proxy::start(&cluster, "a", "");
+    for (after, key, more) in [("0", "a", true), ("a", "c", false)] {
+        let request = json!({ "missed": true, "after": after, "limit": 1 });
+        let page = proxy.tcp().retrying().post("/v1/jobs/reports", &request).ok();
+        includes(&page, json!({ "items": [{ "key": key }], "more": more }));
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/long asks for it"]
+fn a_punctual_start_says_that_its_slot_has_run_early() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let due = (now() / 60 + 2) * 60;
+    cluster.prints(&format!("palisade once j --slot $(date -u -d @{due} +%FT%RZ) -- true"));
+    for ahead in [80, 40, 0] {
+        until("the slot is nearer", || (now() >= due - ahead).then_some(()));
+    }
+    cluster.ends("palisade once j --schedule '* * * * *' -- false", 0, "the slot ran before it was due");
 }
 
 #[test]

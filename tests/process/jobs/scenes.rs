@@ -268,3 +268,26 @@ fn a_slot_that_all_hosts_gave_up_on_is_reported_as_such() {
         assert_eq!(states, [SlotState::GivenUp], "{what}");
     });
 }
+
+#[test]
+fn the_grace_follows_the_longest_delay_of_the_last_ten_slots() {
+    let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
+    let mut stage = Stage { schedule: SCHEDULES[3], middle, rng: Rng::new(0) };
+    let dues = stage.occurrences(BERLIN);
+    // Only the first of the runs is late.
+    for (runs, delay, grace) in [
+        (2, 0, DAY / 2),
+        (3, 0, HOUR),
+        (3, HOUR, 3 * HOUR),
+        (3, 8 * HOUR, DAY / 2),
+        (10, HOUR, 3 * HOUR),
+        (11, HOUR, HOUR),
+    ] {
+        let mut scene = stage.scene("plain").expect("a scene");
+        scene.starts.retain(|it| it.meant < Some(dues[runs]));
+        scene.starts.iter_mut().filter(|it| it.meant == Some(dues[0])).for_each(|it| it.time += delay);
+        let missed =
+            |by| play(&scene, ClusterVersion::NEWEST, |_| None, &[dues[runs] + grace + by]).missed.len();
+        assert_eq!([-MINUTE, MINUTE].map(missed), [0, 1], "{runs} runs, {delay} s late");
+    }
+}

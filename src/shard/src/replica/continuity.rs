@@ -37,7 +37,7 @@ impl Replica {
         let full_disk = |node| Problem::new(Reason::DiskFull, Severity::Degraded, Subject::Node(node), "");
         let full_disks: Vec<_> = nodes().filter(|node| self.raft.is_full(*node)).map(full_disk).collect();
         let ignores_reports = self.config.mutants.has(match step {
-            Step::Transfer(_) => Mutant::TransferIgnoresReports,
+            Step::Transfer(_) | Step::Rescue(_) => Mutant::TransferIgnoresReports,
             _ => Mutant::ChangeIgnoresReports,
         });
         let report = |node| self.report_of(node).filter(|_| facts == Facts::Reported && !ignores_reports);

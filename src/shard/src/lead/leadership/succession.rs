@@ -123,7 +123,8 @@ fn successor(replica: &Replica, why: Unfit) -> Option<NodeId> {
             _ => replica.raft.successor_among(is_allowed),
         }
     };
-    let still_serves_all = matches!(why, Unfit::CertificateEnds | Unfit::Unsigned | Unfit::DiskStalled);
+    let still_serves_all = matches!(why, Unfit::CertificateEnds | Unfit::Unsigned)
+        || why == Unfit::DiskStalled && !replica.is_log_full();
     best(Step::Transfer).or_else(|| if still_serves_all { None } else { best(Step::Rescue) })
 }
 

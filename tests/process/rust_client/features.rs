@@ -259,7 +259,12 @@ fn a_candidate_leads_again_after_resigning_and_after_losing_its_leadership_or_it
         assert_eq!(leaders.recv().await.unwrap().unwrap(), b"first");
         until_key_is(&client, "e", (1, 1, 1)).await;
         first.resign().await.unwrap();
-        assert_eq!(leaders.recv().await.unwrap().unwrap(), b"me");
+        // Nobody leads while the turn is only an offer.
+        let next = match leaders.recv().await.unwrap() {
+            None => leaders.recv().await.unwrap(),
+            leader => leader,
+        };
+        assert_eq!(next.unwrap(), b"me");
 
         let (_, before) = elections.recv().await.unwrap();
         force(&client, &elections.recv().await.unwrap().0).await;

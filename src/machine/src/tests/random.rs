@@ -125,10 +125,7 @@ impl Run {
         }
         let ticket = Ticket(ticket);
         let held = |t: &u64| {
-            matches!(
-                self.world.machine.claim(session, Ticket(*t)),
-                Some(crate::ClaimView::Held(_) | crate::ClaimView::Offered)
-            )
+            self.world.machine.claim(session, Ticket(*t)).is_some_and(|it| it != crate::ClaimView::Queued)
         };
         let other = (1..next).rev().find(held).filter(|_| rng.per_mille(800));
         let other = Ticket(other.unwrap_or_else(|| rng.between(low.min(next), next + 1)));

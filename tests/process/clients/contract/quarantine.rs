@@ -97,7 +97,10 @@ fn a_silent_waiter_blocks_neither_a_key_nor_an_election(row: &Row) {
     (0..10).for_each(|_| client.lock(&row.key("other")).release());
     row.relay.inject(|_| Fate::Lose);
     holder.close();
-    [&key, &election].into_iter().for_each(|key| row.until_free(key));
+    for key in [&key, &election] {
+        until("the offer is withdrawn", || (row.describe(key)["waiting"] == 0).then_some(()));
+        assert!(!row.is_held(key));
+    }
     row.relay.heal();
     waits.into_iter().for_each(|wait| wait.done().release());
 }

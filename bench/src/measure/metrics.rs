@@ -12,6 +12,8 @@ use crate::wire::stream::{RECORD_ROOM, Stream};
 /// The administration port lies so far above the clients'.
 pub(crate) const ADMIN_PORT_OFFSET: u16 = 100;
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A slow scrape, as of a node with many jobs, must not end the run.
+const REQUIRED_WITHIN: Duration = Duration::from_secs(60);
 
 /// One metric of one node, if that answers.
 pub(crate) fn read(endpoint: &str, name: &str) -> Option<u64> {
@@ -20,7 +22,8 @@ pub(crate) fn read(endpoint: &str, name: &str) -> Option<u64> {
 
 /// One that the run cannot do without.
 pub(crate) fn require(endpoint: &str, name: &str) -> Result<u64> {
-    read(endpoint, name).ok_or_else(|| BenchError::Protocol(format!("{endpoint} does not tell {name}")))
+    let value = fetch_within(endpoint, REQUIRED_WITHIN).and_then(|text| sum(&text, name));
+    value.ok_or_else(|| BenchError::Protocol(format!("{endpoint} does not tell {name}")))
 }
 
 /// What the log of a cluster took in a window.
@@ -84,9 +87,13 @@ pub(crate) fn round_trip(endpoint: &str) -> Option<Duration> {
 
 /// All metrics of one node, as text.
 pub(crate) fn fetch(endpoint: &str) -> Option<String> {
+    fetch_within(endpoint, TIMEOUT)
+}
+
+fn fetch_within(endpoint: &str, timeout: Duration) -> Option<String> {
     let host = admin_address(endpoint)?;
     let socket = dial(&host, TIMEOUT).ok()?;
-    socket.set_read_timeout(Some(TIMEOUT)).ok()?;
+    socket.set_read_timeout(Some(timeout)).ok()?;
     let mut stream = Stream::open(socket, endpoint).ok()?;
     let token = tls::token().map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
     let request = format!("GET /metrics HTTP/1.1\r\nhost: {host}\r\n{token}connection: close\r\n\r\n");

@@ -68,7 +68,7 @@ enum Trial {
     Failover,
     /// How long requests to four shards take at one rate, without backups and during backups.
     Backup,
-    /// How long requests to one shard with the most jobs take at one rate, without scrapes and during scrapes.
+    /// How long requests to one shard with 10,000 jobs take at one rate, without scrapes and during scrapes.
     Scrape,
 }
 

@@ -1,4 +1,4 @@
-//! What a scrape costs the locks of a shard that has the most jobs, each with its own schedule and a full record.
+//! What a scrape costs the locks of a shard that has many jobs, each with its own schedule and a full record.
 
 use std::error::Error;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use palisade_client::Schedule;
 use palisade_types::ClusterVersion;
-use palisade_types::limits::JOBS_MAX;
 use tokio::task::JoinSet;
 
 use super::{Options, Row};
@@ -18,6 +17,7 @@ use crate::report::{Report, report};
 use crate::tls;
 
 const NODES: usize = 3;
+const JOBS: usize = 10_000;
 const WORKERS: usize = 200;
 /// As many as a job's record lists.
 const RUNS: u32 = 12;
@@ -40,7 +40,7 @@ async fn add_jobs(nodes: &[String]) -> Result<(), Box<dyn Error + Send + Sync>> 
     for first in 0..WORKERS {
         let session = client.session().open().await?;
         workers.spawn(async move {
-            for n in (first..JOBS_MAX).step_by(WORKERS) {
+            for n in (first..JOBS).step_by(WORKERS) {
                 let zone = ["UTC", "Europe/Berlin", "America/New_York", "Asia/Tokyo"][n / 1_440 % 4];
                 let schedule = Schedule::in_zone(&format!("{} {} * * *", n % 60, n / 60 % 24), zone)?;
                 for day in 1..=RUNS {

@@ -120,7 +120,8 @@ fn drive(options: &Options, endpoints: &[String], nodes: &[String], sampler: Sam
     let generators = Part::all(options.shards.unwrap_or(1)).map(|part| options.generator(part, endpoints));
     let Team { latencies, totals, observed: (usage, log) } =
         Team::run(&Vec::from_iter(generators), options.warmup, options.duration, |meters, clock| {
-            observe(meters, clock, sampler, nodes.to_vec(), options.progress)
+            let scraped = if options.no_scrapes { Vec::new() } else { nodes.to_vec() };
+            observe(meters, clock, sampler, scraped, options.progress)
         })?;
     let latency = latencies.into_iter().fold(histogram([]), |all, one| all + one);
     Ok(Run { nodes: nodes.len(), latency, usage, log, totals })

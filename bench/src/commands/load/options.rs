@@ -120,6 +120,9 @@ pub(crate) struct Options {
     /// Says every second how it goes, also where stderr is no terminal.
     #[arg(long)]
     pub(crate) progress: bool,
+    /// Leaves out the scrapes that read the log's counters. The first of them falls into the measured time.
+    #[arg(skip)]
+    pub(crate) no_scrapes: bool,
 }
 
 /// What a run does, in terms that hold for Palisade and for its peers.

@@ -130,7 +130,11 @@ impl Options {
 
     /// Measures that load at the one rate.
     fn at_rate(&self, cluster: &Cluster) -> Result<Report> {
-        let mut load = load::Options { rate: Some(self.rate), ..self.load() };
+        self.load_at_rate(cluster, self.load())
+    }
+
+    fn load_at_rate(&self, cluster: &Cluster, load: load::Options) -> Result<Report> {
+        let mut load = load::Options { rate: Some(self.rate), ..load };
         (load.target.endpoints, load.target.pids) = (cluster.endpoints(), cluster.pids());
         Ok(load::measure(&load)?.1)
     }

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::{Options, Row};
 use crate::cluster::DataDir;
+use crate::commands::load;
 use crate::error::{BenchError, Result};
 use crate::measure::metrics;
 use crate::report::{Report, report};
@@ -75,7 +76,7 @@ pub(super) fn measure(options: &Options, dir: &DataDir) -> Result<Vec<Report>> {
                 }
                 Ok::<_, BenchError>(report! { "scrape_ms": longest.as_secs_f64() * 1e3 })
             });
-            let load = options.at_rate(&cluster);
+            let load = options.load_at_rate(&cluster, load::Options { no_scrapes: true, ..options.load() });
             drop(done);
             Ok(load?.only(&["p99_us", "max_us"]).and(scrapes.join().map_err(|_| BenchError::Thread)??))
         })

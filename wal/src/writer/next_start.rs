@@ -6,15 +6,17 @@ use alloc::vec::Vec;
 use super::Wal;
 use crate::archive::snapshot_file;
 use crate::hard::hard_state_file;
-use crate::segment::segment_file;
+use crate::segment::{DATA_START, segment_file};
 
 impl Wal {
     /// The files that this log and its recovery need, each with its least length. All of them exist, unless somebody else
     /// has removed them.
     pub fn needed_files(&self) -> Vec<(String, u64)> {
         let (shard, kept) = (self.config.shard, self.snapshots.floor()..self.active.number);
+        // A crash can leave a segment without batches shorter than its header area.
+        let len = |used| if used > DATA_START { used } else { 1 };
         let closed =
-            self.begins.iter().filter(|it| kept.contains(&it.segment)).map(|it| (it.segment, it.used));
+            self.begins.iter().filter(|it| kept.contains(&it.segment)).map(|it| (it.segment, len(it.used)));
         let open = self.is_open().then_some(self.active).into_iter().chain(self.spare);
         let segments = closed.chain(open.map(|it| (it.number, it.size)));
         let snapshot = self.snapshot().map(|id| (snapshot_file(shard, id.last), id.bytes));

@@ -117,7 +117,8 @@ fn problem(node: NodeId, defect: Defect) -> Problem {
         Defect::Lost(path, what) => (
             Reason::Files,
             format!("{} {what}, so this node could not start again with its data", path.display()),
-            "take a backup now, because the node can exit when its log file is full. Then replace the node",
+            "take a backup now, because the node can exit when its log file is full. Then replace the \
+             affected nodes one at a time",
         ),
         Defect::Forbidden(path) => (
             Reason::Files,
@@ -127,7 +128,7 @@ fn problem(node: NodeId, defect: Defect) -> Problem {
         Defect::NoRoom => (
             Reason::DiskFull,
             "this node's disk has no room for the next log file".to_owned(),
-            "free disk space or inodes, and do not restart the node until then",
+            "free space or inodes outside the data directory, and do not restart the node until then",
         ),
     };
     Problem::new(reason, Severity::Degraded, Subject::Node(node), cause).with_hint(hint)

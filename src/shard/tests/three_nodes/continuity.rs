@@ -144,3 +144,30 @@ fn a_leader_that_stays_with_a_hung_disk_keeps_no_more_than_the_limit_of_the_log_
     c.report_for(1);
     assert_eq!(c.nodes[leader].shard.wal().queued_bytes(), 0);
 }
+
+#[test]
+fn a_reported_problem_or_broken_link_refuses_a_step_only_while_the_report_is_current() {
+    for (is_link, is_current) in [(false, false), (false, true), (true, false), (true, true)] {
+        for is_transfer in [false, true] {
+            let (mut c, [leader, troubled, other]) = cluster(Mutants::NONE);
+            c.report_for(3);
+            let from = NodeId(id(troubled));
+            let slow = Problem::new(Reason::DiskSlow, Severity::Warning, Subject::Node(from), "");
+            let problems = if is_link { vec![] } else { vec![slow] };
+            let mut report = c.nodes[troubled].shard.report_health(c.now, problems, &[]);
+            report.reaches.retain(|_| !is_link);
+            c.turn(leader, Some(Input::Health { from, report: report.into() }));
+            c.pass(Duration::from_millis(if is_current { 1_500 } else { 2_500 }));
+            let step = if is_transfer {
+                transfer(term(&c, leader), Some(from.0))
+            } else {
+                members::operate(change(None, Some(id(other))))
+            };
+            c.send(leader, step);
+            c.pass(Duration::from_millis(300));
+            let is_unchanged =
+                c.leader() == Some(leader) && c.nodes[leader].shard.raft().is_voter(NodeId(id(other)));
+            assert_eq!(is_unchanged, is_current, "link: {is_link}, transfer: {is_transfer}");
+        }
+    }
+}

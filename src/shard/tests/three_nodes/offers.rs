@@ -169,3 +169,28 @@ fn a_proxy_closes_a_session_that_has_an_offer_but_not_one_that_holds_with_quaran
     c.ask(at, Request::Release { session: second, ticket: TICKET });
     assert_eq!(c.ask(at, close(3, second)), Reply::SessionClosed { session: second });
 }
+
+#[test]
+fn a_waiter_whose_answer_is_ahead_of_the_withdrawal_in_the_log_is_not_skipped() {
+    for claim in [campaign, guarded] {
+        for answer in ["accept", "release", "close", "none"] {
+            let mut c = Cluster::new(|_| ());
+            let (at, [session, next]) = after_a_release(&mut c, claim, true);
+            c.pass(Duration::from_millis(900));
+            // Nothing commits until the time of the offer is over.
+            c.nodes.iter_mut().for_each(|node| node.hung = Some(Vec::new()));
+            match answer {
+                "accept" => _ = c.send(at, claim(session)),
+                "release" => _ = c.send(at, Request::Release { session, ticket: TICKET }),
+                "close" => _ = c.send(at, Request::CloseSession { session }),
+                _ => {}
+            }
+            c.pass(Duration::from_millis(200));
+            (0..3).for_each(|node| c.unhang(node));
+            c.pass(Duration::from_millis(200));
+            let shard = &c.nodes[at].shard;
+            assert_eq!(shard.machine().has_offer(next, TICKET), answer != "accept", "{answer}");
+            assert_eq!(shard.counters().waiters_skipped, u64::from(answer == "none"), "{answer}");
+        }
+    }
+}

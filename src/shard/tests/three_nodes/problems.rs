@@ -2,9 +2,9 @@
 
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{ClusterVersion, Selector};
+use palisade_types::{ClusterVersion, PoolSize, Selector};
 
-use super::access::watch;
+use super::access::{all_for, name, watch};
 use super::members::{change, founded, operate};
 use super::*;
 
@@ -189,5 +189,77 @@ fn holders_that_keep_expiring_are_listed_and_idle_sessions_are_not() {
         }
         let listed = holds.then_some((Severity::Warning, Reason::Expiries, Subject::Cluster));
         assert_eq!(c.problems(), listed.as_slice());
+    }
+}
+
+/// A cluster in which one claim can wait for a key, and its leader.
+fn with_short_queues(has_policy: bool) -> (Cluster, usize) {
+    let mut c = Cluster::founded_with(|config| {
+        founded(config);
+        config.limits.waiters_per_key = 1;
+    });
+    (0..3).for_each(|node| c.say(node, Some(ClusterVersion::NEWEST)));
+    c.pass(3 * SECOND);
+    if has_policy {
+        c.apply(vec![all_for("cn:a")], vec![]);
+        c.connect(&["cn:a"]);
+    }
+    let leader = c.leader().expect("a leader");
+    (c, leader)
+}
+
+/// A new session of the owner "ann" sends this kind of claim for the key "k", and is willing to wait.
+fn claim_as_ann(c: &mut Cluster, at: usize, kind: &str) {
+    let (token, owner) = (SessionToken(c.next_id.into()), Some(name("ann")));
+    let open = Request::OpenSession { token, ttl_ms: 2_000, owner, incarnation: None };
+    let Reply::Opened { session, .. } = c.ask(at, open) else { panic!("no session") };
+    let mut claim = rights::request(kind, session);
+    match &mut claim {
+        Request::AcquirePlace { wait, size, .. } => {
+            (*wait, *size) = (Wait::Forever, PoolSize::new(1).expect("a size"));
+        }
+        Request::Acquire { wait, .. }
+        | Request::Campaign { wait, .. }
+        | Request::Once { wait, .. }
+        | Request::OnceOnOffer { wait, .. } => *wait = Wait::Forever,
+        _ => panic!("{kind} is not a claim"),
+    }
+    c.ask(at, claim);
+}
+
+fn listed_text(c: &mut Cluster, at: usize, reason: Reason) -> Option<String> {
+    c.exchange_health();
+    let overview = c.nodes[at].shard.overview().expect("members");
+    overview.problems.iter().find(|it| it.reason == reason).map(Problem::cause)
+}
+
+#[test]
+fn a_refused_waiter_is_listed_for_half_a_minute_and_an_access_policy_hides_its_key() {
+    for kind in ["Acquire", "AcquirePlace", "Campaign", "Once", "OnceOnOffer"] {
+        for has_policy in [false, true] {
+            let (mut c, at) = with_short_queues(has_policy);
+            for _ in 0..3 {
+                assert_eq!(listed_text(&mut c, at, Reason::Limit), None, "{kind}");
+                claim_as_ann(&mut c, at, kind);
+            }
+            c.pass(29 * SECOND);
+            let text = listed_text(&mut c, at, Reason::Limit).expect(kind);
+            assert_eq!(text.contains("\"k\""), !has_policy, "{text}");
+            c.pass(2 * SECOND);
+            assert_eq!(listed_text(&mut c, at, Reason::Limit), None, "{kind}");
+        }
+    }
+}
+
+#[test]
+fn an_access_policy_hides_the_key_and_the_owner_of_an_expired_holder() {
+    for has_policy in [false, true] {
+        let (mut c, at) = with_short_queues(has_policy);
+        for _ in 0..12 {
+            claim_as_ann(&mut c, at, "Acquire");
+            c.pass(4 * SECOND);
+        }
+        let text = listed_text(&mut c, at, Reason::Expiries).expect("a problem");
+        assert_eq!(["\"k\"", "\"ann\""].map(|it| text.contains(it)), [!has_policy; 2], "{text}");
     }
 }

@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 use palisade_shard::{Fact, Profile, Unfit};
 use palisade_types::access::{Rule, Verb};
+use palisade_types::health::Reason;
+use palisade_types::problem::{Problem, Severity, Subject};
 
 use super::*;
 
@@ -301,4 +303,51 @@ fn a_leader_that_does_not_sign_gives_way_only_to_a_fit_voter_that_does() {
     };
     assert_eq!(play(&mut c, 10, its_certificate_expires), [Unfit::Certificate, Unfit::Unsigned]);
     assert_ne!(leader(&c), signer);
+}
+
+#[test]
+fn only_a_leader_that_fails_its_clients_hands_over_to_a_voter_that_would_refuse_some() {
+    for (why, would_refuse) in Unfit::ALL.into_iter().flat_map(|why| [(why, false), (why, true)]) {
+        let mut c = Cluster::founded_with(|config| {
+            members::founded(config);
+            config.wal.segment_bytes = 256 << 10;
+        });
+        let (first, follower) = (leader(&c), c.follower());
+        let dates = |c: &mut Cluster, ahead, certificate: RangeInclusive<i64>| {
+            tell_dates(c, |at| if at == first { (ahead, certificate.clone()) } else { (0, VALID) });
+        };
+        let refusal = |at| {
+            Problem::new(Reason::WouldRefuse, Severity::Warning, Subject::Node(NodeId(ability::id(at))), "")
+        };
+        let refusals: Vec<_> = (0..3).filter(|at| would_refuse && *at != first).map(refusal).collect();
+        let session = c.open_for(60_000);
+        let mut tickets = (1..).map(Ticket);
+        let done = play(&mut c, 8, |c| {
+            c.exchange_health();
+            c.nodes[first].shard.report_health(c.now, refusals.clone(), &[]);
+            match why {
+                _ if c.leader() != Some(first) => return,
+                Unfit::DiskFull => c.nodes[first].disk.set_quota(Some(0)),
+                Unfit::DiskStalled => _ = c.nodes[first].hung.get_or_insert_default(),
+                Unfit::Certificate => dates(c, 0, -DAY..=0),
+                Unfit::CertificateEnds => dates(c, 0, -DAY..=50),
+                Unfit::Clock => dates(c, 400 * DAY, VALID),
+                Unfit::Starved => hold_up(c, first, 490, 600),
+                Unfit::Unreached => complain(c, follower, &[(2, 71), (3, 72)]),
+                Unfit::Unsigned => tell_settings(c, |at| Some(at != first)),
+            }
+            if matches!(why, Unfit::DiskFull | Unfit::DiskStalled) {
+                for ticket in tickets.by_ref().take(4) {
+                    c.send(
+                        first,
+                        Request::Put { session, ticket, key: key(), value: [7; 16_000][..].into() },
+                    );
+                }
+            }
+        });
+        let stays =
+            would_refuse && matches!(why, Unfit::CertificateEnds | Unfit::Unsigned | Unfit::DiskStalled);
+        let expected = (Vec::from_iter((!stays).then_some(why)), stays);
+        assert_eq!((done, leader(&c) == first), expected, "{why:?} {would_refuse}");
+    }
 }

@@ -103,6 +103,13 @@ impl Machine {
         }
     }
 
+    /// Withdraws the offers among these holders of places. Whoever drains a place or shrinks a pool sees no holder there,
+    /// and relies on that.
+    pub(crate) fn withdraw_places(&mut self, at: Applied, mut holders: Vec<Slot>, effects: &mut Vec<Effect>) {
+        holders.retain(|claim| self.claims.records[*claim].state == State::Offered);
+        holders.into_iter().for_each(|claim| self.end_hold(at, claim, TransitionKind::Released, effects));
+    }
+
     /// What a waiter is told when its turn has come.
     pub(crate) fn announce_turn(&mut self, at: Applied, claim: Slot, fence: Fence) -> Effect {
         let Claim { session, ticket, flags, state, .. } = self.claims.records[claim];

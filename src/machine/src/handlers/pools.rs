@@ -245,6 +245,9 @@ impl Machine {
                     .for_each(|it| self.release_held(at, it, effects));
             }
         }
+        if to.get() < from.get() {
+            self.withdraw_places(at, self.pools.holders(pool).collect(), effects);
+        }
         self.admit_to_pool(at, pool, effects);
         Ok(at.index)
     }

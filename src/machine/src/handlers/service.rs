@@ -76,7 +76,9 @@ impl Machine {
             (None, true) => {
                 self.expectations.change(&self.locks.records[lock].key, |it| it.since_ms = at.clock_ms);
             }
-            (Some(_), false) => {}
+            (Some(place), false) => {
+                self.withdraw_places(at, Vec::from_iter(self.pools.holder(lock, place)), effects)
+            }
         }
         Ok(at.index)
     }

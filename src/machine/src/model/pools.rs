@@ -100,10 +100,28 @@ impl Model {
             (_, Some(has)) if has != from => return Reply::Refused(other_size(has, from)),
             _ => {
                 self.locks.get_mut(key).expect("a pool").size = Some(to.get());
+                self.withdraw_places(at, key, |_| to.get() < from.get(), effects);
                 self.admit(at, key, effects);
             }
         }
         Reply::OperatorDone { action: at.index }
+    }
+
+    pub(super) fn withdraw_places(
+        &mut self,
+        at: Applied,
+        pool: &Key,
+        is_meant: impl Fn(u16) -> bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let offers = self.holders(pool).into_iter().filter(|(place, claim)| {
+            claim.is_reserved
+                && claim.standing == Standing::Live
+                && is_place(place, pool).is_some_and(&is_meant)
+        });
+        for (session, ticket) in offers.map(|(_, it)| (it.session, it.ticket)).collect::<Vec<_>>() {
+            self.withdraw_offer(at, session, ticket, effects);
+        }
     }
 
     /// All pools, in the order of their keys.

@@ -87,8 +87,9 @@ impl Model {
             _ => lock.out.insert(place, (at.index, OutOfService::new(by, reason, at.clock_ms))),
         };
         self.service_acts.extend(row);
-        if place.is_none() {
-            self.dismiss_unstarted(at, &key, effects);
+        match place {
+            Some(place) => self.withdraw_places(at, &key, |it| it == place, effects),
+            None => self.dismiss_unstarted(at, &key, effects),
         }
         Ok(at.index)
     }

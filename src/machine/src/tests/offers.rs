@@ -182,3 +182,29 @@ fn the_model_agrees_on_random_commands_around_offers_and_an_upgrade() {
     }
     assert!(offers > 500, "{offers}");
 }
+
+#[test]
+fn a_place_that_is_drained_or_removed_during_its_offer_is_not_granted() {
+    let admin = rights::admin();
+    for (order, is_granted) in [
+        (service::order(&admin, "p", Some(1), false, 0), false),
+        (service::order(&admin, "p", Some(0), false, 0), true),
+        (pools::resize(&admin, "p", 2, 1), false),
+        (pools::resize(&admin, "p", 2, 3), true),
+    ] {
+        let claim = |session| pools::claim_until(session, 1, "p", 2, OnDeath::Quarantine);
+        let mut w = World::new();
+        w.apply(&Command::RaiseVersion { version: ClusterVersion::NEWEST });
+        let sessions @ [_, leaver, waiter] = [1, 2, 3].map(|token| w.open(token));
+        sessions.into_iter().for_each(|session| _ = w.apply(&claim(session)));
+        w.apply(&Command::ExpectOffer { session: waiter, ticket: TICKET });
+        w.apply(&Command::Release { session: leaver, ticket: TICKET });
+        w.apply(&order);
+        w.apply(&claim(waiter));
+        restart(&mut w);
+        assert_eq!(
+            (w.holder("p#1"), w.describe("p").waiting),
+            (is_granted.then_some(waiter), u32::from(!is_granted))
+        );
+    }
+}

@@ -38,13 +38,14 @@ impl PoolsCheck {
     /// A command is committed.
     pub(crate) fn on_command(&mut self, at: Applied, bytes: &[u8]) -> Checked {
         let mut effects = Vec::new();
-        if let Ok(Command::WithdrawOffer { session, ticket }) = Command::decode(bytes)
-            && self.machine.has_offer(session, ticket)
-        {
-            self.told.let_go((session, ticket));
-        }
+        let offers: Vec<Claim> = self.machine.open_offers().collect();
         self.machine.apply(at, bytes, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
         let told = &mut self.told;
+        // Nobody has had the fence of an offer that ends without a grant.
+        offers
+            .into_iter()
+            .filter(|it| self.machine.claim(it.0, it.1).is_none())
+            .for_each(|it| told.let_go(it));
         if let (Ok(command), Some(Effect::Reply(reply))) = (Command::decode(bytes), effects.first()) {
             told.on_reply(command, reply);
         }
@@ -63,7 +64,7 @@ impl PoolsCheck {
         effects.iter().try_for_each(|effect| match effect {
             Effect::Reply(Reply::Granted { session, ticket, fence })
             | Effect::Granted { session, ticket, fence } => told.on_grant((*session, *ticket), fence),
-            // The place is taken from the offer on, so a pool that shrinks afterwards does not take it back.
+            // The place is taken from the offer on.
             &Effect::Offered { session, ticket } => self
                 .machine
                 .offer_of(session, ticket)
@@ -82,12 +83,6 @@ impl Told {
         match (command, reply) {
             (Command::AcquirePlace { key, size, .. }, Reply::Granted { .. }) => {
                 self.sizes.entry(key).or_insert(size);
-            }
-            // The waiter has lost its permission since the offer.
-            (Command::AcquirePlace { session, ticket, .. }, Reply::Refused(refusal))
-                if refusal.is_not_allowed() =>
-            {
-                self.let_go((session, ticket));
             }
             (Command::Named { bytes }, Reply::OperatorDone { .. }) => {
                 if let Ok(Named { deed: Deed::ResizePool { key, to, .. }, .. }) = Named::decode(&bytes) {

@@ -222,7 +222,9 @@ impl Witness {
             gains::judge(machine, &self.model, at, command)?;
         }
         self.pools.iter_mut().try_for_each(|pools| pools.on_command(at, command))?;
+        let offers = self.offers_at_risk(decoded.as_ref());
         self.model.apply(at, command, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
+        self.forget_withdrawn(offers);
         self.kept_after();
         self.rights.documents.extend(self.model.access().map(|it| (it.revision, it.document.clone())));
         decoded.iter().for_each(|command| self.values.on_command(command));

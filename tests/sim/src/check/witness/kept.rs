@@ -55,15 +55,29 @@ impl Witness {
         self.model.describe(key, 0).epoch
     }
 
+    /// The open offers that a command may withdraw. A drain or a resize can do so too.
+    pub(super) fn offers_at_risk(&self, command: Option<&Command>) -> Vec<(SessionId, Ticket)> {
+        let mut claims = match command {
+            Some(&Command::WithdrawOffer { session, ticket }) => vec![(session, ticket)],
+            Some(Command::Named { .. }) => self.untold.iter().copied().collect(),
+            _ => Vec::new(),
+        };
+        claims.retain(|it| self.model.offer_of(it.0, it.1).is_some());
+        claims
+    }
+
+    pub(super) fn forget_withdrawn(&mut self, offers: Vec<(SessionId, Ticket)>) {
+        for claim in offers.into_iter().filter(|it| self.model.offer_of(it.0, it.1).is_none()) {
+            self.granted.remove(&claim);
+            self.untold.remove(&claim);
+            *self.outcomes.entry(("offer", "withdrawn")).or_default() += 1;
+        }
+    }
+
     pub(super) fn kept_before(&mut self, command: &Command) {
         self.slots.on_command(command);
         match command {
             Command::Date { .. } => *self.outcomes.entry(("date", "told")).or_default() += 1,
-            &Command::WithdrawOffer { session, ticket } if self.model.offer_of(session, ticket).is_some() => {
-                self.granted.remove(&(session, ticket));
-                self.untold.remove(&(session, ticket));
-                *self.outcomes.entry(("offer", "withdrawn")).or_default() += 1
-            }
             Command::Operator { act: OperatorAct::Retire { key, epoch }, .. }
                 if self.model.pools().iter().any(|row| row.key == *key && row.held == 0)
                     && self.epoch_of(key) == *epoch =>

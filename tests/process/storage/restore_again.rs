@@ -139,6 +139,8 @@ fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() 
         (1..=3).filter(|_| has_tls).for_each(|node| drop(certify(&cluster, &ca, node, 30)));
         let tls = if has_tls { "--credentials node-2/tls" } else { "" };
         cluster.start_all();
+        // A backup has the settings only once the new cluster has raised its version.
+        until_status(&cluster, tls, &format!("\"version\":{}", palisade_types::ClusterVersion::NEWEST));
         cluster.prints(&format!("palisade {tls} --timeout 1m backup saved"));
         cluster.kill_all();
         let start_new = |cluster: &Cluster| {

@@ -82,7 +82,9 @@ pub(crate) fn gist(text: &str) -> String {
 #[test]
 fn the_readme_says_how_to_install_run_and_test() {
     let commands: Vec<String> = examples("README.md", &["sh"]).into_iter().map(|e| e.command).collect();
-    assert_eq!(commands, ["cargo install --locked --path . && palisade dev", "cargo test --workspace"]);
+    // `tests/fencing/test_postgres.py` runs the first command.
+    assert!(commands[0].starts_with("palisade sql postgres "));
+    assert_eq!(commands[1..], ["cargo install --locked --path . && palisade dev", "cargo test --workspace"]);
 }
 
 #[test]

@@ -7,14 +7,15 @@ import os
 from collections.abc import Iterator
 from typing import Annotated
 
+import psycopg
 from fastapi import Depends, FastAPI, HTTPException
-from sqlalchemy import create_engine, make_url, text
+from sqlalchemy import create_engine, text
 from sqlalchemy.orm import Session
 
 import palisade
 
 app = FastAPI()
-engine = create_engine(make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+psycopg"))
+engine = create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(os.environ["DATABASE_URL"]))
 
 
 def locked_session(account: str) -> Iterator[Session]:

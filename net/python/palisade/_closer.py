@@ -136,8 +136,10 @@ class Closer:
 
     async def wait(self, io: Io) -> None:
         """Waits for the outcome of a close. A caller that keeps a block from ending waits only for the other blocks."""
-        if not self._has_started:
-            return
+        # A close wakes its callers before it starts its thread, and holds the mutex until then.
+        with self._mutex:
+            if not self._has_started:
+                return
         blocks = self.blocks.copy()
         others = {claim for claim in blocks if not _needs_caller(claim, io)}
         if len(others) < len(blocks):

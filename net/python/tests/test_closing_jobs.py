@@ -13,6 +13,7 @@ from contextlib import suppress
 from unittest import mock
 
 import palisade
+from palisade._runtime import spawn
 
 from .support import HOUR, PATIENCE, WithCluster, elsewhere, in_thread, until
 
@@ -251,6 +252,23 @@ class Waits(WithCluster, unittest.TestCase):
         for client, held, way in self.each_wait():
             self.assertRaises(palisade.NotRecorded, elsewhere, client.once(self.key, slot="s").run, work, client, way)
             held.release()
+
+    def test_a_candidate_that_stops_before_the_close_has_its_thread_does_not_repeat_a_job(self):
+        def spawn_late(*arguments):
+            # This wait ends early only if the candidate wrongly returns.
+            wait([leading], 5 * PACE)
+            return spawn(*arguments)
+
+        def work(_):
+            nonlocal leading
+            leading = in_thread(self.client.lead, self.a, "v", lambda leader: leads.set() or leader.lost.wait())
+            leads.wait()
+            with mock.patch("palisade._closer.spawn", spawn_late):
+                self.client.close()
+
+        leading, leads = None, threading.Event()
+        self.assertTrue(self.client.once(self.key, slot="s").run(work))
+        leading.result(PATIENCE)
 
     def test_a_campaign_ends_while_the_wait_for_a_pool_goes_on(self):
         def work(_):

@@ -255,7 +255,6 @@ class Waits(WithCluster, unittest.TestCase):
 
     def test_a_candidate_that_stops_before_the_close_has_its_thread_does_not_repeat_a_job(self):
         def spawn_late(*arguments):
-            # This wait ends early only if the candidate wrongly returns.
             wait([leading], 5 * PACE)
             return spawn(*arguments)
 
@@ -265,6 +264,8 @@ class Waits(WithCluster, unittest.TestCase):
             leads.wait()
             with mock.patch("palisade._closer.spawn", spawn_late):
                 self.client.close()
+            # Both waits only give a faulty candidate time to return. A correct one returns after the job.
+            wait([leading], 5 * PACE)
 
         leading, leads = None, threading.Event()
         self.assertTrue(self.client.once(self.key, slot="s").run(work))

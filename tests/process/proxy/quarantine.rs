@@ -12,6 +12,7 @@ use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 
 const ACQUIRE: &str = "/v1/locks/acquire";
+const CAMPAIGN: &str = "/v1/elections/campaign";
 const FORCE: &str = "/v1/locks/force-release";
 
 fn claim(key: &str) -> Value {
@@ -46,7 +47,7 @@ fn only_its_holder_or_an_operator_frees_a_lock_with_quarantine() {
     a_close_frees_all(&proxy);
     a_dead_waiter_leaves_the_queue(&proxy);
     a_waiter_that_has_hung_up_gets_only_an_offer(&proxy);
-    a_waiter_gets_a_grant_during_a_poll_and_only_an_offer_between_polls(&proxy);
+    only_a_waiter_that_asks_for_it_gets_an_offer_between_polls(&proxy);
     a_broken_tie_frees_nothing(&mut cluster, "palisade");
 }
 
@@ -122,26 +123,41 @@ fn is_left_alone(proxy: &Proxy, key: &str) -> Option<()> {
     (described["waiting"] == 0).then_some(())
 }
 
-fn a_waiter_gets_a_grant_during_a_poll_and_only_an_offer_between_polls(proxy: &Proxy) {
-    for polls_again in [true, false] {
-        let [key, other, later] = ["k", "other", "later"].map(|name| format!("{{{polls_again}}}{name}"));
-        let first = proxy.holder(&key);
-        let mut request = claim_in(&proxy.holder(&other), 2, &key);
-        request["wait_ms"] = 10.into();
-        assert_eq!(proxy.post(ACQUIRE, &request).status, 202);
+/// A caller of an earlier release may pause between two polls, so only `offer` makes a turn in that pause an offer.
+fn only_a_waiter_that_asks_for_it_gets_an_offer_between_polls(proxy: &Proxy) {
+    let cases = [(true, "polls"), (true, "pauses"), (true, "batches"), (false, "pauses"), (false, "batches")];
+    for (path, (offer, then)) in [ACQUIRE, CAMPAIGN].into_iter().flat_map(|path| cases.map(|it| (path, it))) {
+        let [key, other, later] =
+            ["k", "other", "later"].map(|name| format!("{{{path}{offer}{then}}}{name}"));
+        let mut request = match path {
+            ACQUIRE => claim(&key),
+            _ => json!({"key": key, "open": {"ttl_ms": 3_600_000}}),
+        };
+        let first = proxy.post(path, &request).ok()["session"].take();
+        request.as_object_mut().expect("a request").remove("open");
+        (request["session"], request["ticket"]) = (proxy.holder(&other), 2.into());
+        (request["wait_ms"], request["offer"]) = (10.into(), offer.into());
+        if then == "batches" {
+            let calls = json!({"calls": [{"path": path, "body": request}]});
+            assert_eq!(proxy.post("/v1/batch", &calls).ok()["answers"][0]["status"], 202);
+        } else {
+            assert_eq!(proxy.post(path, &request).status, 202);
+        }
         let mut waiter = proxy.unix();
-        if polls_again {
+        if then == "polls" {
             request["wait_ms"] = 30_000.into();
-            waiter.send(ACQUIRE, &request);
+            waiter.send(path, &request);
         }
         proxy.holder(&later);
         proxy.post("/v1/sessions/close", &json!({"session": first})).ok();
-        if polls_again {
-            assert_eq!(waiter.answer().status, 200);
-        } else {
-            until("the offer is withdrawn", || is_left_alone(proxy, &key));
+        match (offer, then) {
+            (_, "polls") => assert_eq!(waiter.answer().status, 200),
+            (true, _) => until("the offer is withdrawn", || is_left_alone(proxy, &key)),
+            (false, _) => until("the key is granted", || holder(proxy, &key).is_object().then_some(())),
         }
     }
+    let plain = json!({"key": "plain", "advisory": true, "offer": true});
+    has(&proxy.post(ACQUIRE, &plain).is(400, "bad_request")["detail"].to_string(), "add `quarantine`");
 }
 
 /// The proxy of the tie never sees the claim. Its close also reaches a leader that has only just started.

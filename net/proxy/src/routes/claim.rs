@@ -84,19 +84,31 @@ impl Wanted {
     }
 }
 
-/// A caller with this wait only joins the queue, and may not ask again for a long time.
-const JOIN_ONLY: Duration = Duration::from_millis(1);
-
 pub(super) struct Claim {
     owner: Owner,
     key: Key,
     wanted: Wanted,
     wait: Duration,
+    /// The caller asks again immediately, so a turn between two requests can be an offer.
+    wants_offer: bool,
 }
 
 impl Claim {
     pub(super) fn new(owner: Owner, Name(key): Name, wanted: Wanted, wait_ms: Option<WaitMs>) -> Claim {
-        Claim { owner, key, wanted, wait: Duration::from_millis(wait_ms.map_or(0, |ms| ms.0)) }
+        let wait = Duration::from_millis(wait_ms.map_or(0, |ms| ms.0));
+        Claim { owner, key, wanted, wait, wants_offer: false }
+    }
+
+    /// Applies the request's field `offer`.
+    pub(super) fn with_offer(self, offer: Option<bool>) -> Result<Claim, Problem> {
+        let wants_offer = offer == Some(true);
+        if wants_offer && !self.wanted.can_be_offered() {
+            return Err(Problem::bad_field(
+                "offer",
+                "only a lock with quarantine can be offered; hint: remove `offer`, or add `quarantine`",
+            ));
+        }
+        Ok(Claim { wants_offer, ..self })
     }
 
     #[expect(
@@ -175,10 +187,12 @@ impl Claim {
         ticket: Ticket,
         wait: Duration,
     ) -> Result<Claimed, Problem> {
-        let answer = if wait.is_zero() || call.is_batched {
-            self.ask(call, session, ticket, Duration::ZERO).await
-        } else {
+        let answer = if !wait.is_zero() && !call.is_batched {
             Box::pin(self.ask_and_wait(call, session, ticket, wait)).await
+        } else if self.wants_offer {
+            Box::pin(self.poll(call, session, ticket, Duration::ZERO)).await
+        } else {
+            self.ask(call, session, ticket, Duration::ZERO).await
         };
         match answer {
             Err(problem) if matches!(self.wanted, Wanted::Run { .. }) && problem.is_done(ticket) => {
@@ -209,8 +223,8 @@ impl Claim {
         }
     }
 
-    /// A caller that dies between two polls must not cause a quarantine, so its turn becomes an offer. During a poll the
-    /// caller expects a grant, so the proxy accepts the offer.
+    /// With `offer`, a caller that dies between two polls is skipped. During a poll the caller expects a grant, so the
+    /// proxy accepts the offer.
     async fn poll(
         &self,
         call: &Call,
@@ -220,8 +234,7 @@ impl Claim {
     ) -> Result<Answer, Problem> {
         let answer = self.ask(call, session, ticket, wait).await?;
         if let Reply::Queued { session: part, .. } = answer.reply
-            && self.wanted.has_quarantine()
-            && wait > JOIN_ONLY
+            && self.wants_offer
             && Box::pin(ask_for_offer(call, (session.token(), part), ticket)).await
         {
             return Box::pin(self.ask(call, session, ticket, Duration::ZERO)).await;

@@ -91,6 +91,9 @@ claim_request! {
         of: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
         /// Keep the key locked if the session expires, is evicted or loses its tie, until an operator releases the key.
         quarantine: Option<bool>,
+        /// With `quarantine`, skip this claim if its turn comes between two requests, and you do not ask again within a
+        /// second.
+        offer: Option<bool>,
     }
 }
 
@@ -101,6 +104,8 @@ claim_request! {
         value: Option<Text>,
         /// The value in hexadecimal, instead of `value`.
         value_hex: Option<Hex>,
+        /// Skip this candidate if its turn comes between two requests, and you do not ask again within a second.
+        offer: Option<bool>,
     }
 }
 
@@ -145,7 +150,7 @@ fn acquire(
         None => Wanted::Lock { class, resource, mode, on_death },
         Some(size) => Wanted::Place { class, resource, size, on_death },
     };
-    Ok(Claim::new(owner, request.key, wanted, request.wait_ms).answer(call))
+    Ok(Claim::new(owner, request.key, wanted, request.wait_ms).with_offer(request.offer)?.answer(call))
 }
 
 fn campaign(
@@ -154,7 +159,8 @@ fn campaign(
 ) -> Result<impl Future<Output = Result<Claimed, Problem>>, Problem> {
     let owner = request.owner()?;
     let value = given(request.value, request.value_hex)?.unwrap_or_default();
-    Ok(Claim::new(owner, request.key, Wanted::Leadership { value }, request.wait_ms).answer(call))
+    let claim = Claim::new(owner, request.key, Wanted::Leadership { value }, request.wait_ms);
+    Ok(claim.with_offer(request.offer)?.answer(call))
 }
 
 fn once(call: Call, mut request: Once) -> Result<impl Future<Output = Result<Claimed, Problem>>, Problem> {

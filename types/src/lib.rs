@@ -64,7 +64,7 @@ pub use mutant::{Mutant, Mutants};
 // The folders are private, so a module keeps its public path when it moves.
 pub use api::{caller, findings, refusal, reply, search, write};
 pub use base::{address, codec, hash, ids, layout, lease_clock, name, random, time, value};
-pub use capacity::limits;
+pub use capacity::{limits, usage};
 pub use changes::{audit, event, happened, history, watch};
 pub use cluster::{
     actions, continuity, doubt, health, members, operator, overview, problem, restart, service,

@@ -59,6 +59,8 @@ pub const VERSION_PROXY_QUARANTINE: u16 = 10;
 pub const VERSION_PROBLEMS: u16 = 11;
 /// From this version on, a peer's hello has all of [`PeerExtras`], and a backup can hold writes.
 pub const VERSION_RECOVERY: u16 = 12;
+/// From this version on, a client can read accounts, and is told which rate it has exceeded.
+pub const VERSION_ACCOUNTS: u16 = VERSION_RECOVERY;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 

@@ -188,6 +188,8 @@ with_requests!(kinds {
     WaitExplained = 0x02c9, Reply, since 8;
     /// `Reply::Limits`.
     LimitsAre = 0x02d0, Reply, since 7;
+    /// `Reply::Usage`.
+    UsageIs = 0x02d2, Reply, since 12;
     /// `Reply::Matches`.
     Matches = 0x02d8, Reply, since 8;
     /// `Reply::Leader`.
@@ -239,6 +241,8 @@ with_requests!(kinds {
     PushRegistering = 0x030b, Push, since 9;
     /// [`crate::Push::Conflict`].
     PushConflict = 0x030c, Push, since 9;
+    /// [`crate::Push::OverRate`].
+    PushOverRate = 0x030d, Push, since 12;
     /// [`crate::Push::Events`].
     PushEvents = 0x0310, Push, since 1;
     /// [`crate::Push::Progress`].

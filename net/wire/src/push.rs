@@ -1,6 +1,7 @@
 //! What a server tells a client unasked.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::layout::{Custom, Field, Variants};
@@ -14,8 +15,8 @@ use crate::hello::{members, put_members};
 use crate::parts::{Versioned, decode_body, take};
 use crate::signed::{BeforeSignature, put_signature};
 use crate::{
-    Group, Kind, LogPosition, Member, MessageError, VERSION_ACCESS, VERSION_MAX, VERSION_MEMBERS_AT,
-    VERSION_NOTES, VERSION_REGISTERING, VERSION_SIGNED, VERSION_STANDBYS,
+    Group, Kind, LogPosition, Member, MessageError, VERSION_ACCESS, VERSION_ACCOUNTS, VERSION_MAX,
+    VERSION_MEMBERS_AT, VERSION_NOTES, VERSION_REGISTERING, VERSION_SIGNED, VERSION_STANDBYS,
 };
 
 /// Bytes of a push of events before the events.
@@ -90,6 +91,14 @@ pub enum Push {
     Registering,
     /// Such an acquire has met a conflict. The acquire's answer follows.
     Conflict(Box<ClaimConflict>),
+    /// The `Busy` refusals that follow are caused by a rate in the access policy, and not by the node's load. It is sent
+    /// before the first such refusal, and then at most once a second.
+    OverRate {
+        /// The quota, as in [`palisade_types::Refusal::QuotaExceeded`].
+        what: String,
+        /// The allowed requests per second.
+        limit: u64,
+    },
     /// A standby has to make room. The connection is closed after it.
     Dismissed {
         /// No standby should come to this node before so many milliseconds have passed.
@@ -156,7 +165,11 @@ impl Push {
 
     /// Whether a connection of this version gets the push. Earlier clients ask for conflicts themselves.
     pub fn is_for(&self, version: u16) -> bool {
-        version >= VERSION_REGISTERING || !matches!(self, Push::Registering | Push::Conflict(_))
+        match self {
+            Push::Registering | Push::Conflict(_) => version >= VERSION_REGISTERING,
+            Push::OverRate { .. } => version >= VERSION_ACCOUNTS,
+            _ => true,
+        }
     }
 
     fn encode_signed(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
@@ -196,6 +209,7 @@ variants! {
         Kind::PushAwaitedElsewhere => AwaitedElsewhere { session },
         Kind::PushRegistering => Registering,
         Kind::PushConflict => Conflict(conflict),
+        Kind::PushOverRate => OverRate { limit, what },
         Kind::PushDismissed => Dismissed { retry_after_ms },
         Kind::PushLeaderChanged => LeaderChanged { leader, term as trailing_term(version) },
         Kind::PushMembersChanged => MembersChanged { members as MEMBERS, at as trailing_position(version) },

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use palisade_types::findings::LockState;
 use palisade_types::history::HistoryQuery;
 use palisade_types::search::Search;
+use palisade_types::usage::Account;
 use palisade_types::{Epoch, Key, LogIndex, Name, SessionId, SessionToken, SnapshotId};
 
 /// A read of the applied state.
@@ -117,6 +118,15 @@ pub enum Query {
         prefix: Option<Name>,
         /// The last key of the page before.
         after: Option<Key>,
+        /// The most rows wanted.
+        rows: u32,
+    },
+    /// A page of the accounts that the caller may see, as this node has them in this shard.
+    Usage {
+        /// Only the account of the caller's own name.
+        own: bool,
+        /// The last account of the page before.
+        after: Option<Account>,
         /// The most rows wanted.
         rows: u32,
     },

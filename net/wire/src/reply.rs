@@ -66,6 +66,7 @@ variants! {
         Kind::Members => Members { read, report },
         Kind::AccessIs => Access { read, report },
         Kind::LimitsAre => Limits { read, report as Boxed(Versioned(version, put_limits, LimitsReport::decode)) },
+        Kind::UsageIs => Usage { read, page },
         Kind::HistoryIs => History { read, page as Boxed(Versioned(version, put_history_page, history_page)) },
         Kind::BackupPlanned => BackupPlanned { read, plan },
         Kind::SnapshotChunk => SnapshotChunk { read, chunk as CHUNK },

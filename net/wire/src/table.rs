@@ -317,6 +317,10 @@ macro_rules! with_requests {
                 Limits {} as Limits = 0x01d1 {
                     wire: 7, sender: Operator, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
                 }
+                // Everybody may read their own accounts, even beyond their rate.
+                Usage { own, after, rows } as Usage = 0x01d2 {
+                    wire: 12, sender: Operator, sessions: [], shards: Named, need: None, rows: Some(*rows),
+                }
                 Health {} as Health = 0x01b0 {
                     wire: 7, sender: Operator, sessions: [], shards: Any, need: None, rows: None,
                 }

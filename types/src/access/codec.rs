@@ -1,9 +1,11 @@
 //! The bytes of a document, the same in requests, log and snapshots.
 //!
 //! ```text
-//! document  rules: list of rule, limits: list of limit
+//! document  rules: list of rule, limits: list of limit, then the sections that the policy needs, in order
 //! rule      who: list of text, may: list of verb u8, keys: list of text
 //! limit     who: list of text, prefix: optional text, then sessions, keys, waiters, requests a second: optional u32
+//! section   1: for each rule, except: list of text. Then for each limit, except: list of text, bytes: optional u64,
+//!              watches and connections: optional u32
 //! list      count u16, the items        optional  0, or 1 and the item        text  length u16, UTF-8
 //! ```
 
@@ -40,16 +42,43 @@ fn verb(r: &mut Reader<'_>) -> Result<Verb, DecodeError> {
 }
 
 fn rule(r: &mut Reader<'_>) -> Result<Rule, DecodeError> {
-    Ok(Rule { who: list(r, text)?, may: list(r, verb)?, keys: list(r, text)? })
+    Ok(Rule { who: list(r, text)?, may: list(r, verb)?, keys: list(r, text)?, except: Vec::new() })
 }
 
 fn limit(r: &mut Reader<'_>) -> Result<Limit, DecodeError> {
     let (who, prefix) = (list(r, text)?, r.optional(text)?);
     let mut bound = || r.optional(Reader::u32);
-    Ok(Limit { who, prefix, bounds: Bounds::of_array([bound()?, bound()?, bound()?, bound()?]) })
+    let [sessions, keys, waiters, requests_per_second] = [bound()?, bound()?, bound()?, bound()?];
+    let bounds = Bounds { sessions, keys, waiters, requests_per_second, ..Bounds::default() };
+    Ok(Limit { who, prefix, bounds, except: Vec::new() })
+}
+
+/// The section with what cluster version 11 added to rules and limits.
+const ADDITIONS: u8 = 1;
+
+fn take_additions(r: &mut Reader<'_>, rules: &mut [Rule], limits: &mut [Limit]) -> Result<(), DecodeError> {
+    for rule in rules.iter_mut() {
+        rule.except = list(r, text)?;
+    }
+    for Limit { except, bounds, .. } in limits.iter_mut() {
+        (*except, bounds.bytes) = (list(r, text)?, r.optional(Reader::u64)?);
+        (bounds.watches, bounds.connections) = (r.optional(Reader::u32)?, r.optional(Reader::u32)?);
+    }
+    // A policy has only one encoding.
+    has_additions(rules, limits).then_some(()).ok_or(DecodeError::Unknown { what: "empty section", value: 1 })
+}
+
+fn has_additions(rules: &[Rule], limits: &[Limit]) -> bool {
+    let has_new_quota = |it: &Bounds| it.bytes.is_some() || it.watches.or(it.connections).is_some();
+    rules.iter().any(|rule| !rule.except.is_empty())
+        || limits.iter().any(|limit| !limit.except.is_empty() || has_new_quota(&limit.bounds))
 }
 
 impl Document {
+    pub(super) fn has_additions(&self) -> bool {
+        has_additions(&self.rules, &self.limits)
+    }
+
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let w = &mut Writer(&mut bytes);
@@ -61,8 +90,21 @@ impl Document {
         put_list(w, &self.limits, |w, limit| {
             put_list(w, &limit.who, |w, pattern| w.name(pattern));
             w.optional(limit.prefix.as_deref(), Writer::name);
-            limit.bounds.to_array().into_iter().for_each(|bound| w.optional(bound, Writer::u32));
+            let Bounds { sessions, keys, waiters, requests_per_second, .. } = limit.bounds;
+            for bound in [sessions, keys, waiters, requests_per_second] {
+                w.optional(bound, Writer::u32);
+            }
         });
+        if self.has_additions() {
+            w.u8(ADDITIONS);
+            self.rules.iter().for_each(|rule| put_list(w, &rule.except, |w, pattern| w.name(pattern)));
+            for Limit { except, bounds, .. } in &self.limits {
+                put_list(w, except, |w, text| w.name(text));
+                w.optional(bounds.bytes, Writer::u64);
+                w.optional(bounds.watches, Writer::u32);
+                w.optional(bounds.connections, Writer::u32);
+            }
+        }
         bytes
     }
 
@@ -77,8 +119,19 @@ impl Document {
     /// When the bytes do not begin with one, or [`Document::new`] refuses it.
     pub fn decode(r: &mut Reader<'_>) -> Result<Document, DecodeError> {
         let mut r = Reader::new(r.bytes("access document", DOCUMENT_BYTES_MAX)?);
-        let (rules, limits) = (list(&mut r, rule)?, list(&mut r, limit)?);
-        r.finish()?;
+        let (mut rules, mut limits) = (list(&mut r, rule)?, list(&mut r, limit)?);
+        let mut last = 0;
+        while r.remaining() > 0 {
+            match r.u8()? {
+                section @ ADDITIONS if section > last => {
+                    take_additions(&mut r, &mut rules, &mut limits)?;
+                    last = section;
+                }
+                other => {
+                    return Err(DecodeError::Unknown { what: "section of a policy", value: other.into() });
+                }
+            }
+        }
         Document::new(rules, limits).map_err(|error| match error {
             super::DocumentError::Rule(at, _) => {
                 DecodeError::Unknown { what: "form of rule", value: at as u64 }

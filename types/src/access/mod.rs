@@ -4,6 +4,7 @@
 
 mod codec;
 mod pattern;
+mod prefix_limit;
 mod rights;
 #[cfg(test)]
 mod tests;
@@ -15,8 +16,10 @@ use core::fmt;
 
 pub use rights::{Ask, Need, Prefixes, Rights};
 
+use self::prefix_limit::LimitedPrefix;
 use crate::api::caller::Caller;
 use crate::base::ids::LogIndex;
+use crate::capacity::usage::{Amounts, Quota};
 use crate::changes::audit::Actor;
 use crate::cluster::version::ClusterVersion;
 
@@ -101,13 +104,15 @@ pub struct Rule {
     /// The key prefixes that the rule covers. A prefix can use the `{part}` placeholders of `who`. Any other text in
     /// braces is a tag of the key. The empty prefix covers all keys.
     pub keys: Vec<String>,
+    /// Patterns of client names. The rule does not apply to a client if any of the client's names matches.
+    pub except: Vec<String>,
 }
 
 impl Rule {
     /// Creates a rule without validating it. [`Document::new`] validates rules.
     pub fn new<S: AsRef<str>>(who: &[S], may: &[Verb], keys: &[S]) -> Rule {
         let texts = |all: &[S]| all.iter().map(|text| text.as_ref().into()).collect();
-        Rule { who: texts(who), may: may.into(), keys: texts(keys) }
+        Rule { who: texts(who), may: may.into(), keys: texts(keys), except: Vec::new() }
     }
 }
 
@@ -124,21 +129,49 @@ pub struct Bounds {
     pub waiters: Option<u32>,
     /// The maximum number of requests per second at each node. Renewals and releases do not count.
     pub requests_per_second: Option<u32>,
+    /// The maximum size of ephemeral keys and of candidates' values. Under a prefix, lasting keys, notes, jobs and
+    /// schedules count too.
+    pub bytes: Option<u64>,
+    /// The maximum number of watches at each node.
+    pub watches: Option<u32>,
+    /// The maximum number of connections to each node. A client that has a session is always admitted.
+    pub connections: Option<u32>,
 }
 
 impl Bounds {
-    fn to_array(self) -> [Option<u32>; 4] {
-        [self.sessions, self.keys, self.waiters, self.requests_per_second]
+    /// The value of one quota.
+    #[inline]
+    pub fn get(&self, quota: Quota) -> Option<u64> {
+        match quota {
+            Quota::Sessions => self.sessions.map(u64::from),
+            Quota::Keys | Quota::StoredKeys => self.keys.map(u64::from),
+            Quota::Waiters => self.waiters.map(u64::from),
+            Quota::Bytes => self.bytes,
+            Quota::Watches => self.watches.map(u64::from),
+            Quota::Connections => self.connections.map(u64::from),
+            Quota::Requests => self.requests_per_second.map(u64::from),
+        }
     }
 
-    fn of_array([sessions, keys, waiters, requests_per_second]: [Option<u32>; 4]) -> Bounds {
-        Bounds { sessions, keys, waiters, requests_per_second }
+    /// The values of all quotas.
+    pub fn amounts(&self) -> Amounts {
+        Amounts::of(|quota| self.get(quota))
     }
 
     /// The lower of each pair.
     fn and(self, other: Bounds) -> Bounds {
-        let (own, other) = (self.to_array(), other.to_array());
-        Bounds::of_array(core::array::from_fn(|at| own[at].into_iter().chain(other[at]).min()))
+        fn lower<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
+            a.into_iter().chain(b).min()
+        }
+        Bounds {
+            sessions: lower(self.sessions, other.sessions),
+            keys: lower(self.keys, other.keys),
+            waiters: lower(self.waiters, other.waiters),
+            requests_per_second: lower(self.requests_per_second, other.requests_per_second),
+            bytes: lower(self.bytes, other.bytes),
+            watches: lower(self.watches, other.watches),
+            connections: lower(self.connections, other.connections),
+        }
     }
 }
 
@@ -148,9 +181,12 @@ impl Bounds {
 pub struct Limit {
     /// Patterns of client names. Each matching name gets its own quotas.
     pub who: Vec<String>,
-    /// A key prefix. All keys with this prefix share the quotas, whichever client uses them.
+    /// A key prefix. All keys with this prefix share the quotas, whichever client uses them. The prefix can use a
+    /// `{part}` placeholder that any rule defines, and each value of the placeholder then gets its own quotas.
     pub prefix: Option<String>,
     pub bounds: Bounds,
+    /// What the limit does not apply to: patterns of client names with `who`, and key prefixes with `prefix`.
+    pub except: Vec<String>,
 }
 
 /// The reason why rules and limits are not a valid access policy.
@@ -176,6 +212,17 @@ pub enum DocumentError {
 pub struct Document {
     rules: Vec<Rule>,
     limits: Vec<Limit>,
+    /// The limits that have a prefix.
+    prefixed: Vec<Prefixed>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Prefixed {
+    /// The position of the limit.
+    at: usize,
+    prefix: LimitedPrefix,
+    /// An earlier limit may name the same account.
+    may_repeat: bool,
 }
 
 impl Document {
@@ -191,16 +238,26 @@ impl Document {
         for (at, limit) in limits.iter().enumerate() {
             pattern::check_limit(limit, &defined).map_err(|why| DocumentError::Limit(at + 1, why))?;
         }
-        let document = Document { rules, limits };
+        let mut prefixed: Vec<Prefixed> = Vec::new();
+        for (at, limit) in limits.iter().enumerate().take(DOCUMENT_BYTES_MAX) {
+            if let Some(prefix) = limit.prefix.as_deref().map(|prefix| LimitedPrefix::new(prefix, &defined)) {
+                let may_repeat = prefixed.iter().any(|earlier| earlier.prefix.may_equal(&prefix));
+                prefixed.push(Prefixed { at, prefix, may_repeat });
+            }
+        }
+        let document = Document { rules, limits, prefixed };
         match document.to_bytes().len() {
             0..=DOCUMENT_BYTES_MAX => Ok(document),
             bytes => Err(DocumentError::TooLarge(bytes)),
         }
     }
 
-    /// The lowest cluster version that accepts this policy. A name with several placeholders, and a prefix with a tag,
-    /// need later versions than other policies.
+    /// The lowest cluster version that accepts this policy. A policy needs a later version only for the features that
+    /// it uses.
     pub fn version(&self) -> ClusterVersion {
+        if self.has_additions() || self.prefixed.iter().any(|it| it.prefix.has_placeholder()) {
+            return ClusterVersion::ACCOUNTS;
+        }
         let mut limited = self.limits.iter().filter_map(|limit| limit.prefix.as_ref());
         if self.rules.iter().any(pattern::names_a_tag) || limited.any(|prefix| prefix.contains('{')) {
             return ClusterVersion::TAGGED_PREFIXES;
@@ -223,11 +280,38 @@ impl Document {
         &self.limits
     }
 
-    /// Returns the limits whose prefixes cover `key`. Each item has the limit's index, prefix and quotas.
+    /// Returns the limits whose prefixes cover `key`. Each item has the limit's index, prefix and quotas. The prefix has
+    /// its placeholders filled in.
     pub fn limits_over<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (usize, &'a str, Bounds)> {
-        self.limits.iter().enumerate().filter_map(move |(at, limit)| {
-            Some((at, limit.prefix.as_deref().filter(|prefix| key.starts_with(prefix))?, limit.bounds))
+        self.prefixed
+            .iter()
+            .filter_map(move |it| Some((it.at, self.account(it, key)?, self.limits[it.at].bounds)))
+    }
+
+    /// The prefixes to which `key` is charged, each once.
+    pub fn accounts_over<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+        self.prefixed.iter().enumerate().filter_map(move |(n, it)| {
+            let account = self.account(it, key)?;
+            let is_named = |earlier| self.account(earlier, key) == Some(account);
+            (!it.may_repeat || !self.prefixed[..n].iter().any(is_named)).then_some(account)
         })
+    }
+
+    /// The quotas of one of those prefixes. If several limits name it, the lowest value of each quota applies.
+    pub fn bounds_under(&self, prefix: &str) -> Bounds {
+        let own = self.limits_over(prefix).filter(|(_, account, _)| *account == prefix);
+        own.fold(Bounds::default(), |all, (.., bounds)| all.and(bounds))
+    }
+
+    /// A set of keys that includes every key that a limit covers.
+    pub fn limited_keys(&self) -> Prefixes {
+        Prefixes::of(self.prefixed.iter().map(|it| it.prefix.head.clone()).collect())
+    }
+
+    #[inline]
+    fn account<'a>(&self, limit: &Prefixed, key: &'a str) -> Option<&'a str> {
+        let is_exempt = || self.limits[limit.at].except.iter().any(|prefix| key.starts_with(prefix.as_str()));
+        limit.prefix.of(key).filter(|_| !is_exempt())
     }
 }
 

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::prefix_limit::LimitedPrefix;
 use super::{Bounds, Limit, Rule};
 use crate::api::caller::{ANONYMOUS, NAME_KINDS};
 use crate::base::name;
@@ -66,7 +67,7 @@ pub(super) fn parts_of<'a>(who: impl IntoIterator<Item = &'a String>) -> BTreeSe
 }
 
 /// Splits a key prefix at its placeholders, as [`pieces`] splits a pattern. All other braces belong to the key's tag.
-fn placeholders(prefix: &str, is_defined: impl Fn(&str) -> bool) -> (Vec<(&str, &str)>, &str) {
+pub(super) fn placeholders(prefix: &str, is_defined: impl Fn(&str) -> bool) -> (Vec<(&str, &str)>, &str) {
     let (mut parts, mut from) = (Vec::new(), 0);
     for (at, _) in prefix.match_indices('{') {
         if let Some((_, part, _)) = around_part(&prefix[at..])
@@ -106,7 +107,7 @@ pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
     if rule.who.is_empty() || rule.may.is_empty() {
         return Err("a rule needs at least one name in `who` and one verb in `may`".into());
     }
-    rule.who.iter().try_for_each(|pattern| check_pattern(pattern))?;
+    check_names(&rule.who, &rule.except)?;
     if let Some(verb) = rule.may.iter().find(|verb| verb.has_keys() && rule.keys.is_empty()) {
         return Err(format!(
             "`{verb}` needs `keys`; hint: list key prefixes, or write keys = [\"\"] for all keys"
@@ -123,16 +124,15 @@ pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
     rule.keys.iter().try_for_each(|prefix| check_prefix(prefix, &rule.who, &defined))
 }
 
-/// `defined` has the placeholders of all rules. A limit that took one of them for a tag would silently limit nothing.
+/// `defined` has the placeholders of all rules.
 pub(super) fn check_limit(limit: &Limit, defined: &BTreeSet<&str>) -> Result<(), String> {
     if limit.who.is_empty() == limit.prefix.is_none() {
         return Err("a limit needs either `who` or `prefix`, but not both".into());
     }
     if limit.bounds == Bounds::default() {
-        return Err(
-            "the limit sets no quota; hint: set `sessions`, `keys`, `waiters` or `requests_per_second`"
-                .into(),
-        );
+        return Err("the limit sets no quota; hint: set `sessions`, `keys`, `waiters`, `bytes`, `watches`, \
+             `connections` or `requests_per_second`"
+            .into());
     }
     if limit.bounds.requests_per_second == Some(0) {
         return Err(
@@ -144,13 +144,43 @@ pub(super) fn check_limit(limit: &Limit, defined: &BTreeSet<&str>) -> Result<(),
         Some(_) if limit.bounds.sessions.is_some() => {
             Err("`sessions` cannot be limited by `prefix`; hint: limit sessions with `who`".into())
         }
-        Some(prefix) if outline(prefix, defined) != *prefix => Err(format!(
-            "the limit prefix {prefix:?} cannot contain a {{part}} placeholder; hint: write one limit for \
-             each prefix, or limit by `who`"
-        )),
-        Some(prefix) => check_prefix(prefix, &[], &BTreeSet::new()),
-        None => limit.who.iter().try_for_each(|pattern| check_pattern(pattern)),
+        Some(_) if limit.bounds.connections.is_some() => {
+            Err("`connections` cannot be limited by `prefix`; hint: limit connections with `who`".into())
+        }
+        Some(prefix) => check_limited_prefix(prefix, &limit.except, defined),
+        None => check_names(&limit.who, &limit.except),
     }
+}
+
+fn check_names(who: &[String], except: &[String]) -> Result<(), String> {
+    who.iter().chain(except).try_for_each(|pattern| check_pattern(pattern))?;
+    // A name that no pattern matches is probably misspelled, unless it is another name of the same certificate.
+    let kind = |pattern: &str| NAME_KINDS.iter().position(|kind| pattern.starts_with(kind));
+    let has_no_effect = |name: &&String| {
+        pieces(name).0.is_empty()
+            && who.iter().all(|pattern| fit(pattern, name).is_none())
+            && (kind(name).is_none() || who.iter().all(|pattern| kind(pattern) == kind(name)))
+    };
+    except.iter().find(has_no_effect).map_or(Ok(()), |name| {
+        Err(format!("`except` has the name {name:?}, which `who` does not match; hint: check the spelling"))
+    })
+}
+
+fn check_limited_prefix(prefix: &str, except: &[String], defined: &BTreeSet<&str>) -> Result<(), String> {
+    let limited = LimitedPrefix::new(prefix, defined);
+    check_prefix(prefix, &[], &if limited.has_placeholder() { defined.clone() } else { BTreeSet::new() })?;
+    except.iter().try_for_each(|exempt| {
+        if outline(exempt, defined) != *exempt {
+            return Err(format!("the prefix {exempt:?} in `except` cannot contain a placeholder"));
+        }
+        check_prefix(exempt, &[], &BTreeSet::new())?;
+        limited.of(exempt).map(drop).ok_or_else(|| {
+            format!(
+                "`except` has {exempt:?}, which is not under the prefix {prefix:?}; hint: list key prefixes, each \
+                 with its final /"
+            )
+        })
+    })
 }
 
 fn check_pattern(pattern: &str) -> Result<(), String> {

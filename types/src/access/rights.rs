@@ -19,7 +19,7 @@ use crate::base::name::Name;
 pub struct Prefixes(Vec<String>);
 
 impl Prefixes {
-    fn of(mut all: Vec<String>) -> Prefixes {
+    pub(super) fn of(mut all: Vec<String>) -> Prefixes {
         all.sort_unstable();
         all.dedup_by(|later, earlier| later.starts_with(earlier.as_str()));
         all.shrink_to_fit();
@@ -199,7 +199,7 @@ impl Document {
     fn rights_of(&self, names: &[Name], is_admin: bool) -> Rights {
         let mut keys: [Vec<String>; Verb::ALL.len()] = Default::default();
         keys[Verb::Access as usize].extend(is_admin.then(String::new));
-        for rule in &self.rules {
+        for rule in self.rules.iter().filter(|rule| !matches_any(&rule.except, names)) {
             for filling in fillings(&rule.who, names) {
                 for verb in Verb::ALL.iter().filter(|verb| rule.may.contains(verb)) {
                     let keys = &mut keys[*verb as usize];
@@ -210,12 +210,19 @@ impl Document {
                 }
             }
         }
-        let own = self.limits.iter().filter(|limit| !fillings(&limit.who, names).is_empty());
-        Rights {
-            keys: keys.map(Prefixes::of),
-            bounds: own.fold(Bounds::default(), |all, limit| all.and(limit.bounds)),
-        }
+        Rights { keys: keys.map(Prefixes::of), bounds: self.bounds_of(names) }
     }
+
+    /// The quotas of a client with these names.
+    pub fn bounds_of(&self, names: &[Name]) -> Bounds {
+        let own =
+            self.limits.iter().filter(|it| matches_any(&it.who, names) && !matches_any(&it.except, names));
+        own.fold(Bounds::default(), |all, limit| all.and(limit.bounds))
+    }
+}
+
+fn matches_any(patterns: &[String], names: &[Name]) -> bool {
+    patterns.iter().any(|pattern| names.iter().any(|name| fit(pattern, name).is_some()))
 }
 
 /// What the names have in the holes of the patterns that they fit, each once.

@@ -89,17 +89,17 @@ fn a_placeholder_of_one_name_is_not_a_tag_for_another() {
 }
 
 #[test]
-fn a_limit_can_name_a_tag_but_not_a_placeholder() {
+fn a_limit_can_name_a_tag_or_a_placeholder() {
     let limiting = |prefix: &str| {
         let bounds = Bounds { keys: Some(3), ..Bounds::default() };
-        let limit = Limit { who: vec![], prefix: Some(prefix.into()), bounds };
+        let limit = Limit { who: vec![], prefix: Some(prefix.into()), bounds, except: vec![] };
         Document::new(vec![Rule::new(&["cn:{t}"], &[Verb::Lock], &["{t}/"])], vec![limit])
     };
     let document = limiting("{orders}/").unwrap();
     assert_eq!(["{orders}/a", "{billing}/a"].map(|key| document.limits_over(key).count()), [1, 0]);
     assert_eq!(document.version(), ClusterVersion::TAGGED_PREFIXES);
     for prefix in ["{t}/", "{{t}}/"] {
-        assert!(limiting(prefix).unwrap_err().to_string().contains("cannot contain a {part} placeholder"));
+        assert_eq!(limiting(prefix).unwrap().version(), ClusterVersion::ACCOUNTS);
     }
 }
 
@@ -147,8 +147,8 @@ fn sets_of_prefixes_agree_with_trying_each() {
 fn damaged_bytes_are_refused_or_are_exactly_another_document() {
     let bounds = Bounds { keys: Some(3), ..Bounds::default() };
     let limits = vec![
-        Limit { who: vec!["*".into()], prefix: None, bounds },
-        Limit { who: vec![], prefix: Some("".into()), bounds },
+        Limit { who: vec!["*".into()], prefix: None, bounds, except: vec![] },
+        Limit { who: vec![], prefix: Some("".into()), bounds, except: vec![] },
     ];
     let document =
         Document::new(vec![Rule::new(&["cn:{t}é"], &[Verb::Lock], &["", "{t}/"])], limits).unwrap();

@@ -471,6 +471,12 @@ pub enum Reply {
         /// More rows follow.
         more: bool,
     },
+    /// A page of accounts.
+    Usage {
+        /// How new the answer is.
+        read: ReadMark,
+        page: Box<crate::capacity::usage::UsagePage>,
+    },
     /// A page of waits, and of the holders of awaited keys.
     Waits {
         /// How new the answer is.

@@ -3,3 +3,4 @@
 pub(crate) mod cluster_limit;
 pub(crate) mod limit_kind;
 pub mod limits;
+pub mod usage;

@@ -20,7 +20,7 @@ use core::fmt;
 /// | 8 | acquires that register their resource, budgets for the records of free keys, a record of pauses and drains, details for the history, tags in the access policy, and snapshots of format 6 |
 /// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks; snapshot format 7 |
 /// | 10 | offers of leaderships and of locks with quarantine |
-/// | 11 | the schedules of jobs and the remarks on their slots; offers that become grants only when accepted; snapshot format 8 |
+/// | 11 | the schedules of jobs and the remarks on their slots; offers that become grants only when accepted; quotas of bytes, watches and connections, exceptions and tokens in the access policy; snapshot format 8 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -72,6 +72,9 @@ impl ClusterVersion {
     pub const SCHEDULES: ClusterVersion = ClusterVersion(11);
     /// The first version in which an offer is not shown as a grant until the waiter accepts it.
     pub const OFFER_STATE: ClusterVersion = ClusterVersion::SCHEDULES;
+    /// The first version in which the access policy can have `except`, placeholders in limits, and quotas of bytes, watches
+    /// and connections.
+    pub const ACCOUNTS: ClusterVersion = ClusterVersion::SCHEDULES;
     /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::SCHEDULES;
 }

@@ -210,6 +210,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::History(_) | Query::RecentHolders { .. }, Reply::History { read, .. })
         | (Query::TakenBy { .. }, Reply::OperatorActs { read, .. })
         | (Query::Limits, Reply::Limits { read, .. })
+        | (Query::Usage { .. }, Reply::Usage { read, .. })
         | (Query::Members, Reply::Members { read, .. })
         | (Query::PlanBackup | Query::PlanHeldBackup { .. }, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })

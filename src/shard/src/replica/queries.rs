@@ -139,7 +139,7 @@ impl Replica {
             Query::PartByToken { token } => {
                 Reply::Part { read, part: self.machine.part_by_token(*token).map(Box::new) }
             }
-            Query::Host | Query::Health => {
+            Query::Host | Query::Health | Query::Usage { .. } => {
                 Reply::Refused(bad("this query is answered by the node, not by a shard"))
             }
             Query::Members => match self.cluster_report() {

@@ -94,7 +94,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             Q::KeyActors { .. } | Q::FindLocks { .. } | Q::PartByToken { .. } | Q::Audit { .. } => vec![],
             Q::ListLocks { .. } | Q::ListValues { .. } | Q::ListNotes { .. } | Q::ListPools { .. } => vec![],
             Q::ListRuns { .. } | Q::ListJobs { .. } | Q::ListJobResults { .. } => vec![],
-            Q::Search(_) | Q::JobRecord { .. } | Q::ListJobRecords { .. } => vec![],
+            Q::Usage { .. } | Q::Search(_) | Q::JobRecord { .. } | Q::ListJobRecords { .. } => vec![],
             Q::ListResources { .. }
             | Q::ListOperatorActs { .. }
             | Q::ListActions { .. }

@@ -385,7 +385,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListValues { .. } => "list values",
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",
-            Query::Limits => "limits",
+            Query::Limits | Query::Usage { .. } => "limits",
             Query::Health | Query::Overview => "health",
             Query::FindLocks { .. } | Query::ListJobResults { .. } | Query::DescribeSession { .. } => {
                 "findings"

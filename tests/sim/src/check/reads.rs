@@ -44,6 +44,7 @@ pub fn mark_of(reply: &Reply) -> Option<ReadMark> {
         | Reply::Note { read, .. }
         | Reply::Notes { read, .. }
         | Reply::Limits { read, .. }
+        | Reply::Usage { read, .. }
         | Reply::Access { read, .. }
         | Reply::Actors { read, .. }
         | Reply::Audit { read, .. }

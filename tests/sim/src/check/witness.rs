@@ -554,6 +554,7 @@ impl Witness {
             }
             // What watches are told is held against the log by its own check.
             Push::LeaderChanged { .. }
+            | Push::OverRate { .. }
             | Push::Dismissed { .. }
             | Push::AwaitedElsewhere { .. }
             | Push::MembersChanged { .. }

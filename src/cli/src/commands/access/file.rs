@@ -32,6 +32,8 @@ struct AllowTable {
     may: Vec<Spanned<String>>,
     #[serde(default)]
     keys: Vec<String>,
+    #[serde(default)]
+    except: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -44,6 +46,11 @@ struct LimitTable {
     keys: Option<u32>,
     waiters: Option<u32>,
     requests_per_second: Option<u32>,
+    bytes: Option<u64>,
+    watches: Option<u32>,
+    connections: Option<u32>,
+    #[serde(default)]
+    except: Vec<String>,
 }
 
 /// Reads and checks a file, or stdin for `-`.
@@ -151,8 +158,10 @@ fn parse(text: &str) -> Result<Document, String> {
         ));
     }
     let mut rules = Vec::new();
-    for AllowTable { who, may, keys } in allow.iter().map(Spanned::get_ref) {
-        rules.push(Rule::new(who, &may.iter().map(verb).collect::<Result<Vec<_>, _>>()?, keys));
+    for AllowTable { who, may, keys, except } in allow.iter().map(Spanned::get_ref) {
+        let mut rule = Rule::new(who, &may.iter().map(verb).collect::<Result<Vec<_>, _>>()?, keys);
+        rule.except.clone_from(except);
+        rules.push(rule);
     }
     let limits = file.limit.iter().map(|table| table.get_ref().limit()).collect();
     let document = Document::new(rules, limits).map_err(|error| match error {
@@ -172,6 +181,8 @@ impl LimitTable {
         (limit.who, limit.prefix) = (self.who.clone(), self.prefix.clone());
         (limit.bounds.sessions, limit.bounds.keys) = (self.sessions, self.keys);
         (limit.bounds.waiters, limit.bounds.requests_per_second) = (self.waiters, self.requests_per_second);
+        (limit.bounds.watches, limit.bounds.connections) = (self.watches, self.connections);
+        (limit.bounds.bytes, limit.except) = (self.bytes, self.except.clone());
         limit
     }
 }

@@ -148,6 +148,7 @@ pub use palisade_types::reply::{
 };
 pub use palisade_types::restart::RestartAdvice;
 pub use palisade_types::schedules::JobSchedule;
+pub use palisade_types::usage::{Account, AccountKind, Amounts, NearLimit, Quota, Usage, UsageRow};
 pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, BadRequestKind, Caller, Cause, Class, ClusterId, ClusterIdentity,

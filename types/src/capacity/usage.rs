@@ -290,6 +290,11 @@ impl Usage {
         &self.capacity
     }
 
+    /// All accounts, in the order of their kinds and names.
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = &UsageRow> {
+        self.rows.values()
+    }
+
     /// All accounts, with the largest first: by their use of one quota, or else by [`UsageRow::largest_share`].
     pub fn largest_first(&self, by: Option<Quota>) -> Vec<&UsageRow> {
         let size = |row: &UsageRow| match by {
@@ -308,6 +313,18 @@ impl Usage {
             let users = self.rows.values().filter(|row| row.used[limit.quota] > Some(0));
             Some((limit, users.min_by_key(|row| Reverse(row.used[limit.quota]))?))
         })
+    }
+}
+
+/// Merges what several nodes or shards have reported.
+impl FromIterator<Usage> for Usage {
+    fn from_iter<I: IntoIterator<Item = Usage>>(parts: I) -> Usage {
+        let merge = |mut all: Usage, Usage { rows, is_partial, capacity, near_limits }| {
+            let rows = rows.into_values().collect();
+            all.add(UsagePage { rows, more: false, is_complete: !is_partial, capacity, near_limits });
+            all
+        };
+        parts.into_iter().reduce(merge).unwrap_or_default()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Client, Thread};
 use crate::queries::readers::with_reads;
-use crate::{Credentials, Document, LimitChanges, LogIndex, NodeStatus, ValueRow};
+use crate::{Credentials, Document, LimitChanges, LogIndex, NodeStatus, Usage, ValueRow};
 
 macro_rules! forward {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
@@ -52,6 +52,7 @@ impl Client {
         fn close() -> ();
         fn shards() -> u32;
         fn status() -> NodeStatus;
+        fn usage() -> Usage;
         fn is_locked(key: &str) -> bool;
         fn list(prefix: &str) -> Vec<ValueRow>;
         fn use_credentials(credentials: Credentials) -> ();

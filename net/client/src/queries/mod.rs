@@ -7,4 +7,5 @@ pub(crate) mod reads;
 pub(crate) mod scatter;
 pub(crate) mod schedules;
 pub(crate) mod search;
+pub(crate) mod usage;
 pub(crate) mod waits;

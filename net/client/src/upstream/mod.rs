@@ -23,6 +23,7 @@ use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::errors::error::ConnectError;
+pub use crate::queries::usage::read_usage;
 pub use crate::queries::waits::read_waits;
 pub use crate::settings::addresses::AddressBook;
 use crate::settings::config::ClientConfig;

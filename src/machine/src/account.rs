@@ -21,6 +21,12 @@ pub(crate) fn cost_of_new(key: &Key, resource: Option<&Name>) -> u64 {
     KEY_COST + key.len() as u64 + CLAIM_COST + 2 * bytes_of(resource)
 }
 
+/// The part of a growth that a quota of bytes can refuse. Elections and cursors go on in a full account while their values
+/// are short, because the quota of keys bounds their number.
+pub(crate) fn unreserved(len: u64, more: u64) -> u64 {
+    if len <= NAME_BYTES_MAX as u64 { 0 } else { more }
+}
+
 impl Machine {
     /// Bytes of sessions, keys, claims, campaigns, ephemeral and lasting keys, notes, jobs, claims to resources and
     /// what is out of service, by the account.

@@ -92,6 +92,7 @@ pub mod timings;
 pub use command::{Command, CommandRef};
 pub use containers::garbage::Garbage;
 pub use containers::index::Index;
+pub use containers::prefix::with_prefix;
 pub use containers::steps::Steps;
 pub use handlers::access::{Deed, Named, Tie};
 pub use machine::{

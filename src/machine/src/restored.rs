@@ -202,7 +202,9 @@ impl Machine {
         }
         let others = self.expectations.by_key.keys().filter(|key| !share.has(key));
         for key in others.cloned().collect::<Vec<_>>() {
+            let kept = self.kept();
             self.expectations.remove(&key);
+            self.count_kept(&key, kept);
         }
         // Each action stays on record once. Those without a key name sessions and members of the old shard.
         let has_old_number = share.shard == self.shard;

@@ -154,6 +154,11 @@ impl Group {
         }
     }
 
+    /// See [`Shard::admit_visitor`]. A group that has not started knows no quotas.
+    pub(crate) fn admit_visitor(&mut self, caller: &Arc<Caller>) -> Result<(), Refusal> {
+        if let State::Running(shard) = &mut self.state { shard.admit_visitor(caller) } else { Ok(()) }
+    }
+
     /// A stale read of somebody who has no connection. The shard judges it as any client's, and answers at once or
     /// through the keeper of the history.
     pub(crate) fn read(&mut self, now: Time, caller: Arc<Caller>, query: Query, to: oneshot::Sender<Reply>) {
@@ -164,6 +169,7 @@ impl Group {
         self.handle(now, Input::Identified { conn: VISITOR, caller });
         self.request(now, VISITOR, RequestId(1), Request::Read { consistency: Consistency::Stale, query });
         self.handle(now, Input::ConnClosed { conn: VISITOR });
+        self.actions.notices.retain(|(conn, _)| *conn != VISITOR);
         let mut visitor = Some(to);
         self.pass_history(&mut visitor);
         let answer = self.actions.replies.iter().rposition(|(conn, ..)| *conn == VISITOR);

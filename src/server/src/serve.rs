@@ -250,6 +250,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         Arc::clone(&metrics),
     );
     clients.settings.clone_from(portable);
+    shard.connections_max = room.clients;
     let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
     let group = Group::new(id, parts, disk, history, identity, dir);
     let context = Context {

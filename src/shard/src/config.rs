@@ -39,6 +39,8 @@ pub struct ShardConfig {
     /// Reads that ask for it may be answered by lease; what that takes of the consensus is in
     /// `raft.leases`. The driver then hands in a second clock ([`crate::Shard::lease_time`]).
     pub lease_reads: bool,
+    /// How many clients the driver admits. The shard only reports this limit.
+    pub connections_max: usize,
     /// Commands in hand before new ones are deferred; releases may go to twice that.
     pub in_hand_max: usize,
     /// So many are taken however slowly blocks commit, and more only if they commit in time. A large command counts as
@@ -135,6 +137,7 @@ impl ShardConfig {
             client_cores: 1,
             releases_per_second: 20_000,
             lease_reads: false,
+            connections_max: 100_000,
             in_hand_max: 50_000,
             in_hand_min: COMMANDS_MAX,
             deferred_bytes_max: 64 << 20,

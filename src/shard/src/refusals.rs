@@ -20,6 +20,7 @@ impl Replica {
         {
             self.counters.turned_away += 1;
         }
+        self.meter_refusal(conn, &refusal, out);
         out.replies.push((conn, id, Reply::Refused(refusal)));
     }
 }

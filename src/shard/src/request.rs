@@ -23,6 +23,7 @@ impl Shard {
         request: Request,
         out: &mut Actions,
     ) {
+        self.replica.meter_request(conn, &request);
         if let Request::Status = request {
             let status = self.replica.shows_status(conn).map(|()| Box::new(self.status()));
             out.replies.push((conn, id, status.map_or_else(Reply::Refused, Reply::Status)));
@@ -43,6 +44,9 @@ impl Shard {
         }
         if let Request::Watch { .. } | Request::Unwatch { .. } = request {
             let reply = self.take_watch(now, conn, request);
+            if let Reply::Refused(refusal) = &reply {
+                self.replica.meter_refusal(conn, refusal, out);
+            }
             out.replies.push((conn, id, reply));
             return;
         }
@@ -125,10 +129,18 @@ impl Shard {
         }
         match request {
             Request::Watch { watch, selector, present, cursor } => {
+                self.replica.follow_accounts(&mut self.watches);
+                if let Err(refusal) = self.replica.admit_watch(conn, &selector) {
+                    return Reply::Refused(refusal);
+                }
                 let visibility =
                     Visibility::of(&mut self.replica.clients, conn, self.replica.machine.access(), &selector);
-                let wish = Wish { watch, selector, present, cursor, visibility };
-                self.watches.watch(now, self.replica.applied, conn, wish)
+                let wish = Wish { watch, selector: selector.clone(), present, cursor, visibility };
+                let reply = self.watches.watch(now, self.replica.applied, conn, wish);
+                if let Reply::Watching { .. } = reply {
+                    self.replica.charge_watch(conn, &selector, 1);
+                }
+                reply
             }
             Request::Unwatch { watch } => self.watches.unwatch(conn, watch),
             _ => Reply::Refused(bad("expected a watch or unwatch request")),

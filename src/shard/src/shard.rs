@@ -1,10 +1,11 @@
 //! The shard: what it holds, how inputs enter, when it wants to be called again.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_machine::{Effect, Garbage, Machine};
 use palisade_raft::{ConfigError, Message};
-use palisade_types::{LogIndex, NodeId, Time};
+use palisade_types::{Caller, LogIndex, NodeId, Refusal, Time};
 use palisade_wal::Recovered;
 
 use crate::action::{Actions, Note, Stop};
@@ -89,6 +90,14 @@ impl Shard {
         })
     }
 
+    /// Checks the quota of connections for a client that has no session. A client with a session is always admitted.
+    ///
+    /// # Errors
+    /// Returns the refusal that names the quota, and counts it in the caller's account.
+    pub fn admit_visitor(&mut self, caller: &Arc<Caller>) -> Result<(), Refusal> {
+        self.replica.admit_visitor(caller)
+    }
+
     /// Takes one thing that happened.
     pub fn handle(&mut self, now: Time, input: Input, out: &mut Actions) {
         self.pass_time(now, out);
@@ -103,12 +112,13 @@ impl Shard {
             Input::Pins(message) => self.on_pin_message(message, out),
             Input::Identified { conn, caller } => self.replica.clients.open(conn, caller),
             Input::ConnClosed { conn } => {
+                self.watches.close(conn);
+                self.replica.follow_accounts(&mut self.watches);
                 self.replica.clients.close(conn);
                 self.replica.fitness.on_closed(conn);
                 if let Some(lead) = &mut self.lead {
                     lead.on_closed(now, conn);
                 }
-                self.watches.close(conn);
             }
             Input::Congested { conn } => self.watches.congested(conn),
             Input::Cleared { conn } => self.watches.cleared(conn),

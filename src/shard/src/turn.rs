@@ -29,7 +29,7 @@ impl Shard {
         if let Some(lead) = self.lead.as_mut().filter(|_| out.stop.is_none()) {
             lead.start_clocks(&self.replica);
         }
-        self.replica.follow_rates();
+        self.replica.follow_accounts(&mut self.watches);
         self.collector.iter_mut().for_each(|collector| collector.end_turn(&self.replica, out));
         self.replica.note_lag(now, self.is_serving());
         self.replica.update_staleness(now, self.is_serving());

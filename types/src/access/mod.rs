@@ -129,8 +129,8 @@ pub struct Bounds {
     pub waiters: Option<u32>,
     /// The maximum number of requests per second at each node. Renewals and releases do not count.
     pub requests_per_second: Option<u32>,
-    /// The maximum size of ephemeral keys and of candidates' values. Under a prefix, lasting keys, notes, jobs and
-    /// schedules count too.
+    /// The maximum size of ephemeral keys and of candidates' values. Under a prefix, lasting keys, notes and jobs
+    /// count too.
     pub bytes: Option<u64>,
     /// The maximum number of watches at each node.
     pub watches: Option<u32>,
@@ -301,6 +301,14 @@ impl Document {
     pub fn bounds_under(&self, prefix: &str) -> Bounds {
         let own = self.limits_over(prefix).filter(|(_, account, _)| *account == prefix);
         own.fold(Bounds::default(), |all, (.., bounds)| all.and(bounds))
+    }
+
+    /// Whether two policies charge every key to the same prefixes.
+    pub fn charges_like(&self, other: &Document) -> bool {
+        let alike = |(own, theirs): (&Prefixed, &Prefixed)| {
+            own.prefix == theirs.prefix && self.limits[own.at].except == other.limits[theirs.at].except
+        };
+        self.prefixed.len() == other.prefixed.len() && self.prefixed.iter().zip(&other.prefixed).all(alike)
     }
 
     /// A set of keys that includes every key that a limit covers.

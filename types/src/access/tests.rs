@@ -149,6 +149,12 @@ fn damaged_bytes_are_refused_or_are_exactly_another_document() {
     let limits = vec![
         Limit { who: vec!["*".into()], prefix: None, bounds, except: vec![] },
         Limit { who: vec![], prefix: Some("".into()), bounds, except: vec![] },
+        Limit {
+            who: vec![],
+            prefix: Some("{t}/".into()),
+            bounds: Bounds { bytes: Some(1), ..bounds },
+            except: vec!["a/".into()],
+        },
     ];
     let document =
         Document::new(vec![Rule::new(&["cn:{t}é"], &[Verb::Lock], &["", "{t}/"])], limits).unwrap();
@@ -173,5 +179,75 @@ fn every_byte_of_a_prefix_counts_whatever_its_length() {
             assert_eq!(rights.keys(Verb::Lock).covers(&"a".repeat(at)), at == len);
             assert_eq!(rights.keys(Verb::Lock).covers(&("a".repeat(at) + "b" + &"a".repeat(len))), at == len);
         }
+    }
+}
+
+fn limiting(who: &[&str], prefix: Option<&str>, except: &[&str]) -> Result<Document, DocumentError> {
+    let texts = |all: &[&str]| all.iter().map(|text| text.to_string()).collect();
+    let bounds = Bounds { watches: Some(3), ..Bounds::default() };
+    let limit = Limit { who: texts(who), prefix: prefix.map(String::from), bounds, except: texts(except) };
+    Document::new(vec![Rule::new(&["cn:{t}/{s}"], &[Verb::Lock], &["{t}/"])], vec![limit])
+}
+
+#[test]
+fn a_placeholder_in_a_limit_stands_for_one_whole_segment() {
+    for (prefix, key, account) in [
+        ("{t}/", "a/b/c", Some("a/")),
+        ("{t}/", "é/", Some("é/")),
+        ("{t}/", "a", None),
+        ("{t}/", "/a", None),
+        ("x/db-{t}/jobs", "x/db-a/jobs2", Some("x/db-a/jobs")),
+        ("x/db-{t}/jobs", "x/db-a/b/jobs", None),
+        ("{t}/{s}/", "a/b/c/d", Some("a/b/")),
+        ("{{t}}/", "{a}/x", Some("{a}/")),
+        ("{{t}}/", "{é/x", None),
+        ("{{t}}/", "{}/x", None),
+        ("{tag}/{t}/", "{tag}/a/x", Some("{tag}/a/")),
+    ] {
+        let document = limiting(&[], Some(prefix), &[]).unwrap();
+        assert!(document.accounts_over(key).eq(account), "{prefix} {key}");
+        assert!(account.is_none_or(|it| document.bounds_under(it).watches == Some(3)));
+    }
+}
+
+#[test]
+fn an_exception_or_a_placeholder_that_would_do_nothing_is_refused() {
+    for (who, prefix, except, advice) in [
+        (&["cn:a-*"][..], None, "cn:b", "check the spelling"),
+        (&["*"], None, "anonymous", "check the spelling"),
+        (&["*"], None, "bravo", "has no kind"),
+        (&[], Some("teams/{t}/"), "teams/big", "final /"),
+        (&[], Some("teams/{t}/"), "cn:big", "not under the prefix"),
+        (&[], Some("teams/{t}/"), "teams/{s}/", "cannot contain a placeholder"),
+        (&[], Some("teams/{t}"), "teams/a/", "needs a / after"),
+    ] {
+        let error = limiting(who, prefix, &[except]).unwrap_err().to_string();
+        assert!(error.contains(advice), "{error}");
+    }
+    assert!(limiting(&["dns:*.example"], None, &["cn:of-the-same-certificate"]).is_ok());
+}
+
+#[test]
+fn a_policy_without_the_additions_keeps_its_bytes_and_its_version() {
+    let bounds = Bounds { keys: Some(3), ..Bounds::default() };
+    let with = |change: fn(&mut Rule, &mut Limit)| {
+        let mut rule = Rule::new(&["*"], &[Verb::Lock], &[""]);
+        let mut limit = Limit { who: vec!["*".into()], prefix: None, bounds, except: vec![] };
+        change(&mut rule, &mut limit);
+        Document::new(vec![rule], vec![limit]).unwrap()
+    };
+    let plain = with(|_, _| {});
+    assert_eq!((plain.version(), plain.to_bytes().len()), (ClusterVersion::ACCESS, 30));
+    for document in [
+        with(|rule, _| rule.except.push("cn:a".into())),
+        with(|_, limit| limit.except.push("cn:a".into())),
+        with(|_, limit| limit.bounds.bytes = Some(u64::MAX)),
+        with(|_, limit| limit.bounds.watches = Some(0)),
+        with(|_, limit| limit.bounds.connections = Some(0)),
+    ] {
+        let mut bytes = Vec::new();
+        document.encode(&mut Writer(&mut bytes));
+        assert_eq!(document.version(), ClusterVersion::ACCOUNTS);
+        assert_eq!(Document::decode(&mut Reader::new(&bytes)), Ok(document));
     }
 }

@@ -72,14 +72,18 @@ impl Quota {
     /// Creates the refusal for a request that would take an account over this quota.
     #[cold]
     pub fn exceeded(self, kind: AccountKind, account: &str, limit: u64) -> Refusal {
+        Refusal::QuotaExceeded { what: self.of_account(kind, account), limit }
+    }
+
+    /// Names this quota of an account, as [`Refusal::QuotaExceeded`] does.
+    pub fn of_account(self, kind: AccountKind, account: &str) -> String {
         let what = match self {
             Quota::StoredKeys => "notes, jobs and lasting keys",
             Quota::Requests => "requests per second",
             _ => self.setting(),
         };
         let of = if kind == AccountKind::Prefix { "under" } else { "of" };
-        let what = LimitKind::AccessDocument.labelled(format!("the number of {what} {of} {account:?}"));
-        Refusal::QuotaExceeded { what, limit }
+        LimitKind::AccessDocument.labelled(format!("the number of {what} {of} {account:?}"))
     }
 }
 

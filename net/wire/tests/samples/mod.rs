@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 pub(crate) mod access;
+mod accounts;
 mod backups;
 mod findings;
 mod health;
@@ -174,7 +175,7 @@ pub(crate) fn version_12() -> Vec<(String, Message)> {
     let act = OperatorAct::Transfer { term: Term(7), to: None };
     let forced = Request::OperateForced { by: name("ann"), reason: name("repairs"), act };
     let forced = ("request operate, forced".to_owned(), Message::Request(RequestId(0xa1b2), forced));
-    [recovery::all(), schedules::all(), vec![forced]].concat()
+    [recovery::all(), schedules::all(), vec![forced], accounts::all()].concat()
 }
 
 pub(crate) fn version_11() -> Vec<(String, Message)> {

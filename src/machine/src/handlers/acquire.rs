@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Class, HolderInfo, LimitKind, Mutant, Outcome, Refusal, Reply, SessionId, Ticket};
 
-use crate::account::cost_of_new;
+use crate::account::{cost_of_new, unreserved};
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::once::key_is_a_job;
 use crate::handlers::pools::nobody;
@@ -145,15 +145,21 @@ impl Machine {
     #[inline(never)]
     fn over_bounds(&mut self, owner: Slot, wish: &Wish<'_>) -> Option<Refusal> {
         let key = wish.key.name(&self.locks);
-        self.access.over_bounds(owner, key, Use::Key).or_else(|| match wish.key {
-            Wanted::Known(lock) if !self.may_enter(lock, wish.flags) => {
-                self.access.over_bounds(owner, wish.key.name(&self.locks), Use::Waiter)
-            }
-            Wanted::New(ref key) if wish.once.is_some() || wish.pool.is_some() => {
-                self.access.over_prefix(key, Use::Kept)
-            }
+        let further = match wish.key {
+            Wanted::Known(lock) if !self.may_enter(lock, wish.flags) => Some(Use::Waiter),
+            Wanted::New(_) if wish.once.is_some() || wish.pool.is_some() => Some(Use::Kept),
             _ => None,
-        })
+        };
+        let of_slot = wish.once.as_ref().map_or(0, |once| self.cost_of_slot(key, &once.slot));
+        let (access, of_value) = (&mut self.access, unreserved(wish.value_bytes(), wish.value_bytes()));
+        access
+            .over_bounds(owner, key, Use::Key, 1)
+            .or_else(|| match further? {
+                Use::Kept => access.over_prefix(key, Use::Kept, 1),
+                what => access.over_bounds(owner, key, what, 1),
+            })
+            .or_else(|| access.over_prefix(key, Use::Bytes, of_slot))
+            .or_else(|| access.over_bounds(owner, key, Use::Bytes, of_value))
     }
 
     /// Whether the value of a campaign exceeds the quota. Other claims of keys with records are never
@@ -199,6 +205,7 @@ impl Machine {
         self.sessions.records[owner].open.add(ticket, claim);
         self.count_claim(owner, lock, Use::Key, 1);
         if let Some(value) = value {
+            self.count_claim(owner, lock, Use::Bytes, value.len() as i64);
             self.candidates.insert(claim, value);
         }
         let is_run = once.is_some();

@@ -3,12 +3,14 @@
 
 use palisade_types::{BadRequestKind, Class, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, Value};
 
+use crate::account::unreserved;
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::repeats::Purpose;
 use crate::handlers::wish::Wish;
 use crate::machine::Machine;
 use crate::records::candidates::Candidate;
 use crate::records::locks::Lock;
+use crate::records::tally::Use;
 
 impl Machine {
     /// Whether an open claim came with the value of this campaign; no other claim has one.
@@ -45,7 +47,10 @@ impl Machine {
         let outcome = Outcome::Done;
         self.finish_ticket(owner, ticket, outcome, purpose);
         if !self.mutants.has(Mutant::ProclamationNotKept) {
+            let before = self.candidates.bytes_of(claim);
             self.candidates.proclaim(claim, value);
+            let more = self.candidates.bytes_of(claim) - before;
+            self.count_claim(owner, self.claims.records[claim].lock, Use::Bytes, more);
             self.tell_proclaimed(claim);
         }
         Reply::Finished { session, ticket, outcome }
@@ -62,12 +67,15 @@ impl Machine {
     }
 
     /// A claim whose new value does not exceed the quota.
-    fn room_to_say(&self, claim: Slot, value: &Value) -> Result<Slot, Refusal> {
+    fn room_to_say(&mut self, claim: Slot, value: &Value) -> Result<Slot, Refusal> {
         let before = self.candidates.by_claim.get(&claim).map_or(0, Candidate::proclaimed_len);
-        match value.len().saturating_sub(before) as u64 {
-            0 => Ok(claim),
-            more => self.over_quota_as_candidate(value.len() as u64, more).map_or(Ok(claim), Err),
-        }
+        let (len, more) = (value.len() as u64, value.len().saturating_sub(before) as u64);
+        let record = &self.claims.records[claim];
+        let key = &self.locks.records[record.lock].key;
+        self.over_quota_as_candidate(len, more)
+            .filter(|_| more > 0)
+            .or_else(|| self.access.over_bounds(record.session, key, Use::Bytes, unreserved(len, more)))
+            .map_or(Ok(claim), Err)
     }
 
     /// The claim of a session's ticket, if it holds its key.

@@ -20,7 +20,6 @@ use crate::records::ended::EndedSession;
 use crate::records::history::Death;
 use crate::records::open::Open;
 use crate::records::session::{Life, Session};
-use crate::records::tally::Use;
 use crate::records::tickets::Tickets;
 
 impl Machine {
@@ -79,7 +78,7 @@ impl Machine {
             self.longest_ttl_opened_ms = self.longest_ttl_opened_ms.max(ttl_ms);
         }
         self.access.assign(slot, caller);
-        self.count_session(slot, 1);
+        self.join_account(slot);
         self.roll.hear(at.index);
         self.tell_session(slot, Happened::SessionOpened { ttl_ms });
         let session = self.id(at.index);
@@ -90,7 +89,7 @@ impl Machine {
     /// Why the access document refuses a caller one more session.
     fn no_session(&self, caller: &Caller) -> Option<Refusal> {
         match self.must(caller, Need::Session) {
-            Ok(rights) => self.access.over_name(caller.name(), rights?.bounds(), Use::Session),
+            Ok(rights) => self.access.over_sessions(caller.name(), rights?.bounds()),
             Err(refusal) => Some(refusal),
         }
     }

@@ -8,6 +8,7 @@ use palisade_types::{Caller, ClusterVersion, Epoch, Key, LimitKind, LogIndex, Na
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Machine};
+use crate::records::tally::Use;
 
 pub(crate) fn too_early() -> Refusal {
     Refusal::BadRequest { reason: "the cluster's version does not store schedules yet".into() }
@@ -38,6 +39,13 @@ impl Machine {
         }
         self.must(caller, update.need())?;
         let JobUpdate { key, change } = update;
+        let is_schedule =
+            matches!(change, JobChange::Announce { .. } | JobChange::Declare { schedule: Some(_) });
+        let is_new =
+            is_schedule && !self.expectations.by_key.contains_key(&key) && self.jobs.newest(&key).is_none();
+        // The quota already bounds the number of jobs that have run.
+        self.access.over_prefix(&key, Use::Schedule, is_new.into()).map_or(Ok(()), Err)?;
+        let kept = self.kept();
         let fits = match change {
             JobChange::Announce { schedule, replaces } => self.expectations.change(&key, |record| {
                 // A schedule whose zone has no name cannot be monitored, so it replaces none that can.
@@ -65,6 +73,7 @@ impl Machine {
                 self.note_processes(at, &key, epoch, are_alive, names)
             }
         };
+        self.count_kept(&key, kept);
         if fits { Ok(at.index) } else { Err(LimitKind::JobBytes.exceeded(EXPECTATION_BYTES_MAX)) }
     }
 
@@ -128,7 +137,9 @@ impl Machine {
                 at_ms: at.clock_ms,
                 processes: None,
             };
-            self.expectations.remark(&lock.key, remark);
+            let (key, kept) = (lock.key.clone(), self.kept());
+            self.expectations.remark(&key, remark);
+            self.count_kept(&key, kept);
         }
     }
 }

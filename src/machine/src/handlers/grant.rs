@@ -323,6 +323,7 @@ impl Machine {
         }
         let lock = &self.locks.records[record.lock];
         if lock.class == Class::Election {
+            self.count_claim(record.session, record.lock, Use::Bytes, -self.candidates.bytes_of(claim));
             self.candidates.remove(claim);
         } else if lock.is_job() {
             self.jobs.remove_bid(claim);

@@ -99,14 +99,19 @@ impl Machine {
             0 if self.notes.by_key.len() >= NOTES_MAX => {
                 return Some(LimitKind::Notes.exceeded(NOTES_MAX as u64));
             }
-            0 if let Some(refusal) = self.access.over_prefix(key, Use::Kept) => return Some(refusal),
+            0 if let Some(refusal) = self.access.over_prefix(key, Use::Kept, 1) => return Some(refusal),
             0 => (NOTE_COST + longer, KEY_COST + key.len() as u64),
             _ => (longer, 0),
         };
         let kept = self.notes.share_bytes() + more + of_key;
         // A cursor that gains a digit keeps working in a full state. The share of notes bounds that growth.
         let is_reserved = self.has_reserves() && before > 0 && value.len() <= SHORT_NOTE_BYTES;
-        self.over_share(LimitKind::NoteBytes, kept).or_else(|| self.over_quota(more).filter(|_| !is_reserved))
+        self.over_share(LimitKind::NoteBytes, kept).or_else(|| match is_reserved {
+            true => None,
+            false => {
+                self.over_quota(more).or_else(|| self.access.over_prefix(key, Use::Bytes, more + of_key))
+            }
+        })
     }
 
     /// The one place where a note changes. No bytes remove it. The key is held, or about to be forgotten.
@@ -119,11 +124,13 @@ impl Machine {
             None,
             &lock.key,
             Use::Kept,
-            i32::from(!value.is_empty()) - i32::from(lock.has_note()),
+            i64::from(!value.is_empty()) - i64::from(lock.has_note()),
         );
         lock.set(mark::NOTE, !value.is_empty());
         let (key, note) = (lock.key.clone(), Note { value: Value::from(value), epoch: lock.epoch });
+        let before = self.kept();
         self.notes.set(&key, note.clone());
+        self.count_kept(&key, before);
         let writer = writer.map(|writer| &self.sessions.records[writer]);
         let session = writer.map(|writer| self.id(writer.opened)).unwrap_or_default();
         let owner = writer.and_then(|writer| writer.owner.clone());

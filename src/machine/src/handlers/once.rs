@@ -15,7 +15,8 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, STOPS_MAX};
 use palisade_types::{
-    BadRequestKind, ClusterVersion, Epoch, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState, Ticket,
+    BadRequestKind, ClusterVersion, Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState,
+    Ticket,
 };
 
 use crate::containers::slab::{NONE, Slot};
@@ -84,6 +85,15 @@ impl Machine {
         Some((outcome_after(run), Reply::SlotOver { session, ticket, run: row }))
     }
 
+    /// The bytes that a run of a slot adds, without its owner tag.
+    pub(crate) fn cost_of_slot(&self, key: &Key, slot: &Name) -> u64 {
+        if self.jobs.run_of(key, slot).is_some() || self.jobs.is_at_limit(key) {
+            return 0;
+        }
+        let of_job = if self.jobs.share_of(key) == 0 { JOB_COST + KEY_COST + key.len() as u64 } else { 0 };
+        of_job + SLOT_COST + slot.len() as u64
+    }
+
     /// Whether an open claim asked for the same slot as this request, or both for none.
     pub(crate) fn bids_alike(&self, claim: Slot, wish: Option<&SlotWish>) -> bool {
         self.jobs.bids.get(&claim).map(|bid| (&bid.slot, bid.tries))
@@ -100,7 +110,7 @@ impl Machine {
         SlotWish { slot, tries }: SlotWish,
     ) {
         let record = &mut self.locks.records[lock];
-        self.access.count(None, &record.key, Use::Kept, i32::from(!record.is_job()));
+        self.access.count(None, &record.key, Use::Kept, i64::from(!record.is_job()));
         record.role = Role::Job;
         let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.index });
         assert!(is_new, "a command makes one claim");
@@ -130,9 +140,11 @@ impl Machine {
         let first = before.map_or((*epoch, at.clock_ms), |(epoch, run)| run.first(epoch));
         let first = (self.version >= ClusterVersion::SERVICE).then_some(first);
         let owner = self.sessions.records[self.claims.records[claim].session].owner.clone();
+        let (key, kept) = (&key.clone(), self.kept());
         self.expectations.change(key, |record| record.remarks.retain(|remark| remark.slot != slot));
         let (state, tries) = (RunState::Running, tries.saturating_add(1));
         self.jobs.record(key, *epoch, Run { slot, state, tries, stops, owner, clock_ms: at.clock_ms, first });
+        self.count_kept(key, kept);
     }
 
     /// Records the result of a run and releases its key, in one step.
@@ -170,7 +182,9 @@ impl Machine {
         let is_no_try = is_excused || (state == RunState::Lost && self.mutants.has(Mutant::LostRunIsNoTry));
         let (tries, stops) = (run.tries.saturating_sub(is_no_try.into()), run.stops + u8::from(is_excused));
         let run = Run { state, tries, stops, clock_ms: at.clock_ms, ..run.clone() };
+        let (key, kept) = (&key.clone(), self.kept());
         self.jobs.record(key, epoch, run.clone());
+        self.count_kept(key, kept);
         (epoch, run)
     }
 

@@ -242,10 +242,12 @@ impl Machine {
     pub(crate) fn forget_key(&mut self, slot: Slot, key: &Key) {
         self.unmark_all(slot, key);
         self.write_note(slot, None, &[]);
+        let kept = self.kept();
         self.jobs.forget(key);
         self.expectations.remove(key);
+        self.count_kept(key, kept);
         self.pools.sizes.remove(key);
-        self.access.count(None, key, Use::Kept, -i32::from(self.locks.records[slot].role != Role::Lock));
+        self.access.count(None, key, Use::Kept, -i64::from(self.locks.records[slot].role != Role::Lock));
         self.locks.reclaim(slot);
     }
 

@@ -102,12 +102,14 @@ impl Machine {
             if self.sessions.records[owner].keys() >= keys_max as usize {
                 return Some(LimitKind::KeysPerSession.exceeded(keys_max));
             }
+            let cost = VALUE_COST + key.len() as u64 + size;
             return self
-                .over_quota(VALUE_COST + key.len() as u64 + size)
-                .or_else(|| self.access.over_bounds(owner, key, Use::Key));
+                .over_quota(cost)
+                .or_else(|| self.access.over_bounds(owner, key, Use::Key, 1))
+                .or_else(|| self.access.over_bounds(owner, key, Use::Bytes, cost));
         };
         let more = size.checked_sub(before.bytes.len() as u64).filter(|more| *more > 0)?;
-        self.over_quota(more)
+        self.over_quota(more).or_else(|| self.access.over_bounds(owner, key, Use::Bytes, more))
     }
 
     /// Why a session may not treat a key as its own ephemeral key.
@@ -134,34 +136,27 @@ impl Machine {
         let what = Happened::Put { created, value: bytes.clone() };
         let value = Value { bytes, session, owner: tag, created, modified: self.applied, ending: None };
         self.tell_value(&key, &value, Some(writer), what);
-        let before = self.values.insert(key.clone(), value);
-        if before.as_ref().is_none_or(|value| value.session != session) {
-            self.count_value(session, &key, true);
-        }
-        if let Some(robbed) = before.filter(|value| value.session != session) {
-            self.count_value(robbed.session, &key, false);
+        self.count_value(&key, &value, 1);
+        if let Some(before) = self.values.insert(key.clone(), value) {
+            self.count_value(&key, &before, -1);
         }
     }
 
     /// The one place where a key goes, whatever the reason.
     pub(crate) fn remove_value(&mut self, key: &Key) -> Option<Value> {
         let value = self.values.remove(key)?;
-        self.count_value(value.session, key, false);
+        self.count_value(key, &value, -1);
         Some(value)
     }
 
-    /// There is one key more or less, of a session or lasting.
-    fn count_value(&mut self, session: LogIndex, key: &Key, more: bool) {
-        let slot = self.sessions.find(session);
-        self.access.count(
-            slot,
-            key,
-            if session == LASTING { Use::Kept } else { Use::Key },
-            if more { 1 } else { -1 },
-        );
+    /// There is one key more (1) or less (-1), of a session or lasting.
+    fn count_value(&mut self, key: &Key, value: &Value, sign: i32) {
+        let slot = self.sessions.find(value.session);
+        self.access.count(slot, key, if value.is_lasting() { Use::Kept } else { Use::Key }, sign.into());
+        self.access.count(slot, key, Use::Bytes, i64::from(sign) * value.cost(key));
         let Some(slot) = slot else { return };
         if let Life::Live { values, .. } = &mut self.sessions.records[slot].life {
-            *values = if more { *values + 1 } else { *values - 1 };
+            *values = values.strict_add_signed(sign);
         }
     }
 

@@ -43,7 +43,7 @@ impl Machine {
         Reply::Written { session, ticket, revision: self.applied }
     }
 
-    fn failed_guard(&self, write: WriteRef<'_>) -> Option<FailedGuard> {
+    pub(crate) fn failed_guard(&self, write: WriteRef<'_>) -> Option<FailedGuard> {
         write.guards().zip(0..).find_map(|(condition, guard)| {
             let (is_true, modified) = match condition {
                 Guard::Revision { key, modified } => {
@@ -92,7 +92,8 @@ impl Machine {
     /// Why there is no room for what a write adds. What the same write frees does not count.
     fn no_room(&mut self, writer: Slot, write: WriteRef<'_>) -> Option<Refusal> {
         let session = &self.sessions.records[writer];
-        let (mut added, mut more, mut more_lasting) = (Vec::new(), 0, 0);
+        let (mut added, mut grown) = (Vec::new(), Vec::new());
+        let (mut more, mut more_lasting) = (0, 0);
         for change in write.changes() {
             let (key, Some(value)) = (change.key(), change.value()) else { continue };
             let (present, is_lasting) = (self.values.find(key), matches!(change, Change::Lasting { .. }));
@@ -102,11 +103,15 @@ impl Machine {
             };
             more += bytes;
             more_lasting += if is_lasting { bytes } else { 0 };
-            if present.is_none_or(|present| !is_lasting && present.session != session.opened) {
-                added.push((key, if is_lasting { Use::Kept } else { Use::Key }));
+            let owner = Some(writer).filter(|_| !is_lasting);
+            let is_added = present.is_none_or(|present| !is_lasting && present.session != session.opened);
+            if is_added {
+                added.push((owner, key, if is_lasting { Use::Kept } else { Use::Key }, 1));
             }
+            let whole = VALUE_COST + (key.len() + value.len()) as u64;
+            grown.push((owner, key, Use::Bytes, if is_added { whole } else { bytes }));
         }
-        let lasting = added.iter().filter(|(_, what)| matches!(what, Use::Kept)).count();
+        let lasting = added.iter().filter(|(owner, ..)| owner.is_none()).count();
         let (ephemeral, keys_max) = (added.len() - lasting, self.limits.keys_per_session);
         if ephemeral > 0 && session.keys() + ephemeral > keys_max as usize {
             return Some(LimitKind::KeysPerSession.exceeded(keys_max));
@@ -120,6 +125,7 @@ impl Machine {
             .then(over_share)
             .flatten()
             .or_else(|| self.over_quota(more).filter(|_| more > 0))
-            .or_else(|| self.access.over_bounds_of_all(writer, &added))
+            .or_else(|| self.access.over_bounds_of_all(&added))
+            .or_else(|| self.access.over_bounds_of_all(&grown))
     }
 }

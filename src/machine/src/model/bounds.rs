@@ -4,15 +4,22 @@ use alloc::format;
 
 use palisade_types::access::{Bounds, Limit};
 
-use super::rights::pieces;
-use super::values::LASTING;
+use super::rights::{account_of, is_named};
+use super::values::{LASTING, cost};
 use super::*;
 
-type Bound = fn(Bounds) -> Option<u32>;
+type Bound = fn(Bounds) -> Option<u64>;
 
-fn over(used: usize, bound: u32, what: core::fmt::Arguments<'_>) -> Option<Refusal> {
+const KEYS: Bound = |it| it.keys.map(u64::from);
+const WAITERS: Bound = |it| it.waiters.map(u64::from);
+
+/// A key, its size, and the session to whose name the size is charged.
+pub(super) type Charge = (Key, u64, Option<SessionId>);
+
+/// `wanted` includes what is asked for.
+fn over(wanted: u64, limit: u64, what: core::fmt::Arguments<'_>) -> Option<Refusal> {
     let what = format!("by the access document, the number of {what}");
-    (used >= bound as usize).then_some(Refusal::QuotaExceeded { what, limit: bound.into() })
+    (wanted > limit).then_some(Refusal::QuotaExceeded { what, limit })
 }
 
 impl Model {
@@ -20,37 +27,69 @@ impl Model {
         self.access().map_or(&[], |it| it.document.limits())
     }
 
-    /// `users` yields a session once for each thing that it uses.
+    /// `users` yields a session and an amount for each thing that is used.
     fn over_name(
         &self,
         caller: &Caller,
-        what: &str,
-        bound: Bound,
-        users: impl Iterator<Item = SessionId>,
+        (what, bound, more): (&str, Bound, u64),
+        users: impl Iterator<Item = (SessionId, u64)>,
     ) -> Option<Refusal> {
-        let fits = |pattern: &str| caller.names().iter().any(|name| pieces(pattern, name).is_some());
-        let own = self.bounds().iter().filter(|limit| limit.who.iter().any(|pattern| fits(pattern)));
-        let lowest = own.filter_map(|limit| bound(limit.bounds)).min()?;
-        let used = users.filter(|session| self.caller_of(*session).name() == caller.name()).count();
-        over(used, lowest, format_args!("{what} of {:?}", caller.name().as_str()))
+        let applies =
+            |it: &&Limit| is_named(&it.who, caller.names()) && !is_named(&it.except, caller.names());
+        let lowest = self.bounds().iter().filter(applies).filter_map(|limit| bound(limit.bounds)).min()?;
+        let own = users.filter(|(session, _)| self.caller_of(*session).name() == caller.name());
+        over(
+            more + own.map(|it| it.1).sum::<u64>(),
+            lowest,
+            format_args!("{what} of {:?}", caller.name().as_str()),
+        )
     }
 
     fn over_prefix<'a>(
         &self,
         key: &Key,
-        what: &str,
-        bound: Bound,
-        keys: impl Iterator<Item = &'a Key> + Clone,
+        (what, bound, more): (&str, Bound, u64),
+        keys: impl Iterator<Item = (&'a Key, u64)> + Clone,
     ) -> Option<Refusal> {
+        let document = &self.access()?.document;
         self.bounds().iter().find_map(|limit| {
-            let prefix = limit.prefix.as_deref().filter(|prefix| key.starts_with(prefix))?;
-            let used = keys.clone().filter(|key| key.starts_with(prefix)).count();
-            over(used, bound(limit.bounds)?, format_args!("{what} under {prefix:?}"))
+            let (prefix, bound) = (account_of(document, limit, key)?, bound(limit.bounds)?);
+            let charges =
+                |key| self.bounds().iter().any(|it| account_of(document, it, key).as_ref() == Some(&prefix));
+            let used: u64 = keys.clone().filter(|(key, _)| charges(key)).map(|it| it.1).sum();
+            over(used + more, bound, format_args!("{what} under {prefix:?}"))
         })
     }
 
+    fn charges(&self) -> Vec<Charge> {
+        let live = |session| self.live(session).map(|_| session);
+        let values = self.values.sorted().into_iter();
+        let mut all: Vec<_> =
+            values.map(|it| (it.key.clone(), cost(&it.key, &it.value), live(it.session))).collect();
+        for (key, lock) in &self.locks {
+            let kept = [lock.note_cost(), lock.job_cost()].into_iter().filter(|cost| *cost > 0);
+            all.extend(kept.map(|cost| (key.clone(), 448 + key.len() as u64 + cost, None)));
+            for claim in lock.holders.iter().chain(&lock.queue) {
+                let said = [&claim.value, &claim.proclaimed].into_iter().flatten();
+                all.extend(said.map(|value| (key.clone(), value.len() as u64, live(claim.session))));
+            }
+        }
+        all
+    }
+
+    /// The quota of bytes that a charge would exceed. `before` is what the same command has added already.
+    pub(super) fn too_many_bytes(&self, (key, more, session): &Charge, before: &[Charge]) -> Option<Refusal> {
+        self.bounds().iter().find(|limit| limit.bounds.bytes.is_some() && *more > 0)?;
+        let (all, bytes) = ([&self.charges(), before].concat(), ("bytes", (|it| it.bytes) as Bound, *more));
+        let users = all.iter().filter_map(|(_, size, session)| Some(((*session)?, *size)));
+        session
+            .and_then(|session| self.over_name(self.caller_of(session), bytes, users))
+            .or_else(|| self.over_prefix(key, bytes, all.iter().map(|(key, size, _)| (key, *size))))
+    }
+
     pub(super) fn too_many_sessions(&self, caller: &Caller) -> Option<Refusal> {
-        self.over_name(caller, "sessions", |b| b.sessions, self.sessions.iter().map(|s| s.id))
+        let sessions = self.sessions.iter().map(|s| (s.id, 1));
+        self.over_name(caller, ("sessions", |it| it.sessions.map(u64::from), 1), sessions)
     }
 
     /// Ephemeral keys of an ended session count under their prefix, but no longer for its name. `before` are the
@@ -69,14 +108,14 @@ impl Model {
             .map(|claim| claim.1)
             .chain(values.iter().filter(|row| !row.ending).map(|row| row.session));
         let keys = claims.map(|claim| claim.0).chain(values.iter().map(|row| &row.key));
-        self.over_name(self.caller_of(session), "keys", |b| b.keys, users)
-            .or_else(|| self.over_prefix(key, "keys", |b| b.keys, keys))
+        self.over_name(self.caller_of(session), ("keys", KEYS, 1), users.map(|it| (it, 1)))
+            .or_else(|| self.over_prefix(key, ("keys", KEYS, 1), keys.map(|it| (it, 1))))
     }
 
     fn too_many_waiters(&self, session: SessionId, key: &Key) -> Option<Refusal> {
         let all = self.locks.iter().flat_map(|(key, lock)| lock.queue.iter().map(move |c| (key, c.session)));
-        self.over_name(self.caller_of(session), "waiters", |b| b.waiters, all.clone().map(|waiter| waiter.1))
-            .or_else(|| self.over_prefix(key, "waiters", |b| b.waiters, all.map(|waiter| waiter.0)))
+        self.over_name(self.caller_of(session), ("waiters", WAITERS, 1), all.clone().map(|it| (it.1, 1)))
+            .or_else(|| self.over_prefix(key, ("waiters", WAITERS, 1), all.map(|it| (it.0, 1))))
     }
 
     pub(super) fn too_many_kept(&self, key: &Key, before: &[&Key]) -> Option<Refusal> {
@@ -85,7 +124,7 @@ impl Model {
         let values = self.values.sorted();
         let lasting = values.iter().filter(|row| row.session == LASTING).map(|row| &row.key);
         let keys = notes.chain(jobs).map(|(key, _)| key).chain(lasting).chain(before.iter().copied());
-        self.over_prefix(key, "notes, jobs and lasting keys", |b| b.keys, keys)
+        self.over_prefix(key, ("notes, jobs and lasting keys", KEYS, 1), keys.map(|it| (it, 1)))
     }
 
     /// The limit that a claim would exceed.
@@ -94,6 +133,17 @@ impl Model {
             Some(_) => self.too_many_waiters(claim.session, key).filter(|_| !self.may_enter(key, claim.mode)),
             None => self.too_many_kept(key, &[]).filter(|_| claim.once.is_some() || claim.pool.is_some()),
         };
-        self.too_many_keys(claim.session, key, &[]).or(further)
+        let runs = self.locks.get(key).map_or(&[][..], |lock| &lock.runs);
+        let is_at_limit =
+            runs.iter().filter(|run| run.state == palisade_types::RunState::Done).count() == 1_000;
+        let (more, session) = match (&claim.once, &claim.value) {
+            (Some((slot, _)), _) if is_at_limit || runs.iter().any(|run| run.slot == *slot) => (0, None),
+            (Some((slot, _)), _) if runs.is_empty() => (640 + 448 + key.len() + 224 + slot.len(), None),
+            (Some((slot, _)), _) => (224 + slot.len(), None),
+            (_, Some(value)) if value.len() > 512 => (value.len(), Some(claim.session)),
+            _ => (0, None),
+        };
+        let bytes = || self.too_many_bytes(&(key.clone(), more as u64, session), &[]);
+        self.too_many_keys(claim.session, key, &[]).or(further).or_else(bytes)
     }
 }

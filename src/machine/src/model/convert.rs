@@ -76,6 +76,8 @@ impl Model {
                 let more = value.len().saturating_sub(claim.proclaimed.map_or(0, |said| said.len())) as u64;
                 let over =
                     self.over_quota(more).filter(|_| more > 0 && !self.is_reserved(value.len() as u64, more));
+                let charge = (key.clone(), if value.len() > 512 { more } else { 0 }, Some(session));
+                let over = over.or_else(|| self.too_many_bytes(&charge, &[]));
                 let lock = self.locks.get_mut(&key).expect("held");
                 if let Some(refusal) = over.filter(|_| lock.class == Class::Election) {
                     self.finish(session, ticket, Outcome::Refused);

@@ -141,7 +141,8 @@ impl Model {
             } else if model.version.0 >= 9 && before > 0 && value.len() <= 512 {
                 None
             } else {
-                model.over_quota(after - before)
+                let charge = (key.clone(), record + after - before, None);
+                model.over_quota(after - before).or_else(|| model.too_many_bytes(&charge, &[]))
             }
         };
         let Some((key, claim)) = self.as_holder(by, objection, effects) else { return };

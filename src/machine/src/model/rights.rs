@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use palisade_types::access::{Document, Need, Verb};
+use palisade_types::access::{Document, Limit, Need, Verb};
 use palisade_types::{Caller, Name};
 
 /// The pieces of a name that turn the pattern into that name, by their holes. It compares segment by segment.
@@ -28,10 +28,32 @@ pub(super) fn pieces<'a>(pattern: &'a str, name: &'a str) -> Option<Vec<(&'a str
     (wanted.len() == found.len()).then_some(all)
 }
 
+pub(super) fn is_named(patterns: &[String], names: &[Name]) -> bool {
+    patterns.iter().any(|pattern| names.iter().any(|name| pieces(pattern, name).is_some()))
+}
+
+/// The beginning of a key to which a limit charges it. It compares segment by segment.
+pub(super) fn account_of(document: &Document, limit: &Limit, key: &str) -> Option<String> {
+    let prefix = limit.prefix.as_ref().filter(|_| !limit.except.iter().any(|it| key.starts_with(it)))?;
+    let who = || document.rules().iter().flat_map(|rule| &rule.who).flat_map(|pattern| pattern.split('/'));
+    let holes = || who().filter_map(|segment| Some(&segment[segment.find('{')?..=segment.rfind('}')?]));
+    let fill = |(wanted, found): (&str, &str)| match holes().find_map(|hole| wanted.split_once(hole)) {
+        Some((before, after)) => {
+            found.strip_prefix(before)?.strip_suffix(after).filter(|it| !it.is_empty()).map(|_| found.into())
+        }
+        None => Some(String::from(wanted)),
+    };
+    let found = key.split('/').chain(core::iter::repeat(""));
+    let account = prefix.split('/').zip(found).map(fill).collect::<Option<Vec<_>>>()?.join("/");
+    key.starts_with(&account).then_some(account)
+}
+
 /// The prefixes for which any rule gives one of the names a verb.
 fn prefixes(document: &Document, names: &[Name], verb: Verb) -> Vec<String> {
     let mut all = Vec::new();
-    for rule in document.rules().iter().filter(|rule| rule.may.contains(&verb)) {
+    for rule in
+        document.rules().iter().filter(|rule| rule.may.contains(&verb) && !is_named(&rule.except, names))
+    {
         for pattern in &rule.who {
             for pieces in names.iter().filter_map(|name| pieces(pattern, name)) {
                 let fill = |segment: &str| {

@@ -98,13 +98,16 @@ impl Model {
         let refusal = match &known {
             Some(row) if row.session != session => Some(other(row)),
             Some(row) if row.value.len() < value.len() => {
-                self.over_quota((value.len() - row.value.len()) as u64)
+                let more = (value.len() - row.value.len()) as u64;
+                self.over_quota(more)
+                    .or_else(|| self.too_many_bytes(&(key.clone(), more, Some(session)), &[]))
             }
             Some(_) => None,
             None => self
                 .full(session)
                 .or_else(|| self.over_quota(cost(&key, value)))
-                .or_else(|| self.too_many_keys(session, &key, &[])),
+                .or_else(|| self.too_many_keys(session, &key, &[]))
+                .or_else(|| self.too_many_bytes(&(key.clone(), cost(&key, value), Some(session)), &[])),
         };
         if let Some(refusal) = refusal {
             self.finish(session, ticket, Outcome::Refused);

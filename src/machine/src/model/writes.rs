@@ -109,7 +109,7 @@ impl Model {
     /// Only what a write adds is counted, and nothing that it frees.
     fn no_room_for(&self, session: SessionId, write: &Write) -> Option<Refusal> {
         // The keys that their new sessions do not have yet, and by how much each key grows.
-        let (mut new, mut growth) = (Vec::new(), Vec::new());
+        let (mut new, mut growth, mut charges) = (Vec::new(), Vec::new(), Vec::new());
         for change in write.as_ref().changes() {
             let (key, of, value) = match change {
                 Change::Lasting { key, value } => (key, LASTING, value),
@@ -118,6 +118,12 @@ impl Model {
             };
             let row = self.values.find(key);
             new.extend(row.is_none_or(|row| row.session != of).then(|| (of, key_of(key))));
+            let own = row.filter(|row| row.session == of).map_or(0, |row| cost(key, &row.value));
+            charges.push((
+                key_of(key),
+                cost(key, value).saturating_sub(own),
+                Some(of).filter(|of| *of != LASTING),
+            ));
             growth.push((of, cost(key, value).saturating_sub(row.map_or(0, |row| cost(key, &row.value)))));
         }
         let count = |of| new.iter().filter(|it| it.0 == of).count();
@@ -134,14 +140,18 @@ impl Model {
         if bytes(LASTING) > 0 && self.values.lasting_cost() + bytes(LASTING) > share {
             return Some(quota("the size of all lasting keys in bytes", share));
         }
-        self.over_quota(more).filter(|_| more > 0).or_else(|| {
-            new.iter().enumerate().find_map(|(at, (of, key))| {
-                let before: Vec<&Key> = new[..at].iter().filter(|it| it.0 == *of).map(|it| &it.1).collect();
-                match *of {
-                    LASTING => self.too_many_kept(key, &before),
-                    _ => self.too_many_keys(session, key, &before),
-                }
+        self.over_quota(more)
+            .filter(|_| more > 0)
+            .or_else(|| {
+                new.iter().enumerate().find_map(|(at, (of, key))| {
+                    let before: Vec<&Key> =
+                        new[..at].iter().filter(|it| it.0 == *of).map(|it| &it.1).collect();
+                    match *of {
+                        LASTING => self.too_many_kept(key, &before),
+                        _ => self.too_many_keys(session, key, &before),
+                    }
+                })
             })
-        })
+            .or_else(|| (0..charges.len()).find_map(|at| self.too_many_bytes(&charges[at], &charges[..at])))
     }
 }

@@ -3,12 +3,14 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use palisade_types::access::Ask;
 use palisade_types::limits::DESCRIBE_WAITERS_MAX;
 use palisade_types::{Actor, AuditRow, Caller, Key, SessionId};
 
 use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::access::InForce;
+use crate::records::values::LASTING;
 
 impl Machine {
     /// The access document, if one was ever applied.
@@ -27,6 +29,23 @@ impl Machine {
     #[inline]
     pub fn audited(&self) -> Option<&AuditRow> {
         self.access.audited.as_deref().filter(|row| row.revision == self.applied)
+    }
+
+    /// Whether a request does nothing but delete keys, and will succeed. No rate holds up such a request. A deletion that
+    /// changes nothing could be repeated without end.
+    pub fn only_deletes(&self, session: SessionId, ask: Ask<'_>) -> bool {
+        let owner_of = |key| self.values.find(key).map(|value| value.session);
+        match ask {
+            Ask::Delete(key) => owner_of(key) == Some(session.opened),
+            Ask::Write(write) => {
+                let owners = || write.changes().filter_map(|change| owner_of(change.key()));
+                write.changes().all(|change| change.value().is_none())
+                    && owners().next().is_some()
+                    && owners().all(|owner| owner == LASTING || owner == session.opened)
+                    && self.failed_guard(write).is_none()
+            }
+            _ => false,
+        }
     }
 
     /// The owner of a session that lives or has keys in quarantine, unless it is anonymous.

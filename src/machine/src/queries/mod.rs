@@ -20,5 +20,6 @@ pub(crate) mod roll;
 pub(crate) mod search;
 pub(crate) mod service;
 pub(crate) mod tenures;
-pub(crate) mod values;
+pub(crate) mod usage;
+mod values;
 pub(crate) mod waits;

@@ -13,6 +13,7 @@ use palisade_types::{Actor, AuditRow, Caller, LogIndex, Refusal};
 use crate::containers::frozen::FreezableMap;
 use crate::containers::garbage::Garbage;
 use crate::containers::slab::Slot;
+use crate::records::accounts::Accounts;
 use crate::records::tally::Tally;
 
 /// An access document that was applied.
@@ -84,7 +85,8 @@ pub(crate) struct Access {
     /// The same, as commands need it.
     pub(crate) owners: Vec<Option<Box<Owner>>>,
     anonymous: Party,
-    /// Kept only while the document has bounds that need it.
+    pub(crate) accounts: Accounts,
+    /// Kept only while the document limits a prefix.
     pub(crate) tally: Option<Box<Tally>>,
     /// For events of the last command: the place of each among the news, and the trailer of its session.
     pub(crate) trailers: Vec<(usize, Arc<[u8]>)>,
@@ -99,6 +101,7 @@ impl Access {
             callers: FreezableMap::default(),
             owners: Vec::new(),
             anonymous: Party::new(Arc::new(Caller::anonymous())),
+            accounts: Accounts::default(),
             tally: None,
             trailers: Vec::new(),
             audited: None,
@@ -127,7 +130,7 @@ impl Access {
         self.owner(session).map(|owner| &owner.trailer)
     }
 
-    pub(crate) fn caller_of(&self, session: Slot) -> &Caller {
+    pub(crate) fn caller_of(&self, session: Slot) -> &Arc<Caller> {
         &self.owner(session).map_or(&self.anonymous, |owner| &owner.party).caller
     }
 
@@ -155,6 +158,7 @@ impl Access {
 
     /// The record of a session is gone.
     pub(crate) fn forget(&mut self, session: Slot) {
+        self.accounts.leave(session);
         if self.owners.get_mut(session as usize).and_then(Option::take).is_some() {
             self.callers.remove(&session);
         }
@@ -171,5 +175,6 @@ impl Access {
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.callers.discard(garbage);
         garbage.add(self.owners);
+        self.accounts.discard(garbage);
     }
 }

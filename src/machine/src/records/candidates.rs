@@ -108,6 +108,11 @@ impl Candidates {
         self.by_claim.get(&claim).expect("who leads has campaigned").value().clone()
     }
 
+    /// The size of one candidate's values.
+    pub(crate) fn bytes_of(&self, claim: Slot) -> i64 {
+        self.by_claim.get(&claim).map_or(0, Candidate::bytes).cast_signed()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.by_claim.len()
     }

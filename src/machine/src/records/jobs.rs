@@ -91,6 +91,7 @@ struct Job {
     /// The [`Run::first`] with the lowest epoch. Clocks do not say which is the earliest, because the date may jump.
     first: Option<(Epoch, u64)>,
     is_paused: bool,
+    run_bytes: u64,
 }
 
 impl Job {
@@ -159,6 +160,11 @@ impl Jobs {
     /// What stays when nobody holds or waits: runs, and the records of the keys.
     pub(crate) fn share_bytes(&self) -> u64 {
         self.len() as u64 * (JOB_COST + KEY_COST) + self.key_bytes + self.run_bytes
+    }
+
+    /// The part of [`Jobs::share_bytes`] that one key has.
+    pub(crate) fn share_of(&self, key: &Key) -> u64 {
+        self.by_key.get(key).map_or(0, |job| JOB_COST + KEY_COST + key.len() as u64 + job.run_bytes)
     }
 
     /// The last run of a slot.
@@ -250,6 +256,7 @@ impl Jobs {
         });
         job.by_slot.insert(run.slot.clone(), epoch);
         job.weigh(epoch, &run);
+        job.run_bytes += run.bytes();
         let alike = job.like(&run);
         alike.insert(epoch);
         let oldest = alike.first().copied().filter(|_| alike.len() > SLOTS_KEPT);
@@ -265,6 +272,7 @@ impl Jobs {
         let run = self.runs.remove(&(key.clone(), epoch)).expect("indexes name runs");
         self.run_bytes -= run.bytes();
         if let Some(job) = self.by_key.get_mut(key) {
+            job.run_bytes -= run.bytes();
             job.by_slot.remove(&run.slot);
             job.like(&run).remove(&epoch);
             job.failures.remove(&epoch);

@@ -4,6 +4,7 @@
 //! handlers, queries, snapshot formats or the `Machine`. A rule that spans several kinds of record belongs in a handler.
 
 pub(crate) mod access;
+pub(crate) mod accounts;
 pub(crate) mod acts;
 pub(crate) mod calendar;
 pub(crate) mod candidates;

@@ -36,4 +36,9 @@ impl Notes {
     pub(crate) fn share_bytes(&self) -> u64 {
         self.bytes() + self.by_key.len() as u64 * KEY_COST + self.key_bytes
     }
+
+    /// The part of [`Notes::share_bytes`] that one key has.
+    pub(crate) fn share_of(&self, key: &Key) -> u64 {
+        self.by_key.get(key).map_or(0, |note| NOTE_COST + KEY_COST + (key.len() + note.value.len()) as u64)
+    }
 }

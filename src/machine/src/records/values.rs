@@ -9,6 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use palisade_types::limits::VALUE_COST;
 use palisade_types::{Cause, Key, LogIndex, Name};
 
 use crate::containers::frozen::{FrozenMap, FrozenQueue};
@@ -36,6 +37,11 @@ pub(crate) const LASTING: LogIndex = LogIndex(0);
 impl Value {
     pub(crate) fn is_lasting(&self) -> bool {
         self.session == LASTING
+    }
+
+    /// What the key and the value add to the account of the state.
+    pub(crate) fn cost(&self, key: &Key) -> i64 {
+        (VALUE_COST + size(key, self)).cast_signed()
     }
 }
 

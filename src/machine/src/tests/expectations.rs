@@ -231,3 +231,19 @@ fn records_outlast_a_snapshot_and_a_restore_into_more_shards() {
     assert_ne!(w.machine.digest(), digest);
     assert!(core::iter::from_fn(|| w.machine.next_chunk()).eq(whole), "a snapshot is of its freeze");
 }
+
+/// The naive model stores no schedules, so this test asks the machine alone.
+#[test]
+fn a_prefix_stores_no_more_schedules_of_jobs_that_never_ran_than_it_may_have_keys() {
+    let (mut w, []) = world();
+    let rules =
+        alloc::vec![palisade_types::access::Rule::new(&["*"], palisade_types::access::Verb::ALL, &[""])];
+    w.enact(rules, alloc::vec![bounds::under("a/", [Some(1), None])]);
+    let at = Applied { index: LogIndex(99), term: Term(1), clock_ms: 0 };
+    let mut store =
+        |key, change| w.machine.update_job(at, &admin(), JobUpdate { key: name(key), change }).is_ok();
+    assert!(store("a/1", announce("@daily", None, true)) && store("b/1", declare(Some("@daily"))));
+    assert!(!store("a/2", announce("@daily", None, true)) && !store("a/2", declare(Some("@daily"))));
+    assert!(store("a/1", declare(Some("@hourly"))) && store("a/1", declare(None)));
+    assert!(store("a/2", declare(Some("@daily"))));
+}

@@ -593,6 +593,8 @@ fn agree_with_the_model(seeds: u64) -> BTreeMap<String, u64> {
         "sessions of",
         "keys of",
         "keys under",
+        "bytes of",
+        "bytes under",
         "waiters of",
         "waiters under",
         "notes, jobs and lasting keys under",

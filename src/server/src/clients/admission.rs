@@ -19,6 +19,8 @@ use crate::sockets::{Order, Sockets};
 const ADMISSIONS_PER_TURN: usize = 64;
 /// Slots of connections looked at in one turn, to tell clients of the members.
 const SLOTS_PER_TURN: usize = 256;
+/// When a client may come again whose name has all its connections. Each attempt costs the node a handshake.
+const QUOTA_RETRY_MS: u32 = 2_000;
 
 impl Clients {
     /// A client has introduced itself: it joins the queue, or is relayed.
@@ -72,6 +74,7 @@ impl Clients {
         sockets.introduce(id, Role::Waiting);
         if let Some(conn) = sockets.get_mut(id) {
             conn.version = version;
+            conn.is_visitor = purpose == Some(Errand::Visit);
             conn.is_standby = purpose == Some(Errand::StandBy) && version >= VERSION_STANDBYS;
         }
         self.metrics.client_handshakes.one();
@@ -161,6 +164,16 @@ impl Clients {
                 if let Some(other) = instead_of {
                     let why = "closed to admit a client that has a session";
                     self.order(other, Order::Shed(other, why), now, sockets);
+                }
+                if let Some(refusal) = rights::over_quota(conn, sockets, group) {
+                    self.queue.closed(conn);
+                    let text =
+                        format!("{refusal}; hint: close unused clients, which `palisade usage` counts");
+                    return sockets.refuse_until(
+                        conn,
+                        HelloRefused { reason: RefusedReason::Full, text },
+                        Some(QUOTA_RETRY_MS),
+                    );
                 }
                 self.greet(conn, sockets, group);
                 rights::identify(conn, now, sockets, group);

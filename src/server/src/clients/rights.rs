@@ -78,6 +78,12 @@ pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut G
     }
 }
 
+/// Why a client without a session may not have one more connection.
+pub(super) fn over_quota(conn: ConnId, sockets: &Sockets, group: &mut Group) -> Option<Refusal> {
+    sockets.get(conn).filter(|conn| conn.is_visitor)?;
+    group.admit_visitor(sockets.caller(conn)?).err()
+}
+
 /// Why a client may not see the status of this node. For answers that do not come from the shard.
 pub(super) fn status_refusal(conn: ConnId, sockets: &Sockets) -> Option<Refusal> {
     sockets.guard().shows_status(sockets.caller(conn)?).err()

@@ -86,6 +86,8 @@ pub(crate) struct Conn {
     pub(crate) congested: bool,
     /// It only waits for news of a leader, and keeps no buffer meanwhile.
     pub(crate) is_standby: bool,
+    /// It has said that it comes without a session, and not as an operator.
+    pub(crate) is_visitor: bool,
     in_flight: usize,
     /// Requests in flight whose answers may be large, with a weight of their own.
     heavy: Vec<RequestId>,
@@ -169,6 +171,7 @@ impl Conn {
             watched: false,
             congested: false,
             is_standby: false,
+            is_visitor: false,
             in_flight: 0,
             heavy: Vec::new(),
             heavy_weight,

@@ -4,6 +4,7 @@ pub(crate) mod follower;
 pub(crate) mod queue;
 #[cfg(test)]
 mod samples;
+mod usage;
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -93,7 +94,11 @@ impl Shard {
             need => need.map_or(Ok(()), |need| self.replica.must(read.conn, need)),
         };
         let reply = match (allowed, &read.query) {
-            (Err(refusal), _) => Reply::Refused(refusal),
+            (Err(refusal), _) => return self.replica.refuse(read.conn, read.id, refusal, out),
+            (_, Query::Usage { own, after, rows }) => Reply::Usage {
+                read: mark,
+                page: self.usage_page(now, read.conn, (*own, after.as_ref(), *rows)),
+            },
             (_, &Query::Audit { after, skip, rows }) => {
                 self.watches.audit(&self.replica.machine, mark, after, skip, rows)
             }

@@ -139,7 +139,7 @@ impl Replica {
             Query::PartByToken { token } => {
                 Reply::Part { read, part: self.machine.part_by_token(*token).map(Box::new) }
             }
-            Query::Host | Query::Health | Query::Usage { .. } => {
+            Query::Host | Query::Health => {
                 Reply::Refused(bad("this query is answered by the node, not by a shard"))
             }
             Query::Members => match self.cluster_report() {
@@ -155,6 +155,7 @@ impl Replica {
             | Query::History(_)
             | Query::RecentHolders { .. }
             | Query::TakenBy { .. }
+            | Query::Usage { .. }
             | Query::Audit { .. } => {
                 unreachable!("the callers answer what is of a backup or of the history")
             }

@@ -55,6 +55,10 @@ impl Groups {
         Groups { keys: Table::new(hash_seed), prefixes: Table::new(hash_seed), ..Groups::default() }
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Group> {
+        self.all.iter().flatten().map(|group| &**group)
+    }
+
     /// A group that exists.
     pub(crate) fn get(&self, at: usize) -> &Group {
         self.all[at].as_ref().expect("a group lives as long as it has members")

@@ -178,6 +178,8 @@ pub(crate) struct Watches {
     overtaking: Option<ConnId>,
     /// Some wait for a revision that has been applied.
     has_waited: bool,
+    /// The watches that have ended, and are still charged to their accounts.
+    ended: Vec<(ConnId, Selector)>,
     dates: dates::Dates,
     turn: u64,
     counters: WatchCounters,
@@ -201,6 +203,7 @@ impl Watches {
             exchanged: 0,
             overtaking: None,
             has_waited: false,
+            ended: Vec::new(),
             dates: dates::Dates::default(),
             turn: 0,
             counters: WatchCounters::default(),
@@ -359,6 +362,16 @@ impl Watches {
         numbers.into_iter().for_each(|number| self.remove(number));
     }
 
+    /// The watches that have ended since the last call.
+    pub(crate) fn take_ended(&mut self) -> impl Iterator<Item = (ConnId, Selector)> {
+        self.ended.drain(..)
+    }
+
+    /// Each selector that is watched, with the number of its watches.
+    pub(crate) fn by_selector(&self) -> impl Iterator<Item = (&Selector, usize)> {
+        self.groups.iter().map(|group| (&group.selector, group.members.len()))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.watchers.is_empty()
     }
@@ -402,6 +415,7 @@ impl Watches {
     /// Forgets a watch. Its number may still stand in queues, where it finds nothing.
     fn remove(&mut self, number: u64) {
         let Some(watcher) = self.watchers.remove(number) else { return };
+        self.ended.push((watcher.conn, self.groups.get(watcher.group).selector.clone()));
         let watchers = &mut self.watchers;
         self.groups.leave(watcher.group, watcher.place, |moved, place| {
             if let Some(moved) = watchers.get_mut(moved) {

@@ -173,6 +173,7 @@ fn query(what: &str, session: SessionId) -> Query {
             chunk: 0,
         },
         "ReadBlocks" => Query::ReadBlocks { after: start, upto: start },
+        "Usage" => Query::Usage { own: false, after: None, rows },
         "Limits" => Query::Limits,
         "Access" => Query::Access,
         "WhoAmI" => Query::WhoAmI,

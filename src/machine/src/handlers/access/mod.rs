@@ -32,11 +32,11 @@ impl Machine {
     }
 
     pub(crate) fn check_access(&self) {
-        let Access { callers, owners, tally, .. } = &self.access;
+        let Access { callers, owners, .. } = &self.access;
         assert_eq!(callers.len(), owners.iter().flatten().count());
         for (&slot, caller) in callers.iter() {
-            assert!(self.sessions.records.get(slot).is_some() && self.access.caller_of(slot) == &**caller);
+            assert!(self.sessions.records.get(slot).is_some() && self.access.caller_of(slot) == caller);
         }
-        assert_eq!(*tally, self.tally_at_once(), "what limits count is what the state holds");
+        self.check_accounts();
     }
 }

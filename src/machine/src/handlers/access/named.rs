@@ -234,11 +234,9 @@ impl Machine {
         }
         self.audit("access-applied", caller).detail =
             format!("rules: {}, limits: {}", document.rules().len(), document.limits().len());
-        let counts_alike = self.access().is_some_and(|before| before.document.limits() == document.limits());
-        self.access.in_force = Some(InForce { revision: at.index, document, by: Actor::of(caller) });
-        if !counts_alike {
-            self.access.tally = self.tally_at_once();
-        }
+        let before =
+            self.access.in_force.replace(InForce { revision: at.index, document, by: Actor::of(caller) });
+        self.recount(before.is_none());
         Ok(at.index)
     }
 }

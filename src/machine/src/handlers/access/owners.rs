@@ -58,8 +58,9 @@ impl Machine {
             let row = self.audit("session-taken-over", &caller);
             (row.session, row.detail) = (Some(session), format!("from {before}"));
             self.count_session(slot, -1);
+            self.access.accounts.leave(slot);
             self.access.assign(slot, Arc::new(caller));
-            self.count_session(slot, 1);
+            self.join_account(slot);
         }
         Ok(self.sessions.records[slot].ttl_ms())
     }

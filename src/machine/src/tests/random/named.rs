@@ -1,7 +1,7 @@
 //! Random callers, take-overs and access documents.
 
 use palisade_types::Caller;
-use palisade_types::access::{Rule, Verb};
+use palisade_types::access::{Limit, Rule, Verb};
 
 use super::*;
 
@@ -38,9 +38,26 @@ fn document(rng: &mut Rng, world: &World) -> Command {
         _ if rng.per_mille(400) => limits.push(bounds::under(pick(rng, &PREFIXES), [None, waiters])),
         _ => {}
     }
+    if world.machine.version() >= ClusterVersion::ACCOUNTS {
+        add_accounts(rng, &mut rules, &mut limits);
+    }
     let present = world.machine.access().map_or(0, |it| it.revision.0);
     let by = if rng.per_mille(600) { rights::admin() } else { caller(rng) };
     rights::set(&by, rules, limits, pick(rng, &[None, None, Some(present), Some(0)]))
+}
+
+/// Adds exceptions, placeholders and quotas of bytes.
+fn add_accounts(rng: &mut Rng, rules: &mut [Rule], limits: &mut Vec<Limit>) {
+    rules[0].except.extend(rng.per_mille(300).then(|| pick(rng, &["cn:1", "dns:*.example"]).into()));
+    let (mut limit, exempt) = match rng.below(4) {
+        0 => (bounds::of("cn:*", [None; 3]), "cn:2"),
+        1 => (bounds::under("key {n}/", [Some(rng.between(2, 9) as u32), None]), "key 1/1"),
+        2 => (bounds::under("", [None; 2]), "key 2"),
+        _ => return,
+    };
+    limit.bounds.bytes = Some(rng.below(if limit.who.is_empty() { 6_000 } else { 800 }));
+    limit.except.extend(rng.per_mille(300).then(|| exempt.into()));
+    limits.push(limit);
 }
 
 impl Run {

@@ -75,6 +75,9 @@ impl Lead {
             Permission::RateOnly => {}
             Permission::OfSession(session, ticket, ask) => {
                 counted = self.precheck_session(replica, conn, proof, session, ticket, ask)?;
+                if replica.machine.only_deletes(session, ask) {
+                    return Ok(());
+                }
             }
             Permission::ToEnd(session, ticket) if machine.claim(session, ticket).is_some() => return Ok(()),
             Permission::ToEnd(..) => {}

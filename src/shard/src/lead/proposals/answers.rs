@@ -176,7 +176,11 @@ impl Lead {
                             self.push_withdrawn(*session, *ticket, proof, out);
                         }
                     }
-                    Reply::Refused(Refusal::QuotaExceeded { .. }) => replica.counters.turned_away += 1,
+                    Reply::Refused(refusal) => {
+                        replica.counters.turned_away +=
+                            u64::from(matches!(refusal, Refusal::QuotaExceeded { .. }));
+                        replica.meter_refusal(conn, refusal, out);
+                    }
                     Reply::OperatorDone { .. } => replica.counters.operator_acts += 1,
                     _ => {}
                 }

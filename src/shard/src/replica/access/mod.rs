@@ -1,6 +1,8 @@
 //! Who is on each connection, and what every node does with that: it judges reads and watches, and counts requests
 //! (`docs/internals/access.md`).
 
+mod meters;
+mod quotas;
 mod rates;
 mod staleness;
 
@@ -10,8 +12,10 @@ use alloc::vec::Vec;
 
 use palisade_machine::{InForce, Party};
 use palisade_types::access::{Document, Need, Rights, Verb};
-use palisade_types::{Caller, ConnId, Refusal};
+use palisade_types::usage::AccountKind;
+use palisade_types::{Caller, ConnId, Refusal, Time};
 
+use self::meters::{MeterId, Meters};
 pub(crate) use self::rates::Rates;
 pub use self::staleness::REVOKED_WITHIN;
 pub(crate) use self::staleness::Staleness;
@@ -23,6 +27,10 @@ pub(crate) struct Client {
     pub(crate) party: Party,
     /// It got a session while the cluster's version had no names, so the session may still be anonymous.
     pub(crate) is_early: bool,
+    meter: MeterId,
+    watches: u64,
+    /// Before this time, a refusal for the client's rate is not explained again.
+    explains_at: Time,
 }
 
 /// All of them. A connection that was not introduced is anonymous.
@@ -33,20 +41,64 @@ pub(crate) struct Clients {
     free: Vec<usize>,
     /// The last connection that was asked for, and its place: requests come in runs.
     last: (ConnId, usize),
+    pub(crate) meters: Meters,
+    /// The policy by which the meters are charged.
+    policy: Option<Arc<Document>>,
 }
 
 const PLACED: &str = "a connection's place holds its client";
 
 impl Client {
-    fn new(caller: Arc<Caller>) -> Box<Client> {
-        Box::new(Client { party: Party::new(caller), is_early: false })
+    fn new(caller: Arc<Caller>, meter: MeterId) -> Box<Client> {
+        Box::new(Client {
+            party: Party::new(caller),
+            is_early: false,
+            meter,
+            watches: 0,
+            explains_at: Time::ZERO,
+        })
     }
 }
 
 impl Clients {
     pub(crate) fn new(hash_seed: u64) -> Clients {
-        let clients = Vec::from([Some(Client::new(Arc::new(Caller::anonymous())))]);
-        Clients { places: Table::new(hash_seed), clients, free: Vec::new(), last: (ConnId(0), 0) }
+        let mut meters = Meters::default();
+        let clients = Vec::from([Some(Client::new(Arc::new(Caller::anonymous()), meters.unlisted()))]);
+        let places = Table::new(hash_seed);
+        Clients { places, clients, free: Vec::new(), last: (ConnId(0), 0), meters, policy: None }
+    }
+
+    /// The meter of a caller's name. Without a policy, anonymous callers have one for each IP address.
+    fn meter_of(&mut self, caller: &Arc<Caller>) -> MeterId {
+        let address = caller.address().filter(|_| caller.is_anonymous() && self.policy.is_none());
+        let meter = match address.and_then(|address| address.rsplit_once(':')) {
+            Some((ip, _)) => self.meters.of(AccountKind::Address, ip),
+            None => self.meters.of(AccountKind::Name, caller.name()),
+        };
+        self.meters[meter].caller = Some(Arc::clone(caller));
+        meter
+    }
+
+    /// Adds a connection and its watches to its meter (1), or subtracts them (-1).
+    fn charge(&mut self, client: &Client, sign: i64) {
+        let meter = &mut self.meters[client.meter];
+        meter.connections = meter.connections.strict_add_signed(sign);
+        meter.watches = meter.watches.strict_add_signed(sign * client.watches.cast_signed());
+    }
+
+    /// Takes note of a new policy. The first one puts all anonymous connections into one account.
+    fn follow(&mut self, document: &Arc<Document>) {
+        self.meters.reset_for_policy();
+        if self.policy.replace(Arc::clone(document)).is_some() {
+            return;
+        }
+        let mut clients = core::mem::take(&mut self.clients);
+        for client in clients.iter_mut().skip(1).flatten() {
+            self.charge(client, -1);
+            client.meter = self.meter_of(client.party.caller());
+            self.charge(client, 1);
+        }
+        self.clients = clients;
     }
 
     pub(crate) fn open(&mut self, conn: ConnId, caller: Arc<Caller>) {
@@ -55,14 +107,18 @@ impl Clients {
             self.clients.push(None);
             self.clients.len() - 1
         });
-        self.clients[place] = Some(Client::new(caller));
+        let meter = self.meter_of(&caller);
+        let client = Client::new(caller, meter);
+        self.charge(&client, 1);
+        self.clients[place] = Some(client);
         self.places.insert(conn, place);
         self.last = (conn, place);
     }
 
     pub(crate) fn close(&mut self, conn: ConnId) {
         if let Some(place) = self.places.remove(conn) {
-            self.clients[place] = None;
+            let client = self.clients[place].take().expect(PLACED);
+            self.charge(&client, -1);
             self.free.push(place);
             self.last = (conn, 0);
         }
@@ -75,10 +131,19 @@ impl Clients {
 
     #[inline]
     pub(crate) fn get(&mut self, conn: ConnId) -> &mut Client {
+        self.with_meters(conn).0
+    }
+
+    #[inline]
+    fn with_meters(&mut self, conn: ConnId) -> (&mut Client, &mut Meters) {
         if self.last.0 != conn {
             self.last = (conn, self.place(conn));
         }
-        self.clients[self.last.1].as_mut().expect(PLACED)
+        (self.clients[self.last.1].as_mut().expect(PLACED), &mut self.meters)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.places.len()
     }
 
     pub(crate) fn caller(&self, conn: ConnId) -> &Arc<Caller> {

@@ -1,0 +1,166 @@
+//! The part of the accounts that each node counts for itself: connections, watches, requests and refusals.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::{Index, IndexMut};
+use core::time::Duration;
+
+use palisade_machine::with_prefix;
+use palisade_types::time::millis;
+use palisade_types::usage::{Account, AccountKind, Quota, UsageRow};
+use palisade_types::{Caller, Time};
+
+/// A rate is the average of the present window and the one before.
+const WINDOW: Duration = Duration::from_secs(10);
+/// An account without connections keeps its refusals for so long, so that an operator sees short commands too.
+const REFUSALS_KEPT: Duration = Duration::from_secs(600);
+
+/// The position of a [`Meter`]. It stays valid while the meter has a connection or a watch.
+pub(crate) type MeterId = usize;
+
+#[derive(Default)]
+pub(crate) struct Meter {
+    /// One of the account's clients. Its names decide which quotas are shown.
+    pub(crate) caller: Option<Arc<Caller>>,
+    pub(crate) connections: u64,
+    pub(crate) watches: u64,
+    pub(crate) refusals: u64,
+    /// In the present window, and in the one before.
+    requests: [u64; 2],
+    /// When the requests so far would be over at the rate of the account's quota.
+    pub(crate) paced_until: Time,
+    /// The last end of a window in which the meter was in use.
+    used_at: Time,
+}
+
+impl Meter {
+    #[inline]
+    pub(crate) fn count_request(&mut self) {
+        self.requests[0] += 1;
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Meters {
+    all: Vec<Meter>,
+    free: Vec<MeterId>,
+    by_name: BTreeMap<String, MeterId>,
+    by_prefix: BTreeMap<String, MeterId>,
+    by_address: BTreeMap<String, MeterId>,
+    /// When the present window began, and the one before.
+    windows: [Time; 2],
+}
+
+impl Meters {
+    fn index(&self, kind: AccountKind) -> Option<&BTreeMap<String, MeterId>> {
+        match kind {
+            AccountKind::Name => Some(&self.by_name),
+            AccountKind::Prefix => Some(&self.by_prefix),
+            AccountKind::Address => Some(&self.by_address),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn find(&self, kind: AccountKind, name: &str) -> Option<MeterId> {
+        self.index(kind)?.get(name).copied()
+    }
+
+    /// A new meter that no account has, and that is never forgotten.
+    pub(crate) fn unlisted(&mut self) -> MeterId {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.all.push(Meter::default());
+            self.all.len() - 1
+        });
+        self.all[id].used_at = self.windows[0];
+        id
+    }
+
+    /// The meter of an account, which is created if there is none.
+    pub(crate) fn of(&mut self, kind: AccountKind, name: &str) -> MeterId {
+        if let Some(id) = self.find(kind, name) {
+            return id;
+        }
+        let id = self.unlisted();
+        let index = match kind {
+            AccountKind::Prefix => &mut self.by_prefix,
+            AccountKind::Address => &mut self.by_address,
+            _ => &mut self.by_name,
+        };
+        index.insert(name.into(), id);
+        id
+    }
+
+    /// Starts a new window when it is time, and then forgets the accounts that have nothing to show.
+    #[inline]
+    pub(crate) fn pass_time(&mut self, now: Time) {
+        if now >= self.windows[0] + WINDOW {
+            self.start_window(now);
+        }
+    }
+
+    #[cold]
+    fn start_window(&mut self, now: Time) {
+        self.windows = [now, self.windows[0]];
+        let Meters { all, free, by_name, by_prefix, by_address, .. } = self;
+        for index in [by_name, by_prefix, by_address] {
+            index.retain(|_, id| {
+                let meter = &mut all[*id];
+                meter.requests = [0, meter.requests[0]];
+                if meter.connections + meter.watches + meter.requests[1] > 0 {
+                    meter.used_at = now;
+                }
+                let is_kept =
+                    meter.used_at == now || (meter.refusals > 0 && now < meter.used_at + REFUSALS_KEPT);
+                if !is_kept {
+                    *meter = Meter::default();
+                    free.push(*id);
+                }
+                is_kept
+            });
+        }
+    }
+
+    /// A new policy starts all rates again, and may charge watches to other prefixes.
+    pub(crate) fn reset_for_policy(&mut self) {
+        self.all.iter_mut().for_each(|meter| meter.paced_until = Time::ZERO);
+        self.by_prefix.values().for_each(|id| self.all[*id].watches = 0);
+    }
+
+    /// The accounts of one kind whose names begin with `prefix`, in order. The rows have no quotas.
+    pub(crate) fn rows<'a>(
+        &'a self,
+        now: Time,
+        kind: AccountKind,
+        prefix: &'a str,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = UsageRow> + use<'a> {
+        let span_ms = millis(now.since(self.windows[1])).max(1_000);
+        let accounts = self.index(kind).map(|index| with_prefix(index, prefix, after));
+        accounts.into_iter().flatten().map(move |(name, id)| {
+            let (meter, mut row) = (&self.all[*id], UsageRow::new(Account::new(kind, name)));
+            row.used[Quota::Watches] = Some(meter.watches);
+            row.used[Quota::Connections] = Some(meter.connections).filter(|_| kind != AccountKind::Prefix);
+            row.used[Quota::Requests] = Some((meter.requests.iter().sum::<u64>() * 1_000).div_ceil(span_ms));
+            row.other_names = meter.caller.as_ref().map_or_else(Vec::new, |it| it.names()[1..].into());
+            row.refusals = meter.refusals;
+            row
+        })
+    }
+}
+
+impl Index<MeterId> for Meters {
+    type Output = Meter;
+
+    fn index(&self, id: MeterId) -> &Meter {
+        &self.all[id]
+    }
+}
+
+impl IndexMut<MeterId> for Meters {
+    #[inline]
+    fn index_mut(&mut self, id: MeterId) -> &mut Meter {
+        &mut self.all[id]
+    }
+}

@@ -267,6 +267,16 @@ groups:
           summary: "The cluster state has reached {{ $value | humanizePercentage }} of its size limit."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
+      - alert: PalisadeQuotaNearlyUsed
+        expr: max by (job, kind, account, quota) (palisade_account_used / (palisade_account_quota > 0)) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The {{ $labels.kind }} {{ $labels.account }} uses {{ $value | humanizePercentage }} of its quota of
+            {{ $labels.quota }}.
+          runbook: docs/on-call.md#requests-are-refused-or-slow
+
       - alert: PalisadeExpiryLate
         expr: max by (job) (max_over_time(palisade_expiry_lag_seconds[1m])) > 5
         for: 2m

@@ -19,7 +19,8 @@ const MARKER: &str = "\
 const CLI: &str = "src/cli/src";
 
 /// The other files that declare rows which the command line prints.
-const SHARED: [&str; 4] = [
+const SHARED: [&str; 5] = [
+    "net/proxy/src/account_row.rs",
     "net/proxy/src/rows.rs",
     "net/proxy/src/job_report.rs",
     "net/proxy/src/problem_row.rs",

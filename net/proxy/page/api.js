@@ -5,7 +5,7 @@
  *   node: number, address: string, votes: boolean, leads: boolean, trouble?: string,
  *   restart?: "safe" | "unsafe" | "unknown", restart_why?: string,
  * }} Member
- * @typedef {{ reason: string, severity: string, shard?: number, seen_by?: number, for_ms: number, text: string, hint?: string }} HealthProblem
+ * @typedef {{ reason: string, severity: string, shard?: number, node?: number, seen_by?: number, for_ms: number, text: string, hint?: string }} HealthProblem
  * @typedef {{
  *   name: string, verdict: string, summary: string, trouble?: string, node: number, members: Member[],
  *   sees_cluster?: boolean, problems?: HealthProblem[],
@@ -54,6 +54,8 @@
  *   details?: { ttl_ms: number, incarnation?: string }, owner?: string, nested_waits?: Wait[],
  *   other_parts?: { items: Part[], unknown: { shard: number, why: string }[] },
  * }} Session
+ * @typedef {{ kind: string, account: string, used: Record<string, number | undefined>, quotas: Record<string, number | undefined>, refusals: number }} Account
+ * @typedef {Page<Account> & { complete: boolean, nodes: number[], largest_users: { limit: string, quota: string, user: Account }[] }} Usage
  */
 
 /**
@@ -73,7 +75,7 @@
  *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
  *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>, "keys/search": Step<Item>,
  *   "locks/search": Step<Lock>, "locks/list": Page<Lock>, "resources/list": Page<Resource>,
- *   "deadlocks/list": Page<Deadlock> & { possible?: Deadlock[] },
+ *   "deadlocks/list": Page<Deadlock> & { possible?: Deadlock[] }, "usage/list": Usage,
  *   "locks/why": { steps: WhyStep[], deadlock?: Deadlock, possible_deadlock?: Deadlock, more: boolean },
  *   "locks/history": Page<Tenure> & { next?: string, gaps: Gap[], unlisted: number, node: number },
  * }} Answers
@@ -81,6 +83,7 @@
 
 const PATIENCE_MS = 4000;
 const REMEMBERED_MAX = 200;
+const ALWAYS_STALE = new Set(["cluster/overview", "usage/list"]);
 
 /**
  * The answers to reads that are not repeated in every renewal.
@@ -146,7 +149,7 @@ export async function read(path, fields = {}) {
     const response = await fetch(`v1/${path}`, {
       method: "POST",
       headers: token ? { Authorization: `Bearer ${token}` } : {},
-      body: JSON.stringify(path === "cluster/overview" ? fields : { ...fields, consistency: "stale" }),
+      body: JSON.stringify(ALWAYS_STALE.has(path) ? fields : { ...fields, consistency: "stale" }),
       signal: AbortSignal.timeout(PATIENCE_MS),
     });
     if (response.status === 404) return new Problem("no_route", `${location.host} runs an older release that does not support this request.`);

@@ -4,7 +4,7 @@ import { Problem } from "./api.js";
 import { tag } from "./dom.js";
 import { badge, count, section, span, table } from "./parts.js";
 
-/** @import { Glance, Member, Overview, Shard } from "./api.js" */
+/** @import { Glance, HealthProblem, Member, Overview, Shard } from "./api.js" */
 
 const SHARDS_NAMED = 4;
 const ADVICE = {
@@ -66,9 +66,13 @@ export function verdict(cluster) {
   );
 }
 
-/** @param {Overview} cluster */
-export function problems(cluster) {
-  return (cluster.problems ?? []).map(({ severity, reason, shard, seen_by, for_ms, text, hint }) => {
+/**
+ * @param {Overview} cluster
+ * @param {(problem: HealthProblem) => Element | false} largestUser
+ */
+export function problems(cluster, largestUser) {
+  return (cluster.problems ?? []).map((problem) => {
+    const { severity, reason, shard, seen_by, for_ms, text, hint } = problem;
     const where = shard === undefined ? "" : ` in shard ${shard}`;
     const observer = seen_by === undefined ? "" : ` by node ${seen_by}`;
     return tag(
@@ -77,6 +81,7 @@ export function problems(cluster) {
       tag(
         "div",
         tag("p", tag("b", sentence(text))),
+        largestUser(problem),
         hint !== undefined && tag("p", `Hint: ${hint}`),
         tag("p.aside", tag("code", reason), `${where}, seen${observer} ${for_ms < 1000 ? "just now" : `for ${span(for_ms)}`}`),
       ),

@@ -12,6 +12,7 @@ import { address } from "./parts.js";
 import { keepRenewing, renewSoon } from "./renewal.js";
 import { found, searchAgain } from "./search.js";
 import { sessionView } from "./session.js";
+import { largestUsers, usageView } from "./usage.js";
 
 /** @import { Overview } from "./api.js" */
 
@@ -34,7 +35,7 @@ function decoded(text) {
  * @returns {{ view?: string, name: string, at?: number | "latest" }}
  */
 function parsed(hash) {
-  const [, view, name = "", at] = /^#\/(key|session|find)\/(.*?)(?:\?at=(latest|\d{1,14}))?$/.exec(hash) ?? [];
+  const [, view, name = "", at] = /^#\/(key|session|find|usage)\/(.*?)(?:\?at=(latest|\d{1,14}))?$/.exec(hash) ?? [];
   return { view, name: decoded(name), at: at === "latest" || at === undefined ? at : Number(at) };
 }
 
@@ -46,6 +47,7 @@ function viewOf(cluster, hash) {
   const { view, name, at } = parsed(hash);
   if (view === "key") return keyView(cluster, name, at);
   if (view === "session") return sessionView(cluster, name);
+  if (view === "usage") return usageView(cluster, name);
   return view === "find" ? found(cluster, name) : home(cluster);
 }
 
@@ -59,7 +61,7 @@ async function renew() {
   const [cluster, code] = answer instanceof Problem ? [undefined, answer.code] : [answer, ""];
   if (cluster) record(cluster);
   patch(byId("verdict"), [verdict(answer)]);
-  patch(byId("problems"), cluster ? problems(cluster) : []);
+  patch(byId("problems"), cluster ? problems(cluster, await largestUsers(cluster)) : []);
   byId("login").hidden = code !== "unauthenticated" && code !== "not_allowed";
   byId("name").textContent = cluster?.name ?? "";
   document.title = cluster ? `${cluster.name} is ${healthWord(cluster)} · Palisade` : "Palisade";

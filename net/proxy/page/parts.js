@@ -81,7 +81,7 @@ export function badge(tone, text) {
 }
 
 /**
- * @param {"key" | "session" | "find"} view
+ * @param {"key" | "session" | "find" | "usage"} view
  * @param {string} name
  */
 export function address(view, name) {

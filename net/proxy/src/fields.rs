@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 use palisade_types::history::HistoryPosition;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value};
+use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value, usage};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Unexpected, Visitor};
@@ -309,6 +309,19 @@ fn consistency(text: &str) -> Result<palisade_types::reply::Consistency, String>
         "stale" => Ok(Stale),
         _ => Err("expected `linearizable`, `lease` or `stale`".into()),
     }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Quota(pub(crate) usage::Quota);
+
+fn quota_words() -> Vec<&'static str> {
+    usage::Quota::ALL.iter().map(|quota| quota.word()).collect()
+}
+
+text_field!(Quota, quota, {"description": "Something that is counted for each account.", "enum": quota_words()});
+
+fn quota(text: &str) -> Result<usage::Quota, String> {
+    usage::Quota::named(text).ok_or_else(|| format!("expected one of {}", quota_words().join(", ")))
 }
 
 /// Why a session has ended.

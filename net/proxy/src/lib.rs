@@ -4,6 +4,7 @@
 //! is room, and a handler in `routes` passes it to the cluster. `routes::table` lists all operations. Both the router
 //! and `/openapi.json` are made from it.
 
+mod account_row;
 mod answer;
 mod asker;
 mod body;
@@ -37,6 +38,7 @@ mod sync;
 mod upstreams;
 mod watch;
 
+pub use account_row::AccountRow;
 pub use config::{Config, Limits, StartError, TlsFiles};
 pub use job_report::JobReport;
 pub use metrics::metric_descriptions;

@@ -36,6 +36,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/renewal.js", SCRIPT, include_str!("../page/renewal.js")),
     ("/page/search.js", SCRIPT, include_str!("../page/search.js")),
     ("/page/session.js", SCRIPT, include_str!("../page/session.js")),
+    ("/page/usage.js", SCRIPT, include_str!("../page/usage.js")),
     ("/page/waits.js", SCRIPT, include_str!("../page/waits.js")),
 ];
 

@@ -24,6 +24,7 @@ mod sessions;
 mod slots;
 mod tickets;
 pub(crate) mod tie;
+mod usage;
 mod waits;
 mod writes;
 
@@ -65,6 +66,7 @@ fn table() -> Vec<Operation> {
         findings::operations(),
         schedules::operations(),
         deadlocks::operations(),
+        usage::operations(),
         batch::operations(find),
         crate::watch::operations(),
         health::operations(),

@@ -18,6 +18,7 @@ mod short;
 mod slips;
 mod status;
 mod topics;
+mod usage;
 mod usage_errors;
 mod when;
 mod writes;
@@ -50,6 +51,7 @@ pub(crate) use reads::{
 };
 pub(crate) use shards::ShardsArg;
 pub(crate) use status::StatusArgs;
+pub(crate) use usage::UsageArgs;
 pub(crate) use usage_errors::explained;
 pub(crate) use writes::{DeleteArgs, GuardArgs, SetArgs};
 
@@ -236,6 +238,16 @@ pub(crate) enum Verb {
     Pool(PoolArgs),
     /// List open sessions, or show the keys of one session.
     Sessions(SessionsArgs),
+    /// Show who uses what, and their quotas.
+    ///
+    /// The command lists accounts, the largest first. An account is a client's name, or a key prefix that the access
+    /// policy limits. Without a policy, sessions are grouped by owner tag, and connections by address. If you may not
+    /// read all keys, you see only your own accounts.
+    ///
+    /// `3/10` means that 3 are in use, and the quota is 10. STORED counts notes, jobs, pools and lasting keys. A quota
+    /// applies to each node and shard separately, so the command asks all of them and shows the highest use. REFUSED is
+    /// the total of all nodes.
+    Usage(UsageArgs),
     /// List protected resources and their conflicts.
     ///
     /// A conflict is a resource that is protected by more than one key. Locks on different keys do not exclude each

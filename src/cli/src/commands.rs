@@ -34,6 +34,7 @@ pub(crate) mod slot;
 pub(crate) mod sql;
 pub(crate) mod status;
 pub(crate) mod transfer;
+pub(crate) mod usage;
 mod value;
 pub(crate) mod watch;
 pub(crate) mod why;

@@ -122,6 +122,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Job(args) => commands::service::job(&global, &args).await,
                     Verb::Pool(args) => pool::run(&global, &args).await,
                     Verb::Sessions(args) => reads::sessions(&global, &args).await,
+                    Verb::Usage(args) => commands::usage::run(&global, &args).await,
                     Verb::Resources(args) => reads::resources(&global, &args).await,
                     Verb::Watch(args) => output::while_read(watch::run(&global, &args)).await,
                     Verb::Observe(args) => output::while_read(observe::run(&global, &args)).await,

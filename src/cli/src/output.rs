@@ -156,6 +156,17 @@ pub(crate) fn span(ms: u64) -> String {
     Span(ms).to_string()
 }
 
+/// Bytes as people read them, cut to a tenth of their unit.
+pub(crate) fn size(bytes: u64) -> String {
+    let power = (bytes.max(1).ilog2() / 10).min(3);
+    let (tenths, unit) =
+        ((u128::from(bytes) * 10) >> (10 * power), ["", "KiB", "MiB", "GiB"][power as usize]);
+    match tenths % 10 {
+        0 => format!("{}{unit}", tenths / 10),
+        tenth => format!("{}.{tenth}{unit}", tenths / 10),
+    }
+}
+
 rows! {
     pub(crate) struct HolderJson(holder: &HolderInfo) {
         session: String = holder.session.to_string(),

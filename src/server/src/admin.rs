@@ -3,6 +3,7 @@
 //! `/metrics` show its health (`readiness.rs`), and `/` is the live page. It answers from the start of the process on,
 //! also while the log is read, which may take minutes.
 
+mod accounts;
 mod port;
 pub(crate) mod readiness;
 mod reads;

@@ -8,3 +8,4 @@ pub(crate) mod on_call;
 mod page;
 mod record;
 mod timings;
+mod usage;

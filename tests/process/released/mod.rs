@@ -4,6 +4,7 @@ mod left_out;
 mod new_keys;
 mod paths;
 mod schedules;
+mod usage;
 
 use std::path::{Path, PathBuf};
 

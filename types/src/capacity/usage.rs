@@ -1,6 +1,6 @@
 //! Who uses how much of the resources that all clients share (`docs/security/teams.md`).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use core::ops::{Index, IndexMut};
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::layout::Field;
 use crate::base::name::Name;
-use crate::{CompactSort, LimitKind, Refusal, layout};
+use crate::{CompactSort, LimitKind, NodeId, Refusal, layout};
 
 /// Something that is counted for each account, and that the access policy can limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,6 +54,11 @@ impl Quota {
             Quota::StoredKeys => "stored_keys",
             _ => self.setting(),
         }
+    }
+
+    /// Finds the quota that has this [`Quota::word`].
+    pub fn named(word: &str) -> Option<Quota> {
+        Quota::ALL.iter().copied().find(|quota| quota.word() == word)
     }
 
     /// The setting of a `[[limit]]` that sets this quota.
@@ -211,6 +216,10 @@ impl UsageRow {
         }
     }
 
+    fn names(&self) -> impl Iterator<Item = &str> {
+        core::iter::once(self.account.name.as_str()).chain(self.other_names.iter().map(Name::as_str))
+    }
+
     /// The largest share that the account uses of any quota, in millionths. Where the account has no quota, the limit
     /// in `capacity` counts.
     pub fn largest_share(&self, capacity: &Amounts) -> u64 {
@@ -243,6 +252,8 @@ impl NearLimit {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UsagePage {
+    /// The node that answers.
+    pub node: NodeId,
     /// In the order of their accounts.
     pub rows: Vec<UsageRow>,
     /// More rows follow.
@@ -258,6 +269,7 @@ pub struct UsagePage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     rows: BTreeMap<Account, UsageRow>,
+    nodes: BTreeSet<NodeId>,
     is_partial: bool,
     capacity: Amounts,
     near_limits: Vec<NearLimit>,
@@ -267,21 +279,30 @@ impl Usage {
     /// Adds a page. Returns the account after which the next page begins, if there is one.
     pub fn add(&mut self, page: UsagePage) -> Option<Account> {
         let next = page.rows.last().filter(|_| page.more).map(|row| row.account.clone());
-        self.is_partial |= !page.is_complete;
-        self.capacity =
-            Amounts::of(|quota| self.capacity[quota].into_iter().chain(page.capacity[quota]).min());
-        for limit in page.near_limits {
+        self.nodes.insert(page.node);
+        self.merge(page.rows, !page.is_complete, page.capacity, page.near_limits);
+        next
+    }
+
+    fn merge(&mut self, rows: Vec<UsageRow>, is_partial: bool, capacity: Amounts, near: Vec<NearLimit>) {
+        self.is_partial |= is_partial;
+        self.capacity = Amounts::of(|quota| self.capacity[quota].into_iter().chain(capacity[quota]).min());
+        for limit in near {
             if !self.near_limits.contains(&limit) {
                 self.near_limits.push(limit);
             }
         }
-        for row in page.rows {
+        for row in rows {
             match self.rows.get_mut(&row.account) {
                 Some(known) => known.merge(row),
                 None => drop(self.rows.insert(row.account.clone(), row)),
             }
         }
-        next
+    }
+
+    /// The nodes that have answered. Watches, connections, requests and refusals cover only these nodes.
+    pub fn nodes(&self) -> &BTreeSet<NodeId> {
+        &self.nodes
     }
 
     /// Whether the caller may see all accounts.
@@ -311,6 +332,17 @@ impl Usage {
         rows.into_iter().map(|(_, row)| row).collect()
     }
 
+    /// Like [`Usage::largest_first`], but only the accounts that have this name, or else those with a name that contains
+    /// it. `None` selects all accounts.
+    pub fn select(&self, name: Option<&str>, by: Option<Quota>) -> Vec<&UsageRow> {
+        let mut rows = self.largest_first(by);
+        if let Some(name) = name {
+            let is_exact = self.rows().any(|row| row.names().any(|own| own == name));
+            rows.retain(|row| row.names().any(|own| if is_exact { own == name } else { own.contains(name) }));
+        }
+        rows
+    }
+
     /// Each limit that is nearly reached, with its largest user. Empty unless the caller may see all accounts.
     pub fn largest_users(&self) -> impl Iterator<Item = (&NearLimit, &UsageRow)> {
         self.near_limits.iter().filter(|_| self.is_complete()).filter_map(|limit| {
@@ -323,9 +355,9 @@ impl Usage {
 /// Merges what several nodes or shards have reported.
 impl FromIterator<Usage> for Usage {
     fn from_iter<I: IntoIterator<Item = Usage>>(parts: I) -> Usage {
-        let merge = |mut all: Usage, Usage { rows, is_partial, capacity, near_limits }| {
-            let rows = rows.into_values().collect();
-            all.add(UsagePage { rows, more: false, is_complete: !is_partial, capacity, near_limits });
+        let merge = |mut all: Usage, Usage { rows, nodes, is_partial, capacity, near_limits }| {
+            all.nodes.extend(nodes);
+            all.merge(rows.into_values().collect(), is_partial, capacity, near_limits);
             all
         };
         parts.into_iter().reduce(merge).unwrap_or_default()
@@ -341,5 +373,5 @@ layout! {
     struct Account { kind, name }
     struct UsageRow { account, other_names, used, quotas, refusals }
     struct NearLimit { what, quota }
-    struct UsagePage { more, is_complete, capacity, near_limits, rows }
+    struct UsagePage { node, more, is_complete, capacity, near_limits, rows }
 }

@@ -45,7 +45,8 @@ impl Client {
     /// requests and refusals are those of that node. To cover the cluster, ask each node through a client with only that
     /// endpoint, and collect the results into one [`Usage`].
     ///
-    /// The call needs no permission. A client that may not read all keys gets only its own accounts.
+    /// The call needs no permission. A client that may not read all keys gets only its own accounts, and so does
+    /// every client of a node that may have missed a change of the access policy.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {

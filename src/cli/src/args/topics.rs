@@ -192,6 +192,12 @@ const INSPECT: &[Topic] = &[
         ],
     ),
     topic("sessions", ALL, &["palisade sessions --limit 20", "palisade sessions 0-27"]),
+    topic(
+        "usage",
+        ALL,
+        &["palisade usage", "palisade usage --by watches --limit 5", "palisade usage reports"],
+    )
+    .exits(&["1   all nodes run a release that is too old", NO_CLUSTER]),
     topic("resources", ALL, &["palisade resources --conflicts"]),
     topic("audit", NO_JSON, &["palisade audit", "palisade audit --follow --from 44ffb3c7556fd973-52-0"])
         .exits(&[

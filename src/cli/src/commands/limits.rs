@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use palisade_client::{Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, ShardId};
+use palisade_client::{
+    Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Reason, ShardId,
+};
 
+use super::usage;
 use crate::args::{Global, LimitsArgs, LimitsVerb};
 use crate::connect::{self, shards};
 use crate::exit::Failure;
@@ -17,7 +20,7 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
     match args.verb {
         None => {
             if !global.json {
-                show_warnings(&client, all.len() as u32).await;
+                show_warnings(global, &client, all.len() as u32).await;
             }
             show(global, &report, &all)
         }
@@ -30,14 +33,19 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
     }
 }
 
-/// The lasting keys' share of `state-bytes` has no row. Only the nodes' warnings tell when it runs out.
-async fn show_warnings(client: &Client, count: u32) {
-    let mut warnings = Vec::new();
+/// The shares of `state-bytes` for lasting keys, notes and jobs have no rows. Only the nodes' warnings tell when one runs
+/// out.
+async fn show_warnings(global: &Global, client: &Client, count: u32) {
+    let (mut warnings, mut is_near_limit) = (Vec::new(), false);
     for shard in (0..count).map(ShardId) {
-        let warning = client.shard(shard).health().await.ok().and_then(|health| health.warning);
-        warnings.extend(warning.map(|it| (shard, format!("warning: {it}"))));
+        let Ok(health) = client.shard(shard).health().await else { continue };
+        is_near_limit |= health.problems.iter().any(|it| it.reason == Reason::Limit);
+        warnings.extend(health.warning.map(|it| (shard, format!("warning: {it}"))));
     }
     shards::told(count, warnings).iter().for_each(|text| remark(text));
+    if is_near_limit {
+        usage::say_largest_users(global, client).await;
+    }
 }
 
 /// The limits of shard 0, each with the highest use in any shard: they count in each by itself.
@@ -114,16 +122,7 @@ fn table(report: &LimitsReport) -> String {
     text + &format!("revision {}", report.revision)
 }
 
-/// A value as `limits set` takes it. A size is cut to a tenth of its unit.
+/// A value as `limits set` takes it.
 fn shown(limit: ClusterLimit, value: u64) -> String {
-    let power = (value.max(1).ilog2() / 10).min(3);
-    if limit != ClusterLimit::StateBytes || power == 0 {
-        return value.to_string();
-    }
-    let (tenths, unit) =
-        ((u128::from(value) * 10) >> (10 * power), ["KiB", "MiB", "GiB"][power as usize - 1]);
-    match tenths % 10 {
-        0 => format!("{}{unit}", tenths / 10),
-        tenth => format!("{}.{tenth}{unit}", tenths / 10),
-    }
+    if limit == ClusterLimit::StateBytes { output::size(value) } else { value.to_string() }
 }

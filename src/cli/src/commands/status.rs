@@ -8,14 +8,14 @@ mod table;
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, HealthStatus, Overview, ShardId, Trouble};
+use palisade_client::{CallError, Client, HealthStatus, Overview, Reason, ShardId, Trouble};
 use palisade_types::SHARDS_MAX;
 use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::time::Span;
 use tokio::task::JoinHandle;
 
 use super::each_shard::named;
-use super::why;
+use super::{usage, why};
 use crate::args::{Global, ShardsArg, StatusArgs};
 use crate::connect::endpoint_status::{self, Survey, Surveyor};
 use crate::connect::shards::{self, grouped, told};
@@ -79,6 +79,9 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         problems::texts(shards, &surveys).iter().for_each(|text| remark(text));
     } else {
         table::show(shards, &surveys)?;
+    }
+    if surveys.iter().flat_map(problems::of).any(|it| it.reason == Reason::Limit) {
+        usage::say_largest_users(global, &client).await;
     }
     let warnings = surveys.iter().filter_map(|survey| Some((survey.shard, survey.beyond_repair()?)));
     told(shards, warnings).iter().for_each(|text| remark(text));

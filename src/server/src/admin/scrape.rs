@@ -14,6 +14,7 @@ use palisade_types::health::{Health, Reason};
 use palisade_types::{Caller, NodeId};
 use palisade_wire::VERSION_MAX;
 
+use super::accounts::Accounts;
 use super::readiness::NodeHealth;
 use super::reads;
 use crate::heartbeat::Heartbeat;
@@ -34,6 +35,8 @@ pub(super) struct Scrape {
     jobs: Vec<JobResult>,
     /// Absent if no shard could tell.
     misses: Option<reads::Misses>,
+    /// Absent if a shard did not answer.
+    accounts: Option<Accounts>,
     now_ms: u64,
     guard: Arc<Guard>,
 }
@@ -46,6 +49,7 @@ impl Scrape {
         let current = answering.iter().filter(|shard| shard.health.node.is_none());
         let current: Vec<_> = current.map(|shard| &shard.core).collect();
         let (deadlocks, misses) = (reads::deadlocks(&current).await, reads::misses(&current, caller).await);
+        let accounts = Accounts::gather(&current, caller).await;
         let mut jobs = Vec::new();
         for shard in answering {
             jobs.extend(reads::jobs_of(&shard.core, caller).await);
@@ -57,6 +61,7 @@ impl Scrape {
             deadlocks,
             jobs,
             misses,
+            accounts,
             now_ms: agreed_ms.unwrap_or_else(clock::wall_ms),
             guard: cores[0].guard(),
         }
@@ -165,6 +170,16 @@ const ACTIVITY: &[Family<Scrape>] = families! {
     /// Unix time of the job's last success.
     gauge "palisade_job_last_success_timestamp_seconds" {key} in jobs =
         |it| it.per_job(|job| Some(it.now_ms.saturating_sub(job.success.as_ref()?.ago_ms) / 1_000));
+    /// Accounts that the scraper may see, including those without series.
+    gauge "palisade_accounts" in accounts = |it| one(it.accounts.as_ref()?.count);
+    /// How much the account uses.
+    gauge "palisade_account_used" {kind, account, quota} in accounts =
+        |it| it.accounts.as_ref()?.per_quota(|row| &row.used);
+    /// How much the access policy allows the account to use.
+    gauge "palisade_account_quota" {kind, account, quota} in accounts =
+        |it| it.accounts.as_ref()?.per_quota(|row| &row.quotas);
+    /// Requests and connections of the account that this node refused.
+    counter "palisade_account_refusals_total" {kind, account} in accounts = |it| it.accounts.as_ref()?.refusals();
     /// Longest stall of the core's event loop since the process started.
     gauge "palisade_executor_longest_stall_seconds" {core} in replication =
         |it| it.per_core(|beat| beat.longest_stall().as_secs_f64());

@@ -32,6 +32,7 @@ impl Shard {
     ) -> Box<UsagePage> {
         self.replica.follow_accounts(&mut self.watches);
         let mut page = Box::<UsagePage>::default();
+        page.node = self.replica.config.node;
         // This read needs no permission, so a node that may have missed a revocation shows only the caller's own name.
         let own = own || self.replica.has_old_rights();
         page.is_complete = !own

@@ -1,0 +1,56 @@
+//! `palisade usage`: who uses how much of the resources that all clients share.
+
+mod nodes;
+mod text;
+
+use palisade_client::{Client, Usage};
+use palisade_proxy::AccountRow;
+
+use crate::args::{Global, UsageArgs};
+use crate::connect;
+use crate::exec::terminal;
+use crate::exit::Failure;
+use crate::output::row::Brief;
+use crate::output::{self, Output, remark};
+
+pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure> {
+    let (usage, warnings) = nodes::ask_all(global, &connect::client(global)?, global.timeout).await?;
+    warnings.iter().for_each(|text| remark(&format!("warning: {text}")));
+    let mut rows = usage.select(args.account.as_deref(), args.by);
+    let (found, most) = (rows.len(), usize::try_from(args.limit).unwrap_or(usize::MAX));
+    rows.truncate(if args.all { found } else { most });
+
+    let mut out = Output::new(global.json);
+    if global.json || !terminal::shows_stdout() {
+        rows.iter().try_for_each(|row| out.line(AccountRow::new(row), || text::line(row)))?;
+    } else {
+        out.lines(text::table(&rows))?;
+    }
+    if found > rows.len() {
+        let text = || format!("{} of {found} accounts are shown: use --all, or name an account", rows.len());
+        out.line(Brief::More { more: true }, text)?;
+    }
+    out.flush()?;
+    let why = if args.account.is_some() { "no account has such a name" } else { "nothing is in use" };
+    output::say_if_none(global, rows.is_empty(), why);
+    if !usage.is_complete() && !global.json {
+        remark(
+            "only your own accounts are shown; hint: to see all accounts, you need the permission to read all \
+             keys, and the nodes need a leader",
+        );
+    }
+    say_largest_users_of(&usage);
+    Ok(0)
+}
+
+/// Names the largest user of each limit that is nearly reached, for a command that has just shown such a limit. That
+/// command has already said which nodes do not answer.
+pub(super) async fn say_largest_users(global: &Global, client: &Client) {
+    if let Ok((usage, _)) = nodes::ask_all(global, client, global.timeout.min(nodes::ANSWER_TIME)).await {
+        say_largest_users_of(&usage);
+    }
+}
+
+fn say_largest_users_of(usage: &Usage) {
+    usage.largest_users().for_each(|(limit, row)| remark(&text::largest_user(limit, row)));
+}

@@ -131,7 +131,8 @@ pub use palisade_client_core::waits::{
     Deadlock, DeadlockLink, Grant, Wait, WaitGraph, Why, WhyHolder, WhyStep,
 };
 pub use palisade_types::access::{
-    AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, Verb,
+    AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, StoredToken,
+    StoredTokens, Verb,
 };
 pub use palisade_types::actions::{Action, ActionRow};
 pub use palisade_types::findings::{FoundLock, JobResult, SessionClaim, SessionKeys};

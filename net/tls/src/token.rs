@@ -55,6 +55,16 @@ impl TokenHash {
         TokenHash(hash)
     }
 
+    /// The bytes of the hash, as the access policy stores them.
+    pub fn to_bytes(self) -> [u8; 32] {
+        self.0
+    }
+
+    /// The hash with these bytes.
+    pub fn from_bytes(bytes: [u8; 32]) -> TokenHash {
+        TokenHash(bytes)
+    }
+
     fn parse(text: &str) -> Option<TokenHash> {
         let (pairs, []) = text.strip_prefix("sha256:")?.as_bytes().as_chunks() else { return None };
         let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);

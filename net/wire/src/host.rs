@@ -1,14 +1,25 @@
 //! The status of a host. Before version 6 it ends behind the way to the disk, and before version 7 behind TLS.
-//! From version 8 on its settings may follow, and from version 9 on the state of its history.
+//! From version 8 on its settings may follow, and from version 9 on the state of its history. Version 12
+//! adds the names in its token file.
 
 use alloc::vec::Vec;
 use palisade_types::layout::{Field, put_text, take_text};
 use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::reply::{Difference, HostStatus, TlsStatus};
-use palisade_types::{DecodeError, Reader, Writer};
+use palisade_types::{DecodeError, Name, Reader, Writer};
 
 use crate::parts::take;
-use crate::{LISTED_NODES_MAX, VERSION_ACCESS, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
+use crate::{
+    LISTED_NODES_MAX, VERSION_ACCESS, VERSION_ACCOUNTS, VERSION_SETTINGS, VERSION_SHARED_HISTORY,
+    VERSION_STANDBYS,
+};
+
+/// The most names from a token file in a host status.
+pub const FILE_TOKENS_MAX: usize = 1_000;
+
+/// The flags that say what follows the differences.
+const HAS_SETTINGS: u8 = 1;
+const HAS_FILE_TOKENS: u8 = 2;
 
 pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     put_text(w, &host.io);
@@ -23,8 +34,9 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     // A part of a configuration would pass for the whole.
     let settings = host.settings.as_deref().filter(|text| text.len() <= SETTINGS_BYTES_MAX);
     let history = host.history.filter(|_| version >= VERSION_SHARED_HISTORY);
-    if version < VERSION_SETTINGS || (history.is_none() && settings.is_none() && host.differences.is_empty())
-    {
+    let file_tokens = host.file_tokens.as_ref().filter(|_| version >= VERSION_ACCOUNTS);
+    let flags = settings.map_or(0, |_| HAS_SETTINGS) | file_tokens.map_or(0, |_| HAS_FILE_TOKENS);
+    if version < VERSION_SETTINGS || (history.is_none() && flags == 0 && host.differences.is_empty()) {
         return;
     }
     put_rows(w, &host.differences, |w, difference| {
@@ -32,7 +44,16 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
         put_rows(w, &difference.nodes, |w, node| w.u32(node.0));
         put_text(w, &difference.text);
     });
-    w.optional(settings, Writer::name);
+    w.u8(flags);
+    if let Some(settings) = settings {
+        w.name(settings);
+    }
+    if let Some((names, has_more)) = file_tokens {
+        let listed = &names[..names.len().min(FILE_TOKENS_MAX)];
+        w.bool(*has_more || listed.len() < names.len());
+        w.u16(listed.len() as u16);
+        listed.iter().for_each(|name| w.name(name));
+    }
     if let Some(history) = history {
         history.put(w);
     }
@@ -58,6 +79,14 @@ fn difference(r: &mut Reader<'_>) -> Result<Difference, DecodeError> {
     Ok(Difference::new(take(r)?, rows(r, take)?, take(r)?))
 }
 
+fn file_tokens(r: &mut Reader<'_>) -> Result<(Vec<Name>, bool), DecodeError> {
+    let has_more = r.bool("more")?;
+    match usize::from(r.u16()?) {
+        count @ ..=FILE_TOKENS_MAX => Ok(((0..count).map(|_| r.name()).collect::<Result<_, _>>()?, has_more)),
+        _ => Err(DecodeError::TooLong { what: "the names in a token file", max: FILE_TOKENS_MAX }),
+    }
+}
+
 pub(crate) fn take_host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
     let host = HostStatus::new(take(r)?, take(r)?);
     if r.remaining() == 0 {
@@ -73,7 +102,16 @@ pub(crate) fn take_host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
     let mut host = host.with_tls(Some(tls)).with_links(links);
     if r.remaining() > 0 {
         host.differences = rows(r, difference)?;
-        host.settings = r.optional(|r| take_text(r, "settings", SETTINGS_BYTES_MAX))?;
+        let flags = r.u8()?;
+        if flags > HAS_SETTINGS | HAS_FILE_TOKENS {
+            return Err(DecodeError::Unknown { what: "flags of a host status", value: flags.into() });
+        }
+        if flags & HAS_SETTINGS != 0 {
+            host.settings = Some(take_text(r, "settings", SETTINGS_BYTES_MAX)?);
+        }
+        if flags & HAS_FILE_TOKENS != 0 {
+            host.file_tokens = Some(file_tokens(r)?);
+        }
     }
     if r.remaining() > 0 {
         host.history = Some(take(r)?);

@@ -38,6 +38,7 @@ pub use hello::{
     VERSION_STANDBYS, common_version,
 };
 pub use history::{history_page, history_query, put_history_page, put_history_query};
+pub use host::FILE_TOKENS_MAX;
 pub use kind::{Group, Kind};
 pub use properties::{Keys, Log, Permission, Shards};
 pub use push::{ClaimConflict, Push, WatchEnd};

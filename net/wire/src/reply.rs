@@ -1,11 +1,14 @@
 //! What a server answers.
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
+use palisade_types::access::AccessReport;
 use palisade_types::layout::{Boxed, Custom, Field, List, Variants};
 use palisade_types::{
-    LimitsReport, NotedGrant, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, Signature, Writer,
-    block, variants,
+    ClusterVersion, LimitsReport, NotedGrant, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId,
+    Signature, Writer, block, variants,
 };
 
 use crate::frame::{Frame, begin};
@@ -21,7 +24,7 @@ use crate::rows::{
     has_owners, has_states, has_times, put_limits, put_status, take_status,
 };
 use crate::signed::{BeforeSignature, put_signature};
-use crate::{Group, Kind, MessageError, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED};
+use crate::{Group, Kind, MessageError, VERSION_ACCOUNTS, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED};
 
 /// The replies of a protocol version. Only the encoder depends on the version.
 struct Replies(u16);
@@ -128,6 +131,23 @@ fn refused_session(version: u16) -> Versioned<(SessionId, Refusal)> {
     )
 }
 
+/// A report that a client can read whose version knows no sections in a policy. Tokens can be left out, because that
+/// client's next policy keeps them. Anything else would be lost if the client edited the policy and applied it.
+#[cold]
+fn without_sections(report: &AccessReport) -> Result<Box<AccessReport>, Refusal> {
+    let mut report = Box::new(report.clone());
+    if let Some((document, _)) = &mut report.document {
+        *document = Arc::new(document.without_tokens());
+        if document.version() >= ClusterVersion::ACCOUNTS {
+            return Err(Refusal::not_allowed(
+                "this client is too old to read the access policy, which uses `except`, a placeholder in a \
+                 limit, or a newer quota; hint: upgrade the client",
+            ));
+        }
+    }
+    Ok(report)
+}
+
 /// Appends a reply as one frame that answers request `id`, for a connection of a version: what the version does not know
 /// is left out. A grant has the signature behind it, if one is given. A page of a listing that does not fit a frame ends
 /// early and says that there are more rows.
@@ -141,6 +161,12 @@ pub fn encode_reply_in(
     if let (Reply::GrantedWithNote(grant), ..VERSION_NOTES) = (reply, version) {
         let NotedGrant { session, ticket, fence, .. } = NotedGrant::clone(grant);
         return encode_reply_in(version, &Reply::Granted { session, ticket, fence }, signature, id, out);
+    }
+    if let (Reply::Access { read, report }, ..VERSION_ACCOUNTS) = (reply, version)
+        && report.document.as_ref().is_some_and(|(it, _)| it.version() >= ClusterVersion::ACCOUNTS)
+    {
+        let older = without_sections(report).map(|report| Reply::Access { read: *read, report });
+        return encode_reply_in(version, &older.unwrap_or_else(Reply::Refused), signature, id, out);
     }
     let open = begin(out, Replies(version).tag(reply), id);
     let mut w = Writer(out);

@@ -374,3 +374,54 @@ fn a_reason_of_a_later_release_is_read_as_degraded_and_passed_on_unchanged() {
     let trouble = palisade_types::health::Trouble::take(&mut Reader::new(&[200, 0, 0]), "trouble");
     assert_eq!(trouble.map(|it| it.reason), Ok(Reason::Degraded));
 }
+
+#[test]
+fn an_older_client_gets_a_policy_without_its_tokens_or_a_refusal() {
+    use palisade_types::access::{Document, StoredToken};
+    let Message::Reply(id, plain @ Reply::Access { .. }) = all()
+        .into_iter()
+        .find(|(name, it)| name.ends_with("access") && matches!(it, Message::Reply(..)))
+        .unwrap()
+        .1
+    else {
+        panic!("no policy")
+    };
+    let edited = |edit: fn(&Document) -> Document| {
+        let mut reply = plain.clone();
+        let Reply::Access { report, .. } = &mut reply else { panic!("no policy") };
+        let document = &mut report.document.as_mut().unwrap().0;
+        *document = edit(document).into();
+        reply
+    };
+    let read_in = |version, reply: &Reply| {
+        let mut bytes = Vec::new();
+        encode_reply_in(version, reply, None, id, &mut bytes);
+        decode_reply(&only_frame(&bytes)).unwrap()
+    };
+    let with_tokens = edited(|it| {
+        it.with_tokens(vec![StoredToken::new(palisade_types::Name::new("token:a").unwrap(), [1; 32])])
+            .unwrap()
+    });
+    assert_eq!([11, 12].map(|version| read_in(version, &with_tokens)), [plain.clone(), with_tokens]);
+    let with_exception = edited(|it| {
+        let mut rules = it.rules().to_vec();
+        rules[0].except.push("cn:x".into());
+        Document::new(rules, vec![]).unwrap()
+    });
+    assert!(matches!(read_in(11, &with_exception), Reply::Refused(it) if it.to_string().contains("too old")));
+}
+
+#[test]
+fn the_names_in_a_token_file_reach_only_clients_that_know_them() {
+    let tls = palisade_types::reply::TlsStatus::new("off".into(), 0, None);
+    let without = palisade_types::reply::HostStatus::new("threads".into(), "why".into())
+        .with_tls(Some(tls))
+        .with_links(vec![]);
+    let mut with = without.clone();
+    with.file_tokens = Some((vec![palisade_types::Name::new("token:a").unwrap()], true));
+    for (version, expected) in [(11, &without), (12, &with)] {
+        let mut bytes = Vec::new();
+        encode_reply_in(version, &Reply::Host(with.clone().into()), None, RequestId(1), &mut bytes);
+        assert_eq!(decode_reply(&only_frame(&bytes)).unwrap(), Reply::Host(expected.clone().into()));
+    }
+}

@@ -31,7 +31,7 @@ use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 use palisade_types::address;
 
-pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs};
+pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs, NewTokenArgs, TokenVerb};
 pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
 pub(crate) use help::{tree, visible};
 pub(crate) use hold::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};

@@ -39,7 +39,8 @@ pub(crate) fn access_problems(node: NodeId, shard: Option<&Shard>, guard: &Guard
     }
     all.extend(guard.rejected_files().map(|it| own(node, Severity::Degraded, it)));
     all.extend(guard.flaws().map(|flaw| own(node, Severity::Warning, flaw)));
-    all.extend(guard.refused_clients.trouble(now).map(|it| own(node, Severity::Refusing, it)));
+    let elsewhere = |token| shard.is_some_and(|shard| shard.may_be_accepted_elsewhere(token));
+    all.extend(guard.refused_clients.trouble(now, elsewhere).map(|(severity, it)| own(node, severity, it)));
     all
 }
 

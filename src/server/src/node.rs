@@ -205,7 +205,7 @@ impl Node {
         self.timer.did(Work::Propose);
         // Disks and peers have their work. The answers come next, and background work last.
         self.group.step(now, Shard::answer_committed);
-        self.clients.follow_access(&self.sockets, &self.group);
+        self.clients.follow_access(now, &mut self.sockets, &self.group);
         if self.clients.is_asked_for_health() {
             self.clients.tell_health(&self.health(now), &self.sockets, &mut self.group);
         }
@@ -473,7 +473,7 @@ impl Node {
             self.sockets.signer.get_or_init(|| signer);
         }
         self.clients.identify_all(now, &self.sockets, &mut self.group);
-        self.clients.follow_access(&self.sockets, &self.group);
+        self.clients.follow_access(now, &mut self.sockets, &self.group);
         self.follow_members(now);
     }
 
@@ -516,7 +516,7 @@ impl Node {
 
     fn compare_settings(&mut self, now: Time) {
         let Node { sockets, clients, cluster, group, context, .. } = self;
-        if now >= context.settings.due {
+        if context.settings.is_due(now, sockets.guard()) {
             clients.differences = context.settings.exchange(now, clients.capacity(), sockets, cluster, group);
             group.shard().into_iter().for_each(|shard| context.disk_probe.follow(shard.wal()));
             context.metrics.settings_differences.set(clients.differences.len() as u64);

@@ -113,7 +113,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
             founders.0.get_or_init(|| met);
         }
         let (founders, addresses) = (Arc::clone(&founders), addresses.clone());
-        guard.set_rights(shard.shard, Rights { document: None, is_joining: !identity.is_founder() });
+        guard.set_rights(shard.shard, Rights { is_joining: !identity.is_founder(), ..Rights::default() });
         let signing_key =
             config.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
         let listener = listen(config.base.listen)?;

@@ -31,8 +31,8 @@ pub(crate) struct Settings {
     profile: Profile,
     /// The fingerprints of the credentials that this node accepts.
     credentials: Vec<u64>,
-    /// How often the guard had reloaded its files when the profile was made.
-    reloads: Option<u64>,
+    /// [`changes`] when the profile was made.
+    changes: Option<u64>,
     /// When to call [`Settings::exchange`] again.
     pub(crate) due: Time,
 }
@@ -66,7 +66,12 @@ impl Settings {
             ]);
         }
         let profile = Profile { signs: key.is_some(), ..Profile::default() };
-        Settings { fixed, profile, credentials: Vec::new(), reloads: None, due: Time::ZERO }
+        Settings { fixed, profile, credentials: Vec::new(), changes: None, due: Time::ZERO }
+    }
+
+    /// Changed credentials are told immediately, before the clients that they shut out can move the leadership.
+    pub(crate) fn is_due(&self, now: Time, guard: &Guard) -> bool {
+        now >= self.due || self.changes != Some(changes(guard))
     }
 
     /// Tells the shard and the peers this node's settings. Returns the differences that are known by now.
@@ -79,8 +84,8 @@ impl Settings {
         group: &mut Group,
     ) -> Vec<Difference> {
         self.due = now + TELL_EVERY;
-        let reloads = sockets.guard().reloads.get();
-        if self.reloads.replace(reloads) != Some(reloads) {
+        let changes = changes(sockets.guard());
+        if self.changes.replace(changes) != Some(changes) {
             let all = self.fixed.iter().cloned().chain(of_files(sockets.guard()));
             let named = all.filter_map(|(key, value)| Name::new(key).ok().zip(Name::new(&value).ok()));
             self.profile.settings = named.collect();
@@ -98,6 +103,11 @@ impl Settings {
         differences.extend(group.shard().into_iter().flat_map(|shard| shard.differences()));
         differences
     }
+}
+
+/// A number that grows whenever the accepted credentials may have changed.
+fn changes(guard: &Guard) -> u64 {
+    guard.reloads.get() + guard.withdrawals()
 }
 
 /// The settings whose files are read again while the node runs.

@@ -54,6 +54,22 @@ impl Shard {
         self.replica.status_document()
     }
 
+    /// The tokens of the newest policy that this node has, however old it is. A node with an old policy serves nothing
+    /// but its status and its metrics.
+    pub fn stored_tokens(&self) -> Option<&Arc<palisade_types::access::StoredTokens>> {
+        self.replica.stored_tokens()
+    }
+
+    /// Whether this node would have heard of a change of the policy, unless the change was made just now.
+    pub fn knows_policy(&self) -> bool {
+        self.replica.knows_policy()
+    }
+
+    /// Whether another member accepts the credential with this fingerprint, or has other tokens and does not say which.
+    pub fn may_be_accepted_elsewhere(&self, credential: u64) -> bool {
+        self.replica.fitness.may_be_accepted_elsewhere(self.replica.config.node, credential)
+    }
+
     /// Whether this node has joined the cluster and never caught up with a leader. It cannot know who may see its status.
     pub fn is_joining(&self) -> bool {
         self.replica.is_joining()

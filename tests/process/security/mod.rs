@@ -4,6 +4,7 @@ mod access;
 mod certs;
 mod host_certificates;
 mod secure;
+mod stored_tokens;
 mod tls_doors;
 pub(crate) mod tls_files;
 mod tls_move;

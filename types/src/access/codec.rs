@@ -6,13 +6,17 @@
 //! limit     who: list of text, prefix: optional text, then sessions, keys, waiters, requests a second: optional u32
 //! section   1: for each rule, except: list of text. Then for each limit, except: list of text, bytes: optional u64,
 //!              watches and connections: optional u32
+//!           2: tokens: list of token
+//! token     name: text, SHA-256 hash: 32 bytes
 //! list      count u16, the items        optional  0, or 1 and the item        text  length u16, UTF-8
 //! ```
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{AccessReport, Bounds, DOCUMENT_BYTES_MAX, Document, Limit, Rule, Verb};
+use super::{
+    AccessReport, Bounds, DOCUMENT_BYTES_MAX, Document, DocumentError, Limit, Rule, StoredToken, Verb,
+};
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::layout;
 
@@ -55,6 +59,14 @@ fn limit(r: &mut Reader<'_>) -> Result<Limit, DecodeError> {
 
 /// The section with what cluster version 11 added to rules and limits.
 const ADDITIONS: u8 = 1;
+/// The section with the stored tokens. An empty list revokes all tokens, and an absent section keeps them.
+const TOKENS: u8 = 2;
+
+fn token(r: &mut Reader<'_>) -> Result<StoredToken, DecodeError> {
+    let mut token = StoredToken::new(r.name()?, [0; 32]);
+    token.hash.copy_from_slice(r.take(32)?);
+    Ok(token)
+}
 
 fn take_additions(r: &mut Reader<'_>, rules: &mut [Rule], limits: &mut [Limit]) -> Result<(), DecodeError> {
     for rule in rules.iter_mut() {
@@ -105,6 +117,13 @@ impl Document {
                 w.optional(bounds.connections, Writer::u32);
             }
         }
+        if let Some(tokens) = &self.tokens {
+            w.u8(TOKENS);
+            put_list(w, tokens.all(), |w, token| {
+                w.name(&token.name);
+                w.0.extend_from_slice(&token.hash);
+            });
+        }
         bytes
     }
 
@@ -120,26 +139,28 @@ impl Document {
     pub fn decode(r: &mut Reader<'_>) -> Result<Document, DecodeError> {
         let mut r = Reader::new(r.bytes("access document", DOCUMENT_BYTES_MAX)?);
         let (mut rules, mut limits) = (list(&mut r, rule)?, list(&mut r, limit)?);
-        let mut last = 0;
+        let (mut last, mut tokens) = (0, None);
         while r.remaining() > 0 {
             match r.u8()? {
                 section @ ADDITIONS if section > last => {
                     take_additions(&mut r, &mut rules, &mut limits)?;
                     last = section;
                 }
+                section @ TOKENS if section > last => (tokens, last) = (Some(list(&mut r, token)?), section),
                 other => {
                     return Err(DecodeError::Unknown { what: "section of a policy", value: other.into() });
                 }
             }
         }
-        Document::new(rules, limits).map_err(|error| match error {
-            super::DocumentError::Rule(at, _) => {
-                DecodeError::Unknown { what: "form of rule", value: at as u64 }
-            }
-            super::DocumentError::Limit(at, _) => {
-                DecodeError::Unknown { what: "form of limit", value: at as u64 }
-            }
-            super::DocumentError::TooLarge(_) => {
+        let document = Document::new(rules, limits).and_then(|document| match tokens {
+            Some(tokens) => document.with_tokens(tokens),
+            None => Ok(document),
+        });
+        document.map_err(|error| match error {
+            DocumentError::Rule(at, _) => DecodeError::Unknown { what: "form of rule", value: at as u64 },
+            DocumentError::Limit(at, _) => DecodeError::Unknown { what: "form of limit", value: at as u64 },
+            DocumentError::Token(at, _) => DecodeError::Unknown { what: "form of token", value: at as u64 },
+            DocumentError::TooLarge(_) | DocumentError::TooLargeWithTokens(..) => {
                 DecodeError::TooLong { what: "access document", max: DOCUMENT_BYTES_MAX }
             }
         })

@@ -8,6 +8,7 @@ mod prefix_limit;
 mod rights;
 #[cfg(test)]
 mod tests;
+mod tokens;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -15,6 +16,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 pub use rights::{Ask, Need, Prefixes, Rights};
+pub use tokens::{StoredToken, StoredTokens};
 
 use self::prefix_limit::LimitedPrefix;
 use crate::api::caller::Caller;
@@ -205,6 +207,15 @@ pub enum DocumentError {
          replace similar rules with one rule that uses a {{part}} placeholder"
     )]
     TooLarge(usize),
+    /// A token is invalid. The fields are the token's number, counted from 1, and the reason.
+    #[error("token number {0}: {1}")]
+    Token(usize, String),
+    /// The encoded policy is too large with its tokens. The fields are its size in bytes and the number of tokens.
+    #[error(
+        "the access policy would be {0} bytes with its {1} tokens, but the maximum is {DOCUMENT_BYTES_MAX}; \
+         hint: revoke unused tokens, shorten the policy, or use certificates or token files, which do not count"
+    )]
+    TooLargeWithTokens(usize, usize),
 }
 
 /// A validated access policy, made of rules and limits. A request is refused unless a rule allows it.
@@ -214,6 +225,7 @@ pub struct Document {
     limits: Vec<Limit>,
     /// The limits that have a prefix.
     prefixed: Vec<Prefixed>,
+    tokens: Option<Arc<StoredTokens>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -245,7 +257,7 @@ impl Document {
                 prefixed.push(Prefixed { at, prefix, may_repeat });
             }
         }
-        let document = Document { rules, limits, prefixed };
+        let document = Document { rules, limits, prefixed, tokens: None };
         match document.to_bytes().len() {
             0..=DOCUMENT_BYTES_MAX => Ok(document),
             bytes => Err(DocumentError::TooLarge(bytes)),
@@ -255,7 +267,8 @@ impl Document {
     /// The lowest cluster version that accepts this policy. A policy needs a later version only for the features that
     /// it uses.
     pub fn version(&self) -> ClusterVersion {
-        if self.has_additions() || self.prefixed.iter().any(|it| it.prefix.has_placeholder()) {
+        let has_placeholder = self.prefixed.iter().any(|it| it.prefix.has_placeholder());
+        if self.has_additions() || has_placeholder || self.tokens.is_some() {
             return ClusterVersion::ACCOUNTS;
         }
         let mut limited = self.limits.iter().filter_map(|limit| limit.prefix.as_ref());

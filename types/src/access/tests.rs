@@ -251,3 +251,41 @@ fn a_policy_without_the_additions_keeps_its_bytes_and_its_version() {
         assert_eq!(Document::decode(&mut Reader::new(&bytes)), Ok(document));
     }
 }
+
+fn token(name: &str, hash: u8) -> StoredToken {
+    StoredToken::new(Name::new(name).unwrap(), [hash; 32])
+}
+
+#[test]
+fn a_policy_without_tokens_keeps_the_stored_ones_and_an_empty_list_revokes_them() {
+    let plain = lets_lock("token:a", "").unwrap();
+    let stored = plain.with_tokens(vec![token("token:a", 201), token("token:a", 1)]).unwrap();
+    let none = plain.with_tokens(vec![]).unwrap();
+    for document in [&stored, &none] {
+        let mut bytes = vec![];
+        document.encode(&mut Writer(&mut bytes));
+        assert_eq!(Document::decode(&mut Reader::new(&bytes)).as_ref(), Ok(document));
+        assert_eq!(document.version(), ClusterVersion::ACCOUNTS);
+    }
+    let after = |new: &Document| Arc::new(new.clone()).replacing(Some(&stored)).unwrap();
+    assert_eq!((&*after(&plain), &*after(&none)), (&stored, &none));
+    assert!(plain.repeats(&stored) && !none.repeats(&stored));
+    assert_eq!(none.token_changes(Some(&stored)).unwrap(), "revoked token:a (2 tokens)");
+    let known = [1, 2, 201].map(|hash| stored.tokens().unwrap().name_of(&[hash; 32]).is_some());
+    assert_eq!(known, [true, false, true]);
+    assert!(!alloc::format!("{stored:?}").contains("201"));
+}
+
+#[test]
+fn tokens_have_a_token_name_a_hash_of_their_own_and_count_towards_the_size() {
+    let small = lets_lock("token:a", "").unwrap();
+    for bad in [token("cn:ops", 2), token("token:", 2), token("token:b", 1)] {
+        assert!(matches!(small.with_tokens(vec![token("token:a", 1), bad]), Err(DocumentError::Token(2, _))));
+    }
+    let many =
+        |count| (0..count).map(|hash| token(&("token:".to_string() + &"n".repeat(400)), hash)).collect();
+    assert!(matches!(small.with_tokens(many(38)), Err(DocumentError::TooLargeWithTokens(_, 38))));
+    let (full, larger) =
+        (small.with_tokens(many(37)).unwrap(), lets_lock("token:a", &"k".repeat(400)).unwrap());
+    assert!(matches!(Arc::new(larger).replacing(Some(&full)), Err(DocumentError::TooLargeWithTokens(_, 37))));
+}

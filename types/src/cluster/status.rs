@@ -89,6 +89,9 @@ pub struct HostStatus {
     pub settings: Option<String>,
     /// The state of the node's history. `None` if the history is off, and for older builds.
     pub history: Option<HistoryStatus>,
+    /// The names in the node's token file, and whether the file has more than are listed. `None` if the node has no
+    /// such file, and for older builds. Only a caller with the `access` permission receives the names.
+    pub file_tokens: Option<(Vec<crate::Name>, bool)>,
 }
 
 /// A setting that is not the same on all members.
@@ -178,6 +181,7 @@ impl HostStatus {
             differences: Vec::new(),
             settings: None,
             history: None,
+            file_tokens: None,
         }
     }
 

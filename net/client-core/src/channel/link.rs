@@ -93,9 +93,14 @@ impl Peer {
 
     /// The refusal of a request that it would not understand.
     pub(crate) fn too_new(self, request: &Request) -> Option<Refusal> {
-        let since = match request.is_proxy_quarantine() {
-            true => VERSION_PROXY_QUARANTINE,
-            false => request.kind().min_version().max(request.inner().kind().min_version()),
+        let since = match request {
+            _ if request.is_proxy_quarantine() => VERSION_PROXY_QUARANTINE,
+            Request::SetAccess { document, .. }
+                if document.version() >= palisade_types::ClusterVersion::ACCOUNTS =>
+            {
+                palisade_wire::VERSION_ACCOUNTS
+            }
+            _ => request.kind().min_version().max(request.inner().kind().min_version()),
         };
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
         let (needed, present) = (cluster_version_of(since), cluster_version_of(self.version));

@@ -16,6 +16,9 @@ impl Client {
     /// delayed retry from overwriting a newer policy. The call also succeeds if the current policy equals `document`
     /// and was applied under this client's name.
     ///
+    /// The cluster keeps its stored tokens, whichever tokens `document` has. To change them, use
+    /// [`Client::apply_access_with_tokens`].
+    ///
     /// With several shards, both revisions refer to shard 0. The policy is applied to shard 0 first, and the call
     /// succeeds once all other shards have a copy. After a failure, the shards may have different policies until you
     /// retry. A client returned by [`Client::shard`] changes only its own shard.
@@ -42,6 +45,22 @@ impl Client {
         document: Document,
         if_revision: LogIndex,
     ) -> Result<LogIndex, CallError> {
+        self.apply_access_with_tokens(document.without_tokens(), if_revision).await
+    }
+
+    /// Like [`Client::apply_access`], but also replaces the stored tokens with those of `document`, if it was made by
+    /// [`Document::with_tokens`] or read from a cluster that stores tokens. Pass the revision at which you read the
+    /// tokens, so that you do not bring back a token that was revoked in the meantime.
+    ///
+    /// Do not revoke the token that this client uses. The nodes would disconnect it before all shards have the change.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Client::apply_access`].
+    pub async fn apply_access_with_tokens(
+        &self,
+        document: Document,
+        if_revision: LogIndex,
+    ) -> Result<LogIndex, CallError> {
         let document = Arc::new(document);
         let applied = (self.set_access(document.clone(), if_revision).await?, document);
         self.spread(|first, other| copy(first, other, applied.clone())).await?;
@@ -64,11 +83,13 @@ async fn copy(
     mut newest: (LogIndex, Arc<Document>),
 ) -> Result<bool, CallError> {
     let present = other.whoami().await?.value.revision;
-    // The document is read only if it is another by now: with its own, the caller may have given up the right to do so.
-    if first.whoami().await?.value.revision != newest.0
-        && let AccessReport { revision, document: Some((document, _)), .. } = first.access().await?.value
-    {
-        newest = (revision, document);
+    // The stored document has the tokens too. With its own, the caller may have given up the right to read it.
+    match first.access().await.map(|answer| answer.value) {
+        Ok(AccessReport { revision, document: Some((document, _)), .. }) => newest = (revision, document),
+        Err(error) if !error.is_not_allowed() || first.whoami().await?.value.revision != newest.0 => {
+            return Err(error);
+        }
+        _ => {}
     }
     other.set_access(newest.1, present).await?;
     Ok(first.whoami().await?.value.revision == newest.0)

@@ -230,6 +230,12 @@ impl Credentials {
         Credentials(Arc::new(AssertUnwindSafe(Source::Node(Box::new(load)))))
     }
 
+    /// The hash of the token in use, if there is one.
+    #[doc(hidden)]
+    pub async fn token_hash(&self) -> Option<palisade_tls::TokenHash> {
+        self.fresh().await.token.as_ref().map(Token::hash)
+    }
+
     /// Returns the error from the last reload, if any, and the certificate in use, for a proxy's metrics. Returns
     /// `None` if the credentials do not come from files.
     #[doc(hidden)]

@@ -37,6 +37,41 @@ pub(crate) enum AccessVerb {
     Test(AccessTestArgs),
     /// Print the names that this client is authenticated as.
     Whoami,
+    /// Add, rotate, revoke or list the tokens that are stored in the access policy.
+    #[command(subcommand)]
+    Token(TokenVerb),
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum TokenVerb {
+    /// Create a token that all nodes accept.
+    ///
+    /// The name's other tokens stay valid. To rotate without a gap, add a token, give it to the clients, and run
+    /// `revoke --old`.
+    Add(NewTokenArgs),
+    /// Create a token, and immediately revoke the name's other tokens.
+    Rotate(NewTokenArgs),
+    /// Revoke the tokens of a name, and close their connections.
+    Revoke {
+        /// The client's name, with or without `token:`.
+        name: String,
+        /// Keep the name's newest token.
+        #[arg(long)]
+        old: bool,
+    },
+    /// List the names that have tokens, in the policy or in a node's token file.
+    List,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct NewTokenArgs {
+    /// The client's name, which becomes token:NAME.
+    pub(crate) name: String,
+    /// The file to write the token to. The file is never overwritten.
+    pub(crate) file: PathBuf,
+    /// Store the token that FILE already contains, instead of creating one.
+    #[arg(long)]
+    pub(crate) existing: bool,
 }
 
 #[derive(Args, Debug)]

@@ -132,7 +132,7 @@ impl Model {
         if_revision: Option<LogIndex>,
     ) -> Reply {
         let present = self.access().map_or(LogIndex(0), |it| it.revision);
-        if self.access().is_some_and(|it| it.document == document && caller.holds(&it.by.name)) {
+        if self.access().is_some_and(|it| document.repeats(&it.document) && caller.holds(&it.by.name)) {
             return Reply::OperatorDone { action: present };
         }
         if let Some(refusal) = self.lacks(caller, Need::All(Verb::Access)) {
@@ -146,6 +146,10 @@ impl Model {
             );
             return Reply::Refused(Refusal::BadRequest { reason });
         }
+        let document = match document.replacing(self.access().map(|it| &*it.document)) {
+            Ok(document) => document,
+            Err(why) => return Reply::Refused(Refusal::BadRequest { reason: format!("{why}") }),
+        };
         self.in_force = Some(InForce { revision: self.now, document, by: Actor::of(caller) });
         Reply::OperatorDone { action: self.now }
     }

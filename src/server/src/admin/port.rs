@@ -14,7 +14,7 @@ use palisade_tls::rustls::{CommonState, ServerConfig};
 use palisade_types::Caller;
 use tower_service::Service as _;
 
-use crate::tls::{Certificates, Channel};
+use crate::tls::{Certificates, Channel, Denial};
 use crate::views::CoreView;
 
 const JOINING: &str = "joining: until this node has caught up with a leader, it only answers the clients \
@@ -63,7 +63,7 @@ pub(super) struct Origin {
 
 impl Origin {
     /// Who sends a request. Each is judged anew, so a connection that is kept open outlives no credential.
-    pub(super) fn caller(&self, headers: &HeaderMap) -> Result<Arc<Caller>, String> {
+    pub(super) fn caller(&self, headers: &HeaderMap) -> Result<Arc<Caller>, Denial> {
         let shown =
             headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().split_first_chunk::<7>());
         let token =
@@ -82,15 +82,19 @@ impl<S: Sync> FromRequestParts<S> for Admitted {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Admitted, Response> {
         let origin = parts.extensions.get::<Origin>().expect("the port adds it");
-        let caller = origin.caller(&parts.headers).map_err(|why| {
-            origin.view.guard().refused(&origin.from, &why);
-            let text = format!(
-                "{why}\nOn the admin port, use HTTPS with a client certificate or with `Authorization: \
+        let caller =
+            origin.caller(&parts.headers).map_err(|Denial { text: why, is_temporary, .. }| {
+                origin.view.guard().refused(&origin.from, &why);
+                if is_temporary {
+                    return (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response();
+                }
+                let text = format!(
+                    "{why}\nOn the admin port, use HTTPS with a client certificate or with `Authorization: \
                  Bearer TOKEN`.\n"
-            );
-            let headers = [(header::WWW_AUTHENTICATE, "Bearer"), (header::CONNECTION, "close")];
-            (StatusCode::UNAUTHORIZED, headers, text).into_response()
-        })?;
+                );
+                let headers = [(header::WWW_AUTHENTICATE, "Bearer"), (header::CONNECTION, "close")];
+                (StatusCode::UNAUTHORIZED, headers, text).into_response()
+            })?;
         let guard = origin.view.guard();
         guard.shows_status(&caller).map(|()| Admitted(Arc::clone(&caller))).map_err(|refusal| {
             if !refusal.is_not_allowed() {

@@ -33,16 +33,16 @@ pub(super) async fn page(
 ) -> Response {
     let caller = origin.caller(request.headers());
     let access = match &caller {
-        Err(why) => Access::Unauthenticated(why.clone()),
-        Ok(_) if cores[0].guard().hides_values() => Access::NoValues,
-        Ok(_) => Access::All,
+        Err(denial) if !denial.is_temporary => Access::Unauthenticated(denial.text.clone()),
+        _ if cores[0].guard().hides_values() => Access::NoValues,
+        _ => Access::All,
     };
     let own = cores.running().map(|core| core.shard).collect();
     let host = Host { node: cores[0].node, shards: cores[0].shards, own };
     let admit = move |shard| {
         let core = cores.iter().find(|core| core.shard == shard).cloned();
         let core = core.ok_or_else(|| Unanswered::Unavailable("the shard is not on this node".to_owned()))?;
-        Ok((core, caller.clone().map_err(Unanswered::Unauthenticated)?))
+        Ok((core, caller.clone().map_err(|denial| Unanswered::Unavailable(denial.text))?))
     };
     let ask = move |shard, query| {
         let admitted = admit(shard);

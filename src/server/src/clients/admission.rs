@@ -37,10 +37,15 @@ impl Clients {
             Err(error) => return sockets.refuse(id, RefusedReason::Malformed, error.to_string()),
         };
         // First, so that a stranger does not learn which cluster this is.
-        if let Err(text) = sockets.authenticate(id, &hello.credentials, now) {
+        if let Err(denial) = sockets.authenticate(id, &hello.credentials, now) {
             let needs_tls = sockets.get(id).is_some_and(|conn| sockets.guard().needs_tls(conn.channel()));
-            let reason = if needs_tls { RefusedReason::NeedsTls } else { RefusedReason::Credentials };
-            return sockets.refuse(id, reason.in_version(hello.version_max), text);
+            let reason = match needs_tls {
+                true => RefusedReason::NeedsTls,
+                // Clients of all releases try again after this one, and keep their sessions.
+                false if denial.is_temporary => RefusedReason::Stopping,
+                false => RefusedReason::Credentials,
+            };
+            return sockets.refuse(id, reason.in_version(hello.version_max), denial.text);
         }
         let Some(version) = common_version(hello.version_min, hello.version_max) else {
             let text = format!("this node speaks protocol versions {VERSION_MIN} to {VERSION_MAX}");

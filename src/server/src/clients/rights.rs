@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use palisade_shard::Input;
+use palisade_shard::{Fact, Input};
 use palisade_types::health::Health;
 use palisade_types::reply::HostStatus;
 use palisade_types::{ConnId, Refusal, Reply, Time};
@@ -51,11 +51,12 @@ impl Clients {
         let mut host = self.host_status(sockets, group);
         let sees_settings = sockets.caller(conn).is_some_and(|caller| sockets.guard().shows_settings(caller));
         host.settings = sees_settings.then(|| self.settings.clone());
+        host.file_tokens = sockets.caller(conn).and_then(|caller| sockets.guard().file_tokens(caller));
         Reply::Host(Box::new(host))
     }
 
     /// Hands a new document to the administration, which must judge even while this core is held up.
-    pub(crate) fn follow_access(&mut self, sockets: &Sockets, group: &Group) {
+    pub(crate) fn follow_access(&mut self, now: Time, sockets: &mut Sockets, group: &Group) {
         let Some(shard) = group.shard() else { return };
         let (document, is_joining) = (shard.status_document(), shard.is_joining());
         let told = self.rights.as_ref();
@@ -64,9 +65,17 @@ impl Clients {
         if is_new {
             tracing::info!(rules = document.map(|it| it.rules().len()), "the access policy has changed");
         }
-        if is_new || told.is_none_or(|told| told.is_joining != is_joining) {
-            let rights = self.rights.insert(Rights { document: document.cloned(), is_joining });
-            sockets.guard().set_rights(group.id, rights.clone());
+        let (tokens, is_current) = (shard.stored_tokens(), shard.knows_policy());
+        let is_told = |told: &Rights| {
+            (told.is_joining, told.is_current) == (is_joining, is_current)
+                && told.tokens.as_ref().map(Arc::as_ptr) == tokens.map(Arc::as_ptr)
+        };
+        if is_new || !told.is_some_and(is_told) {
+            let rights =
+                Rights { document: document.cloned(), is_joining, tokens: tokens.cloned(), is_current };
+            sockets.guard().set_rights(group.id, self.rights.insert(rights).clone());
+            // A node that has just caught up is about to answer reads that it held back.
+            sockets.close_lapsed(now);
         }
     }
 }
@@ -75,6 +84,9 @@ impl Clients {
 pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut Group) {
     if let Some(caller) = sockets.caller(conn) {
         group.handle(now, Input::Identified { conn, caller: Arc::clone(caller) });
+    }
+    if let Some(fingerprints) = sockets.fingerprints(conn).filter(|_| sockets.guard().has_files()) {
+        group.handle(now, Input::Fact(Fact::Credentials { conn, fingerprints }));
     }
 }
 

@@ -18,6 +18,7 @@ pub(super) struct Lent {
     pub(super) id: ConnId,
     pub(super) version: u16,
     pub(super) caller: Option<Arc<Caller>>,
+    pub(super) fingerprints: Option<[Option<u64>; 2]>,
     pub(super) is_plain: bool,
     /// Of events, since it was last asked to confirm them.
     event_bytes: usize,
@@ -48,6 +49,7 @@ impl Sockets {
             id,
             version: conn.version,
             caller,
+            fingerprints: conn.pass.as_ref().map(|pass| pass.fingerprints),
             is_plain: conn.is_plain_client(),
             event_bytes: 0,
         });

@@ -14,7 +14,7 @@ use palisade_wire::ProtocolError;
 use super::Sockets;
 use super::conn::{Conn, Role};
 use crate::sys;
-use crate::tls::{Failure, Finished, Guard, Handshakes, Purpose};
+use crate::tls::{Denial, Failure, Finished, Guard, Handshakes, Purpose};
 
 /// Clients closed in one turn because their passes have lapsed.
 const LAPSES_PER_TURN: usize = 64;
@@ -100,6 +100,14 @@ impl Sockets {
         match self.get(id) {
             Some(conn) => Some(&conn.pass.as_ref()?.caller),
             None => self.lent(id)?.caller.as_ref(),
+        }
+    }
+
+    /// The fingerprints of the credentials with which a client was let in.
+    pub(crate) fn fingerprints(&self, id: ConnId) -> Option<[Option<u64>; 2]> {
+        match self.get(id) {
+            Some(conn) => Some(conn.pass.as_ref()?.fingerprints),
+            None => self.lent(id)?.fingerprints,
         }
     }
 
@@ -198,15 +206,16 @@ impl Sockets {
     ///
     /// # Errors
     /// What the client is told.
-    pub(crate) fn authenticate(&mut self, id: ConnId, token: &[u8], now: Time) -> Result<(), String> {
+    pub(crate) fn authenticate(&mut self, id: ConnId, token: &[u8], now: Time) -> Result<(), Denial> {
         let conn = Self::find(&mut self.slots, id).ok_or("the connection is closed")?;
         let guard = &self.secure.guard;
         guard.note_client(conn.channel());
-        let pass = guard.admit(conn.channel(), conn.remote, token, now).inspect_err(|why| {
-            guard.refused(&conn.remote, why);
+        let pass = guard.admit(conn.channel(), conn.remote, token, now).inspect_err(|denial| {
+            guard.refused(&conn.remote, &denial.text);
             // A proxy without an identity of its own tries whether it may connect without one.
-            if !token.is_empty() || !matches!(conn.channel(), crate::tls::Channel::Tls(None)) {
-                guard.refused_clients.note(now, conn.remote.ip(), why);
+            let is_trial = token.is_empty() && matches!(conn.channel(), crate::tls::Channel::Tls(None));
+            if !is_trial && !denial.is_temporary {
+                guard.refused_clients.note(now, conn.remote.ip(), &denial.text, denial.unknown_token);
             }
         })?;
         let pass = guard.track(conn.channel(), pass, now);

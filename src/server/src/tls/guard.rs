@@ -14,15 +14,16 @@ use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
 use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, unix_now};
-use palisade_types::access::{Document, Need, Verb};
+use palisade_types::access::{Document, Need, StoredTokens, Verb};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Name, Refusal, ShardId, Time};
 
 use super::certificates::{Certificates, Proof};
-use super::in_use::{Credential, CredentialsInUse, Use};
+use super::in_use::{Credential, CredentialsInUse, Use, fingerprint_of_token};
 use super::issuers::{Issuers, Listed};
 use super::lock;
+use super::policy_tokens::PolicyTokens;
 use super::refusals::RefusedClients;
 use super::trials::{Place, Trial};
 
@@ -43,6 +44,10 @@ pub(crate) struct Pass {
     pub(crate) caller: Arc<Caller>,
     proof: Option<Arc<Proof>>,
     token: Option<TokenHash>,
+    /// It sent a token while this node had no use for tokens.
+    has_ignored_token: bool,
+    /// Of its channel and its token, once it is tracked.
+    pub(crate) fingerprints: [Option<u64>; 2],
     _listed: Option<Listed>,
     _uses: [Option<Use>; 2],
 }
@@ -54,12 +59,32 @@ impl Pass {
     }
 }
 
+/// Why a client is not let in.
+#[derive(Clone, Debug)]
+pub(crate) struct Denial {
+    /// What the client is told.
+    pub(crate) text: String,
+    /// The fingerprint of the client's token, if the cause is that this node does not know the token.
+    pub(crate) unknown_token: Option<u64>,
+    /// The token may be in a policy that this node has not applied yet.
+    pub(crate) is_temporary: bool,
+}
+
+impl<T: Into<String>> From<T> for Denial {
+    fn from(text: T) -> Denial {
+        Denial { text: text.into(), unknown_token: None, is_temporary: false }
+    }
+}
+
 /// What a shard knows of the access document.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rights {
     pub(crate) document: Option<Arc<Document>>,
     /// It has joined, and does not know yet whether there is one.
     pub(crate) is_joining: bool,
+    pub(crate) tokens: Option<Arc<StoredTokens>>,
+    /// See [`palisade_shard::Shard::knows_policy`].
+    pub(crate) is_current: bool,
 }
 
 /// See the module. The default lets everybody in as anonymous.
@@ -85,6 +110,7 @@ pub(crate) struct Guard {
     lines: Mutex<Lines>,
     /// What each shard that runs knows of who may see the status of this node.
     rights: Mutex<BTreeMap<ShardId, Rights>>,
+    policy_tokens: Mutex<PolicyTokens>,
     pub(crate) issuers: Issuers,
     pub(crate) credentials_in_use: CredentialsInUse,
     pub(crate) refused_clients: RefusedClients,
@@ -138,6 +164,22 @@ impl Guard {
     /// The tokens in use, if there is a list.
     pub(crate) fn tokens(&self) -> Option<Arc<Tokens>> {
         self.tokens.as_ref().map(Reloading::current)
+    }
+
+    fn stored_tokens(&self) -> Option<Arc<StoredTokens>> {
+        lock(&self.policy_tokens).tokens.clone()
+    }
+
+    /// A node without any of this ignores a token as older builds do, so clients can get theirs first.
+    fn checks_tokens(&self) -> bool {
+        self.has_files() || self.stored_tokens().is_some()
+    }
+
+    /// The names in the token file, and whether there are more, if there is a file and the caller may know.
+    pub(crate) fn file_tokens(&self, caller: &Caller) -> Option<(Vec<Name>, bool)> {
+        let tokens = self.tokens().filter(|_| self.allows(caller, Need::All(Verb::Access)).is_ok())?;
+        let mut names = tokens.entries().map(|(_, name)| name.clone());
+        Some((names.by_ref().take(palisade_wire::FILE_TOKENS_MAX).collect(), names.next().is_some()))
     }
 
     /// How the set in use would fare in a place. There are none without TLS.
@@ -269,17 +311,17 @@ impl Guard {
         from: SocketAddr,
         token: &[u8],
         now: Time,
-    ) -> Result<Pass, String> {
+    ) -> Result<Pass, Denial> {
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-        // A node without any of this ignores a token as older builds do, so clients can get theirs first.
-        let token = (!token.is_empty() && self.has_files()).then(|| TokenHash::of(token));
+        let has_ignored_token = !token.is_empty() && !self.checks_tokens();
+        let token = (!token.is_empty() && !has_ignored_token).then(|| TokenHash::of(token));
         let proof = match channel {
             _ if self.needs_tls(channel) => {
                 let hint = match token {
                     Some(_) => "to send a token, also give the CA file (--authorities FILE)",
                     None => "connect with the CA file and a client certificate (--credentials DIR)",
                 };
-                return Err(format!("{}; hint: {hint}", palisade_wire::TLS_REQUIRED));
+                return Err(format!("{}; hint: {hint}", palisade_wire::TLS_REQUIRED).into());
             }
             Channel::Plain if token.is_some() && !from.ip().is_loopback() => {
                 return Err(
@@ -289,11 +331,13 @@ impl Guard {
                 );
             }
             Channel::Tls(None) if token.is_none() && !self.settings.allows_anonymous => {
-                let or_token = if self.tokens.is_some() { " or a token (--token-file FILE)" } else { "" };
+                let has_tokens = self.tokens.is_some() || self.stored_tokens().is_some();
+                let or_token = if has_tokens { " or a token (--token-file FILE)" } else { "" };
                 return Err(format!(
                     "this node requires a client certificate (--credentials DIR){or_token}; hint: create \
                      credentials with `palisade certs`"
-                ));
+                )
+                .into());
             }
             Channel::Plain => None,
             Channel::Tls(proof) => proof.clone(),
@@ -303,7 +347,15 @@ impl Guard {
         let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.to_string())?;
         let caller = Arc::new(caller.with_admins(&self.settings.admins));
         let _listed = proof.as_ref().map(|proof| self.issuers.list(proof.chain[0].issuer(), &caller));
-        Ok(Pass { caller, proof, token, _listed, _uses: [None, None] })
+        Ok(Pass {
+            caller,
+            proof,
+            token,
+            has_ignored_token,
+            fingerprints: [None, None],
+            _listed,
+            _uses: [None, None],
+        })
     }
 
     /// Counts a client's credentials as in use, until its pass is dropped.
@@ -322,7 +374,9 @@ impl Guard {
             }),
         };
         let token = pass.token.and_then(|hash| Some(Credential::Token(hash, self.name_of(&hash).ok()?)));
-        Pass { _uses: [of_channel, token].map(|it| Some(self.credentials_in_use.add(&it?, now))), ..pass }
+        let shown = [of_channel, token];
+        let fingerprints = shown.each_ref().map(|it| it.as_ref().map(Credential::fingerprint));
+        Pass { fingerprints, _uses: shown.map(|it| Some(self.credentials_in_use.add(&it?, now))), ..pass }
     }
 
     /// The sorted fingerprints of all credentials that [`Guard::admit`] accepts.
@@ -335,6 +389,10 @@ impl Guard {
         if let Some(tokens) = self.tokens() {
             all.extend(tokens.entries().map(|(hash, name)| Credential::Token(*hash, name.clone())));
         }
+        if let Some(tokens) = self.stored_tokens() {
+            let stored = tokens.all().iter();
+            all.extend(stored.map(|it| Credential::Token(TokenHash::from_bytes(it.hash), it.name.clone())));
+        }
         all.iter().map(Credential::fingerprint).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
@@ -343,21 +401,39 @@ impl Guard {
         matches!(channel, Channel::Plain) && self.mode() == TlsMode::Require
     }
 
-    fn name_of(&self, token: &TokenHash) -> Result<Name, &'static str> {
-        let tokens = self.tokens.as_ref().ok_or(
-            "this node does not accept tokens; hint: set `tokens` on the node, or connect without a token",
-        )?;
-        let name = tokens.current().name_of(token).cloned();
-        name.ok_or(
-            "this node does not know the token; hint: unless the token was revoked, add the line that \
-             `palisade certs token` printed to the node's `tokens` file",
-        )
+    fn name_of(&self, token: &TokenHash) -> Result<Name, Denial> {
+        let PolicyTokens { tokens: stored, may_be_old, .. } = lock(&self.policy_tokens).clone();
+        let in_file = self.tokens().and_then(|tokens| tokens.name_of(token).cloned());
+        in_file.or_else(|| stored.as_ref()?.name_of(&token.to_bytes()).cloned()).ok_or_else(|| {
+            let text = match (&self.tokens, &stored) {
+                _ if may_be_old => {
+                    "this node does not know the token, but its access policy may be out of date; hint: try \
+                     another node, or retry when this node has caught up with a leader"
+                }
+                (None, None) => {
+                    "this node does not accept tokens; hint: add the token with `palisade access token add`, \
+                     set `tokens` on the node, or connect without a token"
+                }
+                (Some(_), None) => {
+                    "this node does not know the token; hint: unless the token was revoked, add the line that \
+                     `palisade certs token` printed to the node's `tokens` file"
+                }
+                (_, Some(_)) => {
+                    "this node does not know the token; hint: the token may have been revoked, so ask an \
+                     operator to check `palisade access token list`"
+                }
+            };
+            Denial { text: text.into(), unknown_token: Some(fingerprint_of_token(token)), is_temporary: may_be_old }
+        })
     }
 
     /// Why a client that was let in has to go.
     pub(crate) fn lapse(&self, pass: &Pass, now: Time) -> Option<&'static str> {
         let is_gone = |token| !self.name_of(&token).is_ok_and(|name| pass.caller.holds(&name));
         let of_token = pass.token.is_some_and(is_gone).then_some("the token was removed");
+        let is_checked_now = pass.has_ignored_token && self.checks_tokens();
+        let of_token =
+            of_token.or(is_checked_now.then_some("the token was ignored, and must now be checked"));
         of_token.or_else(|| pass.proof.as_ref()?.lapse(now))
     }
 
@@ -398,7 +474,14 @@ impl Guard {
     }
 
     pub(crate) fn set_rights(&self, shard: ShardId, rights: Rights) {
-        lock(&self.rights).insert(shard, rights);
+        let mut all = lock(&self.rights);
+        all.insert(shard, rights);
+        self.follow_tokens(&all);
+    }
+
+    fn follow_tokens(&self, shards: &BTreeMap<ShardId, Rights>) {
+        let is_changed = lock(&self.policy_tokens).follow(shards);
+        self.withdrawals.fetch_add(u64::from(is_changed), Ordering::Release);
     }
 
     /// A shard has ended, and its document would grow old. The last one stays until the process ends.
@@ -407,6 +490,8 @@ impl Guard {
         if all.len() > 1 {
             all.remove(&shard);
         }
+        all.entry(shard).and_modify(|last| last.is_current = false);
+        self.follow_tokens(&all);
     }
 
     /// Whether a caller may see the status and the metrics of this node.
@@ -424,7 +509,7 @@ impl Guard {
         // One that still reads its log has no document either.
         let rights =
             lock(&self.rights).values().min_by_key(|it| (it.is_joining, it.document.is_none())).cloned();
-        let Rights { document, is_joining } = rights.unwrap_or_default();
+        let Rights { document, is_joining, .. } = rights.unwrap_or_default();
         if is_joining && self.has_files() && !caller.is_admin() {
             return Err(Refusal::NotLeader { leader: None });
         }
@@ -502,8 +587,10 @@ mod tests {
         assert_eq!(pass.caller.address().unwrap().as_str(), "127.0.0.1:9");
         let far = "192.0.2.1:9";
         assert!(admit(Channel::Tls(None), far, "abc").is_ok());
-        assert!(admit(Channel::Plain, far, "abc").unwrap_err().contains("only over TLS or loopback"));
-        assert!(admit(Channel::Plain, "[::1]:9", "abd").unwrap_err().contains("does not know the token"));
+        assert!(admit(Channel::Plain, far, "abc").unwrap_err().text.contains("only over TLS or loopback"));
+        assert!(
+            admit(Channel::Plain, "[::1]:9", "abd").unwrap_err().text.contains("does not know the token")
+        );
         let nobody = admit(Channel::Plain, far, "").unwrap().caller;
         assert!(nobody.is_anonymous() && !nobody.is_admin());
         assert_eq!(guard.lapse(&pass, Time::ZERO), None);

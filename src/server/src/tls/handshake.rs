@@ -131,7 +131,12 @@ impl Handshake {
             if matches!(cause, Some(palisade_tls::rustls::Error::InvalidCertificate(_)))
                 && !matches!(self.purpose, Purpose::Member)
             {
-                guard.refused_clients.note(palisade_os::clock::now(), self.conn.remote.ip(), &failure.why);
+                guard.refused_clients.note(
+                    palisade_os::clock::now(),
+                    self.conn.remote.ip(),
+                    &failure.why,
+                    None,
+                );
             }
             self.is_refused = is_told && self.conn.stream.shutdown(Shutdown::Write).is_ok();
         }

@@ -28,7 +28,7 @@ impl Credential {
         let text = match self {
             Credential::Plain => "plain".to_owned(),
             Credential::AnonymousTls => "anonymous".to_owned(),
-            Credential::Token(hash, _) => hash.to_string(),
+            Credential::Token(hash, _) => return fingerprint_of_token(hash),
             Credential::Authority(name) => name.to_string(),
         };
         hash128(text.as_bytes()) as u64
@@ -42,6 +42,10 @@ impl Credential {
             Credential::Authority(name) => format!("a certificate from the CA {name}").into(),
         }
     }
+}
+
+pub(super) fn fingerprint_of_token(hash: &TokenHash) -> u64 {
+    hash128(hash.to_string().as_bytes()) as u64
 }
 
 /// The description of a credential. Each connection that uses the credential keeps a clone.

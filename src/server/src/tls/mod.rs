@@ -11,13 +11,14 @@ mod handshake;
 mod handshakes;
 mod in_use;
 mod issuers;
+mod policy_tokens;
 mod refusals;
 mod renewal;
 mod session;
 pub(crate) mod trials;
 
 pub(crate) use certificates::{Certificates, Proof};
-pub(crate) use guard::{Channel, Guard, Pass, Rights};
+pub(crate) use guard::{Channel, Denial, Guard, Pass, Rights};
 pub(crate) use handshake::{Failure, Finished, Purpose};
 pub(crate) use handshakes::Handshakes;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use palisade_shard::{Fact, Profile, Unfit};
+use palisade_shard::{Acceptance, Fact, Profile, Unfit};
 use palisade_types::access::{Rule, Verb};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
@@ -266,6 +266,51 @@ fn under_an_access_document_only_clients_with_names_count() {
     assert_eq!(play(&mut c, 3, |c| complain(c, there, &[(9_001, 71), (9_002, 72)])), []);
     let named = [71, 72].map(|client| (c.connect(&["cn:a"]).0, client));
     assert_eq!(play(&mut c, 3, |c| complain(c, there, &named)), [Unfit::Unreached]);
+}
+
+#[test]
+fn clients_whose_token_a_majority_has_revoked_move_no_leader() {
+    const TOKEN: u64 = 7;
+    // Whether the leader and the third node accept the token. `None`: that node says nothing.
+    for (at_leader, at_third, moves) in [
+        (Some(false), Some(false), false),
+        (Some(false), None, false),
+        (Some(false), Some(true), true),
+        (Some(true), Some(false), true),
+        (None, None, true),
+    ] {
+        let mut c = Cluster::new(|_| ());
+        let (first, there) = (leader(&c), c.follower());
+        let clients = [(9_001, 71), (9_002, 72)];
+        for (conn, _) in clients {
+            let fact = Fact::Credentials { conn: ConnId(conn), fingerprints: [None, Some(TOKEN)] };
+            c.turn(there, Some(Input::Fact(fact)));
+        }
+        let tell = |c: &mut Cluster, at: usize, accepts: bool| {
+            let name = |text: &str| palisade_types::Name::new(text).unwrap();
+            let credentials = Some(Vec::from_iter(accepts.then_some(TOKEN)));
+            let profile = Profile {
+                settings: vec![(name("tokens"), name(&accepts.to_string()))],
+                accepts: Some(Acceptance { clients_max: 100, credentials }),
+                ..Profile::default()
+            };
+            c.turn(there, Some(Input::Fact(Fact::Settings { from: NodeId(at as u32 + 1), profile })));
+        };
+        let third = 3 - first - there;
+        // The third node reads its file two seconds after the leader.
+        at_leader.iter().for_each(|_| tell(&mut c, first, true));
+        let mut step = 0;
+        let done = play(&mut c, 8, |c| {
+            step += 1;
+            tell(c, there, true);
+            at_leader.iter().for_each(|&accepts| tell(c, first, accepts));
+            at_third.iter().for_each(|&accepts| tell(c, third, accepts || step <= 4));
+            if c.leader() == Some(first) {
+                complain(c, there, &clients);
+            }
+        });
+        assert_eq!(done, Vec::from_iter(moves.then_some(Unfit::Unreached)), "{at_leader:?} {at_third:?}");
+    }
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 mod file;
 mod tags;
+mod token;
+mod token_files;
 
 use palisade_client::{AccessReport, Caller, Client, Document, LogIndex, Need, Rule, Verb};
 use palisade_types::Name;
@@ -24,6 +26,7 @@ pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure
         AccessVerb::Apply { file, if_revision } => apply(global, file::read(&file)?, if_revision).await,
         AccessVerb::Test(args) => test(global, &args).await,
         AccessVerb::Whoami => whoami(global).await,
+        AccessVerb::Token(verb) => token::run(global, verb).await,
     }
 }
 

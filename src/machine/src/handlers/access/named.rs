@@ -48,7 +48,7 @@ pub enum Deed<'a> {
     ExplainWait { session: SessionId, ticket: Ticket, holding: HeldGrants },
     /// Replaces the access document.
     SetAccess {
-        /// The new one.
+        /// The new one. Unless it has tokens of its own, it takes over those in force.
         document: Arc<Document>,
         /// Only if the one in force has this revision; 0 if there must be none.
         if_revision: Option<LogIndex>,
@@ -210,7 +210,7 @@ impl Machine {
     /// right, since the caller may have given that up with this very document.
     pub fn applied_by(&self, caller: &Caller, document: &Document) -> Option<LogIndex> {
         let in_force = self.access()?;
-        (caller.holds(&in_force.by.name) && *in_force.document == *document).then_some(in_force.revision)
+        (caller.holds(&in_force.by.name) && document.repeats(&in_force.document)).then_some(in_force.revision)
     }
 
     fn set_access(
@@ -232,8 +232,16 @@ impl Machine {
             );
             return Err(Refusal::BadRequest { reason });
         }
-        self.audit("access-applied", caller).detail =
-            format!("rules: {}, limits: {}", document.rules().len(), document.limits().len());
+        let before = self.access().map(|in_force| &*in_force.document);
+        let document =
+            document.replacing(before).map_err(|why| Refusal::BadRequest { reason: format!("{why}") })?;
+        let sizes = || format!("rules: {}, limits: {}", document.rules().len(), document.limits().len());
+        let detail = match document.token_changes(before) {
+            Some(tokens) if before.is_some_and(|it| document.without_tokens().repeats(it)) => tokens,
+            Some(tokens) => format!("{}; {tokens}", sizes()),
+            None => sizes(),
+        };
+        self.audit("access-applied", caller).detail = detail;
         let before =
             self.access.in_force.replace(InForce { revision: at.index, document, by: Actor::of(caller) });
         self.recount(before.is_none());

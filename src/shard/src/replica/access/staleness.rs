@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use palisade_machine::{CommandRef, Deed, Named};
-use palisade_types::access::Document;
+use palisade_types::access::{Document, StoredTokens};
 use palisade_types::{Block, LogIndex, Time};
 
 use crate::replica::Replica;
@@ -21,6 +21,8 @@ pub(crate) struct Staleness {
     /// The last document in the log at the start, until this node has caught up. Without it, a node that restarts would
     /// take itself for one without a document.
     unapplied: Option<Arc<Document>>,
+    /// The same for the last document with tokens of its own.
+    unapplied_tokens: Option<Arc<StoredTokens>>,
     /// Until this node has caught up, it cannot tell whether the cluster has a document.
     lacks_history: bool,
     /// No read index is asked for before.
@@ -37,8 +39,19 @@ impl Staleness {
             }
             _ => None,
         };
-        let unapplied = log.iter().rev().find_map(|block| block.commands().filter_map(document).last());
-        Staleness { until: Time::ZERO, goal: None, unapplied, lacks_history: false, asks_at: Time::ZERO }
+        let (mut unapplied, mut unapplied_tokens) = (None, None);
+        for document in log.iter().flat_map(|block| block.commands().filter_map(document)) {
+            unapplied_tokens = document.tokens().cloned().or(unapplied_tokens);
+            unapplied = Some(document);
+        }
+        Staleness {
+            until: Time::ZERO,
+            goal: None,
+            unapplied,
+            unapplied_tokens,
+            lacks_history: false,
+            asks_at: Time::ZERO,
+        }
     }
 
     pub(super) fn unapplied(&self) -> Option<&Arc<Document>> {
@@ -93,6 +106,7 @@ impl Replica {
             let staleness = &mut self.staleness;
             (staleness.until, staleness.unapplied, staleness.lacks_history) =
                 (at + REVOKED_WITHIN, None, false);
+            staleness.unapplied_tokens = None;
         }
     }
 
@@ -110,6 +124,17 @@ impl Replica {
     /// Whether this node has been level with a leader since its start.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.staleness.until > Time::ZERO
+    }
+
+    /// See [`crate::Shard::stored_tokens`].
+    pub(crate) fn stored_tokens(&self) -> Option<&Arc<StoredTokens>> {
+        self.staleness.unapplied_tokens.as_ref().or_else(|| self.machine.access()?.document.tokens())
+    }
+
+    /// See [`crate::Shard::knows_policy`].
+    pub(crate) fn knows_policy(&self) -> bool {
+        let is_cut_off = self.machine.access().is_some() && self.raft.leader().is_none();
+        self.has_caught_up() && !self.has_old_rights() && !is_cut_off
     }
 
     /// See [`crate::Shard::is_joining`].

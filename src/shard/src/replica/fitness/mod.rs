@@ -6,6 +6,7 @@ mod settings;
 mod starvation;
 mod stranded;
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -39,6 +40,8 @@ pub enum Fact {
     PeerDate { from: NodeId, today: i64 },
     /// How a member is configured, this node included. Each says so again and again.
     Settings { from: NodeId, profile: Profile },
+    /// The credentials with which a client was let in, as fingerprints like those of an [`Acceptance`].
+    Credentials { conn: ConnId, fingerprints: [Option<u64>; 2] },
     /// A client's certificate was refused as expired, or as not valid yet.
     Outdated {
         /// The nearest date at which it is valid.
@@ -156,6 +159,8 @@ pub(crate) struct Fitness {
     profiles: Profiles,
     starvation: Starvation,
     stranded: Stranded,
+    /// See [`Fact::Credentials`].
+    credentials: BTreeMap<ConnId, [Option<u64>; 2]>,
     /// As of the last look.
     pub(crate) unfit: Option<Unfit>,
     next_look: Time,
@@ -164,6 +169,7 @@ pub(crate) struct Fitness {
 impl Fitness {
     pub(crate) fn on_closed(&mut self, conn: ConnId) {
         self.stranded.forget(conn);
+        self.credentials.remove(&conn);
     }
 
     /// A member may come back with other settings, or with an earlier build.
@@ -175,6 +181,10 @@ impl Fitness {
         self.profiles.acceptances()
     }
 
+    pub(crate) fn may_be_accepted_elsewhere(&self, own: NodeId, credential: u64) -> bool {
+        self.profiles.may_be_accepted_elsewhere(own, credential)
+    }
+
     pub(crate) fn differences(&self, own: NodeId) -> Vec<Difference> {
         self.profiles.differences(own)
     }
@@ -182,27 +192,30 @@ impl Fitness {
 
 impl Replica {
     pub(crate) fn take_fact(&mut self, now: Time, fact: Fact) {
-        let Fitness { dates, profiles, starvation, .. } = &mut self.fitness;
+        let Fitness { dates, profiles, starvation, credentials, .. } = &mut self.fitness;
         match fact {
             Fact::Dates { today, certificate } => dates.own(today, certificate),
             Fact::PeerDate { from, today } => dates.of_peer(now, from, today),
             Fact::Settings { from, profile } => profiles.hear(now, from, profile),
+            Fact::Credentials { conn, fingerprints } => _ = credentials.insert(conn, fingerprints),
             Fact::Outdated { valid_at } => dates.refused(valid_at),
             Fact::HeldUp { lasted, cpu } => starvation.held_up(now, lasted, cpu),
         }
     }
 
-    /// A client says that it does not reach this leader. Under an access document only a client with a name counts.
+    /// A client says that it does not reach this leader. Under an access document only a client with a name counts,
+    /// and only at a node that would know if its token was revoked.
     pub(crate) fn note_unreached(&mut self, now: Time, conn: ConnId, leader: NodeId, client: u64) {
         let is_known = self.machine.access().is_none() || !self.clients.caller(conn).is_anonymous();
-        if is_known && !self.raft.leads() && self.raft.leader() == Some(leader) {
+        if is_known && !self.has_old_rights() && !self.raft.leads() && self.raft.leader() == Some(leader) {
             self.fitness.stranded.add(now, self.raft.term(), conn, client);
         }
     }
 
     /// Judges this node if that is due, and tells Raft.
     pub(crate) fn look_at_fitness(&mut self, now: Time) {
-        let Fitness { dates, profiles, starvation, stranded, unfit, next_look } = &mut self.fitness;
+        let Fitness { dates, profiles, starvation, stranded, credentials, unfit, next_look } =
+            &mut self.fitness;
         if now < *next_look {
             return;
         }
@@ -213,9 +226,18 @@ impl Replica {
         *unfit = (dates.judge(now, self.raft.membership()))
             .or(is_starved.then_some(Unfit::Starved))
             .or(lacks_key.then_some(Unfit::Unsigned));
+        // The leader rejects these clients on purpose. Moving the leadership here would undo the revocation.
+        let is_revoked = |conn| {
+            let (own, voters) = (self.config.node, self.raft.membership());
+            let mut shown = credentials.get(&conn).into_iter().flatten().flatten();
+            self.raft
+                .leader()
+                .is_some_and(|leader| shown.any(|it| profiles.is_revoked(own, leader, voters, *it)))
+        };
+        let stranded = stranded.count(now, self.raft.term(), is_revoked);
         let standing = Standing {
             is_fit: unfit.is_none() && starvation.has_cpu_to_lead(now),
-            stranded: stranded.count(now, self.raft.term()).try_into().unwrap_or(u16::MAX),
+            stranded: stranded.try_into().unwrap_or(u16::MAX),
         };
         self.raft.set_standing(standing);
     }

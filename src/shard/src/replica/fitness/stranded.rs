@@ -31,9 +31,12 @@ impl Stranded {
         }
     }
 
-    pub(super) fn count(&mut self, now: Time, term: Term) -> usize {
+    /// The connections for which `is_void` holds are forgotten until they report again.
+    pub(super) fn count(&mut self, now: Time, term: Term, is_void: impl Fn(ConnId) -> bool) -> usize {
         self.follow(term);
-        for (_, (client, _)) in self.reports.extract_if(.., |_, (_, lapses)| now >= *lapses) {
+        for (_, (client, _)) in
+            self.reports.extract_if(.., |conn, (_, lapses)| now >= *lapses || is_void(*conn))
+        {
             drop_one(&mut self.clients, client);
         }
         self.clients.len()

@@ -1,0 +1,80 @@
+//! Asks the nodes which names their token files contain. The policy cannot revoke those tokens.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use palisade_client::{Client, HostStatus};
+use palisade_types::doubt::named;
+use palisade_types::{Name, NodeId};
+
+use crate::connect::{self, advice, shards};
+use crate::exit::Failure;
+use crate::output::{remark, word};
+
+/// How long to wait for each node.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(super) struct TokenFiles {
+    /// The nodes whose file has each name.
+    pub(super) nodes: BTreeMap<Name, BTreeSet<NodeId>>,
+    /// The nodes that have `tls = "off"`.
+    pub(super) without_tls: Vec<NodeId>,
+    /// Why the answer may be incomplete.
+    doubt: Option<String>,
+}
+
+impl TokenFiles {
+    pub(super) async fn ask(client: &Client) -> Result<TokenFiles, Failure> {
+        let mut files = TokenFiles::default();
+        let members = match client.members().await {
+            Ok(answer) => answer.value.members,
+            Err(error) => {
+                let why = format!("cannot check the nodes' token files: {}", advice::text(&error));
+                return Ok(TokenFiles { doubt: Some(why), ..files });
+            }
+        };
+        let mut asked = Vec::new();
+        for member in members.iter().map(|row| &row.member) {
+            let (node, client) = (member.node, connect::client_of_node(&member.address, PATIENCE)?);
+            asked.push(async move { (node, client.host_status().await) });
+        }
+        let mut unknown = Vec::new();
+        for (node, answer) in shards::each(asked).await? {
+            let Ok(HostStatus { tls, file_tokens, .. }) = answer else {
+                unknown.push(node);
+                continue;
+            };
+            let (names, has_more) = file_tokens.unwrap_or_default();
+            unknown.extend(has_more.then_some(node));
+            files.without_tls.extend(tls.filter(|tls| tls.mode == "off").map(|_| node));
+            for name in names {
+                files.nodes.entry(name).or_default().insert(node);
+            }
+        }
+        files.doubt = (!unknown.is_empty()).then(|| {
+            format!("cannot check the token file of {} (no answer, or too many tokens)", named(unknown))
+        });
+        Ok(files)
+    }
+
+    pub(super) fn nodes_of(&self, name: &Name) -> impl Iterator<Item = NodeId> {
+        self.nodes.get(name).into_iter().flatten().copied()
+    }
+
+    /// Says that a name can still connect, if it is in a file.
+    pub(super) fn still_accepted(&self, name: &Name) -> Option<String> {
+        self.nodes.contains_key(name).then(|| {
+            format!(
+                "{} can still connect with a token from the token file of {}; hint: to revoke that token, \
+                 delete its line from the `tokens` file of every node",
+                word(name),
+                named(self.nodes_of(name))
+            )
+        })
+    }
+
+    pub(super) fn warn_of_doubt(&self) {
+        self.doubt.iter().for_each(|why| remark(&format!("warning: {why}")));
+    }
+}

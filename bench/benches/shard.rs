@@ -7,6 +7,8 @@
 //!     valgrind --tool=callgrind --toggle-collect='*Server*::turn' --zero-before='*::fixed_cycles' BINARY --fixed
 //!
 //! With `--named` as well, the client has a certificate's name. With `--rights`, a document of 100 rules is also in force.
+//!
+//! With `--accounts` it prints what the accounts of many names cost in memory, and how long it takes to read them all.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -15,13 +17,14 @@ use std::time::{Duration, Instant};
 use criterion::{Criterion, Throughput};
 use palisade_raft::Config;
 use palisade_shard::{Actions, Input, Shard, ShardConfig};
-use palisade_types::access::{Document, Rule, Verb};
+use palisade_types::access::{Document, Limit, Rule, Verb};
+use palisade_types::reply::Consistency;
 use palisade_types::{
     Caller, Class, ClusterId, ClusterLimits, ConnId, Incarnation, Key, Mode, Name, NodeId, OnDeath, Reply,
     RequestId, Rng, SessionId, SessionToken, ShardId, Ticket, Time,
 };
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
-use palisade_wire::{Request, Wait};
+use palisade_wire::{Query, Request, Wait};
 
 const SHARD: ShardId = ShardId(0);
 const CONN: ConnId = ConnId(1);
@@ -87,6 +90,8 @@ struct Server {
     now: Time,
     cycle: Cycle,
     turns: u32,
+    /// Where requests come from.
+    conn: ConnId,
 }
 
 fn is_asked(flag: &str) -> bool {
@@ -116,7 +121,7 @@ impl Server {
     /// A shard that leads, with all sessions open and all keys known.
     fn new() -> Server {
         let now = Time::from_millis(1);
-        let mut server = Server { shard: boot(now), now, cycle: Cycle::of(Vec::new()), turns: 0 };
+        let mut server = Server { shard: boot(now), now, cycle: Cycle::of(Vec::new()), turns: 0, conn: CONN };
         while !server.shard.is_serving() {
             server.turn(Vec::new(), Duration::from_millis(100));
         }
@@ -183,7 +188,7 @@ impl Server {
         let mut replies = Vec::new();
         let begin = Instant::now();
         for (n, request) in requests.into_iter().enumerate() {
-            let input = Input::Request { conn: CONN, id: RequestId(n as u64), request };
+            let input = Input::Request { conn: self.conn, id: RequestId(n as u64), request };
             self.shard.handle(self.now, input, &mut out);
         }
         loop {
@@ -235,7 +240,65 @@ fn fixed_cycles(server: &mut Server) {
     }
 }
 
+fn resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a size");
+    line.trim_end_matches("kB").trim().parse::<u64>().expect("a number") * 1_024
+}
+
+/// Each name has a connection, a session, and a lock under a limited prefix of its own.
+fn accounts(names: u64) -> Server {
+    let (mut server, mut limits) = (Server::new(), [Limit::default(), Limit::default()]);
+    (limits[0].who, limits[0].bounds.sessions) = (vec!["cn:*".into()], Some(9));
+    (limits[1].prefix, limits[1].bounds.keys) = (Some("{team}/".into()), Some(9));
+    let rules = vec![
+        Rule::new(&["anonymous"], Verb::ALL, &[""]),
+        Rule::new(&["cn:{team}"], &[Verb::Lock], &["{team}/"]),
+    ];
+    let document = Arc::new(Document::new(rules, limits.into()).expect("a document"));
+    server.turn(vec![Request::SetAccess { document, if_revision: None }], BETWEEN_TURNS);
+    let before = resident_bytes();
+    for n in 0..names {
+        let caller =
+            Caller::new(Name::new(&format!("cn:team-{n}")).into_iter().collect(), None).expect("one name");
+        server.conn = ConnId(CONN.0 + 1 + n);
+        let input = Input::Identified { conn: server.conn, caller: Arc::new(caller) };
+        server.shard.handle(server.now, input, &mut Actions::default());
+        let token = SessionToken(u128::MAX - u128::from(n));
+        let open = Request::OpenSession { token, ttl_ms: 3_600_000, owner: None, incarnation: None };
+        let [Reply::Opened { session, .. }] = server.turn(vec![open], BETWEEN_TURNS).1[..] else {
+            panic!("no session")
+        };
+        let (key, value) = (Key::new(&format!("team-{n}/leader")).expect("a key"), Default::default());
+        server.turn(
+            vec![Request::Campaign { session, ticket: Ticket(1), key, value, wait: Wait::No }],
+            BETWEEN_TURNS,
+        );
+    }
+    let (bytes, mut after, mut pages, mut rows) = (resident_bytes() - before, None, Vec::new(), 0);
+    server.conn = CONN;
+    while pages.is_empty() || after.is_some() {
+        let query = Query::Usage { own: false, after, rows: u32::MAX };
+        let (spent, replies) =
+            server.turn(vec![Request::Read { consistency: Consistency::Stale, query }], Duration::ZERO);
+        let [Reply::Usage { page, .. }] = &replies[..] else { panic!("{replies:?}") };
+        after = page.rows.last().filter(|_| page.more).map(|row| row.account.clone());
+        rows += page.rows.len();
+        pages.push(spent);
+    }
+    let (all, longest) = (pages.iter().sum::<Duration>(), pages.iter().max().expect("a page"));
+    println!(
+        "{names} names: {} bytes each; {rows} accounts read in {all:.1?}, the longest page in {longest:.1?}",
+        bytes / names
+    );
+    server
+}
+
 fn main() {
+    if is_asked("--accounts") {
+        // All three stay alive, so that none reuses the memory of another.
+        return drop([1_000, 10_000, 100_000].map(accounts));
+    }
     if is_asked("--fixed") {
         return fixed_cycles(&mut Server::new());
     }

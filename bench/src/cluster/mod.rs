@@ -57,6 +57,9 @@ pub(crate) struct Target {
     /// Starts a cluster of so many nodes for the run instead.
     #[arg(long, conflicts_with = "Access", value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64))]
     pub(crate) nodes: Option<u32>,
+    /// Applies this access policy to the cluster that the run starts. With --against, only the new build gets it.
+    #[arg(long, value_name = "FILE", requires = "nodes")]
+    pub(crate) policy: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) launch: Launch,
 }
@@ -94,6 +97,7 @@ impl Target {
         let Some(nodes) = self.nodes else { return run(&self.endpoints, &self.pids) };
         let mut cluster = Cluster::format(nodes as usize, &self.launch, tls)?;
         cluster.start_all()?;
+        self.policy.iter().try_for_each(|file| cluster.apply_policy(file))?;
         let (endpoints, pids) = (cluster.endpoints(), cluster.pids());
         thread::scope(|scope| {
             let (_running, over) = mpsc::channel::<()>();
@@ -270,6 +274,19 @@ impl Cluster {
             ready.ok_or_else(|| self.failure(node, "knows no leader"))??;
         }
         Ok(())
+    }
+
+    /// Applies an access policy. The first attempts can fail, because a new cluster must raise its version first.
+    pub(crate) fn apply_policy(&self, file: &Path) -> Result<()> {
+        let (mut command, mut why) = (self.command(), Vec::new());
+        command.envs(tls::current().map(|settings| ("PALISADE_CREDENTIALS", settings.dir.clone())));
+        command.args(["access", "apply"]).arg(file);
+        let applied = poll(STOP_TIME, RESTART_POLL, || {
+            let output = command.output().ok()?;
+            why = output.stderr;
+            output.status.success().then_some(())
+        });
+        applied.ok_or_else(|| BenchError::Cluster(String::from_utf8_lossy(&why).trim().to_owned()))
     }
 
     fn has_died(&mut self, node: usize) -> bool {

@@ -17,6 +17,7 @@ mod record;
 mod shards;
 mod startup;
 mod sustain;
+mod teams;
 mod watch;
 
 use std::path::PathBuf;
@@ -42,6 +43,8 @@ pub(crate) enum Command {
     Record(record::Options),
     /// Measures what shards gain and cost: two on two CPUs, idle ones, one rate on 1, 2 and 4, backups, and a host's death.
     Shards(shards::Options),
+    /// Lets one of ten teams have each kind of bug during a failover, and says how the others fare.
+    Teams(teams::Options),
     /// Watches a running cluster many times over and says what was told, and how far apart.
     Watch(watch::Options),
     /// Reports thousands of sessions dead at once, and says how others fare meanwhile.
@@ -78,6 +81,7 @@ impl Command {
             Command::Page(options) => page::run(options),
             Command::Record(options) => record::run(options),
             Command::Shards(options) => shards::run(options),
+            Command::Teams(options) => teams::run(options),
             Command::Watch(options) => watch::run(options),
             Command::Deaths(options) => deaths::run(options),
             Command::Idle(options) => idle::run(options),

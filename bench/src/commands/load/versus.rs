@@ -28,6 +28,7 @@ pub(super) fn plain_and_tls(options: &Options) -> Result<()> {
 pub(super) fn old_and_new(options: &Options, old: &Path) -> Result<()> {
     let mut baseline = options.clone();
     baseline.target.launch.palisade = Some(old.to_owned());
+    baseline.target.policy = None;
     run(["old", "new"], &[baseline, options.clone()])
 }
 

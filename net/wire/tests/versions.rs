@@ -245,8 +245,9 @@ fn version_9_changes_no_earlier_message_and_its_pushes_are_not_for_version_8() {
         let is_new = ["with history", "thinned", "with details"].iter().any(|end| name.ends_with(end));
         assert_eq!(message.encode_in(8) != message.encode_in(9), is_new, "{name}");
         if let Message::Push(push) = &message {
-            let is_old = only_frame(&message.encode()).kind.min_version() < 9;
-            assert_eq!((push.is_for(8), push.is_for(9)), (is_old, true), "{name}");
+            let since = only_frame(&message.encode()).kind.min_version();
+            (8..=palisade_wire::VERSION_MAX)
+                .for_each(|it| assert_eq!(push.is_for(it), it >= since, "{name}"));
         }
     }
 }

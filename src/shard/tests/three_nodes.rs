@@ -20,6 +20,8 @@ use palisade_wire::{Push, Query, Request, Wait};
 mod ability;
 #[path = "three_nodes/access.rs"]
 mod access;
+#[path = "three_nodes/accounts.rs"]
+mod accounts;
 #[path = "three_nodes/agreement.rs"]
 mod agreement;
 #[path = "three_nodes/backups.rs"]
@@ -184,6 +186,8 @@ impl Cluster {
                 self.stopped.push((at, stop));
                 return;
             }
+            let explains = |push: &Push| matches!(push, Push::OverRate { .. });
+            n.pushes.extend(out.notices.drain(..).map(|(_, push)| push).filter(explains));
             n.pushes.extend(out.pushes.drain(..).map(|(_, push)| push));
             n.shed.append(&mut out.shed);
             if let Some(hung) = &mut n.hung {

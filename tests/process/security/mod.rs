@@ -5,6 +5,7 @@ mod certs;
 mod host_certificates;
 mod secure;
 mod stored_tokens;
+mod teams;
 mod tls_doors;
 pub(crate) mod tls_files;
 mod tls_move;

@@ -164,7 +164,9 @@ fn damaged_bytes_are_refused_or_are_exactly_another_document() {
     for (at, byte) in (0..bytes.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
         let mut damaged = bytes.clone();
         damaged[at] = byte;
-        if let Ok(other) = Document::decode(&mut Reader::new(&damaged)) {
+        let mut r = Reader::new(&damaged);
+        // A damaged length can end the document before its sections. Every caller refuses the bytes that are left.
+        if let Ok(other) = Document::decode(&mut r).and_then(|other| r.finish().map(|()| other)) {
             assert_eq!(other.to_bytes(), damaged[4..]);
             other.rights(&caller(&["cn:aé"]));
         }

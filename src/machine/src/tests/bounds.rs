@@ -95,8 +95,9 @@ fn a_prefix_that_is_full_of_notes_and_jobs_still_lets_a_note_be_removed() {
 }
 
 fn newest<const N: usize>(names: [&str; N]) -> (World, [SessionId; N]) {
-    let (mut w, sessions) = world(names);
+    let mut w = World::new();
     w.apply(&Command::RaiseVersion { version: ClusterVersion::ACCOUNTS });
+    let sessions = core::array::from_fn(|n| w.open_as(&caller(&[names[n]]), n as u128 + 1));
     (w, sessions)
 }
 

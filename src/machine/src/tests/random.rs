@@ -40,6 +40,8 @@ struct Shape {
     budgets: bool,
     /// Whether the cluster has reserves from the start, and claims to resources are pinned and unpinned.
     reserves: bool,
+    /// Whether policies have exceptions, placeholders in their limits, and quotas of bytes.
+    accounts: bool,
 }
 
 struct Run {
@@ -315,6 +317,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         (shape.repeats > 0 || shape.writes > 0, ClusterVersion::REPEATS),
         (shape.budgets, ClusterVersion::BUDGETS),
         (shape.reserves, ClusterVersion::RESERVES),
+        (shape.accounts, ClusterVersion::ACCOUNTS),
     ];
     for (_, version) in raises.into_iter().filter(|(is_needed, _)| *is_needed) {
         run.world.apply(&Command::RaiseVersion { version });
@@ -338,7 +341,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         let command = if shape.pooled > 0 { run.pooled(shape, command) } else { command };
         let command = if shape.writes > 0 { run.written(shape, command) } else { command };
         let command = if shape.service > 0 { run.serviced(shape, command) } else { command };
-        let command = if shape.named { run.named(command) } else { command };
+        let command = if shape.named { run.named(shape, command) } else { command };
         let is_repeat = shape.repeats > 0 && run.rng.per_mille(shape.repeats);
         let repeat =
             is_repeat.then(|| earlier.iter().nth_back(run.rng.below(20) as usize).cloned()).flatten();
@@ -469,6 +472,7 @@ fn shapes() -> [Shape; 22] {
         service: 0,
         budgets: false,
         reserves: false,
+        accounts: false,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },
@@ -593,8 +597,6 @@ fn agree_with_the_model(seeds: u64) -> BTreeMap<String, u64> {
         "sessions of",
         "keys of",
         "keys under",
-        "bytes of",
-        "bytes under",
         "waiters of",
         "waiters under",
         "notes, jobs and lasting keys under",

@@ -23,7 +23,7 @@ fn caller(rng: &mut Rng) -> Caller {
     }
 }
 
-fn document(rng: &mut Rng, world: &World) -> Command {
+fn document(rng: &mut Rng, world: &World, shape: &Shape) -> Command {
     let mut rules = Vec::from([Rule::new(&["cn:{n}"], &[pick(rng, &Verb::ALL[..4])], &["key {n}/"])]);
     for &verb in Verb::ALL.iter().chain(&[Verb::Lock]) {
         let keys: Vec<&str> = (0..2).filter(|_| verb.has_keys()).map(|_| pick(rng, &PREFIXES)).collect();
@@ -38,7 +38,7 @@ fn document(rng: &mut Rng, world: &World) -> Command {
         _ if rng.per_mille(400) => limits.push(bounds::under(pick(rng, &PREFIXES), [None, waiters])),
         _ => {}
     }
-    if world.machine.version() >= ClusterVersion::ACCOUNTS {
+    if shape.accounts {
         add_accounts(rng, &mut rules, &mut limits);
     }
     let present = world.machine.access().map_or(0, |it| it.revision.0);
@@ -55,16 +55,16 @@ fn add_accounts(rng: &mut Rng, rules: &mut [Rule], limits: &mut Vec<Limit>) {
         2 => (bounds::under("", [None; 2]), "key 2"),
         _ => return,
     };
-    limit.bounds.bytes = Some(rng.below(if limit.who.is_empty() { 6_000 } else { 800 }));
+    limit.bounds.bytes = Some(rng.below(if limit.who.is_empty() { 4_000 } else { 500 }));
     limit.except.extend(rng.per_mille(300).then(|| exempt.into()));
     limits.push(limit);
 }
 
 impl Run {
     /// Gives a command a caller, or replaces it by one about access.
-    pub(super) fn named(&mut self, command: Command) -> Command {
+    pub(super) fn named(&mut self, shape: &Shape, command: Command) -> Command {
         match (self.rng.below(100), &command) {
-            (0..=3, _) => document(&mut self.rng, &self.world),
+            (0..=3, _) => document(&mut self.rng, &self.world, shape),
             (4..=8, _) if !self.sessions.is_empty() => {
                 let at = self.session();
                 let session = self.sessions[at].0;
@@ -94,5 +94,16 @@ impl Run {
             _ => self.world.machine.audited().map_or("", |row| &row.what),
         };
         *self.reached.entry(case.into()).or_insert(0) += 1;
+    }
+}
+
+#[test]
+fn random_commands_are_charged_to_the_same_accounts_as_in_the_model() {
+    let named = shapes().into_iter().find(|shape| shape.named && shape.kept > 0).unwrap();
+    let shape = Shape { accounts: true, writes: 100, pooled: 20, ..named };
+    let runs: Vec<_> = (0..10).map(|seed| run(seed, &shape)).collect();
+    for case in ["bytes of", "bytes under", "keys under", "session-taken-over"] {
+        let count: u64 = runs.iter().filter_map(|reached| reached.get(case)).sum();
+        assert!(count >= 10, "{case} was reached {count} times only");
     }
 }

@@ -164,3 +164,28 @@ impl IndexMut<MeterId> for Meters {
         &mut self.all[id]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_meter_is_forgotten_once_it_has_nothing_to_show_and_its_place_starts_empty() {
+        let mut meters = Meters::default();
+        let [connected, watched, refused, asked] =
+            ["c", "w", "r", "a"].map(|name| meters.of(AccountKind::Name, name));
+        (meters[connected].connections, meters[watched].watches, meters[refused].refusals) = (1, 1, 1);
+        meters[asked].count_request();
+        let mut now = Time::ZERO;
+        for (windows, kept) in [(1, "acrw"), (1, "crw"), (57, "crw"), (1, "cw")] {
+            for _ in 0..windows {
+                now = now + WINDOW;
+                meters.pass_time(now);
+            }
+            let rows = meters.rows(now, AccountKind::Name, "", None);
+            assert_eq!(rows.map(|row| row.account.name).collect::<String>(), kept);
+        }
+        let new = meters.of(AccountKind::Prefix, "p");
+        assert_eq!((new, meters[new].refusals), (refused, 0));
+    }
+}

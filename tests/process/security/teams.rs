@@ -1,0 +1,82 @@
+//! The manual's page on teams, command by command, and the quotas that a node enforces at its door.
+
+use palisade_client::blocking::Client;
+use palisade_client::{ClientConfig, ClusterVersion, Credentials};
+
+use crate::support::asking::{all_at, run};
+use crate::support::shell::has;
+use crate::support::{Cluster, one_cluster, until};
+
+const PAGE: &str = include_str!("../../../docs/security/teams.md");
+const SETTINGS: &str = r#"tls = "accept"
+tls_certificate = "../node/tls.crt"
+tls_key = "../node/tls.key"
+tls_authorities = "../node/ca.crt"
+admins = ["cn:ops"]"#;
+
+/// The first block of the page that has this language and this text.
+fn block(language: &str, text: &str) -> &'static str {
+    let mut blocks = PAGE.split("```").filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
+    blocks.find(|block| block.contains(text)).expect("a block")
+}
+
+/// A cluster with the page's policy, and with further limits.
+fn shared(limits: &str) -> Cluster {
+    let mut cluster = Cluster::format_steady(SETTINGS);
+    std::fs::write(cluster.path("teams.toml"), [block("toml", "[[allow]]"), limits].concat())
+        .expect("a file");
+    cluster.prints(
+        "palisade certs init ca; palisade certs node --ca ca --host 127.0.0.1 node; cp ca/ca.crt .
+        for name in ops a b; do palisade certs client --ca ca $name $name; done",
+    );
+    cluster.start_all();
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    cluster.prints("palisade --credentials ops access apply teams.toml");
+    cluster
+}
+
+#[test]
+fn a_team_is_added_and_removed_as_the_manual_says() {
+    let _one = one_cluster();
+    let cluster = shared("");
+    let as_operator =
+        |text| cluster.prints(&format!("export PALISADE_CREDENTIALS=ops\n{}", block("sh", text)));
+    let lock = block("sh", "--token-file").trim();
+    as_operator("token add");
+    until("every node knows the token", || {
+        cluster.prints(&format!("{lock} && echo ok || true")).contains("ok").then_some(())
+    });
+    cluster.ends(&lock.replace("teams/reports/", "teams/other/"), 77, "token:reports");
+    has(&as_operator("palisade usage"), "token:reports");
+    as_operator("token revoke");
+    until("no node takes the token", || {
+        cluster.prints(&format!("{lock} || echo no")).contains("no").then_some(())
+    });
+}
+
+#[test]
+fn a_team_that_has_all_its_connections_keeps_its_locks_and_shuts_nobody_else_out() {
+    let _one = one_cluster();
+    let mut cluster = shared("[[limit]]\nwho = [\"cn:a\"]\nconnections = 1");
+    let mut config = ClientConfig::new(cluster.endpoints());
+    config.credentials = Some(Credentials::from_dir(cluster.path("a")).expect("a certificate"));
+    config.standbys = false;
+    let holder = Client::connect(config).expect("a client");
+    let session = holder.session().ttl(std::time::Duration::from_secs(3_600)).open().expect("a session");
+    let guard = session.advisory("teams/a/k").acquire().expect("a lock");
+    let command = "--timeout 3s lock --advisory teams/TEAM/other -- true";
+    let of_team = |team| format!("palisade --credentials {team} {}", command.replace("TEAM", team));
+    cluster.ends(&of_team("a"), 69, r#"connections of "cn:a" has reached its limit of 1"#);
+    cluster.prints(&of_team("b").replace("3s", "1m"));
+    has(&cluster.prints("palisade --credentials a usage"), "cn:a");
+
+    std::fs::write(
+        cluster.path("none.toml"),
+        [block("toml", "[[allow]]"), "[[limit]]\nwho = [\"cn:a\"]\nconnections = 0"].concat(),
+    )
+    .expect("a file");
+    cluster.prints("palisade --credentials ops access apply none.toml");
+    cluster.kill_all();
+    cluster.start_all();
+    guard.release().expect("the holder gets in again");
+}

@@ -20,7 +20,7 @@ use palisade_types::{Mutants, NodeId, RequestId, Rng, ShardId, Time};
 use palisade_wire::Request;
 
 use crate::config::{CoreConfig, NoEndpoints, SideLinks};
-use crate::io::{LinkId, LinkRole, Output, Relay};
+use crate::io::{ExceededRate, LinkId, LinkRole, Output, Relay};
 pub(crate) use cluster::{Cluster, Scope};
 use connection::{Command, Connection};
 pub(crate) use connection::{Demand, Need};
@@ -71,6 +71,8 @@ pub(crate) struct Channel<S, E> {
     side_links: Option<SideLinks>,
     /// The token for the next hello.
     pub(crate) token: Vec<u8>,
+    /// See [`crate::Driven::take_exceeded_rate`].
+    pub(crate) exceeded_rate: Option<ExceededRate>,
     slots: BTreeMap<ConnectionId, Box<Slot<S>>>,
     links: BTreeMap<LinkId, ConnectionId>,
     probe: Probe,
@@ -92,6 +94,7 @@ impl<S, E> Channel<S, E> {
             mutants: Mutants::NONE,
             side_links: None,
             token: Vec::new(),
+            exceeded_rate: None,
             slots: BTreeMap::new(),
             links: BTreeMap::new(),
             probe: Probe::default(),

@@ -119,6 +119,16 @@ impl LinkError {
     }
 }
 
+/// A `requests_per_second` quota of the access policy, because of which a node answers `Busy`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExceededRate {
+    /// The quota, as in [`Refusal::QuotaExceeded`].
+    pub what: String,
+    /// The allowed requests per second.
+    pub limit: u64,
+}
+
 /// A client, as its I/O driver sees it. The driver repeats three steps:
 ///
 /// 1. Hand over any number of inputs and calls, each with the present time. Use a clock that counts while the machine
@@ -160,4 +170,9 @@ pub trait Driven {
     fn learned_version(&self) -> u64;
     /// Takes what another client with the same endpoints has learned, as far as that is newer.
     fn learn(&mut self, learned: &Learned);
+    /// Takes the rate that a node has reported since the last call. A node repeats the report about once a second, for
+    /// as long as it refuses requests because of that rate.
+    fn take_exceeded_rate(&mut self) -> Option<ExceededRate> {
+        None
+    }
 }

@@ -37,7 +37,7 @@ pub use api::{
     OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
 pub use config::{CoreConfig, Layout, NoEndpoints, SideLinks};
-pub use io::{Driven, Input, LinkError, LinkId, LinkRole, Output, Relay};
+pub use io::{Driven, ExceededRate, Input, LinkError, LinkId, LinkRole, Output, Relay};
 pub use members::Learned;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;

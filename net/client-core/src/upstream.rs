@@ -10,7 +10,7 @@ mod unsent;
 mod window;
 
 use ::core::time::Duration;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use palisade_types::time::millis;
 use palisade_types::{
@@ -53,6 +53,8 @@ pub struct Upstream {
     routed_by: Option<u32>,
     /// The calls that wait for a hello, and until when.
     greetings: BTreeMap<CallId, Time>,
+    /// See [`Upstream::expect_holder`].
+    holders: BTreeSet<CallId>,
     /// When each connection last had work.
     last_busy: BTreeMap<ConnectionId, Time>,
     conflicts: Vec<ClaimConflict>,
@@ -79,8 +81,8 @@ impl Upstream {
     }
 
     fn with(channel: Channel) -> Upstream {
-        let (shards, greetings, last_busy, conflicts) = Default::default();
-        Upstream { channel, shards, routed_by: None, greetings, last_busy, conflicts }
+        let (shards, greetings, holders, last_busy, conflicts) = Default::default();
+        Upstream { channel, shards, routed_by: None, greetings, holders, last_busy, conflicts }
     }
 
     /// For the simulator.
@@ -149,6 +151,12 @@ impl Upstream {
         }
     }
 
+    /// Until `call` is withdrawn, a session waits for work that does not name it, such as the first check of a
+    /// token. New connections then get into a node that is full.
+    pub fn expect_holder(&mut self, call: CallId) {
+        self.holders.insert(call);
+    }
+
     /// The cluster in use, as in its layout.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.channel.cluster.id()
@@ -196,6 +204,7 @@ impl Upstream {
             calls.withdraw(&mut self.channel, call);
             renewals.remove(&mut self.channel, call);
         }
+        self.holders.remove(&call);
         if self.greetings.remove(&call).is_some() {
             self.channel.touch(self.greeter());
         }
@@ -263,6 +272,16 @@ impl Upstream {
         self.shards.get(&id.shard).is_some_and(|it| it.renewals.connection == id && !it.renewals.is_empty())
     }
 
+    /// Whether a session that exists waits for this connection. Reads and new sessions have nothing to lose.
+    fn serves_session(&self, id: ConnectionId) -> bool {
+        self.is_renewing(id)
+            || !self.holders.is_empty()
+            || self
+                .shards
+                .get(&id.shard)
+                .is_some_and(|it| it.calls.connection == id && it.calls.has_session())
+    }
+
     fn is_busy(&self, id: ConnectionId) -> bool {
         self.shards.get(&id.shard).is_some_and(|it| it.calls.connection == id && !it.calls.is_empty())
             || self.is_renewing(id)
@@ -292,7 +311,7 @@ impl Owner for Upstream {
     }
 
     fn demand(&self, id: ConnectionId) -> Demand {
-        let errand = if self.is_renewing(id) {
+        let errand = if self.serves_session(id) {
             Errand::Keep { within_ms: millis(LEFT) as u32 }
         } else {
             Errand::Visit

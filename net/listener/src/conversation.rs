@@ -60,6 +60,9 @@ pub trait Service: Send + Sync + 'static {
         tracing::info!(%from, why, "a handshake failed");
     }
 
+    /// A new connection was closed, because all others are busy.
+    fn had_no_room(&self) {}
+
     /// Descriptors that the service holds for its clients. Each counts as a connection.
     fn other_descriptors(&self) -> usize {
         0

@@ -135,7 +135,10 @@ impl Server {
                     let talk = converse(Arc::clone(&self), Arc::clone(&service), Arc::clone(&link));
                     self.connections.spawn(thread, link, talk);
                 }
-                Ok(_) => drop(self.displaced.fetch_add(1, Ordering::Relaxed)),
+                Ok(_) => {
+                    self.displaced.fetch_add(1, Ordering::Relaxed);
+                    service.had_no_room();
+                }
                 Err(error) => {
                     if Instant::now() >= next_warning {
                         next_warning = Instant::now() + WARN_EVERY;

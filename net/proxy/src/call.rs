@@ -5,10 +5,13 @@ use std::sync::{Arc, OnceLock};
 use axum::http::{HeaderMap, HeaderValue};
 use palisade_client::upstream::{ClusterPin, Identity};
 use palisade_listener::{Peer, Serving};
+use palisade_types::caller::ANONYMOUS;
+use palisade_types::usage::Quota;
 use palisade_types::{ClusterIdentity, SessionToken};
 use palisade_wire::Request;
 use tokio::time::Instant;
 
+use crate::account::Charge;
 use crate::asker::Asker;
 use crate::pool::{Entry, Key};
 use crate::precheck::Ingress;
@@ -54,6 +57,7 @@ impl Origin {
         shared: &Shared,
         peer: Peer,
         headers: &HeaderMap,
+        is_holder: bool,
     ) -> Result<Arc<Entry>, Problem> {
         let identity = self.ingress.token(headers)?.map_or_else(|| shared.tokenless.clone(), Identity::Token);
         let key = match (Key::of(&identity), self.links) {
@@ -61,7 +65,7 @@ impl Origin {
             (Key::Token(hash), PlainLinks::Always) => Key::Plain(Some(hash)),
             (key, _) => key,
         };
-        let entry = shared.pool.entry(key, identity, peer).await?;
+        let entry = shared.pool.entry(key, identity, peer, is_holder).await?;
         if let Key::Plain(_) = key {
             self.plain.get_or_init(|| Arc::clone(&entry));
         }
@@ -76,6 +80,8 @@ pub(crate) struct Arrival {
     /// That of the caller, unless the operation is public.
     pub(crate) entry: Option<Arc<Entry>>,
     pub(crate) lane: Lane,
+    /// The quota of the access policy that it counts toward.
+    pub(crate) quota: Option<Quota>,
     /// The header `Palisade-Cluster`. A bad value is refused only when the call is admitted.
     pub(crate) pin: Result<Option<ClusterPin>, Problem>,
     pub(crate) headers: HeaderMap,
@@ -83,17 +89,31 @@ pub(crate) struct Arrival {
 
 impl Arrival {
     pub(crate) async fn admit(self) -> Result<Call, Problem> {
-        let Arrival { shared, serving, entry, lane, pin, headers } = self;
+        let Arrival { shared, serving, entry, lane, quota, pin, headers } = self;
         let entry = Asker::new(entry.expect("a public operation admits no caller"), serving.link.peer);
-        let caller = entry.key.token().map_or(Caller::Peer(serving.link.peer), Caller::Token);
-        let permit = shared.quotas.admit(caller, lane, Instant::now())?;
+        let now = Instant::now();
+        let caller = entry.key.token().map_or(Caller::Peer(serving.link.peer), |token| {
+            // Nodes without TLS ignore tokens.
+            let named = entry.account().filter(|account| account.name.as_str() != ANONYMOUS);
+            named.map_or(Caller::Token(token), |account| Caller::Name(account.id))
+        });
+        let permit = shared.quotas.admit(caller, lane, now)?;
+        let charge = quota.map_or(Charge::Free, |quota| entry.charge(quota, now));
         match pin? {
             Some(pin) => pin::admit(pin, &entry, &shared.pool.layout).await?,
             // This caller will take the cluster ID from the answer.
             None if headers.contains_key(echo::REQUEST) => Box::pin(pin::identify(&entry)).await?,
             None => {}
         }
-        Ok(Call { shared, entry, headers, serving: Arc::new(serving.admitted()), permit, is_batched: false })
+        Ok(Call {
+            shared,
+            entry,
+            headers,
+            serving: Arc::new(serving.admitted()),
+            permit,
+            charge,
+            is_batched: false,
+        })
     }
 }
 
@@ -105,6 +125,7 @@ pub(crate) struct Call {
     pub(crate) headers: HeaderMap,
     pub(crate) serving: Arc<Serving>,
     pub(crate) permit: Permit,
+    pub(crate) charge: Charge,
     /// It is one of the calls of a batch, and must not keep the others waiting.
     pub(crate) is_batched: bool,
 }
@@ -114,6 +135,7 @@ impl Call {
     pub(crate) fn admit_part(&self, lane: Lane, now: Instant) -> Result<Call, Problem> {
         Ok(Call {
             permit: self.permit.another_in(lane, now)?,
+            charge: self.charge.of_part(),
             shared: Arc::clone(&self.shared),
             entry: self.entry.clone(),
             headers: HeaderMap::new(),

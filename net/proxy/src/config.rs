@@ -9,6 +9,8 @@ use palisade_listener::Address;
 use palisade_tls::FileError;
 use palisade_types::address;
 
+use crate::overflow::Overflow;
+
 /// The certificate that a proxy shows, and its key, in PEM. They may be replaced while it runs.
 #[derive(Clone, Debug)]
 pub struct TlsFiles {
@@ -16,7 +18,8 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// The limits that can be set. A caller is a token, or without one an IP address or a user of the Unix socket.
+/// The limits that can be set. A caller is the name of a token, or without one an IP address or a user of the Unix
+/// socket.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Limits {
@@ -58,6 +61,8 @@ pub struct Config {
     pub limits: Limits,
     /// How many threads serve callers, including the thread that runs [`crate::Proxy::serve`]. They share the limits.
     pub threads: usize,
+    /// Where the proxy notes that it has refused a caller for lack of room.
+    pub overflow: Overflow,
 }
 
 impl Config {
@@ -73,6 +78,7 @@ impl Config {
             own_name: false,
             limits: Limits::DEFAULT,
             threads: 1,
+            overflow: Overflow::default(),
         }
     }
 

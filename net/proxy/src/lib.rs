@@ -4,6 +4,7 @@
 //! is room, and a handler in `routes` passes it to the cluster. `routes::table` lists all operations. Both the router
 //! and `/openapi.json` are made from it.
 
+mod account;
 mod account_row;
 mod answer;
 mod asker;
@@ -18,6 +19,7 @@ mod lookout;
 mod metrics;
 mod openapi;
 mod operation;
+mod overflow;
 pub mod page;
 mod pin;
 mod pool;
@@ -42,6 +44,7 @@ pub use account_row::AccountRow;
 pub use config::{Config, Limits, StartError, TlsFiles};
 pub use job_report::JobReport;
 pub use metrics::metric_descriptions;
+pub use overflow::{Overflow, PortLimit};
 pub use palisade_listener::Address;
 pub use problem_row::ProblemRow;
 #[doc(hidden)]

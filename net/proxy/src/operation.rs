@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 use futures_util::TryFutureExt;
+use palisade_types::usage::Quota;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -49,6 +50,10 @@ pub(crate) struct Operation {
     pub(crate) path: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) lane: Lane,
+    /// The quota of the access policy that it counts toward while it is in progress.
+    pub(crate) quota: Option<Quota>,
+    /// Only its body says whether it releases or deletes something, so its handler checks [`Call::charge`].
+    may_free: bool,
     /// It needs no token, and works without TLS.
     pub(crate) is_public: bool,
     /// Its handler gets the headers of the request.
@@ -134,6 +139,7 @@ impl Operation {
         Operation {
             method: Method::POST,
             lane: Lane::Ordinary,
+            quota: Some(Quota::Connections),
             refusals: vec![Code::ClusterReset, Code::OtherCluster, Code::NotYet],
             headers: vec![echo::DESCRIPTION, pin::DESCRIPTION],
             ..Operation::new(path, summary, shapes, handle)
@@ -191,6 +197,8 @@ impl Operation {
             path,
             summary,
             lane: Lane::Probes,
+            quota: None,
+            may_free: false,
             is_public: false,
             keeps_headers: true,
             refusals: Vec::new(),
@@ -203,8 +211,30 @@ impl Operation {
         }
     }
 
+    /// Counts it apart from ordinary requests, and toward no quota of the access policy.
     pub(crate) fn lane(self, lane: Lane) -> Operation {
-        Operation { lane, ..self }
+        Operation { lane, quota: None, ..self }
+    }
+
+    pub(crate) fn quota(self, quota: Option<Quota>) -> Operation {
+        Operation { quota, ..self }
+    }
+
+    pub(crate) fn may_free(self) -> Operation {
+        Operation { may_free: true, quota: Some(Quota::Connections), ..self }
+    }
+
+    /// Whether it can renew or end something that a session has.
+    pub(crate) fn is_for_holders(&self) -> bool {
+        self.may_free || matches!(self.lane, Lane::Renewals | Lane::Lists | Lane::Endings)
+    }
+
+    /// Refuses a call whose name is over the quota, unless that is left to the handler.
+    pub(crate) fn check_quota(&self, call: Call) -> Result<Call, Problem> {
+        if self.quota.is_some() && !self.may_free {
+            call.charge.check()?;
+        }
+        Ok(call)
     }
 
     /// Keeps it out of batches, because it must not wait for other calls, or they for it.

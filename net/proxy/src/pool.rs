@@ -1,7 +1,8 @@
 //! The connections to the cluster: one for each identity, so that the nodes judge every caller by its own rights.
 //!
 //! A new identity is on trial until a node has accepted it. The trials of tokens have bounds of their own, so wrong
-//! tokens take nothing from those that work.
+//! tokens take nothing from those that work. A request that can renew or end something is a *holder's*. Its trial gets
+//! into a node that is full, and it is served even if the pool has no place for its token.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -12,22 +13,27 @@ use palisade_client::ClientConfig;
 use palisade_client::upstream::{Counters, Failure, Identity, KnownLayout, Registry, Upstream};
 use palisade_listener::{Peer, PerThread, Threads};
 use palisade_tls::TokenHash;
+use palisade_types::Name;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::account::{Account, Accounts};
 use crate::asker::Asker;
 use crate::config::Config;
+use crate::overflow::{Overflow, PortLimit};
 use crate::problem::Problem;
 use crate::sync::{AtomicInstant, read, write};
 use crate::upstreams::Upstreams;
 use crate::watch::LazySource;
 
-/// The most trials at once, and the most for one peer.
+/// The most trials at once, and the most for one peer. Holders have as many again.
 const TRIALS_MAX: usize = 128;
 const TRIALS_OF_PEER_MAX: usize = 16;
 /// How long a refusal is remembered. Nodes take as long to read a new token.
 const REFUSED_FOR: Duration = Duration::from_secs(2);
 const REFUSALS_MAX: usize = 10_000;
+/// The cause of a refusal for a token that the nodes accept.
+const NO_PLACE: &str = "proxy_tokens";
 /// After so long without an answer of shard 0, the others are asked what any shard can say.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(500);
 /// An identity that is unused for so long loses its connections.
@@ -47,9 +53,23 @@ pub(crate) struct Entry {
     pub(crate) sees_status: AtomicBool,
     pub(crate) watches: PerThread<LazySource>,
     refusal: OnceLock<String>,
+    accounts: Arc<Accounts>,
+    /// That of the identity's name, once a node has said the name.
+    account: RwLock<Option<Arc<Account>>>,
+    /// When the name and its quotas are to be read again.
+    pub(crate) account_due: AtomicInstant,
 }
 
 impl Entry {
+    pub(crate) fn account(&self) -> Option<Arc<Account>> {
+        read(&self.account).clone()
+    }
+
+    /// Notes the name that the nodes know this identity by.
+    pub(crate) fn named(&self, name: &Name) -> Arc<Account> {
+        Arc::clone(write(&self.account).insert(self.accounts.of(name)))
+    }
+
     /// Notes that the nodes refuse this identity. The pool hands the entry out no more.
     pub(crate) fn refused(&self, why: &str) {
         self.refusal.get_or_init(|| why.to_owned());
@@ -105,8 +125,25 @@ type EntryResult = Result<Arc<Entry>, Problem>;
 #[derive(Clone)]
 struct Trial {
     peer: Peer,
+    /// A holder's request has started it.
+    is_for_holder: bool,
+    /// The thread whose upstream asks the nodes.
+    thread: usize,
     entry: Arc<Entry>,
     result: watch::Receiver<Option<EntryResult>>,
+}
+
+impl Trial {
+    async fn end(mut self, is_holder: bool) -> EntryResult {
+        let upstream = self.entry.upstreams.on(self.thread)?;
+        let _expected = is_holder.then(|| upstream.expect_holder());
+        let result = self.result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+        match result.unwrap_or_else(|| Err(Problem::stopping())) {
+            // The entry's connections end with the request.
+            Err(problem) if is_holder && problem.facts.cause == Some(NO_PLACE) => Ok(Arc::clone(&self.entry)),
+            result => result,
+        }
+    }
 }
 
 enum Found {
@@ -119,7 +156,9 @@ pub(crate) struct Pool {
     plain: Option<ClientConfig>,
     pub(crate) layout: KnownLayout,
     pub(crate) registry: Registry,
+    accounts: Arc<Accounts>,
     tokens_max: usize,
+    overflow: Overflow,
     threads: Threads,
     /// A request of a known identity only reads it.
     state: RwLock<State>,
@@ -145,7 +184,9 @@ impl Pool {
             plain,
             layout: KnownLayout::default(),
             registry: Registry::new(crate::resources::warn),
+            accounts: Arc::default(),
             tokens_max,
+            overflow: config.overflow.clone(),
             threads: threads.clone(),
             state: RwLock::default(),
         })
@@ -161,14 +202,16 @@ impl Pool {
     }
 
     /// The entry of an identity, whose key is given.
-    pub(crate) async fn entry(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> EntryResult {
-        match self.find(key, identity, peer)? {
+    pub(crate) async fn entry(
+        self: &Arc<Self>,
+        key: Key,
+        identity: Identity,
+        peer: Peer,
+        is_holder: bool,
+    ) -> EntryResult {
+        match self.find(key, identity, peer, is_holder)? {
             Found::Entry(entry) => Ok(entry),
-            Found::OnTrial(Trial { result: mut trial, .. }) => {
-                let result =
-                    Box::pin(trial.wait_for(Option::is_some)).await.ok().and_then(|result| result.clone());
-                result.unwrap_or_else(|| Err(Problem::stopping()))
-            }
+            Found::OnTrial(trial) => Box::pin(trial.end(is_holder)).await,
         }
     }
 
@@ -176,11 +219,17 @@ impl Pool {
     /// node answers.
     pub(crate) fn own(self: &Arc<Self>, peer: Peer) -> EntryResult {
         let (Found::Entry(entry) | Found::OnTrial(Trial { entry, .. })) =
-            self.find(Key::Own, Identity::Own, peer)?;
+            self.find(Key::Own, Identity::Own, peer, false)?;
         Ok(entry)
     }
 
-    fn find(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> Result<Found, Problem> {
+    fn find(
+        self: &Arc<Self>,
+        key: Key,
+        identity: Identity,
+        peer: Peer,
+        is_for_holder: bool,
+    ) -> Result<Found, Problem> {
         let now = Instant::now();
         if let Some(entry) = read(&self.state).working(key, now) {
             return Ok(Found::Entry(entry));
@@ -197,12 +246,14 @@ impl Pool {
         if let Some(trial) = state.trials.get(&key) {
             return Ok(Found::OnTrial(trial.clone()));
         }
-        let of_peer = state.trials.values().filter(|trial| trial.peer == peer).count();
-        if key.token().is_some() && (state.trials.len() >= TRIALS_MAX || of_peer >= TRIALS_OF_PEER_MAX) {
+        let alike = state.trials.values().filter(|trial| trial.is_for_holder == is_for_holder);
+        let of_peer = alike.clone().filter(|trial| trial.peer == peer).count();
+        if key.token().is_some() && (alike.count() >= TRIALS_MAX || of_peer >= TRIALS_OF_PEER_MAX) {
             return Err(Problem::busy("too many new tokens are being checked").because("token_checks"));
         }
         let (entry, (result, trial)) = (self.start(key, identity), watch::channel(None));
-        let trial = Trial { peer, entry: Arc::clone(&entry), result: trial };
+        let thread = Threads::current();
+        let trial = Trial { peer, is_for_holder, thread, entry: Arc::clone(&entry), result: trial };
         state.trials.insert(key, trial.clone());
         let pool = Arc::clone(self);
         tokio::spawn(async move { result.send_replace(Some(pool.try_out(key, entry, peer).await)) });
@@ -223,11 +274,14 @@ impl Pool {
             sees_status: AtomicBool::new(false),
             watches: self.threads.each(LazySource::default),
             refusal: OnceLock::new(),
+            accounts: Arc::clone(&self.accounts),
+            account: RwLock::default(),
+            account_due: AtomicInstant::new(Instant::now()),
         })
     }
 
     async fn try_out(&self, key: Key, entry: Arc<Entry>, peer: Peer) -> EntryResult {
-        let checked = Asker::new(Arc::clone(&entry), peer).check().await;
+        let checked = Asker::new(Arc::clone(&entry), peer).read_account().await;
         let (mut state, now) = (write(&self.state), Instant::now());
         state.trials.remove(&key);
         state.remember_refusal(key, &entry, now);
@@ -237,8 +291,12 @@ impl Pool {
             state.remove_unused(now, UNUSED_MAX_IF_FULL);
         }
         if is_full(&state) {
+            state.make_room_for(&entry, now);
+        }
+        if is_full(&state) {
+            self.overflow.note(PortLimit::Tokens);
             let detail = format!("this proxy has reached its limit of {} tokens in use", self.tokens_max);
-            return Err(Problem::busy_for(Duration::from_secs(1), detail).because("proxy_tokens"));
+            return Err(Problem::busy_for(Duration::from_secs(1), detail).because(NO_PLACE));
         }
         state.entries.insert(key, (Arc::clone(&entry), AtomicInstant::new(now)));
         Ok(entry)
@@ -262,6 +320,7 @@ impl Pool {
         let mut state = write(&self.state);
         state.refusals.retain(|_, (_, until)| now < *until);
         state.remove_unused(now, UNUSED_MAX);
+        self.accounts.sweep();
     }
 }
 
@@ -275,6 +334,21 @@ impl State {
 
     fn tokens(&self) -> usize {
         self.entries.keys().filter(|key| key.token().is_some()).count()
+    }
+
+    /// Removes a token of the name that has the most, unless the newcomer's name would then have more. So one name can
+    /// use all places only while no other name needs one. The token's requests in progress go on.
+    fn make_room_for(&mut self, newcomer: &Entry, now: Instant) {
+        let name = |entry: &Entry| entry.account().map(|account| account.id);
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        for (key, (entry, used)) in self.entries.iter().filter(|(key, _)| key.token().is_some()) {
+            by_name.entry(name(entry)).or_default().push((Arc::strong_count(entry) > 1, used.get(), *key));
+        }
+        let own = by_name.get(&name(newcomer)).map_or(0, Vec::len);
+        let most = by_name.into_values().max_by_key(Vec::len).filter(|most| most.len() > own + 1);
+        if let Some((.., least_used)) = most.into_iter().flatten().min() {
+            self.remove(least_used, now);
+        }
     }
 
     /// Removes the entries that are refused, and those that no request has held for so long.

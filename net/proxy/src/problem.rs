@@ -430,6 +430,9 @@ impl From<Failure> for Problem {
                      certificates)",
                 )
             }
+            Failure::OverRate { why, retry_after_ms } => {
+                Problem::busy_for(Duration::from_millis(retry_after_ms.into()), why).because("node_busy")
+            }
             Failure::Overloaded => {
                 Problem::busy("too many requests are waiting for the cluster").because("proxy_queue")
             }

@@ -13,6 +13,7 @@ use palisade_tls::TokenHash;
 use tokio::time::Instant;
 
 use crate::config::Limits;
+use crate::overflow::{Overflow, PortLimit};
 use crate::problem::Problem;
 use crate::sync::{AtomicInstant, read, write};
 
@@ -28,7 +29,7 @@ pub(crate) enum Lane {
     Renewals,
     /// Lists of renewals, each of which is the work of a thousand.
     Lists,
-    /// Releases and closes.
+    /// Releases, deletions and closes.
     Endings,
     /// Batches. Each of their calls counts in its own lane too.
     Batches,
@@ -38,6 +39,9 @@ pub(crate) enum Lane {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Caller {
+    /// The hash of a token's name.
+    Name(u128),
+    /// A token for which the nodes have given no name.
     Token(TokenHash),
     Peer(Peer),
 }
@@ -49,6 +53,7 @@ pub(crate) struct Quotas {
     ordinary_max: usize,
     rate: u32,
     ordinary: AtomicUsize,
+    overflow: Overflow,
     callers: RwLock<BTreeMap<(Caller, Lane), Arc<Usage>>>,
 }
 
@@ -64,12 +69,13 @@ fn take_one(count: &AtomicUsize, max: usize) -> bool {
 }
 
 impl Quotas {
-    pub(crate) fn new(limits: Limits) -> Arc<Quotas> {
+    pub(crate) fn new(limits: Limits, overflow: Overflow) -> Arc<Quotas> {
         Arc::new(Quotas {
             requests_max: limits.requests.min(limits.connections - limits.connections / 3),
             ordinary_max: limits.connections - limits.connections.div_ceil(8),
             rate: limits.rate.max(1),
             ordinary: AtomicUsize::new(0),
+            overflow,
             callers: RwLock::default(),
         })
     }
@@ -91,6 +97,7 @@ impl Quotas {
         }
         if lane == Lane::Ordinary && !take_one(&self.ordinary, self.ordinary_max) {
             usage.requests.fetch_sub(1, Relaxed);
+            self.overflow.note(PortLimit::Connections);
             return Err(Problem::busy(format!(
                 "this proxy has reached its limit of {} requests in progress",
                 self.ordinary_max
@@ -151,13 +158,17 @@ impl Drop for Permit {
 mod tests {
     use super::*;
 
+    fn quotas(limits: Limits) -> Arc<Quotas> {
+        Quotas::new(limits, Overflow::default())
+    }
+
     fn user(id: u32) -> Caller {
         Caller::Peer(Peer::User(id))
     }
 
     #[test]
     fn a_rate_binds_one_caller_in_one_lane_and_recovers() {
-        let (quotas, now) = (Quotas::new(Limits { rate: 10, ..Limits::DEFAULT }), Instant::now());
+        let (quotas, now) = (quotas(Limits { rate: 10, ..Limits::DEFAULT }), Instant::now());
         let passed = |id, lane, at| (0..100).filter(|_| quotas.admit(user(id), lane, at).is_ok()).count();
         assert_eq!(passed(1, Lane::Ordinary, now), 10);
         assert_eq!([passed(1, Lane::Renewals, now), passed(2, Lane::Ordinary, now)], [10, 10]);
@@ -174,7 +185,7 @@ mod tests {
             (Limits { requests: 6_000, ..Limits::DEFAULT }, 1, 6_000),
             (Limits { connections: 8_000, ..Limits::DEFAULT }, 4, 7_000),
         ] {
-            let (quotas, now) = (Quotas::new(limits), Instant::now());
+            let (quotas, now) = (quotas(limits), Instant::now());
             let ask = |n: u32| {
                 quotas.sweep(now);
                 quotas.admit(user(n % callers), Lane::Ordinary, now).ok()
@@ -191,7 +202,7 @@ mod tests {
 
     #[test]
     fn no_load_of_others_takes_the_room_of_renewals_and_endings() {
-        let (quotas, now) = (Quotas::new(Limits { connections: 24, ..Limits::DEFAULT }), Instant::now());
+        let (quotas, now) = (quotas(Limits { connections: 24, ..Limits::DEFAULT }), Instant::now());
         let fill =
             |id, lane| (0..100).filter_map(|_| quotas.admit(user(id), lane, now).ok()).collect::<Vec<_>>();
         let held = [fill(1, Lane::Ordinary), fill(2, Lane::Ordinary), fill(1, Lane::Renewals)];

@@ -107,7 +107,7 @@ async fn begin(
         }
     };
     let (shared, lane, headers) = (Arc::clone(shared), operation.lane, head.headers);
-    let arrival = Arrival { shared, serving, entry, lane, pin, headers };
+    let arrival = Arrival { shared, serving, entry, lane, quota: operation.quota, pin, headers };
     match &operation.handle {
         Handle::Page(start) => Ok(Begun::Other(start(arrival))),
         Handle::Json(start) => start(admit(operation, arrival).await?, &body).map(Begun::Json),
@@ -116,7 +116,7 @@ async fn begin(
 }
 
 async fn admit(operation: &Operation, arrival: Arrival) -> Result<Call, Problem> {
-    let mut call = arrival.admit().await?;
+    let mut call = operation.check_quota(arrival.admit().await?)?;
     if !operation.keeps_headers {
         call.headers = HeaderMap::new();
     }
@@ -160,7 +160,9 @@ async fn target<'a>(
     {
         return Ok(Target::File(public));
     }
-    let entry =
-        if operation.is_public { None } else { Some(origin.identify(shared, peer, &head.headers).await?) };
-    Ok(Target::Operation(operation, entry))
+    if operation.is_public {
+        return Ok(Target::Operation(operation, None));
+    }
+    let entry = origin.identify(shared, peer, &head.headers, operation.is_for_holders()).await?;
+    Ok(Target::Operation(operation, Some(entry)))
 }

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::call::{Origin, PlainLinks};
 use crate::config::{Config, StartError};
+use crate::overflow::PortLimit;
 use crate::precheck::Ingress;
 use crate::problem::Problem;
 use crate::shared::{CurrentTls, Shared};
@@ -204,6 +205,10 @@ impl Service for Port {
     /// A node logs at the level info, and anybody can cause these lines.
     fn handshake_failed(&self, from: SocketAddr, why: &str) {
         tracing::debug!(%from, why, "a handshake failed");
+    }
+
+    fn had_no_room(&self) {
+        self.shared.overflow.note(PortLimit::Connections);
     }
 
     fn other_descriptors(&self) -> usize {

@@ -11,6 +11,7 @@ use palisade_tls::Reloading;
 use crate::config::Config;
 use crate::lookout::{Lookout, Loss};
 use crate::metrics::{Levels, Metrics};
+use crate::overflow::Overflow;
 use crate::pool::Pool;
 use crate::quota::Quotas;
 use crate::watch::WatchDriver;
@@ -33,6 +34,7 @@ pub(crate) struct Shared {
     /// What the proxy connects to the nodes with.
     credentials: Option<Credentials>,
     pub(crate) quotas: Arc<Quotas>,
+    pub(crate) overflow: Overflow,
     pub(crate) pool: Arc<Pool>,
     /// Absent in a node, which reports its own health.
     pub(crate) lookout: Option<Arc<Lookout>>,
@@ -58,7 +60,8 @@ impl Shared {
             tls,
             tls_files,
             credentials: config.cluster.credentials.clone(),
-            quotas: Quotas::new(config.limits),
+            quotas: Quotas::new(config.limits, config.overflow.clone()),
+            overflow: config.overflow.clone(),
             pool: Pool::new(config, threads),
             lookout,
             watches: WatchDriver::for_each(threads, &metrics.upstream_watches),

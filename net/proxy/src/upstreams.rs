@@ -50,7 +50,7 @@ impl Upstreams {
         started.fold(Counters::default(), |sum, upstream| sum + upstream.counters())
     }
 
-    fn on(&self, thread: usize) -> Result<&Upstream, Problem> {
+    pub(crate) fn on(&self, thread: usize) -> Result<&Upstream, Problem> {
         if let Some(upstream) = self.started[thread].get() {
             return Ok(upstream);
         }

@@ -28,6 +28,7 @@ use futures_util::future::try_join_all;
 use hyper::body::{Body, Frame};
 use palisade_client::upstream::watched_shards;
 use palisade_types::reply::Consistency;
+use palisade_types::usage::Quota;
 use palisade_types::{Cursor, Reply, Selector};
 use palisade_wire::{Query, Request};
 use schemars::JsonSchema;
@@ -69,7 +70,7 @@ struct WatchRequest {
 pub(crate) fn operations() -> Vec<Operation> {
     let summary = "Watch a key or a key prefix, as server-sent events.";
     let operation = Operation::post("/v1/watch", summary, watch).refuses(&[Code::LimitReached]).needs_body();
-    vec![operation.header(
+    vec![operation.quota(Some(Quota::Watches)).header(
         LAST_EVENT_ID,
         CURSOR_PATTERN,
         "The same as `cursor`. If both are present, this header takes precedence.",

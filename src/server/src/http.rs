@@ -9,8 +9,10 @@ use std::thread::{self, JoinHandle};
 use palisade_client::upstream::AddressBook;
 use palisade_client::{ClientConfig, Credentials};
 use palisade_datadir::config::{self, ConfigError, HttpAddress, NodeConfig, TlsMode};
-use palisade_proxy::{Address, Config, CurrentTls, Proxy, StartError};
-use palisade_types::ClusterId;
+use palisade_proxy::{Address, Config, CurrentTls, Overflow, PortLimit, Proxy, StartError};
+use palisade_types::health::Reason;
+use palisade_types::problem::{Problem, Severity, Subject};
+use palisade_types::{ClusterId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::error::ServeError;
@@ -24,7 +26,7 @@ pub(crate) fn bind(
     all: &NodeConfig,
     guard: &Arc<Guard>,
     cluster: ClusterId,
-    addresses: AddressBook,
+    (addresses, overflow): (AddressBook, Overflow),
     files: usize,
     threads: usize,
 ) -> Result<Proxy, ServeError> {
@@ -60,6 +62,7 @@ pub(crate) fn bind(
     };
     config.listen = all.http.iter().map(|address| listening(dir, address)).collect();
     config.threads = threads;
+    config.overflow = overflow;
     config.insecure = all.base.insecure;
     let (limits, set) = (&mut config.limits, all.http_limits);
     (limits.connections, limits.requests, limits.rate) = (set.connections, set.requests, set.rate);
@@ -70,6 +73,21 @@ pub(crate) fn bind(
         }
         other => unfit(&other).into(),
     })
+}
+
+/// The problem of a port that is refusing callers for lack of room.
+pub(crate) fn problem(node: NodeId, overflow: &Overflow) -> Option<Problem> {
+    let (setting, hint) = match overflow.recent()? {
+        PortLimit::Tokens => ("http_tokens_max", "raise that setting, or let clients share tokens"),
+        _ => (
+            "http_connections_max",
+            "set `watches` and `connections` quotas in the access policy, or raise that setting and the limit on \
+             open files",
+        ),
+    };
+    let text =
+        format!("the HTTP port of node {node} is refusing requests, because it has reached `{setting}`");
+    Some(Problem::new(Reason::Limit, Severity::Refusing, Subject::Node(node), text).with_hint(hint))
 }
 
 fn listening(dir: &Path, address: &HttpAddress) -> Address {

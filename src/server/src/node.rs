@@ -69,6 +69,7 @@ pub(crate) struct Context {
     pub(crate) settings: Settings,
     pub(crate) disk_probe: DiskProbe,
     pub(crate) redial: Redial,
+    pub(crate) http_overflow: palisade_proxy::Overflow,
 }
 
 /// A peer has turned the directory away for good.
@@ -565,6 +566,7 @@ impl Node {
         all.extend(self.cluster.problems(now, &self.group));
         all.extend(self.context.disk_probe.problems(now, node, shard));
         all.extend(self.context.redial.problems(node));
+        all.extend(crate::http::problem(node, &self.context.http_overflow));
         all.extend(self.siblings.problems(now, node, &self.context.siblings));
         if let Some(shard) = shard.filter(|it| it.is_leading()) {
             all.extend(health::successor_problems(shard, self.clients.count(), self.sockets.guard(), now));

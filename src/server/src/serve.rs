@@ -17,6 +17,7 @@ use palisade_datadir::format::read_random;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
+use palisade_proxy::Overflow;
 use palisade_shard::roster::{Roster, holding};
 use palisade_shard::{Announcement, Machine, ShardConfig, StateLoader, version_needed};
 use palisade_types::{Block, NodeId, ShardId, Term};
@@ -102,6 +103,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     dealt.map_err(|error| ServeError::Host { what: "cannot create an eventfd", error })?;
     let (mut shares, founders) = (Vec::new(), Arc::<SharedFounders>::default());
     let (addresses, node_wide) = (AddressBook::default(), NodeWide::of(dir));
+    let http_overflow = Overflow::default();
     for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {
         let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
         // A damaged copy of its identity is mended here.
@@ -125,6 +127,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
                 founders,
                 node_wide: node_wide.clone(),
                 addresses,
+                http_overflow: http_overflow.clone(),
                 room,
                 listener,
                 view,
@@ -137,8 +140,9 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     drop(node_wide);
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
+    let shared = (addresses, http_overflow);
     let proxy = (for_http > 0)
-        .then(|| http::bind(dir, &all, &guard, identity.cluster, addresses, for_http, http_cpus.len()))
+        .then(|| http::bind(dir, &all, &guard, identity.cluster, shared, for_http, http_cpus.len()))
         .transpose()?;
     // The other nodes serve its callers while this one reads its log.
     let http = proxy.map(|proxy| http::Serving::start(proxy, http_cpus)).transpose()?;
@@ -157,6 +161,7 @@ pub(crate) struct Share {
     pub(crate) node_wide: NodeWide,
     /// Where the HTTP threads look for the members.
     pub(crate) addresses: AddressBook,
+    pub(crate) http_overflow: Overflow,
     pub(crate) room: Room,
     pub(crate) listener: TcpListener,
     pub(crate) view: CoreView,
@@ -175,6 +180,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         founders,
         node_wide,
         addresses,
+        http_overflow,
         room,
         listener,
         view,
@@ -264,6 +270,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         signing_key,
         settings,
         disk_probe,
+        http_overflow,
         redial,
     };
     Ok(Node::new(sockets, clients, cluster, group, context))

@@ -89,6 +89,7 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
         signing_key,
         founders: Default::default(),
         node_wide: Default::default(),
+        http_overflow: Default::default(),
         room,
         listener,
         view: view.clone(),

@@ -4,7 +4,8 @@
 //! its lease to renew a session there. So the node decides the pace: a client that has greeted waits in line,
 //! a few are let in each turn, and whoever has the least time left goes first. A client that cannot be served
 //! soon is told when to come again, rather than left to guess. Where the node is full, a client with sessions
-//! to keep takes the place of one that has nothing to lose here and can be served by any other node.
+//! to keep takes the place of one that has nothing to lose here and can be served by any other node. A client that
+//! has neither a session nor any permission makes room for anybody who has one.
 //!
 //! Clients that are in are told of each new leader, some of them each turn, so that they can wait where they are
 //! while there is none.
@@ -29,11 +30,11 @@ const SESSION_RETRY: Duration = Duration::from_millis(250);
 /// When a standby may come again that found no room. For so long after a dismissal none is let in, or standbys and
 /// visitors would take turns in the last places.
 const STANDBY_RETRY: Duration = Duration::from_secs(30);
-/// A client that does not say what it comes for has shown its sessions by then.
+/// A client has shown its sessions by then, or by the end of the lease that its hello names.
 const UNKNOWN_PATIENCE: Duration = Duration::from_secs(2);
 /// Operators are let in even if the node is full, so many more than it takes clients.
 pub const OPERATORS_MAX: usize = 16;
-/// Connections looked at in one step of telling who leads.
+/// Connections looked at in one step of telling who leads, or of checking permissions.
 const LOOKS: usize = 256;
 
 /// In which order clients are let in.
@@ -55,6 +56,8 @@ type QueueKey = (Rank, u64);
 struct Waiting {
     key: QueueKey,
     version: u16,
+    /// It is known to have a permission.
+    is_permitted: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +65,8 @@ struct Admitted {
     version: u16,
     /// It has had a session on this connection.
     has_session: bool,
+    /// Its time in [`AdmissionQueue::unproven`].
+    proof_due: Time,
     /// The last change of leader that it knows of.
     told: u64,
 }
@@ -105,8 +110,12 @@ pub struct AdmissionQueue {
     admitted: BTreeMap<ConnId, Admitted>,
     /// Those admitted that have nothing to lose: they have said so, or their sessions are over.
     without_sessions: BTreeSet<ConnId>,
-    /// Those admitted that have not said what they came for, nor shown a session, and since when.
-    unknown: BTreeMap<ConnId, Time>,
+    /// Those without sessions whose permissions have not been checked under the present access policy.
+    unchecked: BTreeSet<ConnId>,
+    /// Those without sessions that have no permission either.
+    without_permissions: BTreeSet<ConnId>,
+    /// Those admitted that may have a session but have shown none, each with the time by which it should.
+    unproven: BTreeSet<(Time, ConnId)>,
     /// Those admitted that only stand by.
     standbys: BTreeSet<ConnId>,
     /// No standby is let in before.
@@ -144,7 +153,9 @@ impl AdmissionQueue {
             arrived: 0,
             admitted: BTreeMap::new(),
             without_sessions: BTreeSet::new(),
-            unknown: BTreeMap::new(),
+            unchecked: BTreeSet::new(),
+            without_permissions: BTreeSet::new(),
+            unproven: BTreeSet::new(),
             standbys: BTreeSet::new(),
             standbys_from: Time::ZERO,
             operators: BTreeSet::new(),
@@ -184,7 +195,7 @@ impl AdmissionQueue {
             (self.window_start, self.admitted_in_window) = (now, 0);
         }
         self.line.insert(key, conn);
-        self.waiting.insert(conn, Waiting { key, version });
+        self.waiting.insert(conn, Waiting { key, version, is_permitted: false });
         self.arrivals.push_back((now, conn));
     }
 
@@ -228,7 +239,7 @@ impl AdmissionQueue {
             return Some(Admission::TurnAway { conn, retry_after_ms: millis(STANDBY_RETRY) as u32 });
         }
         let is_reserved = rank == Rank::Operator && self.operators.len() < OPERATORS_MAX;
-        let instead_of = if is_full { self.makes_room(now, rank) } else { None };
+        let instead_of = if is_full { self.makes_room(now, waiting) } else { None };
         if is_full && !is_reserved && instead_of.is_none() {
             let pause = if matches!(rank, Rank::WithSessions(_)) { SESSION_RETRY } else { FULL_RETRY };
             return Some(Admission::TurnAway { conn, retry_after_ms: millis(pause) as u32 });
@@ -239,15 +250,64 @@ impl AdmissionQueue {
         self.time_admission(now);
         // It is greeted with the leader of this moment, if there is one.
         let told = self.change - u64::from(self.is_unheard);
-        self.admitted.insert(conn, Admitted { version: waiting.version, has_session: false, told });
+        let admitted = Admitted { version: waiting.version, has_session: false, proof_due: Time::FAR, told };
+        self.admitted.insert(conn, admitted);
         match rank {
             Rank::Operator if is_full => drop(self.operators.insert(conn)),
-            Rank::Operator | Rank::WithoutSessions => drop(self.without_sessions.insert(conn)),
-            Rank::Unknown => drop(self.unknown.insert(conn, now)),
+            Rank::Operator | Rank::WithoutSessions => self.has_nothing_to_lose(conn),
+            Rank::Unknown => self.expect_session(conn, now + UNKNOWN_PATIENCE),
             Rank::Standby => drop(self.standbys.insert(conn)),
-            Rank::WithSessions(_) => {}
+            // A proxy cannot know whether its caller's session exists, so a hello alone keeps no place permanently.
+            Rank::WithSessions(until) => self.expect_session(conn, until.max(now + UNKNOWN_PATIENCE)),
         }
         Some(Admission::Enter { conn, instead_of })
+    }
+
+    fn has_nothing_to_lose(&mut self, conn: ConnId) {
+        self.without_sessions.insert(conn);
+        self.unchecked.insert(conn);
+    }
+
+    fn expect_session(&mut self, conn: ConnId, due: Time) {
+        if let Some(admitted) = self.admitted.get_mut(&conn) {
+            admitted.proof_due = due;
+            self.unproven.insert((due, conn));
+        }
+    }
+
+    /// Takes a client off the lists of those that can be closed to make room.
+    fn spare(&mut self, conn: ConnId, proof_due: Time) {
+        self.without_sessions.remove(&conn);
+        self.unchecked.remove(&conn);
+        self.without_permissions.remove(&conn);
+        self.unproven.remove(&(proof_due, conn));
+    }
+
+    /// Forgets what [`AdmissionQueue::check_permissions`] has found.
+    pub fn policy_changed(&mut self) {
+        self.without_permissions.clear();
+        self.unchecked.clone_from(&self.without_sessions);
+    }
+
+    /// If the node is full, looks for clients without any permission that can make room for those in line. A driver
+    /// calls it once in a turn, before [`AdmissionQueue::admit`].
+    pub fn check_permissions(&mut self, has_any: impl Fn(ConnId) -> bool) {
+        if !self.is_full() {
+            return;
+        }
+        for _ in 0..LOOKS {
+            if self.without_permissions.len() >= self.line.len() {
+                break;
+            }
+            let Some(conn) = self.unchecked.pop_last() else { break };
+            self.without_permissions.extend((!has_any(conn)).then_some(conn));
+        }
+        // Otherwise clients without permissions would take turns in the same places.
+        for conn in self.line.values().take(if self.without_permissions.is_empty() { 0 } else { LOOKS }) {
+            if let Some(waiting) = self.waiting.get_mut(conn) {
+                waiting.is_permitted = waiting.is_permitted || has_any(*conn);
+            }
+        }
     }
 
     /// Gives up a standby, if there is one. A driver calls it when the system is short of descriptors or memory.
@@ -270,23 +330,23 @@ impl AdmissionQueue {
     /// A client uses this node. If it stood by, it has some time to show its sessions.
     pub fn uses(&mut self, now: Time, conn: ConnId) {
         if self.standbys.remove(&conn) {
-            self.unknown.insert(conn, now);
+            self.expect_session(conn, now + UNKNOWN_PATIENCE);
         }
     }
 
     /// Who has to leave for such a client: whoever can do as well with another node. Clients of earlier versions do not
     /// say what they come for, and may have a session to keep.
-    fn makes_room(&self, now: Time, rank: Rank) -> Option<ConnId> {
-        if self.mutants.has(Mutant::VisitorsKeepPlaces)
-            || !matches!(rank, Rank::WithSessions(_) | Rank::Unknown)
-        {
-            return None;
+    fn makes_room(&self, now: Time, newcomer: Waiting) -> Option<ConnId> {
+        let without_permissions = self.without_permissions.last().copied();
+        let without_sessions = without_permissions.or(self.without_sessions.last().copied());
+        let silent = self.unproven.first().filter(|(due, _)| now >= *due).map(|(_, conn)| *conn);
+        match newcomer.key.0 {
+            _ if self.mutants.has(Mutant::VisitorsKeepPlaces) => None,
+            Rank::WithSessions(_) => without_sessions.or(silent),
+            Rank::Unknown => without_sessions,
+            Rank::WithoutSessions => without_permissions.filter(|_| newcomer.is_permitted),
+            Rank::Operator | Rank::Standby => None,
         }
-        let silent = || {
-            let (conn, since) = self.unknown.first_key_value()?;
-            (matches!(rank, Rank::WithSessions(_)) && now >= *since + UNKNOWN_PATIENCE).then_some(*conn)
-        };
-        self.without_sessions.last().copied().or_else(silent)
     }
 
     /// Whoever has waited for too long would be gone before its turn: it comes again when the line is shorter.
@@ -334,8 +394,8 @@ impl AdmissionQueue {
         }
         if let Some(admitted) = self.admitted.get_mut(&conn).filter(|admitted| !admitted.has_session) {
             admitted.has_session = true;
-            self.without_sessions.remove(&conn);
-            self.unknown.remove(&conn);
+            let proof_due = admitted.proof_due;
+            self.spare(conn, proof_due);
         }
     }
 
@@ -344,7 +404,7 @@ impl AdmissionQueue {
         if let Some(admitted) = self.admitted.get_mut(&conn).filter(|admitted| admitted.has_session) {
             admitted.has_session = false;
             if !self.operators.contains(&conn) {
-                self.without_sessions.insert(conn);
+                self.has_nothing_to_lose(conn);
             }
         }
     }
@@ -352,9 +412,8 @@ impl AdmissionQueue {
     /// The connection is closed.
     pub fn closed(&mut self, conn: ConnId) {
         self.leave_line(conn);
-        if self.admitted.remove(&conn).is_some() {
-            self.without_sessions.remove(&conn);
-            self.unknown.remove(&conn);
+        if let Some(admitted) = self.admitted.remove(&conn) {
+            self.spare(conn, admitted.proof_due);
             self.standbys.remove(&conn);
             self.operators.remove(&conn);
         }

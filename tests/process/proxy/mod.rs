@@ -10,6 +10,7 @@ mod pins;
 mod quarantine;
 mod routes;
 mod secured;
+mod teams;
 mod threads;
 mod ties;
 pub(crate) mod watches;

@@ -35,7 +35,7 @@ fn lock(key: &str) -> Value {
     json!({"key": key, "advisory": true, "open": {"ttl_ms": 3_600_000}})
 }
 
-fn bearer(cluster: &Cluster, name: &str) -> String {
+pub(super) fn bearer(cluster: &Cluster, name: &str) -> String {
     format!("Authorization: Bearer {}", cluster.prints(&format!("cat {name}")).trim())
 }
 
@@ -52,14 +52,20 @@ fn readiness(proxy: &Proxy, path: &str) -> String {
 }
 
 fn with_policy() -> Cluster {
-    let mut cluster = Cluster::format_steady(SETTINGS);
-    std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("the policy is written");
+    secured_with("", DOCUMENT, "")
+}
+
+/// A cluster with these further settings and this policy. The script runs before the nodes start.
+pub(super) fn secured_with(settings: &str, policy: &str, script: &str) -> Cluster {
+    let mut cluster = Cluster::format_steady(&format!("{SETTINGS}\n{settings}"));
+    std::fs::write(cluster.path("access.toml"), policy).expect("the policy is written");
     cluster.prints(
         "palisade certs init ca
         for name in node front next; do palisade certs node --ca ca --host 127.0.0.1 $name; done
         for name in root proxy; do palisade certs client --ca ca $name $name; done
         for name in alice bob carol; do palisade certs token $name $name >> tokens; done",
     );
+    cluster.prints(script);
     cluster.start_all();
     until("the cluster has its version", || {
         let newest = format!(r#""version":{}"#, ClusterVersion::NEWEST);

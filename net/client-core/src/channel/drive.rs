@@ -8,13 +8,13 @@
 use alloc::vec;
 use alloc::vec::Vec;
 use palisade_types::{NodeId, Refusal, Reply, Signature, Time};
-use palisade_wire::Push;
+use palisade_wire::{Errand, Push};
 
 use super::connection::{Change, Connection, Left};
 use super::link::Arrival;
 use super::{Channel, ConnectionId, Demand, Need, Peer, Pending};
 use crate::config::Layout;
-use crate::io::{Input, LinkError, LinkId, Output};
+use crate::io::{ExceededRate, Input, LinkError, LinkId, Output};
 
 /// What a channel tells its owner about one connection.
 pub(crate) enum ConnectionEvent<S> {
@@ -221,7 +221,14 @@ fn touch(owner: &mut impl Owner, now: Time, link: LinkId) -> Option<ConnectionId
 }
 
 fn demand(owner: &impl Owner, id: ConnectionId) -> Demand {
-    if id.is_probe() { Demand::ANY_NODE } else { owner.demand(id) }
+    if !id.is_probe() {
+        return owner.demand(id);
+    }
+    // Before the first hello, a session in another shard waits for the layout that the probe finds.
+    let Channel { cluster, slots, .. } = owner.channel();
+    let waiting = slots.iter().filter(|(id, slot)| !cluster.is_known() && slot.has_work && !id.is_probe());
+    let keep = waiting.map(|(id, _)| owner.demand(*id).errand).find(|it| matches!(it, Errand::Keep { .. }));
+    Demand { errand: keep.unwrap_or(Errand::Visit), ..Demand::ANY_NODE }
 }
 
 /// Only a tick finds a node silent, because the I/O driver reads from every socket before it looks at the time.
@@ -268,6 +275,9 @@ fn receive<O: Owner>(owner: &mut O, id: ConnectionId, link: LinkId, bytes: &[u8]
             }
             Arrival::Push(Push::MembersChanged { members, at }, _) => {
                 connection.hear_members(link, members, at, endpoints)
+            }
+            Arrival::Push(Push::OverRate { what, limit }, _) => {
+                owner.channel_mut().exceeded_rate = Some(ExceededRate { what, limit });
             }
             Arrival::Unwanted => {}
             Arrival::Reply(

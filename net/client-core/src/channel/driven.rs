@@ -48,6 +48,9 @@ macro_rules! driven {
             fn learn(&mut self, learned: &$crate::Learned) {
                 self$(.$field)?.channel_mut().cluster.take_learned(learned);
             }
+            fn take_exceeded_rate(&mut self) -> Option<$crate::ExceededRate> {
+                self$(.$field)?.channel_mut().exceeded_rate.take()
+            }
             fn poll(&mut self, now: Time) -> Option<$crate::Output<$event>> {
                 drive::poll(&mut (*self)$(.$field)?, now)
             }

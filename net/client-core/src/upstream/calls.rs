@@ -165,6 +165,11 @@ impl Calls {
         self.all.is_empty()
     }
 
+    /// Whether a call acts for a session that is already open.
+    pub(super) fn has_session(&self) -> bool {
+        self.all.values().any(|call| call.request.session().is_some())
+    }
+
     pub(super) fn may_have_written(&self, id: CallId) -> bool {
         self.all.get(&id).is_some_and(|call| call.may_have_written())
     }

@@ -123,6 +123,13 @@ impl Client {
         self.shared.diagnosis.last_delay()
     }
 
+    /// Returns the error for a caller that has given up after `waited`, if a quota or a node's connection limit is
+    /// keeping this client from being served.
+    #[doc(hidden)]
+    pub fn limit_error(&self, waited: std::time::Duration) -> Option<CallError> {
+        self.shared.diagnosis.limited(waited)
+    }
+
     /// Returns the cluster that this client last connected to, or `None` before the first connection. Unlike
     /// [`Client::members`], this sends no request and needs no permission.
     pub fn known_cluster(&self) -> Option<KnownCluster> {

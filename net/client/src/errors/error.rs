@@ -124,7 +124,7 @@ impl ConnectError {
 pub enum CallError {
     /// The cluster was not usable within the timeout, because no node answered or there was no quorum. This does not
     /// mean that the session is lost. A retry may succeed.
-    #[error("no usable cluster within {}: {last}", Span::from(*waited))]
+    #[error("{} within {}: {last}", what_failed(last), Span::from(*waited))]
     Unavailable {
         /// How long the client waited.
         waited: Duration,
@@ -178,8 +178,17 @@ pub enum UnavailableCause {
     Full,
     /// An endpoint answered in HTTP, which means that the port is wrong.
     Http,
+    /// The client has exceeded a `requests_per_second` quota of the access policy. The cluster is not at fault.
+    OverRate,
     /// Any other problem, such as a node that does not answer or has no leader.
     Other,
+}
+
+/// Begins the text of [`UnavailableCause::OverRate`].
+pub(crate) const OVER_RATE: &str = "rate quota exceeded";
+
+fn what_failed(last: &str) -> &'static str {
+    if last.starts_with(OVER_RATE) { "the call did not succeed" } else { "no usable cluster" }
 }
 
 /// A name of a caller's.
@@ -220,6 +229,7 @@ impl CallError {
     pub fn unavailable_cause(&self) -> Option<UnavailableCause> {
         let CallError::Unavailable { last, .. } = self else { return None };
         Some(match last {
+            _ if last.starts_with(OVER_RATE) => UnavailableCause::OverRate,
             _ if has_label(last, IS_FULL) => UnavailableCause::Full,
             _ if has_label(last, ANSWERS_IN_HTTP) => UnavailableCause::Http,
             _ => UnavailableCause::Other,

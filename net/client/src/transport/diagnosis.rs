@@ -5,18 +5,20 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_client_core::{Layout, LinkError};
+use palisade_client_core::{ExceededRate, Layout, LinkError};
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::older::unavailable::{ANSWERS_IN_HTTP, IS_FULL, at_endpoint, in_shard};
 use palisade_types::{ClusterId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 use tokio::sync::Notify;
 
-use crate::errors::error::CallError;
+use crate::errors::error::{CallError, OVER_RATE};
 use crate::errors::rejections::AuthenticationError;
 use crate::system::clock;
 
 const FAILOVER: Duration = Duration::from_secs(2);
+/// A limit that is still in the way is reported again within this time, because the client retries.
+const LIMIT_LASTS: Duration = Duration::from_secs(3);
 
 /// The description of the cluster that a node sends to each client on connection. Returned by
 /// [`crate::Client::known_cluster`].
@@ -54,6 +56,8 @@ struct Notes {
     is_full: bool,
     /// Why an acquire last had to wait for room in the cluster.
     delay: Option<Refusal>,
+    /// The rate that a node has last reported as exceeded, and when.
+    rate: Option<(Time, ExceededRate)>,
     /// Who has answered in HTTP.
     web: BTreeSet<String>,
     /// Endpoints that were reported as nodes of another cluster.
@@ -89,6 +93,32 @@ impl Diagnosis {
 
     pub(crate) fn is_full(&self) -> bool {
         self.lock().is_full
+    }
+
+    /// Whether the last problem is a node that has just had no room for this client.
+    pub(crate) fn was_just_full(&self) -> bool {
+        let notes = self.lock();
+        notes.is_full && clock::now().since(notes.noted) < LIMIT_LASTS
+    }
+
+    pub(crate) fn note_rate(&self, rate: ExceededRate) {
+        self.lock().rate = Some((clock::now(), rate));
+    }
+
+    /// Names the quota, if a node is refusing this client's requests because of their rate.
+    pub(crate) fn exceeded_rate(&self) -> Option<String> {
+        let notes = self.lock();
+        let (_, rate) = notes.rate.as_ref().filter(|(at, _)| clock::now().since(*at) < LIMIT_LASTS)?;
+        Some(format!("{OVER_RATE}: {} has reached its limit of {}", rate.what, rate.limit))
+    }
+
+    /// The error for a call that has got no answer, if a rate or a limit on connections is the cause.
+    pub(crate) fn limited(&self, waited: Duration) -> Option<CallError> {
+        let hint =
+            "send fewer requests, or ask an operator to raise `requests_per_second` in the access policy";
+        let rate = self.exceeded_rate().map(|rate| format!("{rate}; hint: {hint}"));
+        let last = rate.or_else(|| self.was_just_full().then(|| self.text()))?;
+        Some(CallError::Unavailable { waited, last })
     }
 
     pub(crate) fn last_delay(&self) -> Option<Refusal> {
@@ -195,6 +225,7 @@ impl Diagnosis {
     /// The error for a call that the cluster has not answered in time.
     pub(crate) fn unavailable(&self, waited: Duration) -> CallError {
         self.note_outage();
+        let limited = self.limited(waited);
         let (last, now, mut notes) = (self.text(), clock::now(), self.lock());
         // A call that is shorter than a failover proves nothing.
         let is_cut_off =
@@ -208,7 +239,7 @@ impl Diagnosis {
                 "cannot reach the cluster"
             );
         }
-        CallError::Unavailable { waited, last }
+        limited.unwrap_or(CallError::Unavailable { waited, last })
     }
 
     pub(crate) fn note_outage(&self) {

@@ -117,6 +117,9 @@ impl Links {
         {
             self.diagnosis.note_members(layout);
         }
+        if let Some(rate) = client.take_exceeded_rate() {
+            self.diagnosis.note_rate(rate);
+        }
         while let Some(output) = client.poll(now) {
             match output {
                 Output::Event(event) => return Some(Notice::Event(event)),

@@ -5,6 +5,7 @@ use palisade_types::older::unavailable;
 pub use palisade_types::older::unavailable::NEEDS_TLS;
 
 use crate::errors::rejections::{AuthenticationCause, AuthenticationError};
+use crate::transport::diagnosis::Diagnosis;
 
 /// The reason why a call has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,9 +18,26 @@ pub enum Failure {
     Unauthenticated(String),
     /// Too many calls are waiting to be sent.
     Overloaded,
+    /// A node has answered `Busy` because of a rate in the access policy.
+    OverRate {
+        /// Names the quota.
+        why: String,
+        /// How long the node has asked the caller to wait.
+        retry_after_ms: u32,
+    },
 }
 
 impl Failure {
+    /// The failure for a node's refusal. A `Busy` does not say whether a quota has caused it.
+    pub(super) fn of_refusal(refusal: Refusal, diagnosis: &Diagnosis) -> Failure {
+        match refusal {
+            Refusal::Busy { retry_after_ms } if let Some(why) = diagnosis.exceeded_rate() => {
+                Failure::OverRate { why, retry_after_ms }
+            }
+            refusal => Failure::Refused(refusal),
+        }
+    }
+
     /// Whether the nodes rejected the connection because it does not use TLS.
     pub fn needs_tls(&self) -> bool {
         matches!(self, Failure::Unavailable(why) if unavailable::needs_tls(why))

@@ -216,6 +216,15 @@ impl Upstream {
         })
     }
 
+    /// Says that a session waits for this upstream's work, until the result is dropped. New connections then get into a
+    /// node that is at its connection limit. A call that names its session does not need this.
+    #[must_use]
+    pub fn expect_holder(&self) -> impl Send + Sync {
+        let call = CallId(self.0.calls.fetch_add(2, Ordering::Relaxed));
+        let _ = self.0.orders.send(Order::ExpectHolder(call));
+        Withdrawal(&self.0, call)
+    }
+
     /// Returns the upstream's activity counters.
     pub fn counters(&self) -> Counters {
         *self.0.counters.lock().unwrap_or_else(PoisonError::into_inner)
@@ -256,7 +265,7 @@ impl Upstream {
             core::Failure::Refused(Refusal::ClusterReset) if !config.names_cluster() => {
                 "the number of shards in the cluster has changed".to_owned()
             }
-            core::Failure::Refused(refusal) => return Failure::Refused(refusal),
+            core::Failure::Refused(refusal) => return Failure::of_refusal(refusal, diagnosis),
             core::Failure::Unavailable if known.shards() > Some(1) => {
                 format!("shard {shard}: {}", diagnosis.problem_of(Some(shard)))
             }

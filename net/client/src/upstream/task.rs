@@ -80,6 +80,7 @@ type Reply = oneshot::Sender<Result<Action, Failure>>;
 
 pub(super) enum Order {
     Begin(CallId, Route, Work, Reply),
+    ExpectHolder(CallId),
     Withdraw(CallId),
 }
 
@@ -160,6 +161,7 @@ impl Task {
     fn take(&mut self, now: Time, order: Order) {
         let (call, route, work, reply) = match order {
             Order::Begin(call, route, work, reply) => (call, route, work, reply),
+            Order::ExpectHolder(call) => return self.upstream.expect_holder(call),
             Order::Withdraw(call) => {
                 self.replies.remove(&call);
                 return self.upstream.withdraw(call);
@@ -210,7 +212,10 @@ impl Task {
             }
             Notice::Up(shard, endpoint) => {
                 self.counters.links += 1;
-                self.links.diagnosis.note(Some(shard), format!("{endpoint}: no answer"));
+                // A follower's hello must not hide why the leader has rejected the proxy.
+                if !self.links.diagnosis.was_just_full() {
+                    self.links.diagnosis.note(Some(shard), format!("{endpoint}: no answer"));
+                }
                 self.share_layout(now, true);
             }
             Notice::Rejected(rejecting, error) => {

@@ -11,6 +11,7 @@ use super::task::{ORDERS_PER_TURN, connect};
 use crate::errors::error::ConnectError;
 use crate::settings::config::ClientConfig;
 use crate::system::clock;
+use crate::transport::diagnosis::Diagnosis;
 use crate::transport::links::{Links, Notice};
 use crate::watch::{NoteItem, WatchItem};
 
@@ -35,7 +36,7 @@ enum Order {
 
 /// Any number of watches, with one connection per thousand watches in each shard. A watch resumes automatically when
 /// its node fails. Dropping this value ends all the watches.
-pub struct Watches(mpsc::UnboundedSender<Order>);
+pub struct Watches(mpsc::UnboundedSender<Order>, Diagnosis);
 
 impl Watches {
     /// Starts the task on the current tokio runtime. The task passes the events of all watches to `tell`, and reads
@@ -51,8 +52,14 @@ impl Watches {
     ) -> Result<Watches, ConnectError> {
         let (watches, links) = connect(config, identity, core::Watches::new)?;
         let (orders, inbox) = mpsc::unbounded_channel();
+        let diagnosis = links.diagnosis.clone();
         tokio::spawn(run(watches, links, inbox, tell));
-        Ok(Watches(orders))
+        Ok(Watches(orders, diagnosis))
+    }
+
+    /// Returns the words of a node that has just rejected a connection for lack of room, or because of a quota.
+    pub fn rejection_at_limit(&self) -> Option<String> {
+        self.1.was_just_full().then(|| self.1.text())
     }
 
     /// Starts a watch. `id` must not have been used with this value before.
@@ -92,6 +99,11 @@ async fn run(
         });
         while let Some(notice) = links.poll(&mut watches, now) {
             match notice {
+                Notice::Event(WatchEvent {
+                    id, news: WatchNews::Failed(WatchError::Refused(why)), ..
+                }) => {
+                    all.push((id, News::Failed(Failure::of_refusal(why, &links.diagnosis))));
+                }
                 Notice::Event(WatchEvent { id, news, .. }) => all.push((id, news.into())),
                 Notice::Rejected(_, error) => {
                     let failed = News::Failed(error.into());

@@ -34,7 +34,11 @@ type Find = fn(&str) -> Option<&'static Operation>;
 pub(super) fn operations(find: Find) -> Vec<Operation> {
     let handler = move |call, body| batch(find, call, body);
     let summary = "Send several calls in one request.";
-    vec![Operation::post_unparsed::<Batch<'_>, _, _>("/v1/batch", summary, handler).lane(Lane::Batches)]
+    vec![
+        Operation::post_unparsed::<Batch<'_>, _, _>("/v1/batch", summary, handler)
+            .lane(Lane::Batches)
+            .may_free(),
+    ]
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -121,7 +125,8 @@ impl Running {
             )
         };
         let handler = operation.batched().ok_or_else(alone)?;
-        let part = handler(self.call.admit_part(operation.lane, self.began)?, call.body())?.await?;
+        let admitted = operation.check_quota(self.call.admit_part(operation.lane, self.began)?)?;
+        let part = handler(admitted, call.body())?.await?;
         let bytes = part.1.len();
         if operation.read.is_some()
             && self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX

@@ -21,7 +21,7 @@ use crate::rules;
 
 pub(super) fn operations() -> Vec<Operation> {
     let summary = "Change up to 8 keys atomically, if all guards are true.";
-    vec![Operation::post("/v1/keys/write", summary, write).refuses(&[
+    vec![Operation::post("/v1/keys/write", summary, write).may_free().refuses(&[
         Code::GuardFailed,
         Code::TicketFinished,
         Code::TicketMismatch,
@@ -158,6 +158,9 @@ async fn write(call: Call, request: GuardedWrite) -> Result<Json<Written>, Probl
     let (ticket, key) = (palisade_types::Ticket(request.ticket.0), write.as_ref().first_key());
     let deleted = request.changes.iter().filter(|change| change.0.delete == Some(true));
     let deleted: Vec<_> = deleted.map(|change| &change.0.key.0).collect();
+    if deleted.len() < request.changes.len() {
+        call.charge.check()?;
+    }
     let hint = Hint::about(&call, Sought::Value, &deleted).await;
     let command = |session| Request::Write { session, ticket, write: write.clone() };
     let answer = ask_for_key(&call.entry, &request.session, ticket, key, command, Duration::ZERO).await;

@@ -24,6 +24,7 @@ use crate::call::{Arrival, Origin};
 use crate::lookout::NO_LEADER;
 use crate::metrics::render_readiness;
 use crate::operation::Operation;
+use crate::overflow::PortLimit;
 use crate::pool::HEAD_START;
 use crate::problem::{Code, Problem};
 use crate::quota::Caller;
@@ -38,6 +39,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// How long a scrape waits for the nodes if it can be answered without them.
 const SCRAPE_WAIT: Duration = Duration::from_millis(100);
 const FULL: &str = "the leader is at its connection limit; hint: raise `connections_max` on the nodes";
+const PORT_FULL: &str = "this HTTP port is at its connection limit, and refuses some requests";
 const REFUSED: &str = "the nodes reject the proxy's identity, and no client has authenticated yet; hint: \
                        start the proxy with --credentials that the nodes accept";
 
@@ -174,6 +176,16 @@ impl Outlook {
         }
     }
 
+    /// Adds a warning if this port is full. The leader does not report that.
+    fn with_overflow(mut self, shared: &Shared) -> Outlook {
+        if let Outlook::Serves(warnings) = &mut self
+            && shared.overflow.recent() == Some(PortLimit::Connections)
+        {
+            warnings.insert(PORT_FULL.to_owned());
+        }
+        self
+    }
+
     fn probe(self, shared: &Shared) -> Probe {
         Probe(self.readiness(shared.loss().map(|loss| loss.summary)).map(|warnings| {
             warnings.iter().flat_map(|text| ["warning: ", text, "\n"]).chain(["ready\n"]).collect()
@@ -202,7 +214,7 @@ async fn look(arrival: &Arrival, heard: Heard) -> Result<Outlook, Problem> {
 }
 
 async fn readyz(arrival: Arrival) -> Result<Probe, Problem> {
-    Ok(look(&arrival, Heard::All).await?.probe(&arrival.shared))
+    Ok(look(&arrival, Heard::All).await?.with_overflow(&arrival.shared).probe(&arrival.shared))
 }
 
 async fn takes_traffic(arrival: Arrival) -> Result<Probe, Problem> {
@@ -281,6 +293,7 @@ async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
     let readiness = match node {
         Ok(_) => Outlook::of_cluster(&call.entry, Heard::All, Instant::now() + ANSWER_WITHIN)
             .await
+            .with_overflow(&call.shared)
             .readiness(silence),
         Err(why) => Err(silence.unwrap_or(why)),
     };
@@ -343,7 +356,7 @@ pub(crate) async fn metrics_for_unchecked(
     headers: &HeaderMap,
 ) -> Option<Response> {
     shared.loss()?;
-    let is_checked = match timeout(SCRAPE_WAIT, origin.identify(shared, peer, headers)).await {
+    let is_checked = match timeout(SCRAPE_WAIT, origin.identify(shared, peer, headers, false)).await {
         Ok(Ok(entry)) => entry.sees_status.load(Ordering::Relaxed),
         Ok(Err(problem)) => problem.code == Code::Unauthenticated,
         Err(_) => false,

@@ -73,10 +73,10 @@ async fn slot(call: Call, request: Scheduled) -> Result<Json<Slot>, Problem> {
     })?;
     if let (Some(key), Some(change)) = (job_of(&call), announcement(&schedule, true)) {
         // The task keeps the call, so that it still counts against the caller's quota.
-        let (entry, permit) = (call.entry, call.permit);
+        let (entry, counted) = (call.entry, (call.permit, call.charge));
         tokio::spawn(async move {
             let request = Request::UpdateJob(Box::new(JobUpdate { key, change }));
-            drop((tokio::time::timeout(STORE_WITHIN, entry.call(request)).await, permit));
+            drop((tokio::time::timeout(STORE_WITHIN, entry.call(request)).await, counted));
         });
     }
     Ok(Json(Slot { slot }))

@@ -36,7 +36,8 @@ const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 pub(super) fn operations() -> Vec<Operation> {
     let summary =
         "Tie a session to this Unix socket connection, so that the session closes with the connection.";
-    vec![Operation::post(PATH, summary, tie).refuses(&[Code::SessionEnded])]
+    // A tie belongs to a session, which has its own quota.
+    vec![Operation::post(PATH, summary, tie).refuses(&[Code::SessionEnded]).quota(None)]
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -127,6 +128,8 @@ async fn close(call: &Call, session: &Session) {
     call.shared.metrics.ties_broken.add(1);
     let in_shard = |shard: ShardId| insist(move || end_in(&call.entry, shard, session));
     let everywhere = async {
+        // Only an open finds a part that the handle does not name.
+        let _expected = call.entry.upstreams.of_session(session.token())?.expect_holder();
         let shards = insist(|| call.entry.shards()).await?;
         join_all(all_shards(shards).map(in_shard)).await.into_iter().try_for_each(|closed| closed)
     };

@@ -43,7 +43,8 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .refuses(REFUSALS),
         Operation::post("/v1/notes/set", "Set the note of a key that you hold exclusively.", set_note)
-            .refuses(REFUSALS),
+            .refuses(REFUSALS)
+            .may_free(),
         Operation::post("/v1/jobs/finish", "Record the result of a run, and release the job.", finish)
             .refuses(REFUSALS)
             .lane(Lane::Endings),
@@ -52,7 +53,8 @@ pub(super) fn operations() -> Vec<Operation> {
             .refuses(&[Code::OwnedByOther, Code::OtherShard]),
         Operation::post("/v1/keys/delete", "Delete an ephemeral key that the session owns.", delete)
             .refuses(REFUSALS)
-            .refuses(&[Code::OwnedByOther, Code::OtherShard]),
+            .refuses(&[Code::OwnedByOther, Code::OtherShard])
+            .lane(Lane::Endings),
     ]
 }
 
@@ -178,6 +180,9 @@ struct SetNote {
 async fn set_note(call: Call, request: SetNote) -> Written {
     let (holds, value) = (palisade_types::Ticket(request.holds.0), value(request.value, request.value_hex)?);
     let release = request.release == Some(true);
+    if !release {
+        call.charge.check()?;
+    }
     let command =
         |session, ticket| Request::SetNote { session, ticket, holds, value: value.clone(), release };
     write_under(call, (request.session, request.ticket), holds, command).await

@@ -80,11 +80,12 @@ impl WatchDriver {
         floor: Option<Position>,
     ) -> Result<Watcher, Failure> {
         let source = self.source(call)?;
+        let watches = Arc::clone(&source.0);
         let id = self.with(|state| match floor {
             Some(floor) => state.feeds.join_listing(source, selector, floor),
             None => state.feeds.join(source, selector, known),
         });
-        Ok(Watcher { id, driver: self.clone(), _counted: call.shared.metrics.watchers.count() })
+        Ok(Watcher { id, driver: self.clone(), watches, _counted: call.shared.metrics.watchers.count() })
     }
 
     fn source(&self, call: &Call) -> Result<Source, Failure> {
@@ -134,6 +135,7 @@ impl WatchDriver {
 pub(super) struct Watcher {
     id: WatcherId,
     driver: WatchDriver,
+    watches: Arc<Watches>,
     _counted: Counted,
 }
 
@@ -154,7 +156,8 @@ impl Watcher {
                 continue;
             }
             if deadline.elapsed() < HELD_UP || graces == GRACES_MAX {
-                let text = format!("no node started this watch within {} s", PATIENCE.as_secs());
+                let silence = || format!("no node started this watch within {} s", PATIENCE.as_secs());
+                let text = self.watches.rejection_at_limit().unwrap_or_else(silence);
                 return Err(End::Failed(Failure::Unavailable(text)));
             }
             graces += 1;

@@ -483,7 +483,8 @@ async fn patient<T>(
         let refusal = client.last_delay().filter(|_| !queued.has_waited())?;
         Some(NotHeld::OverLimit(connect::failure(&CallError::Refused(refusal))))
     };
-    let outage = |_| no_room().unwrap_or_else(|| NotHeld::Failed(connect::outage(usable)));
+    let failure = || client.limit_error(usable).map_or_else(|| connect::outage(usable), Failure::from);
+    let outage = |_| no_room().unwrap_or_else(|| NotHeld::Failed(failure()));
     let asked = clock::now().since(began);
     let end = match (tokio::time::timeout(left(usable), &mut acquiring).await, wait.time()) {
         (Ok(end), _) => end,

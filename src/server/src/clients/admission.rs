@@ -151,6 +151,9 @@ impl Clients {
     }
 
     fn admit_some(&mut self, now: Time, sockets: &mut Sockets, group: &mut Group) {
+        if let Some(policy) = group.shard().and_then(Shard::status_document) {
+            self.queue.check_permissions(|conn| rights::has_any(conn, policy, sockets));
+        }
         for _ in 0..ADMISSIONS_PER_TURN {
             let Some(admission) = self.queue.admit(now) else { return };
             self.carry_out_admission(admission, now, sockets, group);
@@ -167,7 +170,7 @@ impl Clients {
         match admission {
             Admission::Enter { conn, instead_of } => {
                 if let Some(other) = instead_of {
-                    let why = "closed to admit a client that has a session";
+                    let why = "closed to admit another client, because this node is at its connection limit";
                     self.order(other, Order::Shed(other, why), now, sockets);
                 }
                 if let Some(refusal) = rights::over_quota(conn, sockets, group) {

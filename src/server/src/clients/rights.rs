@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use palisade_shard::{Fact, Input};
+use palisade_types::access::{Document, Verb};
 use palisade_types::health::Health;
 use palisade_types::reply::HostStatus;
 use palisade_types::{ConnId, Refusal, Reply, Time};
@@ -63,6 +64,7 @@ impl Clients {
         let is_new =
             document.map(Arc::as_ptr) != told.and_then(|told| told.document.as_ref()).map(Arc::as_ptr);
         if is_new {
+            self.queue.policy_changed();
             tracing::info!(rules = document.map(|it| it.rules().len()), "the access policy has changed");
         }
         let (tokens, is_current) = (shard.stored_tokens(), shard.knows_policy());
@@ -94,6 +96,12 @@ pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut G
 pub(super) fn over_quota(conn: ConnId, sockets: &Sockets, group: &mut Group) -> Option<Refusal> {
     sockets.get(conn).filter(|conn| conn.is_visitor)?;
     group.admit_visitor(sockets.caller(conn)?).err()
+}
+
+/// Whether the policy gives a client any permission.
+pub(super) fn has_any(conn: ConnId, policy: &Document, sockets: &Sockets) -> bool {
+    let rights = sockets.caller(conn).map(|caller| policy.rights(caller));
+    rights.is_none_or(|rights| Verb::ALL.iter().any(|verb| !rights.keys(*verb).is_empty()))
 }
 
 /// Why a client may not see the status of this node. For answers that do not come from the shard.

@@ -138,6 +138,50 @@ fn who_does_not_say_what_it_comes_for_makes_room_when_it_has_shown_no_session() 
     assert_eq!(entering(&mut r, at(0)), [10], "it may have a session, and the other has none");
 }
 
+/// Whom a newcomer replaces, if it is admitted. The clients 1 to 9 with an odd number have no permissions.
+fn replaced_by(r: &mut AdmissionQueue, ms: u64, conn: u64, errand: Option<Errand>) -> Option<u64> {
+    r.arrive(at(ms), ConnId(conn), 4, errand);
+    r.check_permissions(|conn| conn.0 > 9 || conn.0 % 2 == 0);
+    match r.admit(at(ms)) {
+        Some(Admission::Enter { instead_of, .. }) => instead_of.map(|conn| conn.0),
+        _ => None,
+    }
+}
+
+#[test]
+fn a_client_that_names_a_lease_and_shows_no_session_makes_room_when_that_lease_is_over() {
+    let mut r = with(3, &[keep(60_000), keep(4_000), keep(4_000)]);
+    r.keeps(ConnId(2));
+    assert_eq!(replaced_by(&mut r, 3_900, 10, keep(60_000)), None);
+    assert_eq!(replaced_by(&mut r, 4_000, 11, Some(Errand::Visit)), None);
+    assert_eq!(replaced_by(&mut r, 4_000, 12, keep(60_000)), Some(3));
+    assert_eq!(replaced_by(&mut r, 4_000, 13, keep(60_000)), None);
+}
+
+#[test]
+fn a_client_without_permissions_makes_room_first_unless_it_has_a_session() {
+    let visit = Some(Errand::Visit);
+    let mut r = with(6, &[visit; 6]);
+    r.keeps(ConnId(5));
+    assert_eq!(replaced_by(&mut r, 0, 7, visit), None, "it has no permissions either");
+    assert_eq!(replaced_by(&mut r, 0, 10, keep(1_000)), Some(3));
+    assert_eq!(replaced_by(&mut r, 0, 11, visit), Some(1));
+    assert_eq!(replaced_by(&mut r, 0, 12, visit), None);
+    r.keeps_nothing(ConnId(5));
+    assert_eq!(replaced_by(&mut r, 0, 13, visit), Some(5));
+}
+
+#[test]
+fn permissions_are_checked_again_under_a_new_policy() {
+    let visit = Some(Errand::Visit);
+    let mut r = with(1, &[visit]);
+    r.arrive(at(0), ConnId(10), 4, visit);
+    r.check_permissions(|_| true);
+    assert!(matches!(r.admit(at(0)), Some(Admission::TurnAway { .. })));
+    r.policy_changed();
+    assert_eq!(replaced_by(&mut r, 0, 11, visit), Some(1));
+}
+
 #[test]
 fn a_full_node_turns_clients_without_sessions_away_but_no_operator() {
     let mut r = with(1, &[keep(1_000)]);

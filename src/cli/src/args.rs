@@ -35,7 +35,7 @@ pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs, NewTo
 pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
 pub(crate) use help::{tree, visible};
 pub(crate) use hold::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
-pub(crate) use limits::{LimitsArgs, LimitsVerb};
+pub(crate) use limits::{LimitsArgs, LimitsVerb, amount};
 pub(crate) use node::{
     BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, RestoreArgs, ServeArgs,
 };

@@ -34,6 +34,8 @@ pub(crate) enum AccessVerb {
         if_revision: Option<u64>,
     },
     /// Show whether a client has a permission, and which rule decides.
+    ///
+    /// The command also prints the quotas of the client and of the key to stderr.
     Test(AccessTestArgs),
     /// Print the names that this client is authenticated as.
     Whoami,

@@ -40,7 +40,7 @@ fn change(text: &str) -> Result<(ClusterLimit, u64), String> {
 }
 
 /// A number with groups of digits, or with a unit and perhaps a fraction. In a size, K, M and G alone count in 1,024s.
-pub(super) fn amount(text: &str, is_size: bool) -> Option<u64> {
+pub(crate) fn amount(text: &str, is_size: bool) -> Option<u64> {
     let text = text.trim().to_lowercase();
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
     let (power, rest) = match unit.chars().next().and_then(|prefix| "kmgt".find(prefix)) {

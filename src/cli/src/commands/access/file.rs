@@ -3,13 +3,14 @@
 use std::io::Read;
 use std::path::Path;
 
-use palisade_client::{Document, DocumentError, Limit, Rule, Verb};
+use palisade_client::{Bounds, Document, DocumentError, Limit, Rule, Verb};
 use palisade_types::caller::NAME_KINDS;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use toml::Spanned;
 
-use super::tags;
+use super::{overrides, tags};
+use crate::args::amount;
 use crate::exit::{self, Failure};
 use crate::output::remark;
 use crate::output::row::rows;
@@ -46,11 +47,42 @@ struct LimitTable {
     keys: Option<u32>,
     waiters: Option<u32>,
     requests_per_second: Option<u32>,
-    bytes: Option<u64>,
+    bytes: Option<Size>,
     watches: Option<u32>,
     connections: Option<u32>,
     #[serde(default)]
     except: Vec<String>,
+}
+
+/// A number of bytes, or a text with a unit.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(try_from = "Value")]
+struct Size(u64);
+
+impl TryFrom<Value> for Size {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Size, String> {
+        let bytes = value.as_u64().or_else(|| amount(value.as_str()?, true));
+        bytes.map(Size).ok_or_else(|| {
+            format!(
+                "invalid size {value}; hint: write a number of bytes, or a size in quotes such as \"10MiB\""
+            )
+        })
+    }
+}
+
+impl Size {
+    /// The size in the largest unit that keeps it exact.
+    fn written(self) -> Value {
+        let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
+        match units.into_iter().find(|(bits, _)| self.0 > 0 && self.0.trailing_zeros() >= *bits) {
+            Some((bits, unit)) => json!(format!("{}{unit}", self.0 >> bits)),
+            // The integers of TOML have a sign.
+            None if i64::try_from(self.0).is_err() => json!(self.0.to_string()),
+            None => json!(self.0),
+        }
+    }
 }
 
 /// Reads and checks a file, or stdin for `-`.
@@ -89,7 +121,7 @@ fn slips(document: &Document) -> impl Iterator<Item = String> {
         .filter(is_list)
         .map(|name| format!("{name:?} is read as a single name; hint: put each name in its own quotes"));
     let padded = prefixes.filter(|prefix| prefix.trim() != *prefix);
-    lists.chain(tags::warnings(document)).chain(padded.map(|prefix| {
+    lists.chain(tags::warnings(document)).chain(overrides::warnings(document)).chain(padded.map(|prefix| {
         format!("the prefix {prefix:?} begins or ends with a space, so it matches only keys with that space")
     }))
 }
@@ -182,7 +214,7 @@ impl LimitTable {
         (limit.bounds.sessions, limit.bounds.keys) = (self.sessions, self.keys);
         (limit.bounds.waiters, limit.bounds.requests_per_second) = (self.waiters, self.requests_per_second);
         (limit.bounds.watches, limit.bounds.connections) = (self.watches, self.connections);
-        (limit.bounds.bytes, limit.except) = (self.bytes, self.except.clone());
+        (limit.bounds.bytes, limit.except) = (self.bytes.map(|size| size.0), self.except.clone());
         limit
     }
 }
@@ -193,17 +225,23 @@ fn words(verbs: &[Verb]) -> Vec<&'static str> {
 
 type Fields = Vec<(&'static str, Value)>;
 
-fn rule_fields(rule: &Rule) -> Fields {
-    vec![("who", json!(rule.who)), ("may", json!(words(&rule.may))), ("keys", json!(rule.keys))]
+fn rule_fields(Rule { who, except, may, keys, .. }: &Rule) -> Fields {
+    vec![("who", json!(who)), ("except", json!(except)), ("may", json!(words(may))), ("keys", json!(keys))]
 }
 
-fn limit_fields(Limit { who, prefix, bounds, .. }: &Limit) -> Fields {
+fn limit_fields(Limit { who, prefix, except, bounds, .. }: &Limit) -> Fields {
+    [vec![("who", json!(who)), ("prefix", json!(prefix)), ("except", json!(except))], quota_fields(bounds)]
+        .concat()
+}
+
+fn quota_fields(bounds: &Bounds) -> Fields {
     vec![
-        ("who", json!(who)),
-        ("prefix", json!(prefix)),
         ("sessions", json!(bounds.sessions)),
         ("keys", json!(bounds.keys)),
         ("waiters", json!(bounds.waiters)),
+        ("bytes", json!(bounds.bytes)),
+        ("watches", json!(bounds.watches)),
+        ("connections", json!(bounds.connections)),
         ("requests_per_second", json!(bounds.requests_per_second)),
     ]
 }
@@ -227,9 +265,29 @@ pub(super) fn rule_toml(rule: &Rule) -> String {
     table("allow", &rule_fields(rule))
 }
 
+/// Each rule and each limit on one line.
+pub(super) fn entries(document: &Document) -> Vec<String> {
+    let line = |name, fields| format!("[[{name}]] {}", assignments(&fields).join(", "));
+    let rules = document.rules().iter().map(|rule| line("allow", rule_fields(rule)));
+    rules.chain(document.limits().iter().map(|limit| line("limit", limit_fields(limit)))).collect()
+}
+
+/// The quotas that are set, on one line.
+pub(super) fn quotas(bounds: &Bounds) -> String {
+    assignments(&quota_fields(bounds)).join(", ")
+}
+
 fn table(name: &str, fields: &Fields) -> String {
+    format!("[[{name}]]\n{}", assignments(fields).join("\n"))
+}
+
+fn assignments(fields: &Fields) -> Vec<String> {
     let given = fields.iter().filter(|(_, value)| !value.is_null() && *value != json!([]));
-    given.fold(format!("[[{name}]]"), |text, (key, value)| format!("{text}\n{key} = {}", literal(value)))
+    let assignment = |(key, value): &(&str, Value)| {
+        let size = value.as_u64().filter(|_| *key == "bytes").map(|bytes| Size(bytes).written());
+        format!("{key} = {}", literal(size.as_ref().unwrap_or(value)))
+    };
+    given.map(assignment).collect()
 }
 
 /// Characters that cannot be seen are escaped, so that a reviewer sees them.
@@ -279,7 +337,69 @@ mod tests {
             ["{ns}/", "{ns}/{{app}}/", "{apps}/{ns}/{app}/", "{ns}/{service}/"].map(file).map(warnings),
             [0, 0, 0, 1]
         );
-        assert_eq!(warnings(file("{app}/") + "[[limit]]\nprefix = '{ap}/'\nkeys = 1"), 1);
+        let limit = |prefix| format!("{}[[limit]]\nprefix = '{prefix}'\nkeys = 1", file("{app}/"));
+        assert_eq!(["{ap}/", "x/{App}/", "{service}/", "{app}/{sn}/"].map(limit).map(warnings), [1; 4]);
+        assert_eq!(["{app}/", "{{app}}/", "x/{orders}/", "{app}/{orders}/"].map(limit).map(warnings), [0; 4]);
+    }
+
+    #[test]
+    fn a_limit_is_remarked_upon_if_a_lower_one_always_applies() {
+        let warnings = |low: &str, high: &str| {
+            let text = format!(
+                "{}[[limit]]\n{low}\nkeys = 2\n[[limit]]\n{high}\nkeys = 50",
+                RULE.replace("zoë", "{t}")
+            );
+            slips(&parse(&text).unwrap()).collect::<Vec<_>>()
+        };
+        for (low, high) in [
+            ("who = ['token:*']", "who = ['token:b']"),
+            ("who = ['token:b']", "who = ['cn:b', 'token:b']"),
+            ("who = ['*']", "who = ['uri:x/{t}/*']"),
+            ("who = ['cn:*']\nexcept = ['cn:a']", "who = ['cn:b']"),
+            ("prefix = 't/{t}/'", "prefix = 't/b/'"),
+            ("prefix = 't/'", "prefix = 't/{t}/'"),
+            ("prefix = ''\nexcept = ['a/']", "prefix = 'b/'"),
+        ] {
+            let said = warnings(low, high);
+            assert!(
+                matches!(&said[..], [one] if one.contains("number 2 has no effect")),
+                "{low}, {high}: {said:?}"
+            );
+        }
+        for (low, high) in [
+            ("who = ['token:b']", "who = ['token:*']"),
+            ("who = ['token:*']\nexcept = ['token:b']", "who = ['token:b']"),
+            ("who = ['token:*']\nexcept = ['token:b']", "who = ['token:*']"),
+            ("who = ['uri:x/{t}']", "who = ['uri:x/*']"),
+            ("who = ['*']", "who = ['anonymous']"),
+            ("who = ['*']", "prefix = 'b/'"),
+            ("prefix = 't/b/'", "prefix = 't/{t}/'"),
+            ("prefix = 't/{t}/'", "prefix = 't/'"),
+            ("prefix = 't/{t}/'\nexcept = ['t/b/']", "prefix = 't/b/'"),
+            ("prefix = 't/'\nexcept = ['t/b/big/']", "prefix = 't/{t}/'"),
+        ] {
+            assert_eq!(warnings(low, high), [""; 0], "{low}, {high}");
+        }
+    }
+
+    #[test]
+    fn sizes_are_read_as_people_write_them_and_printed_exactly() {
+        let file = |size| format!("allow = []\n\n[[limit]]\nprefix = \"a/\"\nbytes = {size}");
+        for (written, shown) in [
+            ("10485760", "\"10MiB\""),
+            ("'10 mib'", "\"10MiB\""),
+            ("'1.5G'", "\"1536MiB\""),
+            ("'1kB'", "1000"),
+            ("0", "0"),
+            ("'18446744073709551615'", "\"18446744073709551615\""),
+        ] {
+            assert_eq!(to_toml(&parse(&file(written)).unwrap()), file(shown));
+            assert_eq!(parse(&file(written)), parse(&file(shown)));
+        }
+        for wrong in ["-1", "1.5", "'1,5G'", "'ten'", "''", "[1]", "'99999999TiB'"] {
+            assert!(parse(&file(wrong)).unwrap_err().starts_with("line 5: invalid size"), "{wrong}");
+        }
+        assert!(parse(&file("10MiB")).unwrap_err().contains("quote"));
     }
 
     #[test]
@@ -287,7 +407,11 @@ mod tests {
         let odd = RULE.replace("a/", r#"a\"], # \\ ' \U0000200B", ""#);
         let by_name =
             "[[limit]]\nwho = [\"*\"]\nsessions = 0\nkeys = 2\nwaiters = 3\nrequests_per_second = 4";
-        for text in [&format!("{odd}\n{by_name}"), "allow = []\n\n[[limit]]\nprefix = \"\"\nkeys = 1"] {
+        let excepting = "[[allow]]\nwho = [\"cn:*\"]\nexcept = [\"cn:b\"]\nmay = [\"backup\"]\n\n[[limit]]\n\
+            who = [\"*\"]\nexcept = [\"cn:b\"]\nbytes = \"1KiB\"\nwatches = 2\nconnections = 3";
+        for text in
+            [&format!("{odd}\n{by_name}"), excepting, "allow = []\n\n[[limit]]\nprefix = \"\"\nkeys = 1"]
+        {
             assert_eq!(to_toml(&parse(text).unwrap()), text);
         }
     }

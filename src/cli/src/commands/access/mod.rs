@@ -1,6 +1,7 @@
 //! `palisade access`: shows, checks, applies and tests the access document.
 
 mod file;
+mod overrides;
 mod tags;
 mod token;
 mod token_files;
@@ -153,6 +154,9 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
     let Some(document) = document else {
         return verdict(true, None, format!("allowed: there is {}", in_force(LogIndex(0))));
     };
+    if !global.json {
+        remark_on_quotas(&document, &caller, args.key.as_deref());
+    }
     // Rules only allow, so each can be judged alone.
     let allows = |rule: &Rule| {
         Document::new(vec![rule.clone()], Vec::new()).is_ok_and(|alone| alone.rights(&caller).meet(need))
@@ -161,7 +165,23 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
         return verdict(true, Some(number), format!("allowed by rule {number}:\n{}", file::rule_toml(rule)));
     }
     let admins = if verb == Verb::Access { "; the `admins` in palisade.toml need no rule" } else { "" };
-    verdict(false, None, format!("not allowed: no rule gives {caller} {need}{admins}"))
+    let mut text = format!("not allowed: no rule gives {caller} {need}{admins}");
+    for (rule, number) in document.rules().iter().zip(1..) {
+        if allows(&Rule::new(&rule.who, &rule.may, &rule.keys)) {
+            text += &format!("\nrule {number} excepts this client:\n{}", file::rule_toml(rule));
+        }
+    }
+    verdict(false, None, text)
+}
+
+/// Says which values apply where several limits overlap.
+fn remark_on_quotas(document: &Document, caller: &Caller, key: Option<&str>) {
+    let own = (format!("of {caller}"), document.bounds_of(caller.names()));
+    let prefixes = key.into_iter().flat_map(|key| document.accounts_over(key));
+    let shared = prefixes.map(|prefix| (format!("under {prefix:?}"), document.bounds_under(prefix)));
+    for (whose, bounds) in [own].into_iter().chain(shared).filter(|(_, it)| *it != Default::default()) {
+        remark(&format!("quotas {whose}: {}", file::quotas(&bounds)));
+    }
 }
 
 async fn whoami(global: &Global) -> Result<u8, Failure> {

@@ -44,11 +44,25 @@ pub(super) fn warnings(document: &Document) -> impl Iterator<Item = String> {
     });
     let of_limits = document.limits().iter().filter_map(|limit| {
         let prefix = limit.prefix.as_ref()?;
-        let tag = braced(prefix)
-            .find(|tag| nearest(tag, document.rules().iter().flat_map(placeholders)).is_some())?;
+        let (tag, meant) = braced(prefix).find_map(|tag| Some((tag, meant_by(document, prefix, tag)?)))?;
         Some(format!(
-            "{{{tag}}} in the limit prefix {prefix:?} is read as a tag; a limit cannot use placeholders"
+            "{{{tag}}} in the limit prefix {prefix:?} is read as a tag, because no rule defines it; hint: write \
+             {{{meant}}} to give each of its values a separate quota"
         ))
     });
     of_rules.chain(of_limits)
+}
+
+/// The placeholder that a tag in a limit's prefix resembles, or that a rule has in the tag's position.
+fn meant_by<'a>(document: &'a Document, prefix: &str, tag: &str) -> Option<&'a str> {
+    let defined = || document.rules().iter().flat_map(placeholders);
+    if defined().any(|placeholder| placeholder == tag) {
+        return None;
+    }
+    let (before, _) = prefix.split_once(&format!("{{{tag}}}"))?;
+    let in_its_position = |rule: &'a Rule| {
+        let is_used = |it: &&str| rule.keys.iter().any(|key| key.starts_with(&format!("{before}{{{it}}}")));
+        placeholders(rule).find(is_used)
+    };
+    nearest(tag.trim(), defined()).or_else(|| document.rules().iter().find_map(in_its_position))
 }

@@ -134,7 +134,7 @@ pub use palisade_types::access::{
     AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, StoredToken,
     StoredTokens, Verb,
 };
-pub use palisade_types::actions::{Action, ActionRow};
+pub use palisade_types::actions::{Action, ActionRow, Setting};
 pub use palisade_types::findings::{FoundLock, JobResult, SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::history::{

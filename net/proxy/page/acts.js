@@ -12,9 +12,9 @@ import { count, keyLink, stacked, when, who } from "./parts.js";
 const TITLE = "Operator actions";
 /** So many shards are asked in one renewal of the page. */
 const SHARDS_A_TURN = 8;
-/** A shard keeps so many pauses and drains, and as many other acts. */
+/** A shard keeps so many acts of each of these groups, and as many other acts. */
 const KEPT = 1000;
-const SERVICE = new Set(["pause", "resume", "drain", "undrain"]);
+const GROUPS = [["pause", "resume", "drain", "undrain"], ["access-applied", "limits-changed"]];
 
 /**
  * The acts of each shard, oldest first, and when they were read.
@@ -24,8 +24,9 @@ const known = new Map();
 
 /** @param {Dated[]} acts Oldest first. Returns those that their shard still has. */
 function kept(acts) {
-  const last = (/** @type {boolean} */ isService) => acts.filter(({ what }) => SERVICE.has(what) === isService).slice(-KEPT);
-  const stay = new Set([...last(true), ...last(false)]);
+  const last = (/** @type {string[] | undefined} */ group) =>
+    acts.filter(({ what }) => GROUPS.find((words) => words.includes(what)) === group).slice(-KEPT);
+  const stay = new Set([...GROUPS, undefined].flatMap(last));
   return acts.filter((act) => stay.has(act));
 }
 
@@ -70,7 +71,7 @@ function objectOf({ key, place, session_id, nodes }) {
 /** @param {Dated[] | Problem} acts */
 export function actList(acts) {
   const isCut = [...known.values()].some(({ items }) => items.length >= KEPT);
-  const note = isCut && `Each shard keeps only its last ${count(KEPT)} actions. Pauses and drains are counted separately.`;
+  const note = isCut && `Each shard keeps only its last ${count(KEPT)} actions. Pauses and drains are counted separately, and so are changes of the access policy and the limits.`;
   return listing(TITLE, acts instanceof Problem ? acts : sliced(TITLE, ROWS, acts, note), "No operator actions are recorded.", {
     Action: ({ what, shard }) => (shard === undefined ? what : stacked(what, `shard ${shard}`)),
     Target: objectOf,

@@ -40,6 +40,8 @@ pub enum Query {
     },
     /// As [`Query::ListOperatorActs`], with pauses and drains among the rows.
     ListActions { after: LogIndex, rows: u32 },
+    /// As [`Query::ListActions`], with the changes of the access policy and of the limits among the rows.
+    ListAllActions { after: LogIndex, rows: u32 },
     /// An ephemeral key and its value.
     Get { key: Key },
     /// A page of ephemeral keys with their values.

@@ -317,6 +317,9 @@ impl Request {
             }
             Request::ReleaseOverheld { session, ticket } => Request::Release { session, ticket },
             Request::OperateForced { by, reason, act } => Request::Operate { by, reason, act },
+            Request::Read { consistency, query: Query::ListAllActions { after, rows } } => {
+                Request::Read { consistency, query: Query::ListActions { after, rows } }
+            }
             other => other,
         }
     }

@@ -338,6 +338,10 @@ macro_rules! with_requests {
                     wire: 9, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
+                ListAllActions { after, rows } as ListAllActions = 0x01eb {
+                    wire: 12, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
+                    rows: Some(*rows),
+                }
                 Audit { after, skip, rows } as Audit = 0x01a7 {
                     wire: 6, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),

@@ -554,13 +554,14 @@ pub(crate) fn word(name: &str) -> Cow<'_, str> {
 /// An operator's action for people. Only the reason is free text, and it ends the line.
 pub(crate) fn act_text(row: &ActionRow) -> String {
     let ActionRow { revision, action, by, reason, ago_ms } = row;
-    format!(
-        "action {revision}, {} ago: {} {} by {}: {reason}",
-        span(*ago_ms),
-        action.verb(),
-        act_object(action),
-        word(by)
-    )
+    format!("action {revision}, {} ago: {} by {}: {reason}", span(*ago_ms), act_phrase(action), word(by))
+}
+
+fn act_phrase(action: &Action) -> String {
+    match action {
+        Action::Configured(_) => action.verb().to_owned(),
+        _ => format!("{} {}", action.verb(), act_object(action)),
+    }
 }
 
 /// What an action was done to.

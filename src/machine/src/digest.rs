@@ -181,6 +181,10 @@ impl Machine {
             d.name(Some(key));
             d.bytes(&bytes);
         }
+        for (revision, change) in self.changes.iter() {
+            [revision.0, change.clock_ms, change.setting as u64].into_iter().for_each(|n| d.u64(n));
+            [&change.by, &change.detail].into_iter().for_each(|name| d.name(Some(name)));
+        }
         for record in self.acts.iter() {
             d.u64(record.revision.0);
             d.u64(record.clock_ms);

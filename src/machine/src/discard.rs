@@ -46,6 +46,7 @@ impl Machine {
         self.pools.discard(garbage);
         self.service.discard(garbage);
         self.expectations.by_key.discard(garbage);
+        self.changes.discard(garbage);
         garbage.add(self.deaths);
         self.lost.discard(garbage);
         self.receipts.discard(garbage);

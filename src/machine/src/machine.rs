@@ -23,6 +23,7 @@ use crate::records::access::Access;
 use crate::records::acts::Acts;
 use crate::records::calendar::Calendar;
 use crate::records::candidates::Candidates;
+use crate::records::changes::Changes;
 use crate::records::claims::{Claims, List, State, flag};
 use crate::records::ended::Ended;
 use crate::records::expectations::Expectations;
@@ -242,6 +243,7 @@ pub struct Machine {
     pub(crate) pools: Pools,
     pub(crate) service: Service,
     pub(crate) expectations: Expectations,
+    pub(crate) changes: Changes,
     pub(crate) calendar: Calendar,
     pub(crate) access: Access,
     /// Which keys claim to protect which resources.
@@ -299,6 +301,7 @@ impl Machine {
             pools: Pools::default(),
             service: Service::default(),
             expectations: Expectations::default(),
+            changes: Changes::default(),
             calendar: Calendar::default(),
             access: Access::new(),
             resources: Registry::new(hasher),

@@ -8,7 +8,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use palisade_types::access::Need;
-use palisade_types::actions::{Action, ActionRow};
+use palisade_types::actions::{Action, ActionRow, Setting};
 use palisade_types::{
     Caller, Cause, Class, ClusterLimits, ClusterVersion, Description, Epoch, Event, Fence, Happened,
     HolderInfo, Key, LockRow, LogIndex, Members, Mode, Name, Note, NoteEvent, OnDeath, OperatorAct,
@@ -201,6 +201,8 @@ pub struct Model {
     operators: Vec<OperatorRow>,
     /// The same for pauses and drains.
     service_acts: Vec<ActionRow>,
+    /// All changes of the access policy and the limits, dated in the same way.
+    changes: Vec<ActionRow>,
     /// When something last returned to service.
     returned: LogIndex,
     values: values::Values,
@@ -246,6 +248,7 @@ impl Model {
             epoch_floor: 0,
             operators: Vec::new(),
             service_acts: Vec::new(),
+            changes: Vec::new(),
             returned: LogIndex(0),
             values: values::Values::default(),
             successes: Vec::new(),

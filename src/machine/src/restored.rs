@@ -209,6 +209,9 @@ impl Machine {
         // Each action stays on record once. Those without a key name sessions and members of the old shard.
         let has_old_number = share.shard == self.shard;
         self.acts.retain(|act| act.key().map_or(has_old_number, |key| share.has(key)));
+        if !has_old_number {
+            self.changes = Default::default();
+        }
         let others = self.service.acts.iter().filter(|(_, act)| !share.has(&act.target.0));
         for revision in others.map(|(revision, _)| *revision).collect::<Vec<_>>() {
             self.service.acts.remove(&revision);

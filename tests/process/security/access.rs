@@ -39,7 +39,7 @@ limit = [{ prefix = "full/", keys = 0 }]
 
 /// A cluster without a document, in which only node 3 keeps a long history. `./as NAME` is `palisade` with that
 /// certificate.
-fn secured() -> Cluster {
+pub(super) fn secured() -> Cluster {
     let mut cluster = Cluster::format_steady(SETTINGS);
     std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("a file");
     cluster.prints(
@@ -182,7 +182,10 @@ fn one_verb_is_enough(cluster: &Cluster) {
     cluster.ends("./as narrow locks b/ --held", 77, "`read`");
     cluster.ends("./as operate retire a/1", 77, "--epoch");
     cluster.prints(&format!("./as operate retire a/1 --by somebody --epoch {}", locks[0]["epoch"]));
-    assert_eq!(cluster.object("--credentials read acts")["by"], "cn:operate");
+    assert_eq!(
+        objects(&cluster.prints("./as read --json acts")).pop().expect("an action")["by"],
+        "cn:operate"
+    );
     cluster.prints("./as backup backup saved; ./as members member list; ./as members transfer");
     let newcomer = cluster.endpoint(4);
     cluster.prints(&format!("./as members member add 4={newcomer} node-4; ./as members member remove 4"));

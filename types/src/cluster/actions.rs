@@ -1,4 +1,5 @@
-//! All that is on record of what operators did: their acts on sessions, keys and members, and pauses and drains.
+//! All that is on record of what operators did: their acts on sessions, keys and members, pauses and drains, and
+//! changes of the access policy and the limits.
 
 use crate::base::ids::LogIndex;
 use crate::base::name::{Key, Name};
@@ -20,6 +21,28 @@ pub enum Action {
         /// Whether the job or the place returned to service.
         in_service: bool,
     },
+    /// Changed a setting of the cluster. The row's reason is the detail of the change, as in the audit log.
+    Configured(Setting),
+}
+
+/// What [`Action::Configured`] has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Setting {
+    /// The access policy.
+    Access,
+    /// The cluster's limits.
+    Limits,
+}
+
+impl Setting {
+    /// The name of such a change, in the audit log and among the actions.
+    pub fn verb(self) -> &'static str {
+        match self {
+            Setting::Access => "access-applied",
+            Setting::Limits => "limits-changed",
+        }
+    }
 }
 
 impl Action {
@@ -31,6 +54,7 @@ impl Action {
             Action::Service { place: None, in_service: true, .. } => "resume",
             Action::Service { in_service: false, .. } => "drain",
             Action::Service { in_service: true, .. } => "undrain",
+            Action::Configured(setting) => setting.verb(),
         }
     }
 
@@ -39,6 +63,7 @@ impl Action {
         match self {
             Action::Act(act) => act.key(),
             Action::Service { key, .. } => Some(key),
+            Action::Configured(_) => None,
         }
     }
 
@@ -47,7 +72,7 @@ impl Action {
         if let Action::Service { place, .. } = self { *place } else { None }
     }
 
-    /// The act, unless this is a pause, a drain or the end of either.
+    /// The act, if this is an [`Action::Act`].
     pub fn act(&self) -> Option<&OperatorAct> {
         if let Action::Act(act) = self { Some(act) } else { None }
     }
@@ -74,8 +99,10 @@ impl From<OperatorRow> for ActionRow {
 
 layout! {
     pub struct ActionRow { revision, ago_ms, by, reason, action }
-    enum Action: bool, "is_service" {
-        false => Act(act),
-        true => Service { key, place, in_service },
+    enum Action: u8, "kind of action" {
+        0 => Act(act),
+        1 => Service { key, place, in_service },
+        2 => Configured(setting),
     }
+    enum Setting: u8, "setting" { 1 => Access, 2 => Limits, }
 }

@@ -190,7 +190,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::Search(_), Reply::Matches { read, .. })
         | (Query::ListSessions { .. }, Reply::Sessions { read, .. })
         | (Query::ListOperatorActs { .. }, Reply::OperatorActs { read, .. })
-        | (Query::ListActions { .. }, Reply::Actions { read, .. })
+        | (Query::ListActions { .. } | Query::ListAllActions { .. }, Reply::Actions { read, .. })
         | (Query::Get { .. }, Reply::Value { read, .. })
         | (Query::ListValues { .. }, Reply::Values { read, .. })
         | (Query::ListResources { .. }, Reply::Resources { read, .. })

@@ -179,12 +179,13 @@ impl Client {
     }
 
     /// Like [`Client::operator_acts`], but also lists the last 1,000 pauses, resumes, drains and undrains. A cluster
-    /// records these from cluster version 8 on.
+    /// records these from cluster version 8 on. From cluster version 11 on, the last 1,000 changes of the access policy
+    /// and the limits are listed too.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn actions(&self, after: LogIndex, rows: u32) -> Result<Page<ActionRow>, CallError> {
-        match self.gather(Query::ListActions { after, rows }).await {
+        match self.gather(Query::ListAllActions { after, rows }).await {
             Ok(Reply::Actions { read, rows, more }) => Ok(Page { rows, more, read }),
             Ok(other) => Err(unexpected(&other)),
             Err(CallError::Refused(Refusal::NotYet { .. })) => {

@@ -246,7 +246,8 @@ struct ListActs {
 struct Act {
     /// The revision of the action.
     action: Digits,
-    /// The command, such as `force-release`, `pause` or `drain`.
+    /// The command, such as `force-release`, `pause` or `drain`. A change of the access policy or the limits is
+    /// `access-applied` or `limits-changed`.
     what: &'static str,
     /// The key.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -260,7 +261,7 @@ struct Act {
     nodes: Vec<u32>,
     /// The operator who performed the action.
     by: Name,
-    /// The reason that the operator gave.
+    /// The reason that the operator gave. For the access policy and the limits, a summary of the change.
     reason: Name,
     /// Milliseconds since the action.
     ago_ms: u64,
@@ -294,7 +295,7 @@ impl From<ActionRow> for Act {
 async fn list_acts(reader: Reader, request: ListActs) -> Found<Page<Act>> {
     let (after, rows) = (LogIndex(request.after.map_or(0, |after| after.0)), rows(request.limit));
     let ask = |query| reader.read_in(request.shards.clone(), request.consistency, query);
-    let reply = match ask(Query::ListActions { after, rows }).await {
+    let reply = match ask(Query::ListAllActions { after, rows }).await {
         Err(problem) if problem.code == Code::NotYet => ask(Query::ListOperatorActs { after, rows }).await?,
         reply => reply?,
     };

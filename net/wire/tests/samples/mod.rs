@@ -175,7 +175,7 @@ pub(crate) fn version_12() -> Vec<(String, Message)> {
     let act = OperatorAct::Transfer { term: Term(7), to: None };
     let forced = Request::OperateForced { by: name("ann"), reason: name("repairs"), act };
     let forced = ("request operate, forced".to_owned(), Message::Request(RequestId(0xa1b2), forced));
-    [recovery::all(), schedules::all(), vec![forced], accounts::all()].concat()
+    [recovery::all(), schedules::all(), vec![forced], accounts::all(), record::changes()].concat()
 }
 
 pub(crate) fn version_11() -> Vec<(String, Message)> {

@@ -1,7 +1,7 @@
 //! What version 9 adds to the record: the details of grants, and pauses and drains.
 
 use palisade_types::RunState;
-use palisade_types::actions::{Action, ActionRow};
+use palisade_types::actions::{Action, ActionRow, Setting};
 use palisade_types::history::{Outage, Quarantine, TenureRun};
 
 use super::*;
@@ -30,6 +30,22 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ),
         ("reply actions", Message::Reply(id, Reply::Actions { read: read(), rows, more: true })),
         ("reply history, with details", detailed_history()),
+    ];
+    all.map(|(name, message)| (name.to_owned(), message)).into()
+}
+
+/// What version 12 adds: the changes of the access policy and the limits.
+pub(crate) fn changes() -> Vec<(String, Message)> {
+    let (id, act) = (RequestId(0xa1b2), ActionRow::from(operator_rows().remove(0)));
+    let row = |setting| ActionRow { action: Action::Configured(setting), ..act.clone() };
+    let rows = vec![row(Setting::Access), row(Setting::Limits)];
+    let query = Query::ListAllActions { after: LogIndex(8), rows: 100 };
+    let all = [
+        ("request list all actions", Message::Request(id, read_of(query))),
+        (
+            "reply actions, with changes",
+            Message::Reply(id, Reply::Actions { read: read(), rows, more: false }),
+        ),
     ];
     all.map(|(name, message)| (name.to_owned(), message)).into()
 }

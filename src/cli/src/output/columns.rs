@@ -7,7 +7,7 @@ use palisade_client::{
 
 use super::stored::{Role, class_name, drained_places};
 use super::time::TimeOfDay;
-use super::{act_object, bytes_text, protectors, span};
+use super::{act_phrase, bytes_text, protectors, span};
 
 fn who(owner: Option<&str>) -> String {
     owner.unwrap_or("-").to_owned()
@@ -104,12 +104,11 @@ pub(crate) fn value(row: &ValueRow) -> Vec<String> {
 pub(crate) const ACTS: &[&str] = &["SHARD", "ACTION", "TIME", "WHAT", "BY", "REASON"];
 
 pub(crate) fn act(shard: ShardId, row: &ActionRow) -> Vec<String> {
-    let what = format!("{} {}", row.action.verb(), act_object(&row.action));
     vec![
         shard.to_string(),
         row.revision.to_string(),
         TimeOfDay::ago(row.ago_ms).local(),
-        what,
+        act_phrase(&row.action),
         row.by.to_string(),
         row.reason.to_string(),
     ]

@@ -8,6 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_types::access::{Need, Verb};
+use palisade_types::actions::Setting;
 use palisade_types::{Caller, ClusterLimit, LimitChanges, LogIndex, Refusal};
 
 use crate::machine::{Applied, Machine};
@@ -38,7 +39,7 @@ impl Machine {
             .iter()
             .map(|(limit, value)| format!("{limit} from {} to {value}", self.limit(limit)))
             .collect();
-        self.audit("limits-changed", caller).detail = told.join(", ");
+        self.record_change(at, caller, Setting::Limits, told.join(", "));
         let highest = self.limits_past.highest;
         let raised = LimitChanges::new(changes.iter().filter(|&(limit, value)| value > highest.get(limit)));
         self.limits_past.highest = highest.with(&raised.expect("some of those that are within bounds"));

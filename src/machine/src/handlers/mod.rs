@@ -5,6 +5,7 @@
 pub(crate) mod access;
 pub(crate) mod acquire;
 pub(crate) mod budgets;
+pub(crate) mod changes;
 pub(crate) mod downgrade;
 pub(crate) mod election;
 pub(crate) mod ending;

@@ -9,7 +9,7 @@ use palisade_types::access::{Document, Need, Verb};
 use palisade_types::schedules::JobChange;
 
 use super::*;
-use crate::handlers::expectations;
+use crate::handlers::{changes, expectations};
 
 impl Model {
     /// See `Machine::access`.
@@ -125,8 +125,17 @@ impl Model {
         Ok(ttl_ms)
     }
 
+    pub(super) fn record_change(&mut self, at: Applied, caller: &Caller, setting: Setting, detail: &str) {
+        if self.version >= ClusterVersion::ACCOUNTS {
+            let (action, by) = (Action::Configured(setting), caller.name().clone());
+            let reason = changes::shortened(detail);
+            self.changes.push(ActionRow { revision: at.index, action, by, reason, ago_ms: at.clock_ms });
+        }
+    }
+
     fn set_access(
         &mut self,
+        at: Applied,
         caller: &Caller,
         document: Arc<Document>,
         if_revision: Option<LogIndex>,
@@ -146,10 +155,13 @@ impl Model {
             );
             return Reply::Refused(Refusal::BadRequest { reason });
         }
-        let document = match document.replacing(self.access().map(|it| &*it.document)) {
+        let before = self.access().map(|it| &*it.document);
+        let document = match document.replacing(before) {
             Ok(document) => document,
             Err(why) => return Reply::Refused(Refusal::BadRequest { reason: format!("{why}") }),
         };
+        let detail = changes::access_detail(before, &document);
+        self.record_change(at, caller, Setting::Access, &detail);
         self.in_force = Some(InForce { revision: self.now, document, by: Actor::of(caller) });
         Reply::OperatorDone { action: self.now }
     }
@@ -171,8 +183,8 @@ impl Model {
                 .attach(&caller, session, token)
                 .map_or_else(|no| no, |ttl_ms| Reply::Attached { session, ttl_ms }),
             Deed::ExplainWait { session, ticket, holding } => self.explain_wait(session, ticket, holding),
-            Deed::SetAccess { document, if_revision } => self.set_access(&caller, document, if_revision),
-            Deed::SetLimits { changes, if_revision } => self.set_limits(&caller, &changes, if_revision),
+            Deed::SetAccess { document, if_revision } => self.set_access(at, &caller, document, if_revision),
+            Deed::SetLimits { changes, if_revision } => self.set_limits(at, &caller, &changes, if_revision),
             Deed::SetService(order) => self
                 .set_service(at, &caller, order, effects)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),

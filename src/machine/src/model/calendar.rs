@@ -15,7 +15,7 @@ impl Model {
         let step = date_ms.wrapping_sub(at.clock_ms) as i64;
         if self.to_date.is_none() {
             let mut stamps: Vec<&mut u64> = self.operators.iter_mut().map(|row| &mut row.ago_ms).collect();
-            stamps.extend(self.service_acts.iter_mut().map(|row| &mut row.ago_ms));
+            stamps.extend(self.service_acts.iter_mut().chain(&mut self.changes).map(|row| &mut row.ago_ms));
             for lock in self.locks.values_mut() {
                 stamps.extend(lock.holders.iter_mut().chain(&mut lock.queue).map(|claim| &mut claim.since.1));
                 stamps.extend(lock.tenures.iter_mut().flat_map(|it| [&mut it.granted.1, &mut it.ended.1]));

@@ -15,6 +15,7 @@ pub(super) fn evictions(len: usize, limit: u32) -> usize {
 impl Model {
     pub(super) fn set_limits(
         &mut self,
+        at: Applied,
         caller: &Caller,
         changes: &LimitChanges,
         expected: LogIndex,
@@ -33,6 +34,10 @@ impl Model {
             );
             return Reply::Refused(Refusal::BadRequest { reason });
         }
+        let told =
+            changes.iter().map(|(limit, value)| format!("{limit} from {} to {value}", self.limit(limit)));
+        let detail = told.collect::<Vec<_>>().join(", ");
+        self.record_change(at, caller, Setting::Limits, &detail);
         (self.limits, self.limits_changed) = (self.limits.with(changes), self.now);
         let lasting_keys = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys);
         self.lasting_keys = lasting_keys.map_or(self.lasting_keys, |(_, value)| value);

@@ -109,10 +109,11 @@ impl Model {
         }
     }
 
-    /// All that `Machine::list_actions` lists.
+    /// All that `Machine::list_all_actions` lists.
     pub fn actions(&self, clock_ms: u64) -> Vec<ActionRow> {
         let aged = |row: &ActionRow| ActionRow { ago_ms: clock_ms.saturating_sub(row.ago_ms), ..row.clone() };
         let mut all: Vec<ActionRow> = self.service_acts.iter().rev().take(1_000).map(aged).collect();
+        all.extend(self.changes.iter().rev().take(1_000).map(aged));
         all.extend(self.list_operator_acts(LogIndex(0), 1_000, clock_ms).0.into_iter().map(ActionRow::from));
         all.sort_by_key(|row| row.revision);
         all

@@ -9,6 +9,7 @@ use palisade_types::{CompactSort, Key, LogIndex, OperatorAct, OperatorRow, Sessi
 
 use crate::machine::Machine;
 use crate::queries::page::page;
+use crate::records::changes::Change;
 use crate::records::service::{Mark, ServiceAct};
 
 impl Machine {
@@ -77,13 +78,23 @@ impl Machine {
             let action = Action::Service { key, place, in_service };
             ActionRow { revision, action, by, reason, ago_ms: self.calendar.ago(now, clock_ms) }
         };
-        let (mut all, more_orders) =
-            page(self.service.acts.range((Bound::Excluded(after), Bound::Unbounded)), rows, row);
-        let (acts, more_acts) = self.list_operator_acts(after, rows, now);
-        all.extend(acts.into_iter().map(ActionRow::from));
-        all.compact_sort_by_key(|row| row.revision);
-        let (rows, more) = page(all.into_iter(), rows, |row| row);
-        (rows, more || more_orders || more_acts)
+        let (acts, more) = self.list_operator_acts(after, rows, now);
+        merged(
+            page(self.service.acts.range((Bound::Excluded(after), Bound::Unbounded)), rows, row),
+            (acts.into_iter().map(ActionRow::from).collect(), more),
+            rows,
+        )
+    }
+
+    /// As [`Machine::list_actions`], with the changes of the access policy and the limits among the rows.
+    pub fn list_all_actions(&self, after: LogIndex, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
+        let row = |(&revision, change): (_, &Change)| {
+            let Change { setting, clock_ms, by, detail: reason } = change.clone();
+            let ago_ms = self.calendar.ago(now, clock_ms);
+            ActionRow { revision, action: Action::Configured(setting), by, reason, ago_ms }
+        };
+        let changes = page(self.changes.range((Bound::Excluded(after), Bound::Unbounded)), rows, row);
+        merged(changes, self.list_actions(after, rows, now), rows)
     }
 
     /// The claims of a live session that were released by force and not yet by their owner, oldest first: the last
@@ -100,4 +111,16 @@ impl Machine {
     pub fn forced(&self, session: SessionId) -> impl Iterator<Item = Ticket> {
         self.lost(session)
     }
+}
+
+/// One page from the pages of two records, and whether more rows follow.
+fn merged(
+    (mut all, more): (Vec<ActionRow>, bool),
+    (others, more_others): (Vec<ActionRow>, bool),
+    rows: u32,
+) -> (Vec<ActionRow>, bool) {
+    all.extend(others);
+    all.compact_sort_by_key(|row| row.revision);
+    let (rows, is_cut) = page(all.into_iter(), rows, |row| row);
+    (rows, is_cut || more || more_others)
 }

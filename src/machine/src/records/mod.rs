@@ -8,6 +8,7 @@ pub(crate) mod accounts;
 pub(crate) mod acts;
 pub(crate) mod calendar;
 pub(crate) mod candidates;
+pub(crate) mod changes;
 pub(crate) mod claims;
 pub(crate) mod ended;
 pub(crate) mod expectations;

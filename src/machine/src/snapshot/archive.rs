@@ -47,7 +47,7 @@ pub(crate) struct Freeze {
     service: Option<v5::Service>,
     service_acts: Option<u32>,
     packed: Option<u32>,
-    expectations: Option<u32>,
+    v8_counts: Option<v8::Counts>,
 }
 
 impl Machine {
@@ -81,7 +81,7 @@ impl Machine {
             service: (format >= 5).then(|| self.service_record()),
             service_acts: (format >= 6).then(|| self.service.acts.len() as u32),
             packed: (format >= 7).then(|| self.locks.packed.count(By::Key) as u32),
-            expectations: (format >= 8).then(|| self.expectations.by_key.len() as u32),
+            v8_counts: (format >= 8).then(|| self.v8_counts()),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -103,6 +103,7 @@ impl Machine {
         self.service.marks.freeze();
         self.service.acts.freeze();
         self.expectations.by_key.freeze();
+        self.changes.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -134,6 +135,7 @@ impl Machine {
         self.service.marks.thaw(garbage);
         self.service.acts.thaw(garbage);
         self.expectations.by_key.thaw(garbage);
+        self.changes.thaw(garbage);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -266,10 +268,9 @@ impl Machine {
             section::SERVICE_ACTS => self.service_act_chunk(BYTES),
             section::PACKED_COUNT => freeze.packed.take().map(|count| chunk(at, &Vec::from([count]))),
             section::PACKED => self.packed_chunk(),
-            section::EXPECTATION_COUNT => {
-                freeze.expectations.take().map(|count| chunk(at, &Vec::from([count])))
-            }
+            section::V8_COUNTS => freeze.v8_counts.take().map(|counts| chunk(at, &Vec::from([counts]))),
             section::EXPECTATIONS => self.expectation_chunk(BYTES),
+            section::CHANGES => self.change_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

@@ -91,9 +91,10 @@ pub(crate) mod section {
     pub(crate) const PACKED_COUNT: u16 = 39;
     pub(crate) const PACKED: u16 = 40;
     /// Only from format 8 on: see [`super::v8`].
-    pub(crate) const EXPECTATION_COUNT: u16 = 41;
+    pub(crate) const V8_COUNTS: u16 = 41;
     pub(crate) const EXPECTATIONS: u16 = 42;
-    pub(crate) const LAST: u16 = EXPECTATIONS;
+    pub(crate) const CHANGES: u16 = 43;
+    pub(crate) const LAST: u16 = CHANGES;
     /// Always in format 8, and before the head: see [`super::v8`].
     pub(crate) const PROVISIONAL: u16 = u16::MAX;
     /// How many of them the head counts: all up to there but itself.

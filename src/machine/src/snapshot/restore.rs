@@ -221,8 +221,7 @@ impl Restore {
         self.missing[usize::from(section::SERVICE_ACT_COUNT)] =
             u64::from(format_at(self.machine.version) >= 6);
         self.missing[usize::from(section::PACKED_COUNT)] = u64::from(format_at(self.machine.version) >= 7);
-        self.missing[usize::from(section::EXPECTATION_COUNT)] =
-            u64::from(format_at(self.machine.version) >= 8);
+        self.missing[usize::from(section::V8_COUNTS)] = u64::from(format_at(self.machine.version) >= 8);
         self.has_head = true;
         Ok(1)
     }
@@ -389,10 +388,14 @@ fn take_uncounted(
         section::PACKED => to.together("a packed key or its resource has another record", v7::packed, |it| {
             m.restore_packed(&it)
         }),
-        section::EXPECTATION_COUNT => to.all(FIELD, v7::count, |count| {
-            missing[usize::from(section::EXPECTATIONS)] = count.into();
+        section::V8_COUNTS => to.all(FIELD, v8::counts, |(expectations, changes)| {
+            missing[usize::from(section::EXPECTATIONS)] = expectations.into();
+            missing[usize::from(section::CHANGES)] = changes.into();
             true
         }),
+        section::CHANGES => {
+            to.all("changes of settings are not in order", v8::change, |it| m.restore_change(it))
+        }
         section::EXPECTATIONS => {
             to.all("schedules are not in order", v8::expectation, |it| m.restore_expectation(it))
         }

@@ -1,4 +1,5 @@
-//! What format 8 adds to format 7: the schedules of jobs, and a chunk that marks a restored state as provisional.
+//! What format 8 adds to format 7: the schedules of jobs, the changes of the access policy and the limits, and a chunk
+//! that marks a restored state as provisional.
 //!
 //! That chunk comes first, and all other chunks keep the format of the cluster's version. A build that cannot settle the
 //! floors thus refuses the snapshot, and can run the cluster again once the floors are settled.
@@ -6,14 +7,16 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use palisade_types::actions::Setting;
+use palisade_types::limits::OPERATOR_ACTS_KEPT;
 use palisade_types::schedules::Expectation;
-use palisade_types::{Key, Reader, Writer};
+use palisade_types::{Key, LogIndex, Reader, Writer};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
 use super::{SnapshotFault, frame, restore, seal, section};
 use crate::machine::Machine;
-use crate::records::expectations;
+use crate::records::{changes, expectations};
 
 const FORMAT: u16 = 8;
 
@@ -30,6 +33,18 @@ pub(super) fn provisional_since(format: u16, count: u32, payload: &[u8]) -> Resu
     }
 }
 
+/// The one record of [`section::V8_COUNTS`], which counts the records of the next two sections.
+#[derive(Archive, Serialize)]
+pub(crate) struct Counts {
+    expectations: u32,
+    changes: u32,
+}
+
+pub(super) fn counts(archived: &ArchivedCounts) -> Option<(u32, u32)> {
+    let (expectations, changes) = (archived.expectations.to_native(), archived.changes.to_native());
+    (changes as usize <= OPERATOR_ACTS_KEPT).then_some((expectations, changes))
+}
+
 #[derive(Archive, Serialize)]
 pub(crate) struct Expected {
     key: String,
@@ -38,6 +53,10 @@ pub(crate) struct Expected {
 }
 
 impl Machine {
+    pub(super) fn v8_counts(&self) -> Counts {
+        Counts { expectations: self.expectations.by_key.len() as u32, changes: self.changes.len() as u32 }
+    }
+
     pub(super) fn expectation_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
         let all =
             self.expectations.by_key.give(bytes_max, |key, it| expectations::bytes(key, it) as usize)?;
@@ -65,4 +84,45 @@ pub(super) fn expectation(archived: &ArchivedExpected) -> Option<(Key, Expectati
     let record = Expectation::decode(&mut reader).ok()?;
     reader.finish().ok()?;
     Some((restore::name(&archived.key)?, record))
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Change {
+    revision: u64,
+    clock_ms: u64,
+    by: String,
+    detail: String,
+    /// Otherwise the limits were changed.
+    is_access: bool,
+}
+
+impl Machine {
+    pub(super) fn change_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+        let all = self.changes.give(bytes_max, |_, it| 40 + it.by.len() + it.detail.len())?;
+        let records = all.into_iter().map(|(revision, it)| Change {
+            revision: revision.0,
+            clock_ms: it.clock_ms,
+            by: it.by.as_str().into(),
+            detail: it.detail.as_str().into(),
+            is_access: it.setting == Setting::Access,
+        });
+        Some(chunk(section::CHANGES, &records.collect()))
+    }
+
+    /// False if the change does not follow the last, or is newer than the snapshot.
+    pub(super) fn restore_change(&mut self, (revision, change): (LogIndex, changes::Change)) -> bool {
+        let follows = self.changes.last_key_value().is_none_or(|(last, _)| *last < revision);
+        self.changes.insert(revision, change);
+        follows && revision <= self.applied
+    }
+}
+
+pub(super) fn change(archived: &ArchivedChange) -> Option<(LogIndex, changes::Change)> {
+    let change = changes::Change {
+        setting: if archived.is_access { Setting::Access } else { Setting::Limits },
+        clock_ms: archived.clock_ms.to_native(),
+        by: restore::name(&archived.by)?,
+        detail: restore::name(&archived.detail)?,
+    };
+    Some((LogIndex(archived.revision.to_native()), change))
 }

@@ -71,6 +71,7 @@ pub(super) fn some_of_everything() -> World {
     w.does(&processes(2, true));
     w.does(&once(b, 1, "job", "wed", 1));
     w.does(&leave(b, 1));
+    w.does(&set_limits::set(&admin(), &[(palisade_types::ClusterLimit::Sessions, 7)], 0));
     w
 }
 

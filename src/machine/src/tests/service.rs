@@ -48,7 +48,12 @@ pub(super) fn some_of_everything() -> World {
 impl World {
     pub(super) fn compare_service(&self) {
         let (machine, now) = (&self.machine, self.now());
-        assert_pages(&self.model.actions(now), |last| {
+        let mut actions = self.model.actions(now);
+        assert_pages(&actions, |last| {
+            machine.list_all_actions(last.map_or(LogIndex(0), |row| row.revision), 7, now)
+        });
+        actions.retain(|row| !matches!(row.action, palisade_types::actions::Action::Configured(_)));
+        assert_pages(&actions, |last| {
             machine.list_actions(last.map_or(LogIndex(0), |row| row.revision), 7, now)
         });
         let mut drained = 0;

@@ -117,3 +117,42 @@ fn a_change_needs_the_right_to_the_access_document() {
     w.enact([palisade_types::access::Rule::new(&["cn:a"], &[Verb::Access], &[])].into(), Vec::new());
     w.does(&change);
 }
+
+#[test]
+fn changes_of_the_limits_and_the_policy_outlast_any_number_of_other_actions_and_a_snapshot() {
+    let changes = |machine: &Machine| {
+        let (mut all, mut after) = (Vec::new(), Some(LogIndex(0)));
+        while let Some(from) = after {
+            let (rows, more) = machine.list_all_actions(from, 1_000, 0);
+            after = rows.last().filter(|_| more).map(|row| row.revision);
+            let rows = rows.into_iter().filter(|row| row.action.act().is_none());
+            all.extend(rows.map(|row| format!("{} by {}: {}", row.action.verb(), row.by, row.reason)));
+        }
+        all
+    };
+    let mut w = world();
+    w.set_limits(&[(ClusterLimit::Sessions, 7)]);
+    assert!(changes(&w.machine).is_empty(), "replicas of older builds keep none");
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::ACCOUNTS });
+    let rule = palisade_types::access::Rule::new(&["*", "anonymous"], Verb::ALL, &[""]);
+    let document = palisade_types::access::Document::new(alloc::vec![rule], Vec::new()).unwrap();
+    for _repeated in 0..2 {
+        w.set_limits(&[(ClusterLimit::Sessions, 8)]);
+        w.does(&deed(&admin(), Deed::SetAccess { document: document.clone().into(), if_revision: None }));
+    }
+    for term in 1..=1_001 {
+        let act = palisade_types::OperatorAct::Transfer { term: palisade_types::Term(term), to: None };
+        w.does(&Command::Operator { by: name("ann"), reason: name("a drill"), act, release_now: 0 });
+    }
+    let by = admin().name().clone();
+    let kept = [
+        format!("limits-changed by {by}: sessions from 7 to 8"),
+        format!("access-applied by {by}: rules: 1, limits: 0"),
+    ];
+    w.compare_service();
+    assert_eq!([changes(&w.machine), changes(&w.restored())], [kept.clone(), kept]);
+
+    (9..1_010).for_each(|sessions| w.set_limits(&[(ClusterLimit::Sessions, sessions)]));
+    w.compare_service();
+    assert_eq!(changes(&w.restored()).len(), 1_000);
+}

@@ -91,6 +91,10 @@ impl Replica {
                 let (rows, more) = self.machine.list_actions(*after, *rows, clock_ms);
                 Reply::Actions { read, rows, more }
             }
+            Query::ListAllActions { after, rows } => {
+                let (rows, more) = self.machine.list_all_actions(*after, *rows, clock_ms);
+                Reply::Actions { read, rows, more }
+            }
             Query::Get { key } => Reply::Value { read, row: self.machine.get(key) },
             Query::ListResources { conflicts, after, rows } => {
                 let (rows, more) = self.machine.list_resources(*conflicts, after.as_deref(), page(*rows));

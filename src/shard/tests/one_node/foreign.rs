@@ -98,6 +98,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             Q::ListResources { .. }
             | Q::ListOperatorActs { .. }
             | Q::ListActions { .. }
+            | Q::ListAllActions { .. }
             | Q::ListWaits { .. } => vec![],
             Q::Overview | Q::Members | Q::Host | Q::Health | Q::Limits | Q::Access | Q::WhoAmI => vec![],
             Q::PlanBackup

@@ -150,6 +150,7 @@ fn query(what: &str, session: SessionId) -> Query {
         "ListLocks" => Query::ListLocks { after: None, rows },
         "ListSessions" => Query::ListSessions { after: None, rows },
         "SessionActors" => Query::SessionActors { sessions: vec![session] },
+        "ListAllActions" => Query::ListAllActions { after: start, rows },
         "ListActions" => Query::ListActions { after: start, rows },
         "ListOperatorActs" => Query::ListOperatorActs { after: start, rows },
         "ListResources" => Query::ListResources { conflicts: false, after: None, rows },

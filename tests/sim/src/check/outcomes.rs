@@ -381,7 +381,9 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListWaits { .. } => "list waits",
             Query::Search(_) => "search",
             Query::ListSessions { .. } => "list sessions",
-            Query::ListOperatorActs { .. } | Query::ListActions { .. } => "list acts",
+            Query::ListOperatorActs { .. } | Query::ListActions { .. } | Query::ListAllActions { .. } => {
+                "list acts"
+            }
             Query::ListValues { .. } => "list values",
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",

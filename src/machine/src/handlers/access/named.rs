@@ -16,6 +16,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::access::{Document, Need, Verb};
+use palisade_types::actions::Setting;
 use palisade_types::schedules::JobUpdate;
 use palisade_types::waits::HeldGrants;
 use palisade_types::{
@@ -24,6 +25,7 @@ use palisade_types::{
 };
 
 use crate::command::CommandRef;
+use crate::handlers::changes::access_detail;
 use crate::handlers::operate::Order;
 use crate::machine::{Applied, Effect, Machine};
 use crate::records::access::InForce;
@@ -235,13 +237,8 @@ impl Machine {
         let before = self.access().map(|in_force| &*in_force.document);
         let document =
             document.replacing(before).map_err(|why| Refusal::BadRequest { reason: format!("{why}") })?;
-        let sizes = || format!("rules: {}, limits: {}", document.rules().len(), document.limits().len());
-        let detail = match document.token_changes(before) {
-            Some(tokens) if before.is_some_and(|it| document.without_tokens().repeats(it)) => tokens,
-            Some(tokens) => format!("{}; {tokens}", sizes()),
-            None => sizes(),
-        };
-        self.audit("access-applied", caller).detail = detail;
+        let detail = access_detail(before, &document);
+        self.record_change(at, caller, Setting::Access, detail);
         let before =
             self.access.in_force.replace(InForce { revision: at.index, document, by: Actor::of(caller) });
         self.recount(before.is_none());

@@ -1,0 +1,19 @@
+//! The record of changes of the access policy and the limits.
+//!
+//! It is apart from the other acts, so that nobody without the `access` permission can push a change out of it.
+
+use palisade_types::actions::Setting;
+use palisade_types::{LogIndex, Name};
+
+use crate::containers::frozen::FreezableMap;
+
+/// The last changes, by revision.
+pub(crate) type Changes = FreezableMap<LogIndex, Change>;
+
+#[derive(Clone)]
+pub(crate) struct Change {
+    pub(crate) setting: Setting,
+    pub(crate) clock_ms: u64,
+    pub(crate) by: Name,
+    pub(crate) detail: Name,
+}

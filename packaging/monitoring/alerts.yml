@@ -202,6 +202,14 @@ groups:
           summary: "Jobs whose schedule a node cannot check: {{ $value }}. Their missed runs may not be reported."
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
+      - alert: PalisadeJobsWithoutSeries
+        expr: max by (job) (palisade_jobs_without_series) > 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "Jobs without their own metric series: {{ $value }}. PalisadeJobOverdue cannot fire for them."
+          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
+
       # This rule needs no stored schedule. Match your daily jobs here, and copy the rule for other periods.
       # A job that has never succeeded is timed from its first run. A resumed job gets one period to run again.
       - alert: PalisadeJobOverdue

@@ -8,6 +8,7 @@ mod port;
 pub(crate) mod readiness;
 mod reads;
 mod scrape;
+mod share;
 
 use std::net::TcpListener;
 use std::sync::LazyLock;

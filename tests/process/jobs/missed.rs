@@ -249,3 +249,29 @@ fn among_the_most_jobs_the_miss_of_the_last_one_is_named() {
         format!("{last}\n{JOBS_MAX}")
     );
 }
+
+#[test]
+fn the_many_jobs_of_one_team_leave_another_team_its_series() {
+    let _half = half_the_host();
+    let cluster = newest_cluster();
+    cluster.prints("palisade once teams/bravo/nightly --slot monday -- true");
+    run(async {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).unwrap();
+        let mut workers = JoinSet::new();
+        for first in 0..100 {
+            let session = client.session().open().await.unwrap();
+            workers.spawn(async move {
+                for n in (first..1_100).step_by(100) {
+                    let job = session.job(format!("teams/alpha/mail-{n}"), "send");
+                    job.run(async |_| std::io::Result::Ok(())).await.unwrap();
+                }
+            });
+        }
+        workers.join_all().await;
+    });
+    let node = cluster.leader_of("teams/bravo/nightly");
+    assert_eq!(cluster.metric(node, "palisade_jobs_without_series"), 601);
+    let metrics = cluster.ask(node, "/metrics");
+    assert_eq!(metrics.matches("\npalisade_job_failed{").count(), 500);
+    has(&metrics, "\npalisade_job_last_success_timestamp_seconds{key=\"teams/bravo/nightly\"}");
+}

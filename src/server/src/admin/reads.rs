@@ -11,15 +11,17 @@ use palisade_client::JobReport;
 use palisade_client::upstream::read_waits;
 use palisade_proxy::page::{self, Access, Host, Unanswered};
 use palisade_types::findings::JobResult;
+use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::{Caller, Key, Reply, ShardId};
 use palisade_wire::Query;
 
 use super::port::Origin;
+use super::share::Share;
 use super::{CoreView, Cores, request};
 use crate::inbox::Event;
 
-/// So many jobs of each shard have series of their own, the first by key.
-const JOBS_WITH_SERIES: u32 = 500;
+/// So many jobs of each shard have series of their own.
+const JOBS_WITH_SERIES: usize = 500;
 
 async fn read(core: &CoreView, caller: Arc<Caller>, query: Query) -> Result<Reply, Unanswered> {
     let answer = request(core, |reply| Event::Read(Box::new((caller, query)), reply)).await;
@@ -81,22 +83,24 @@ pub(super) async fn deadlocks(cores: &[&CoreView]) -> Option<DeadlockCounts> {
     Some(DeadlockCounts { certain: certain.len(), possible: possible.len(), suspected })
 }
 
-/// The jobs of one shard that the caller may read.
-pub(super) async fn jobs_of(core: &CoreView, caller: &Arc<Caller>) -> Vec<JobResult> {
-    let mut jobs: Vec<JobResult> = Vec::new();
-    // A page ends with each prefix that may be read.
-    while let left @ 1.. = JOBS_WITH_SERIES - jobs.len() as u32 {
-        let after = jobs.last().map(|job| job.newest.key.clone());
-        let query = Query::ListJobResults { failed: false, prefix: None, after, rows: left };
+/// The jobs of one shard that get series, among those that the caller may read. Each page is one short turn of a core.
+pub(super) async fn jobs_of(core: &CoreView, caller: &Arc<Caller>) -> Share<JobResult> {
+    let mut jobs = Share::new(JOBS_WITH_SERIES, |job: &JobResult| job.newest.key.as_str());
+    let mut after = None;
+    loop {
+        let is_first = after.is_none();
+        let query = Query::ListJobResults { failed: false, prefix: None, after, rows: PAGE_ROWS_MAX };
         let Ok(Reply::JobResults { rows, more, .. }) = read(core, Arc::clone(caller), query).await else {
-            break;
+            // The page before has shown that there is at least one more job.
+            jobs.left_out += usize::from(!is_first);
+            return jobs;
         };
+        after = rows.last().filter(|_| more).map(|job| job.newest.key.clone());
         jobs.extend(rows);
-        if !more {
-            break;
+        if after.is_none() {
+            return jobs;
         }
     }
-    jobs
 }
 
 /// The jobs whose runs were missed, or whose schedules this node cannot check.
@@ -105,7 +109,7 @@ pub(super) struct Misses {
     /// These two numbers cover all keys and name none, so they need no permission to read.
     pub(super) missed: usize,
     pub(super) not_monitored: usize,
-    /// The first of the jobs with a missed run that the caller may read.
+    /// The jobs with a missed run that get series, and that the caller may read.
     pub(super) keys: Vec<Key>,
 }
 
@@ -113,22 +117,23 @@ pub(super) struct Misses {
 pub(super) async fn misses(cores: &[&CoreView], caller: &Arc<Caller>) -> Option<Misses> {
     let mut misses = cores.first().map(|_| Misses::default())?;
     for core in cores {
-        let (mut after, mut is_over, mut tried) = (None, false, 0);
+        let (mut after, mut is_over) = (None, false);
+        let mut missed = Share::new(JOBS_WITH_SERIES, |key: &Key| key.as_str());
         while !is_over {
             let page = request(core, |reply| Event::ExpectedJobs(after.take(), reply)).await.ok()?;
             let Reply::JobRecords { rows, more, .. } = page else { return None };
             (after, is_over) = (rows.last().map(|record| record.key.clone()), !more);
             let check = move || rows.into_iter().map(JobReport::from).collect::<Vec<_>>();
-            for report in tokio::task::spawn_blocking(check).await.ok()? {
-                misses.not_monitored += usize::from(report.not_monitored.is_some());
-                misses.missed += usize::from(report.missed.is_some());
-                if report.missed.is_some() && tried < JOBS_WITH_SERIES {
-                    tried += 1;
-                    let query = Query::ListRuns { key: report.key.clone(), before: None, rows: 1 };
-                    if let Ok(Reply::Runs { .. }) = read(core, Arc::clone(caller), query).await {
-                        misses.keys.push(report.key);
-                    }
-                }
+            let mut reports = tokio::task::spawn_blocking(check).await.ok()?;
+            misses.not_monitored += reports.iter().filter(|it| it.not_monitored.is_some()).count();
+            reports.retain(|it| it.missed.is_some());
+            misses.missed += reports.len();
+            missed.extend(reports.into_iter().map(|it| it.key));
+        }
+        for key in missed.items {
+            let query = Query::ListRuns { key: key.clone(), before: None, rows: 1 };
+            if let Ok(Reply::Runs { .. }) = read(core, Arc::clone(caller), query).await {
+                misses.keys.push(key);
             }
         }
     }

@@ -31,8 +31,9 @@ pub(super) struct Scrape {
     health: Health,
     /// Absent if no shard could tell.
     deadlocks: Option<reads::DeadlockCounts>,
-    /// The jobs that the scraper may read.
+    /// The jobs that the scraper may read, and that have series.
     jobs: Vec<JobResult>,
+    jobs_without_series: usize,
     /// Absent if no shard could tell.
     misses: Option<reads::Misses>,
     /// Absent if a shard did not answer.
@@ -50,9 +51,11 @@ impl Scrape {
         let current: Vec<_> = current.map(|shard| &shard.core).collect();
         let (deadlocks, misses) = (reads::deadlocks(&current).await, reads::misses(&current, caller).await);
         let accounts = Accounts::gather(&current, caller).await;
-        let mut jobs = Vec::new();
+        let (mut jobs, mut jobs_without_series) = (Vec::new(), 0);
         for shard in answering {
-            jobs.extend(reads::jobs_of(&shard.core, caller).await);
+            let share = reads::jobs_of(&shard.core, caller).await;
+            jobs.extend(share.items);
+            jobs_without_series += share.left_out;
         }
         let agreed_ms = node.each.iter().find_map(|shard| shard.report.as_ref()?.date_ms);
         Scrape {
@@ -60,6 +63,7 @@ impl Scrape {
             node,
             deadlocks,
             jobs,
+            jobs_without_series,
             misses,
             accounts,
             now_ms: agreed_ms.unwrap_or_else(clock::wall_ms),
@@ -153,7 +157,7 @@ const ACTIVITY: &[Family<Scrape>] = families! {
     gauge "palisade_job_failed" {key} in jobs = |it| it.per_job(|job| Some(job.has_failed().into()));
     /// 1 for each job whose latest due slot was not started.
     ///
-    /// The series exists only during the miss, for the first 500 such jobs of each shard.
+    /// The series exists only during the miss, for at most 500 such jobs of each shard.
     gauge "palisade_job_missed" {key} in jobs =
         |it| each(it.misses.iter().flat_map(|misses| &misses.keys).map(|key| ([key.as_str()], 1)));
     /// Jobs whose latest due slot was not started.
@@ -162,6 +166,8 @@ const ACTIVITY: &[Family<Scrape>] = families! {
     gauge "palisade_jobs_missed" in jobs = |it| one(it.misses.as_ref()?.missed);
     /// Jobs whose schedule this node cannot check, for example because it lacks their time zone.
     gauge "palisade_jobs_not_monitored" in jobs = |it| one(it.misses.as_ref()?.not_monitored);
+    /// Jobs that the scraper may `read`, but that have no series because their shard has more than 500 jobs.
+    gauge "palisade_jobs_without_series" in jobs = |it| one(it.jobs_without_series);
     /// 1 if the job is paused.
     gauge "palisade_job_paused" {key} in jobs = |it| it.per_job(|job| Some(job.paused.is_some().into()));
     /// Unix time of the first run of a job that has never succeeded.

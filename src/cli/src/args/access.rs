@@ -23,7 +23,8 @@ pub(crate) enum AccessVerb {
     },
     /// Replace the access policy.
     ///
-    /// The cluster then rejects every request that the new policy does not allow.
+    /// The cluster then rejects every request that the new policy does not allow. The command prints the added and
+    /// removed rules and limits to stderr, and warns of each live name that loses permissions.
     Apply {
         /// The policy file in TOML, or `-` for stdin.
         file: PathBuf,
@@ -32,6 +33,9 @@ pub(crate) enum AccessVerb {
         /// Use 0 to require that the cluster has no policy yet.
         #[arg(long, value_name = "N")]
         if_revision: Option<u64>,
+        /// Show what would change, and apply nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Show whether a client has a permission, and which rule decides.
     ///

@@ -1,6 +1,8 @@
 //! `palisade access`: shows, checks, applies and tests the access document.
 
+mod change;
 mod file;
+mod live;
 mod overrides;
 mod tags;
 mod token;
@@ -11,20 +13,23 @@ use palisade_types::Name;
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::shards::all_shards;
 
+use self::change::{Change, ChangeJson};
 use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
 use crate::connect;
 use crate::connect::advice;
 use crate::connect::shards::{self, Access};
 use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
-use crate::output::row::{Brief, rows};
+use crate::output::row::{Brief, merged, rows};
 use crate::output::{conclude, print, remark, word};
 
 pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure> {
     match args.verb {
         AccessVerb::Show => show(global, &read(global).await?),
         AccessVerb::Check { file } => summary(global, &file::read(&file)?),
-        AccessVerb::Apply { file, if_revision } => apply(global, file::read(&file)?, if_revision).await,
+        AccessVerb::Apply { file, if_revision, dry_run } => {
+            apply(global, file::read(&file)?, if_revision, dry_run).await
+        }
         AccessVerb::Test(args) => test(global, &args).await,
         AccessVerb::Whoami => whoami(global).await,
         AccessVerb::Token(verb) => token::run(global, verb).await,
@@ -95,7 +100,12 @@ fn summary(global: &Global, document: &Document) -> Result<u8, Failure> {
     conclude(global, Brief::Policy { rules, limits }, format!("valid; rules: {rules}, limits: {limits}"))
 }
 
-async fn apply(global: &Global, document: Document, if_revision: Option<u64>) -> Result<u8, Failure> {
+async fn apply(
+    global: &Global,
+    document: Document,
+    if_revision: Option<u64>,
+    dry_run: bool,
+) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let before = client.whoami().await?.value;
     if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
@@ -107,6 +117,25 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
     }
     let shards = client.shards().await?;
     let expected = if_revision.map_or(before.revision, LogIndex);
+    let change = match compare(global, &client, &document, expected).await {
+        Ok(change) => change,
+        Err(failure) if dry_run => return Err(failure),
+        // The cluster decides. It accepts a retry even if the first attempt has removed the caller's permissions.
+        Err(_) => Change::default(),
+    };
+    let row = |revision: LogIndex, changed| {
+        merged(Brief::Applied { revision: revision.0, changed }, ChangeJson::new(&change))
+    };
+    if !global.json {
+        change.say();
+    }
+    if dry_run {
+        return conclude(
+            global,
+            row(expected, false),
+            format!("not applied (dry run): {}", in_force(expected)),
+        );
+    }
     let some = if shards > 1 { " in some shards" } else { "" };
     let retry = format!("the policy may have been applied{some}. Retry with --if-revision {expected}");
     let revision = client.apply_access(document, expected).await;
@@ -114,11 +143,29 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
     let changed = revision != before.revision;
     let all = if shards > 1 { format!("; all {shards} shards have it now") } else { String::new() };
     let text = format!("{}: {}{all}", if changed { "applied" } else { "unchanged" }, in_force(revision));
-    conclude(global, Brief::Applied { revision: revision.0, changed }, text)
+    conclude(global, row(revision, changed), text)
 }
 
-/// The client that `--as` describes.
-fn caller(names: &[String]) -> Result<Caller, Failure> {
+/// Compares a new policy with the policy of the revision that it is to replace.
+async fn compare(
+    global: &Global,
+    client: &Client,
+    new: &Document,
+    expected: LogIndex,
+) -> Result<Change, Failure> {
+    let AccessReport { revision, document, .. } = client.access().await?.value;
+    if revision != expected {
+        let why = format!(
+            "the access policy has revision {revision}, not {expected}; hint: check the current policy with \
+             `palisade access show`"
+        );
+        return Err(Failure::new(exit::REFUSED, why));
+    }
+    Ok(Change::between(global, client, document.as_ref().map(|(old, _)| &**old), new).await)
+}
+
+/// The client that the values of an option describe.
+pub(super) fn caller(option: &str, names: &[String]) -> Result<Caller, Failure> {
     let name = |text: &String| {
         if names != [ANONYMOUS] && !NAME_KINDS.iter().any(|kind| text.starts_with(kind)) {
             return Err(format!(
@@ -129,11 +176,11 @@ fn caller(names: &[String]) -> Result<Caller, Failure> {
     };
     let names = names.iter().map(name).collect::<Result<_, _>>();
     let caller = names.and_then(|names| Caller::new(names, None).map_err(|error| error.to_string()));
-    caller.map_err(|why| Failure::usage(format!("--as: {why}")))
+    caller.map_err(|why| Failure::usage(format!("{option}: {why}")))
 }
 
 async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
-    let (caller, verb) = (caller(&args.who)?, args.verb);
+    let (caller, verb) = (caller("--as", &args.who)?, args.verb);
     let need = match &args.key {
         Some(key) if verb.has_keys() => check_name("KEY", key).map(|()| Need::Key(verb, key))?,
         Some(_) => {

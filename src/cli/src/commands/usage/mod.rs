@@ -1,6 +1,6 @@
 //! `palisade usage`: who uses how much of the resources that all clients share.
 
-mod nodes;
+pub(super) mod nodes;
 mod text;
 
 use palisade_client::{Client, Usage};

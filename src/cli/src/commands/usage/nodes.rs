@@ -19,7 +19,7 @@ const TOO_OLD: &str = "runs release 0.1.4 or older, which does not report usage"
 ///
 /// # Errors
 /// If no node has answered.
-pub(super) async fn ask_all(
+pub(crate) async fn ask_all(
     global: &Global,
     client: &Client,
     within: Duration,

@@ -273,7 +273,7 @@ pub(crate) enum Verb {
     /// The locks of these sessions go to the next waiters immediately, before the TTL expires. Make sure that the
     /// process is dead. If it may still be running, use `evict`.
     ReportDead(ReportDeadArgs),
-    /// End a session whose process may still be running.
+    /// End sessions whose processes may still be running.
     ///
     /// The session's locks go to the next waiters immediately. The old holder can still write to any resource that does
     /// not check fencing tokens.
@@ -298,7 +298,8 @@ pub(crate) enum Verb {
     /// List recent operator actions and their reasons.
     ///
     /// The command prints the last 1,000 operator actions on locks, sessions and nodes, oldest first. It also prints
-    /// the last 1,000 pauses, resumes, drains and undrains.
+    /// the last 1,000 pauses, resumes, drains and undrains, and the last 1,000 changes of the access policy and the
+    /// limits.
     Acts(ActsArgs),
     /// Show, test or change the access policy.
     Access(AccessArgs),

@@ -102,6 +102,20 @@ fn a_conflict_names_only_a_key_that_the_caller_may_read() {
 }
 
 #[test]
+fn the_list_of_sessions_has_their_authenticated_names() {
+    let _one = one_cluster();
+    let cluster = with_policy();
+    let proxy = Proxy::start(&cluster, "a", "--credentials proxy");
+    let [mut alice, mut bob] =
+        ["alice", "bob"].map(|name| proxy.unix().retrying().with(&bearer(&cluster, name)));
+    assert_eq!(alice.post("/v1/sessions/list", &json!({})).ok()["items"], json!([]));
+    bob.post(ACQUIRE, &lock("bob/1")).ok();
+    alice.post(ACQUIRE, &lock("alice/1")).ok();
+    let items = alice.post("/v1/sessions/list", &json!({})).ok()["items"].take();
+    assert_eq!([&items[0]["name"], &items[1]["name"]], ["token:bob", "token:alice"]);
+}
+
+#[test]
 fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
     let _one = one_cluster();
     let cluster = with_policy();

@@ -2,6 +2,7 @@
 
 mod access;
 mod certs;
+mod changes;
 mod host_certificates;
 mod secure;
 mod stored_tokens;

@@ -234,6 +234,10 @@ fn a_repeated_report_of_an_owner_spares_its_successor_in_every_shard() {
     });
     has(&unknown.unwrap_err().to_string(), "Operator::cutoff");
     assert!(guards.iter().all(|guard| guard.is_valid()) && parts(&client, "host").len() == 3);
+
+    let eviction = objects(&cluster, "evict --name anonymous --reason leaving").pop().unwrap();
+    assert_eq!(eviction["sessions"], 4, "the busy session, and the three parts of the successor");
+    assert!(client.sessions(None, 100).unwrap().rows.iter().all(|row| row.quarantined));
 }
 
 #[test]

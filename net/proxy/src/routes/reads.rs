@@ -1,12 +1,14 @@
 //! Reads of locks, elections, ephemeral keys, notes, jobs, pools and sessions.
 
+use std::collections::BTreeMap;
+
 use palisade_types::history::Tenure;
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
     Description, Epoch, LockRow, Mode, NoteRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
 };
-use palisade_wire::Query;
+use palisade_wire::{Query, RENEW_SESSIONS_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -468,7 +470,35 @@ impl From<SessionRow> for SessionInfo {
     }
 }
 
-async fn list_sessions(reader: Reader, request: List<SessionName>) -> Found<Page<SessionInfo>> {
+#[derive(Serialize, JsonSchema)]
+struct ListedSession {
+    #[serde(flatten)]
+    info: SessionInfo,
+    /// The authenticated name that the session belongs to, such as `token:reports`. Absent for an anonymous session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<Name>,
+}
+
+async fn list_sessions(reader: Reader, request: List<SessionName>) -> Found<Page<ListedSession>> {
     let query = Query::ListSessions { after: request.after.map(|id| id.0), rows: rows(request.limit) };
-    page_of!(Sessions, reader.read_in(request.shards, request.consistency, query).await?)
+    let Reply::Sessions { read, rows, more } =
+        reader.read_in(request.shards, request.consistency, query).await?
+    else {
+        return Err(Problem::unexpected());
+    };
+    let mut names = BTreeMap::new();
+    for rows in rows.chunks(RENEW_SESSIONS_MAX) {
+        let query = Query::SessionActors { sessions: rows.iter().map(|row| row.session).collect() };
+        match reader.read(request.consistency, query).await {
+            Ok(Reply::Actors { rows, .. }) => names.extend(rows),
+            Ok(_) => return Err(Problem::unexpected()),
+            Err(problem) if problem.code == Code::NotYet => {}
+            Err(problem) => return Err(problem),
+        }
+    }
+    let listed = |row: SessionRow| ListedSession {
+        name: names.remove(&row.session).map(|it| Name(it.name)),
+        info: row.into(),
+    };
+    page(read, rows.into_iter().map(listed).collect(), more)
 }

@@ -53,9 +53,21 @@ pub(crate) struct ReportDeadArgs {
 }
 
 #[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("whom").required(true).args(["session", "name"]))]
 pub(crate) struct EvictArgs {
     /// The session ID, as `sessions` or `describe` shows it.
-    pub(crate) session: String,
+    pub(crate) session: Option<String>,
+    /// End all sessions of this authenticated name, such as token:reports.
+    ///
+    /// Its clients can open new sessions, so first remove the name's permissions from the access policy.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: Option<String>,
+    /// End only sessions that were opened at or before this revision [default: the current revision].
+    ///
+    /// The command prints the revision before it ends any session. To retry an interrupted command without ending newer
+    /// sessions, pass that revision. With several shards, give one revision per shard, separated by commas.
+    #[arg(long, value_name = "REVISION", conflicts_with = "session", value_delimiter = ',', action = clap::ArgAction::Set)]
+    pub(crate) as_of: Vec<u64>,
     /// Record this reason. `palisade acts` shows it.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,

@@ -216,7 +216,14 @@ const INTERVENE: &[Topic] = &[
             "palisade report-dead --session 0-27 --evidence 'killed by the OOM killer'",
         ],
     ),
-    topic("evict", ALL, &["palisade evict 0-27 --reason 'the job hangs'"]),
+    topic(
+        "evict",
+        ALL,
+        &[
+            "palisade evict 0-27 --reason 'the job hangs'",
+            "palisade evict --name token:reports --reason 'the token has leaked'",
+        ],
+    ),
     topic("force-release", ALL, &["palisade force-release report --epoch 5 --reason 'the job hangs'"]),
     topic(
         "job",
@@ -281,6 +288,7 @@ const OPERATE: &[Topic] = &[
             "palisade access show > access.toml",
             "palisade access check access.toml",
             "palisade access test --as cn:reports lock reports/daily --file access.toml",
+            "palisade access apply access.toml --dry-run",
             "palisade access apply access.toml --if-revision 57",
         ],
     )

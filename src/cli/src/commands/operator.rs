@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use palisade_client::{
-    ActionRow, CallError, Client, Cursor, Epoch, LogIndex, Operator, Refusal, SessionId, SessionRow, ShardId,
+    ActionRow, CallError, Client, Cursor, Epoch, LogIndex, Operator, OwnerReport, Refusal, ReportError,
+    SessionId, SessionRow, ShardId,
 };
 use palisade_types::CompactSort;
+use palisade_types::caller::NAME_KINDS;
 use serde_json::Value;
 
 use super::lookalikes::Lookalikes;
-use super::reads;
+use super::{access, reads};
 use crate::args::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, How, ReportDeadArgs, RetireArgs, Why, variable,
 };
@@ -91,7 +93,7 @@ impl AsOf {
         if !given.is_empty() && given.len() != shards as usize {
             return Err(Failure::usage(format!(
                 "--as-of needs one revision for each shard, and this cluster has {shards}; no session was \
-                 reported dead; hint: copy the value that the first report printed"
+                 ended; hint: copy the value that the first attempt printed"
             )));
         }
         Ok(match (shards, given) {
@@ -140,7 +142,7 @@ async fn report_owner(
             AsOf::One(revision) => operator.sessions_of(owner, None, *revision).await,
             AsOf::Shards(cutoff) => operator.sessions_at(owner, None, cutoff).await,
         };
-        refuse_namesakes(owner, as_of, &meant.map_err(|e| report_failure(&e, as_of, 0))?)?;
+        refuse_namesakes(owner, as_of, &meant.map_err(|e| report_failure(&e, as_of, 0, REPORT))?)?;
     }
     remark(&format!("reporting as of revision {as_of}; to repeat this report, add --as-of {as_of}"));
     let report = match as_of {
@@ -151,6 +153,29 @@ async fn report_owner(
             operator.report_owner_dead_at(owner, incarnation, cutoff, &args.evidence).await
         }
     };
+    if say_all_ended(global, report, as_of, REPORT)? == 0 {
+        let which =
+            incarnation.map_or(String::new(), |incarnation| format!(" with incarnation {incarnation}"));
+        remark(&format!(
+            "no session was reported dead: owner {owner}{which} has no live session that was opened up to \
+             that revision; hint: run `palisade sessions` to list the owners"
+        ));
+    }
+    Ok(0)
+}
+
+/// What messages call the ending of several sessions, and what they say has happened to a session.
+type Words = (&'static str, &'static str);
+const REPORT: Words = ("report", "reported dead");
+const EVICTION: Words = ("eviction", "evicted");
+
+/// Prints the sessions that were ended, also after a failure, and returns their number.
+fn say_all_ended(
+    global: &Global,
+    report: Result<OwnerReport, ReportError>,
+    as_of: &AsOf,
+    words: Words,
+) -> Result<usize, Failure> {
     let (ended, failed) = match report {
         Ok(report) => (report.ended, None),
         Err(failed) => (failed.ended, Some(failed.error)),
@@ -161,26 +186,15 @@ async fn report_owner(
     }
     if failed.is_none() {
         out.line(Brief::Reported { sessions: count, as_of: as_of.json() }, || {
-            format!("{count} sessions ended; to repeat this report, add --as-of {as_of}")
+            format!("{count} sessions ended; to repeat this {}, add --as-of {as_of}", words.0)
         })?;
     }
     out.flush()?;
-    if ended.is_empty() && failed.is_none() {
-        let which =
-            incarnation.map_or(String::new(), |incarnation| format!(" with incarnation {incarnation}"));
-        remark(&format!(
-            "no session was reported dead: owner {owner}{which} has no live session that was opened up to \
-             that revision; hint: run `palisade sessions` to list the owners"
-        ));
-    }
-    match failed {
-        None => Ok(0),
-        Some(error) => Err(report_failure(&error, as_of, count)),
-    }
+    failed.map_or(Ok(count), |error| Err(report_failure(&error, as_of, count, words)))
 }
 
-fn report_failure(error: &CallError, as_of: &AsOf, ended: usize) -> Failure {
-    connect::failure_saying(error, halfway(error, as_of, ended))
+fn report_failure(error: &CallError, as_of: &AsOf, ended: usize, words: Words) -> Failure {
+    connect::failure_saying(error, halfway(error, as_of, ended, words))
 }
 
 /// One owner may be several processes, as in containers that share a host name. Who is meant must then be said, or the
@@ -213,25 +227,56 @@ fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(
 }
 
 /// Why a report failed, how far it came, and how it is repeated.
-fn halfway(error: &CallError, as_of: &AsOf, ended: usize) -> String {
+fn halfway(error: &CallError, as_of: &AsOf, ended: usize, (deed, done): Words) -> String {
     let why = advice::text(error);
     match error {
         CallError::Beyond { .. } => {
-            format!("no session was reported dead, because --as-of is invalid: {why}")
+            format!("no session was {done}, because --as-of is invalid: {why}")
         }
         CallError::Name { .. } => why,
         _ => format!(
-            "{why}; hint: {ended} sessions are known to have ended. Repeat the report with --as-of {as_of}"
+            "{why}; hint: {ended} sessions are known to have ended. Repeat the {deed} with --as-of {as_of}"
         ),
     }
 }
 
 /// Ends a session.
 pub(crate) async fn evict(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
-    let session = session_id(&args.session)?;
+    let Some(session) = &args.session else { return evict_name(global, args).await };
+    if NAME_KINDS.iter().any(|kind| session.starts_with(kind)) {
+        return Err(Failure::usage(format!(
+            "{session:?} is not a session ID; hint: to end all sessions of a name, use --name"
+        )));
+    }
+    let session = session_id(session)?;
     let client = connect::client(global)?;
     let done = operator_of(&client, &args.by)?.evict(session, &args.reason).await;
     say_ended(global, &client, session, done).await
+}
+
+async fn evict_name(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
+    let caller = access::caller("--name", args.name.as_slice())?;
+    let (name, client) = (caller.name(), connect::client(global)?);
+    let operator = operator_of(&client, &args.by)?;
+    let as_of = AsOf::new(&client, &operator, &args.as_of).await?;
+    let cutoff = match &as_of {
+        AsOf::Shards(cutoff) => cutoff.clone(),
+        AsOf::One(revision) => {
+            let mut cutoff = operator.cutoff().await?;
+            cutoff.revisions.iter_mut().for_each(|(_, it)| *it = *revision);
+            cutoff
+        }
+    };
+    remark(&format!("evicting as of revision {as_of}; to repeat this eviction, add --as-of {as_of}"));
+    let report = operator.evict_name(name, &cutoff, &args.reason).await;
+    if say_all_ended(global, report, &as_of, EVICTION)? == 0 {
+        remark(&format!(
+            "no session was evicted: {} has no live session that was opened up to that revision; hint: give the \
+             exact name that `palisade sessions` shows, which is the first name of a client",
+            output::word(name)
+        ));
+    }
+    Ok(0)
 }
 
 /// Takes a key from a grant.
@@ -376,10 +421,10 @@ mod tests {
     fn a_report_that_fails_says_how_to_repeat_it_unless_nothing_was_begun() {
         let waited = std::time::Duration::from_secs(10);
         let outage = CallError::Unavailable { waited, last: "refused".to_owned() };
-        let text = halfway(&outage, &AsOf::One(LogIndex(42)), 7);
+        let text = halfway(&outage, &AsOf::One(LogIndex(42)), 7, REPORT);
         assert!(text.contains("7 sessions") && text.ends_with("Repeat the report with --as-of 42"), "{text}");
         let beyond = CallError::Beyond { asked: LogIndex(42), end: LogIndex(9) };
-        let text = halfway(&beyond, &AsOf::One(LogIndex(42)), 0);
+        let text = halfway(&beyond, &AsOf::One(LogIndex(42)), 0, REPORT);
         assert!(text.contains("no session was reported dead") && !text.contains("Repeat"), "{text}");
     }
 }

@@ -1,11 +1,15 @@
-//! Death reports for all sessions of an owner, and the cutoff that protects the owner's successor.
+//! Ends all sessions of an owner or of an authenticated name, up to a cutoff that protects their successors.
 
+use std::collections::HashMap;
+
+use palisade_types::caller::ANONYMOUS;
 use palisade_types::{
     ClusterIdentity, Cursor, LogIndex, OperatorAct, Refusal, SessionId, SessionRow, ShardId,
 };
 use tokio::task::JoinSet;
 
 use super::Operator;
+use super::parts::End;
 use crate::errors::error::{CallError, ReportError, bad, name};
 use crate::queries::scatter::all_of;
 use crate::state::cutoffs::{Revisions, sum};
@@ -15,7 +19,7 @@ const PAGE_ROWS: u32 = 1_000;
 /// Reports under way at once.
 const REPORTS_AT_ONCE: usize = 64;
 
-/// The result of [`Operator::report_owner_dead`]. Log it as the record of what the report did.
+/// The result of [`Operator::report_owner_dead`] or [`Operator::evict_name`]. Log it as the record of what the report did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerReport {
     /// The cutoff: the report covered only sessions opened up to this revision. Pass it when you retry the report, so
@@ -99,6 +103,23 @@ impl Operator {
         self.report_owner(owner, incarnation, Cutoff::Sum(as_of), evidence).await
     }
 
+    /// Evicts every session of an authenticated name, such as `token:reports`, that was opened up to `cutoff` (see
+    /// [`Operator::cutoff`]). A session belongs to the first name of the client that opened it.
+    ///
+    /// The clients can open new sessions unless the access policy forbids that.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Operator::report_owner_dead_at`].
+    pub async fn evict_name(
+        &self,
+        name: &str,
+        cutoff: &Cursor,
+        reason: &str,
+    ) -> Result<OwnerReport, ReportError> {
+        let (cutoff, end): (_, End) = (Cutoff::Cursor(cutoff), |session| OperatorAct::Evict { session });
+        self.end_meant(self.sessions_named(name, cutoff), cutoff, end, ("reason", reason)).await
+    }
+
     /// Lists the sessions that [`Operator::report_owner_dead_at`] would end. Check the list before a report without
     /// `incarnation`, which may cover several runs of the owner.
     ///
@@ -173,12 +194,24 @@ impl Operator {
         cutoff: Cutoff<'_>,
         evidence: &str,
     ) -> Result<OwnerReport, ReportError> {
+        let (meant, end): (_, End) =
+            (self.sessions_meant(owner, incarnation, cutoff), |session| OperatorAct::ReportDead { session });
+        self.end_meant(meant, cutoff, end, ("evidence", evidence)).await
+    }
+
+    async fn end_meant(
+        &self,
+        meant: impl Future<Output = Result<Vec<SessionRow>, CallError>>,
+        cutoff: Cutoff<'_>,
+        end: End,
+        (what, reason): (&'static str, &str),
+    ) -> Result<OwnerReport, ReportError> {
         let mut ended = Vec::new();
         let done = async {
-            name("evidence", evidence)?;
-            // Every part of a session has its tags, so none has to be sought by its token.
-            let meant = self.sessions_meant(owner, incarnation, cutoff).await?;
-            self.report_all(meant.into_iter().map(|row| row.session).collect(), evidence, &mut ended).await
+            name(what, reason)?;
+            // Every part of a session has its tags and its name, so none has to be sought by its token.
+            let meant = meant.await?.into_iter().map(|row| row.session).collect();
+            self.end_all(meant, end, reason, &mut ended).await
         };
         let done = done.await;
         ended.sort_unstable();
@@ -200,30 +233,43 @@ impl Operator {
     ) -> Result<Vec<SessionRow>, CallError> {
         name("owner", owner)?;
         incarnation.map(|text| name("incarnation", text)).transpose()?;
+        let is_meant = |row: &SessionRow| {
+            row.owner.as_deref() == Some(owner)
+                && incarnation.is_none_or(|text| row.incarnation.as_deref() == Some(text))
+        };
         let revisions = self.revisions_of(cutoff).await?.into_iter();
-        let lists = revisions.map(|(shard, as_of)| self.sessions_in(shard, owner, incarnation, as_of));
+        let lists = revisions.map(|(shard, as_of)| self.sessions_in(shard, as_of, &is_meant));
         Ok(all_of(lists.collect()).await?.concat())
+    }
+
+    async fn sessions_named(&self, wanted: &str, cutoff: Cutoff<'_>) -> Result<Vec<SessionRow>, CallError> {
+        name("name", wanted)?;
+        let of_shard = |(shard, as_of)| async move {
+            let mut rows = self.sessions_in(shard, as_of, &|row: &SessionRow| !row.quarantined).await?;
+            let sessions: Vec<_> = rows.iter().map(|row| row.session).collect();
+            let actors: HashMap<_, _> =
+                self.client.shard(shard).session_actors(&sessions).await?.into_iter().collect();
+            rows.retain(|row| actors.get(&row.session).map_or(ANONYMOUS, |it| it.name.as_str()) == wanted);
+            Ok(rows)
+        };
+        let revisions = self.revisions_of(cutoff).await?;
+        Ok(all_of(revisions.into_iter().map(of_shard).collect()).await?.concat())
     }
 
     async fn sessions_in(
         &self,
         shard: ShardId,
-        owner: &str,
-        incarnation: Option<&str>,
         as_of: LogIndex,
+        is_meant: &(dyn Fn(&SessionRow) -> bool + Sync),
     ) -> Result<Vec<SessionRow>, CallError> {
-        let is_meant = |row: &&SessionRow| {
-            row.session.opened <= as_of
-                && row.owner.as_deref() == Some(owner)
-                && incarnation.is_none_or(|text| row.incarnation.as_deref() == Some(text))
-        };
         let (mut after, mut meant) = (None, Vec::new());
         loop {
             let page = self.client.shard(shard).sessions(after, PAGE_ROWS).await?;
             if as_of > page.read.revision {
                 return Err(CallError::Beyond { asked: as_of, end: page.read.revision });
             }
-            meant.extend(page.rows.iter().filter(is_meant).cloned());
+            meant
+                .extend(page.rows.iter().filter(|row| row.session.opened <= as_of && is_meant(row)).cloned());
             after = page.rows.last().map(|row| row.session);
             // Sessions stand in the order of their opening: behind the limit nobody is meant.
             if !page.more || after.is_none_or(|last| last.opened > as_of) {
@@ -232,11 +278,12 @@ impl Operator {
         }
     }
 
-    /// Reports these sessions dead and notes those it has ended. After a failure no further one is begun.
-    async fn report_all(
+    /// Ends these sessions and notes those it has ended. After a failure no further one is begun.
+    async fn end_all(
         &self,
         sessions: Vec<SessionId>,
-        evidence: &str,
+        end: End,
+        reason: &str,
         ended: &mut Vec<SessionId>,
     ) -> Result<(), CallError> {
         let (mut reports, mut failed) = (JoinSet::new(), None);
@@ -244,10 +291,8 @@ impl Operator {
         loop {
             let room = if failed.is_none() { REPORTS_AT_ONCE.saturating_sub(reports.len()) } else { 0 };
             for session in left.by_ref().take(room) {
-                let (operator, evidence) = (self.clone(), evidence.to_owned());
-                reports.spawn(async move {
-                    (session, operator.act(OperatorAct::ReportDead { session }, &evidence).await)
-                });
+                let (operator, reason) = (self.clone(), reason.to_owned());
+                reports.spawn(async move { (session, operator.act(end(session), &reason).await) });
             }
             let Some(done) = reports.join_next().await else { break };
             let Ok((session, result)) = done else {

@@ -9,7 +9,7 @@ use crate::errors::error::{CallError, bad, name};
 use crate::queries::scatter::all_of;
 
 /// A death report or an eviction.
-type End = fn(SessionId) -> OperatorAct;
+pub(super) type End = fn(SessionId) -> OperatorAct;
 
 /// What a shard had.
 enum Found {

@@ -290,6 +290,10 @@ const OPERATE: &[Topic] = &[
             "palisade access test --as cn:reports lock reports/daily --file access.toml",
             "palisade access apply access.toml --dry-run",
             "palisade access apply access.toml --if-revision 57",
+            "palisade access token add reports reports.token",
+            "palisade access token rotate reports new.token",
+            "palisade access token revoke reports",
+            "palisade access token list",
         ],
     )
     .exits(&[

@@ -301,6 +301,20 @@ pub(super) fn log(seed: u64, world: usize) -> (ClusterLimits, Log) {
     (shape.limits, run_world(seed * 4 + world as u64, shape, false).world.log)
 }
 
+fn raise_version(world: &mut World, shape: &Shape) {
+    let raises = [
+        (shape.kept > 0, if shape.named { ClusterVersion::ACCESS } else { ClusterVersion::NOTES }),
+        (shape.pooled > 0, ClusterVersion::POOLS),
+        (shape.repeats > 0 || shape.writes > 0, ClusterVersion::REPEATS),
+        (shape.budgets, ClusterVersion::BUDGETS),
+        (shape.reserves, ClusterVersion::RESERVES),
+        (shape.accounts, ClusterVersion::ACCOUNTS),
+    ];
+    for (_, version) in raises.into_iter().filter(|(is_needed, _)| *is_needed) {
+        world.apply(&Command::RaiseVersion { version });
+    }
+}
+
 fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     let key = |n| if shape.named { std::format!("key {}/{n}", n % 4) } else { std::format!("key {n}") };
     let mut keys: Vec<Key> = (0..shape.keys).map(|n| name(&key(n))).collect();
@@ -311,17 +325,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     let (sessions, offers, reached) = Default::default();
     let mut run = Run { world, rng: Rng::new(seed), keys, sessions, offers, reached };
     let (mut leaders, mut explainer) = (Rng::new(seed ^ 0x1ead), Rng::new(seed ^ 0xe8));
-    let raises = [
-        (shape.kept > 0, if shape.named { ClusterVersion::ACCESS } else { ClusterVersion::NOTES }),
-        (shape.pooled > 0, ClusterVersion::POOLS),
-        (shape.repeats > 0 || shape.writes > 0, ClusterVersion::REPEATS),
-        (shape.budgets, ClusterVersion::BUDGETS),
-        (shape.reserves, ClusterVersion::RESERVES),
-        (shape.accounts, ClusterVersion::ACCOUNTS),
-    ];
-    for (_, version) in raises.into_iter().filter(|(is_needed, _)| *is_needed) {
-        run.world.apply(&Command::RaiseVersion { version });
-    }
+    raise_version(&mut run.world, shape);
     let mut earlier: Vec<Command> = Vec::new();
     for n in 0..shape.commands {
         if leaders.per_mille(60) {

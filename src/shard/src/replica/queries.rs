@@ -83,17 +83,8 @@ impl Replica {
                 let (rows, more) = self.machine.list_sessions(*after, page(*rows));
                 Reply::Sessions { read, rows, more }
             }
-            Query::ListOperatorActs { after, rows } => {
-                let (rows, more) = self.machine.list_operator_acts(*after, page(*rows), clock_ms);
-                Reply::OperatorActs { read, rows, more }
-            }
-            Query::ListActions { after, rows } => {
-                let (rows, more) = self.machine.list_actions(*after, *rows, clock_ms);
-                Reply::Actions { read, rows, more }
-            }
-            Query::ListAllActions { after, rows } => {
-                let (rows, more) = self.machine.list_all_actions(*after, *rows, clock_ms);
-                Reply::Actions { read, rows, more }
+            Query::ListOperatorActs { .. } | Query::ListActions { .. } | Query::ListAllActions { .. } => {
+                list_actions(&self.machine, query, read, clock_ms)
             }
             Query::Get { key } => Reply::Value { read, row: self.machine.get(key) },
             Query::ListResources { conflicts, after, rows } => {
@@ -221,6 +212,20 @@ fn list_readable(
         }
         _ => unreachable!("`look_up` answers the other queries"),
     }
+}
+
+/// A page of operator actions. Each query has the kinds of action that its protocol version knows.
+fn list_actions(machine: &Machine, query: &Query, read: ReadMark, clock_ms: u64) -> Reply {
+    let (rows, more) = match *query {
+        Query::ListOperatorActs { after, rows } => {
+            let (rows, more) = machine.list_operator_acts(after, rows.min(PAGE_ROWS_MAX), clock_ms);
+            return Reply::OperatorActs { read, rows, more };
+        }
+        Query::ListActions { after, rows } => machine.list_actions(after, rows, clock_ms),
+        Query::ListAllActions { after, rows } => machine.list_all_actions(after, rows, clock_ms),
+        _ => unreachable!("`look_up` answers the other queries"),
+    };
+    Reply::Actions { read, rows, more }
 }
 
 /// One step of a search among the keys that may be read.

@@ -450,8 +450,11 @@ mod tests {
 
     #[test]
     fn the_examples_of_the_manual_are_one_document() {
-        let blocks = include_str!("../../../../../docs/security/access.md").split("```toml").skip(1);
-        let text: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
-        assert_eq!(parse(&text).map(|document| document.limits().len()), Ok(2));
+        let access = include_str!("../../../../../docs/security/access.md");
+        for (page, limits) in [(access, 0), (include_str!("../../../../../docs/security/teams.md"), 4)] {
+            let text: String =
+                page.split("```toml").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+            assert_eq!(parse(&text).map(|document| document.limits().len()), Ok(limits));
+        }
     }
 }

@@ -82,8 +82,8 @@ impl Clients {
     /// Adds a connection and its watches to its meter (1), or subtracts them (-1).
     fn charge(&mut self, client: &Client, sign: i64) {
         let meter = &mut self.meters[client.meter];
-        meter.connections = meter.connections.strict_add_signed(sign);
-        meter.watches = meter.watches.strict_add_signed(sign * client.watches.cast_signed());
+        meter.connections = meter.connections.saturating_add_signed(sign);
+        meter.watches = meter.watches.saturating_add_signed(sign * client.watches.cast_signed());
     }
 
     /// Takes note of a new policy. The first one puts all anonymous connections into one account.

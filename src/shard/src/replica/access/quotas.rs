@@ -24,7 +24,7 @@ fn key_of(selector: &Selector) -> Option<&str> {
 fn charge_prefixes(meters: &mut Meters, document: &Document, selector: &Selector, more: i64) {
     for prefix in key_of(selector).into_iter().flat_map(|key| document.accounts_over(key)) {
         let meter = meters.of(AccountKind::Prefix, prefix);
-        meters[meter].watches = meters[meter].watches.strict_add_signed(more);
+        meters[meter].watches = meters[meter].watches.saturating_add_signed(more);
     }
 }
 
@@ -49,8 +49,8 @@ impl Replica {
     /// A watch has begun (1) or ended (-1).
     pub(crate) fn charge_watch(&mut self, conn: ConnId, selector: &Selector, more: i64) {
         let (client, meters) = self.clients.with_meters(conn);
-        client.watches = client.watches.strict_add_signed(more);
-        meters[client.meter].watches = meters[client.meter].watches.strict_add_signed(more);
+        client.watches = client.watches.saturating_add_signed(more);
+        meters[client.meter].watches = meters[client.meter].watches.saturating_add_signed(more);
         if let Some(document) = &self.clients.policy {
             charge_prefixes(&mut self.clients.meters, document, selector, more);
         }

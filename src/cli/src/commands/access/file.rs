@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use toml::Spanned;
 
-use super::{overrides, tags};
+use super::{gaps, overrides, tags};
 use crate::args::amount;
 use crate::exit::{self, Failure};
 use crate::output::remark;
@@ -105,7 +105,9 @@ pub(super) fn read(path: &Path) -> Result<Document, Failure> {
     };
     let document =
         document.map_err(|why| Failure::new(exit::CONFIG, format!("{}: {why}", name.display())))?;
-    slips(&document).for_each(|slip| remark(&format!("warning: {}: {slip}", name.display())));
+    slips(&document)
+        .chain(gaps::warnings(&document))
+        .for_each(|slip| remark(&format!("warning: {}: {slip}", name.display())));
     Ok(document)
 }
 

@@ -2,6 +2,7 @@
 
 mod change;
 mod file;
+mod gaps;
 mod live;
 mod overrides;
 mod tags;

@@ -18,7 +18,8 @@ fn comes_to_show(command: &mut Command, shows: &str) -> Option<i32> {
     let mut seen = String::new();
     until(&format!("{command:?} shows\n{shows}"), || {
         let end = finish(command);
-        let said = format!("{}\n{}", end.stdout, end.stderr);
+        // A command says what it is about to do before it prints its result.
+        let said = format!("{}\n{}", end.stderr, end.stdout);
         if said != seen {
             eprintln!("{said}");
             seen = said;

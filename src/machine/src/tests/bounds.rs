@@ -211,3 +211,13 @@ fn anonymous_sessions_are_charged_to_their_owner_tags_until_there_is_a_policy() 
     assert_eq!(used(&w, AccountKind::Owner, Quota::Sessions), []);
     assert_eq!(used(&w, AccountKind::Name, Quota::Sessions), [("anonymous".into(), 4), ("cn:a".into(), 1)]);
 }
+
+#[test]
+fn a_leader_without_bytes_can_replace_a_long_value_with_one_that_is_no_longer() {
+    let (mut w, [a]) = newest(["cn:a"]);
+    w.does(&elections::campaign(a, 1, "v"));
+    w.does(&elections::proclaim(a, 2, 1, &"x".repeat(600)));
+    limit(&mut w, vec![with_bytes(of("*", [None; 3]), 1)]);
+    w.does(&elections::proclaim(a, 3, 1, &"y".repeat(600)));
+    assert_eq!(w.refusal(&elections::proclaim(a, 4, 1, &"z".repeat(601))), over("bytes of", "cn:a", 1));
+}

@@ -268,10 +268,22 @@ impl Authority {
 /// # Errors
 /// When the file exists or cannot be written.
 pub fn create_token(file: &Path) -> Result<Token, IssueError> {
+    create_token_with("palisade_", file)
+}
+
+/// The same for a token that is to be stored in the access policy.
+///
+/// # Errors
+/// When the file exists or cannot be written.
+pub fn create_policy_token(file: &Path) -> Result<Token, IssueError> {
+    create_token_with(crate::POLICY_TOKEN_PREFIX, file)
+}
+
+fn create_token_with(prefix: &str, file: &Path) -> Result<Token, IssueError> {
     let random =
         ring::rand::generate::<[u8; 32]>(&SystemRandom::new()).map_err(|_| rcgen::Error::RingUnspecified)?;
     let _held = save::hold(save::parent(file))?;
-    save::new(file, &format!("palisade_{}\n", hex(&random.expose())))?;
+    save::new(file, &format!("{prefix}{}\n", hex(&random.expose())))?;
     Ok(Files::default().token(file)?)
 }
 

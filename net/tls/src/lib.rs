@@ -51,7 +51,7 @@ pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;
 pub use server_certificate::ServerCertificate;
 pub use sniff::{ANSWER_START, STANDBY_PROTOCOL, is_tls};
-pub use token::{TOKEN_BYTES_MAX, Token, TokenHash, Tokens, token_name};
+pub use token::{POLICY_TOKEN_PREFIX, TOKEN_BYTES_MAX, Token, TokenHash, Tokens, token_name};
 
 /// The trusted authorities in a directory of credentials. The names are those of a Kubernetes secret.
 pub const AUTHORITIES_FILE: &str = "ca.crt";

@@ -13,6 +13,10 @@ use crate::{FileError, Files, Problem};
 /// The longest token: what a hello carries.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
 
+/// How a token begins that was made to be stored in the access policy. A node that is behind can then tell that the
+/// token may be newer than its policy.
+pub const POLICY_TOKEN_PREFIX: &str = "palisade_policy_";
+
 /// A client's token. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token(String);

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 
+use palisade_client::ClusterVersion;
 use palisade_wire::{ClientHello, HelloRefused, RefusedReason, VERSION};
 
 use crate::monitoring::advice::until_printed;
@@ -178,6 +179,25 @@ fn a_node_that_has_missed_changes_rejects_no_token_for_good_and_serves_no_revoke
     cluster.start_node(1);
     assert_eq!(cluster.prints("./with a2 get alpha/k"), "1");
     cluster.ends("./with a1 get alpha/k", 77, "does not know the token");
+}
+
+#[test]
+fn a_node_that_knows_no_stored_token_asks_only_for_a_token_of_the_policy_to_be_retried() {
+    let _half = half_the_host();
+    let mut cluster = secured(1, "tokens = \"tokens\"");
+    cluster.prints("./ops set k 1; palisade certs token wrong wrong");
+    until_printed(&cluster, "./ops status --json", &format!("\"version\":{}", ClusterVersion::NEWEST.0));
+    cluster.kill_node(3);
+    add_alpha(&cluster);
+    cluster.kill_all();
+    cluster.start_node(3);
+    cluster.until_listening(3);
+    for (file, reason, code) in
+        [("wrong", RefusedReason::Credentials, "401"), ("a1", RefusedReason::Stopping, "503")]
+    {
+        assert_eq!(greet(&cluster, cluster.port(3), file).err(), Some(reason));
+        assert_eq!(metrics_code(&cluster, 3, file), code);
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use palisade_listener::metrics::Metric;
 use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
-use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, unix_now};
+use palisade_tls::{Certificate, FileError, POLICY_TOKEN_PREFIX, Reloading, TokenHash, Tokens, unix_now};
 use palisade_types::access::{Document, Need, StoredTokens, Verb};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
@@ -314,6 +314,7 @@ impl Guard {
     ) -> Result<Pass, Denial> {
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         let has_ignored_token = !token.is_empty() && !self.checks_tokens();
+        let is_for_policy = token.trim_ascii().starts_with(POLICY_TOKEN_PREFIX.as_bytes());
         let token = (!token.is_empty() && !has_ignored_token).then(|| TokenHash::of(token));
         let proof = match channel {
             _ if self.needs_tls(channel) => {
@@ -343,7 +344,8 @@ impl Guard {
             Channel::Tls(proof) => proof.clone(),
         };
         let mut names = proof.as_ref().map_or(Ok(Vec::new()), |proof| names_of(proof, now))?;
-        names.extend(token.as_ref().map(|hash| self.name_of(hash)).transpose()?);
+        let name_of = |hash| self.name_of(hash).ok_or_else(|| self.unknown(hash, is_for_policy));
+        names.extend(token.as_ref().map(name_of).transpose()?);
         let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.to_string())?;
         let caller = Arc::new(caller.with_admins(&self.settings.admins));
         let _listed = proof.as_ref().map(|proof| self.issuers.list(proof.chain[0].issuer(), &caller));
@@ -373,7 +375,7 @@ impl Guard {
                     .map(Credential::Authority)
             }),
         };
-        let token = pass.token.and_then(|hash| Some(Credential::Token(hash, self.name_of(&hash).ok()?)));
+        let token = pass.token.and_then(|hash| Some(Credential::Token(hash, self.name_of(&hash)?)));
         let shown = [of_channel, token];
         let fingerprints = shown.each_ref().map(|it| it.as_ref().map(Credential::fingerprint));
         Pass { fingerprints, _uses: shown.map(|it| Some(self.credentials_in_use.add(&it?, now))), ..pass }
@@ -401,35 +403,42 @@ impl Guard {
         matches!(channel, Channel::Plain) && self.mode() == TlsMode::Require
     }
 
-    fn name_of(&self, token: &TokenHash) -> Result<Name, Denial> {
-        let PolicyTokens { tokens: stored, may_be_old, .. } = lock(&self.policy_tokens).clone();
+    fn name_of(&self, token: &TokenHash) -> Option<Name> {
         let in_file = self.tokens().and_then(|tokens| tokens.name_of(token).cloned());
-        in_file.or_else(|| stored.as_ref()?.name_of(&token.to_bytes()).cloned()).ok_or_else(|| {
-            let text = match (&self.tokens, &stored) {
-                _ if may_be_old => {
-                    "this node does not know the token, but its access policy may be out of date; hint: try \
-                     another node, or retry when this node has caught up with a leader"
-                }
-                (None, None) => {
-                    "this node does not accept tokens; hint: add the token with `palisade access token add`, \
-                     set `tokens` on the node, or connect without a token"
-                }
-                (Some(_), None) => {
-                    "this node does not know the token; hint: unless the token was revoked, add the line that \
-                     `palisade certs token` printed to the node's `tokens` file"
-                }
-                (_, Some(_)) => {
-                    "this node does not know the token; hint: the token may have been revoked, so ask an \
-                     operator to check `palisade access token list`"
-                }
-            };
-            Denial { text: text.into(), unknown_token: Some(fingerprint_of_token(token)), is_temporary: may_be_old }
-        })
+        in_file.or_else(|| self.stored_tokens()?.name_of(&token.to_bytes()).cloned())
+    }
+
+    /// Refuses a token that has no name. The refusal is final unless a newer policy could have the token, so a cluster
+    /// that has only token files always refuses for good.
+    fn unknown(&self, token: &TokenHash, is_for_policy: bool) -> Denial {
+        let PolicyTokens { tokens: stored, may_be_old, .. } = lock(&self.policy_tokens).clone();
+        // The token may have arrived since it was looked up.
+        let is_new = stored.as_ref().is_some_and(|stored| stored.name_of(&token.to_bytes()).is_some());
+        let is_temporary = is_new || may_be_old && (is_for_policy || stored.is_some());
+        let text = match (&self.tokens, &stored) {
+            _ if is_temporary => {
+                "this node does not know the token, but its access policy may be out of date; hint: try \
+                 another node, or retry when this node has caught up with a leader"
+            }
+            (None, None) => {
+                "this node does not accept tokens; hint: add the token with `palisade access token add`, set \
+                 `tokens` on the node, or connect without a token"
+            }
+            (Some(_), None) => {
+                "this node does not know the token; hint: unless the token was revoked, add the line that \
+                 `palisade certs token` printed to the node's `tokens` file"
+            }
+            (_, Some(_)) => {
+                "this node does not know the token; hint: the token may have been revoked, so ask an \
+                 operator to check `palisade access token list`"
+            }
+        };
+        Denial { text: text.into(), unknown_token: Some(fingerprint_of_token(token)), is_temporary }
     }
 
     /// Why a client that was let in has to go.
     pub(crate) fn lapse(&self, pass: &Pass, now: Time) -> Option<&'static str> {
-        let is_gone = |token| !self.name_of(&token).is_ok_and(|name| pass.caller.holds(&name));
+        let is_gone = |token| !self.name_of(&token).is_some_and(|name| pass.caller.holds(&name));
         let of_token = pass.token.is_some_and(is_gone).then_some("the token was removed");
         let is_checked_now = pass.has_ignored_token && self.checks_tokens();
         let of_token =

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use palisade_client::{CallError, Caller, Client, Document, LogIndex, Need, StoredToken, Verb};
-use palisade_tls::issue::{IssueError, create_token};
+use palisade_tls::issue::{IssueError, create_policy_token};
 use palisade_tls::{Files, token_name};
 use palisade_types::Name;
 use palisade_types::doubt::named;
@@ -162,7 +162,7 @@ fn token_of(args: &NewTokenArgs, name: &Name, policy: &Policy) -> Result<(Stored
     if args.existing {
         return Ok((read().map_err(IssueError::Read)?, false));
     }
-    match create_token(&args.file) {
+    match create_policy_token(&args.file) {
         Ok(token) => Ok((stored(token), true)),
         // Only a repetition uses the file unasked. Any other token in it may have been revoked for a reason.
         Err(IssueError::Exists(_)) => {

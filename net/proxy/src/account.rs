@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
 use palisade_types::Name;
-use palisade_types::hash::hash128;
 use palisade_types::usage::{AccountKind, Amounts, Quota};
 
 use crate::problem::Problem;
@@ -21,8 +20,7 @@ impl Accounts {
     pub(crate) fn of(&self, name: &Name) -> Arc<Account> {
         let mut all = lock(&self.0);
         all.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let id = hash128(name.as_str().as_bytes());
-            let account = Arc::new(Account { name: name.clone(), id, counts: Mutex::default() });
+            let account = Arc::new(Account { name: name.clone(), counts: Mutex::default() });
             all.insert(name.clone(), Arc::downgrade(&account));
             account
         })
@@ -36,8 +34,6 @@ impl Accounts {
 /// Shared by all tokens of one name.
 pub(crate) struct Account {
     pub(crate) name: Name,
-    /// The hash of the name.
-    pub(crate) id: u128,
     counts: Mutex<Counts>,
 }
 

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use axum::http::{HeaderMap, HeaderValue};
 use palisade_client::upstream::{ClusterPin, Identity};
 use palisade_listener::{Peer, Serving};
-use palisade_types::caller::ANONYMOUS;
 use palisade_types::usage::Quota;
 use palisade_types::{ClusterIdentity, SessionToken};
 use palisade_wire::Request;
@@ -92,11 +91,7 @@ impl Arrival {
         let Arrival { shared, serving, entry, lane, quota, pin, headers } = self;
         let entry = Asker::new(entry.expect("a public operation admits no caller"), serving.link.peer);
         let now = Instant::now();
-        let caller = entry.key.token().map_or(Caller::Peer(serving.link.peer), |token| {
-            // Nodes without TLS ignore tokens.
-            let named = entry.account().filter(|account| account.name.as_str() != ANONYMOUS);
-            named.map_or(Caller::Token(token), |account| Caller::Name(account.id))
-        });
+        let caller = entry.key.token().map_or(Caller::Peer(serving.link.peer), Caller::Token);
         let permit = shared.quotas.admit(caller, lane, now)?;
         let charge = quota.map_or(Charge::Free, |quota| entry.charge(quota, now));
         match pin? {

@@ -18,8 +18,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// The limits that can be set. A caller is the name of a token, or without one an IP address or a user of the Unix
-/// socket.
+/// The limits that can be set. A caller is a token, or without one an IP address or a user of the Unix socket.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Limits {

@@ -339,7 +339,7 @@ impl State {
     /// Removes a token of the name that has the most, unless the newcomer's name would then have more. So one name can
     /// use all places only while no other name needs one. The token's requests in progress go on.
     fn make_room_for(&mut self, newcomer: &Entry, now: Instant) {
-        let name = |entry: &Entry| entry.account().map(|account| account.id);
+        let name = |entry: &Entry| entry.account().map(|account| account.name.clone());
         let mut by_name = BTreeMap::<_, Vec<_>>::new();
         for (key, (entry, used)) in self.entries.iter().filter(|(key, _)| key.token().is_some()) {
             by_name.entry(name(entry)).or_default().push((Arc::strong_count(entry) > 1, used.get(), *key));

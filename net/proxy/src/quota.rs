@@ -39,9 +39,6 @@ pub(crate) enum Lane {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Caller {
-    /// The hash of a token's name.
-    Name(u128),
-    /// A token for which the nodes have given no name.
     Token(TokenHash),
     Peer(Peer),
 }

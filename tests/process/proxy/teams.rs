@@ -103,7 +103,7 @@ fn a_full_node_serves_the_sessions_of_a_new_proxy_and_not_its_reads() {
 }
 
 #[test]
-fn the_tokens_of_one_name_share_its_limits_and_a_full_port_is_a_problem() {
+fn each_token_has_the_limits_of_a_caller_and_a_full_port_is_a_problem() {
     let _one = one_cluster();
     let cluster = cluster("http = \"unix:http.sock\"\nhttp_connections_max = 24", "");
     let as_ = |token| caller(&cluster, "node-1/http.sock", token);
@@ -112,13 +112,13 @@ fn the_tokens_of_one_name_share_its_limits_and_a_full_port_is_a_problem() {
         open.iter_mut().for_each(|it| assert_eq!(it.post(WATCH, &json!({"key": key})).status, 200));
         open
     };
-    let _of_alice = [leak("alice", "alice/k", 8), leak("alice2", "alice/k", 8)];
-    let refused = as_("alice2").post(WATCH, &json!({"key": "alice/k"})).is(429, "too_many_requests");
+    let _of_alice = leak("alice", "alice/k", 16);
+    let refused = as_("alice").post(WATCH, &json!({"key": "alice/k"})).is(429, "too_many_requests");
     assert_eq!(refused["cause"], "client_requests");
     let session = as_("bob").post(ACQUIRE, &lock("bob/1")).ok()["session"].take();
     assert!(!as_("bob").get("/readyz").text.contains("HTTP port"));
 
-    let _of_carol = leak("carol", "carol/k", 5);
+    let _of_second_token = leak("alice2", "alice/k", 5);
     until("the port and the cluster report it", || {
         as_("bob").post(ACQUIRE, &lock("bob/2")).is(429, "too_many_requests");
         let (probe, status) =

@@ -80,3 +80,21 @@ fn a_team_that_has_all_its_connections_keeps_its_locks_and_shuts_nobody_else_out
     cluster.start_all();
     guard.release().expect("the holder gets in again");
 }
+
+#[test]
+fn a_team_at_its_quotas_can_delete_keys_and_is_told_at_once_why_it_gets_no_watch() {
+    let _one = one_cluster();
+    let cluster = shared(
+        "[[limit]]\nwho = [\"cn:a\"]\nsessions = 1\nconnections = 0\n[[limit]]\nwho = [\"cn:b\"]\nsessions = 1\nwatches = 0",
+    );
+    cluster.prints("for team in a b; do palisade --credentials ops set teams/$team/k 1; done");
+    cluster.prints("palisade --timeout 1m --credentials a delete teams/a/k");
+    let under_lock = "palisade --credentials b lock --advisory teams/b/l -- palisade --credentials b";
+    cluster.ends(&format!("{under_lock} set teams/b/k 2"), 69, r#"sessions of "cn:b" has reached"#);
+    cluster.prints(&format!("{under_lock} delete teams/b/k"));
+    assert_eq!(cluster.prints("palisade --credentials ops ls teams/"), "");
+    for command in ["watch teams/b/", "observe teams/b/leader"] {
+        let command = format!("palisade --timeout 1h --credentials b {command}");
+        cluster.ends(&command, 69, r#"watches of "cn:b" has reached its limit of 0"#);
+    }
+}

@@ -48,6 +48,13 @@ pub const RESOURCE_KEYS_SHOWN: usize = 16;
 
 /// A session whose incarnation tag begins with this is for deleting keys, and can be opened although disks are full.
 pub const CLEANUP_INCARNATION: &str = "cleanup-";
+/// How many such sessions a name can have in spite of its quota of sessions. A lower quota applies to them too.
+pub const CLEANUP_SESSIONS_MAX: u32 = 4;
+
+/// Whether a session with this incarnation tag is for deleting keys.
+pub fn is_for_cleanup(incarnation: Option<&str>) -> bool {
+    incarnation.is_some_and(|tag| tag.starts_with(CLEANUP_INCARNATION))
+}
 
 /// The most guards of one write.
 pub const WRITE_GUARDS_MAX: usize = 8;

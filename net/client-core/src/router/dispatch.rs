@@ -52,6 +52,8 @@ impl Owner for Router {
             Duration::MAX if self.calls.in_shard(shard).any(|(_, call)| call.request.is_of_operator()) => {
                 Errand::Operate
             }
+            // A deletion makes room, so no limit on connections may stop it.
+            Duration::MAX if self.sessions.cleans_up(shard) => Errand::Operate,
             Duration::MAX => Errand::Visit,
             left => Errand::Keep { within_ms: u32::try_from(millis(left)).unwrap_or(u32::MAX) },
         };

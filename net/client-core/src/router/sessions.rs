@@ -11,6 +11,7 @@
 use ::core::time::Duration;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use palisade_types::limits::is_for_cleanup;
 use palisade_types::{Cause, Mutant, Refusal, SessionToken, ShardId, Time, shard_of};
 
 use super::claims::{Claim, Claims};
@@ -56,6 +57,12 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
+    /// Whether the first session in a shard is for deleting keys.
+    pub(super) fn cleans_up(&self, shard: ShardId) -> bool {
+        let first = self.parts.in_shard(shard).next().and_then(|part| self.all.get(&part.name.session));
+        first.is_some_and(|session| is_for_cleanup(session.spec.incarnation.as_deref()))
+    }
+
     pub(super) fn new(seed: u64, any_home: u32) -> Sessions {
         let (all, parts, writes, leftovers) = Default::default();
         Sessions { all, parts, claims: Claims::new(seed), writes, leftovers, any_home }

@@ -288,6 +288,10 @@ impl Subscriptions {
                 true => {}
                 false => stream.relist(Listing::Compacted),
             },
+            // As for a lock, a quota is reported at once. Only a watch that has already run may wait.
+            (Some(LimitKind::AccessDocument), refusal) if !*was_accepted => {
+                return Ok(Err(WatchError::Refused(refusal)));
+            }
             (_, refusal) if self.is_single && !refusal.is_final() => {
                 return Err(LinkError::Refusing(refusal));
             }

@@ -98,6 +98,9 @@ pub(crate) fn failure(error: &WatchError) -> Failure {
         WatchError::Authentication(_) => exit::NOT_ALLOWED,
         _ if error.is_not_allowed() => exit::NOT_ALLOWED,
         WatchError::Refused(Refusal::BadRequest { .. }) => exit::USAGE,
+        WatchError::Refused(refusal @ Refusal::QuotaExceeded { .. }) => {
+            return connect::failure(&CallError::Refused(refusal.clone()));
+        }
         _ => exit::SOFTWARE,
     };
     Failure::new(code, error.to_string())

@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 
 use palisade_types::access::Need;
 use palisade_types::history::Outage;
-use palisade_types::limits::{RELEASES_PER_ENTRY, SESSION_COST, TTL_DEFAULT, TTL_MAX, TTL_MIN};
+use palisade_types::limits::{
+    RELEASES_PER_ENTRY, SESSION_COST, TTL_DEFAULT, TTL_MAX, TTL_MIN, is_for_cleanup,
+};
 use palisade_types::{
     Caller, Cause, ClusterVersion, Happened, LimitKind, Mutant, Name, Refusal, Reply, SessionId,
     SessionToken, Ticket, TransitionKind,
@@ -44,7 +46,7 @@ impl Machine {
             let refusal = Refusal::SessionEnded { session: self.id(ended.opened), cause: ended.cause };
             return effects.push(Effect::Reply(Reply::Refused(refusal)));
         }
-        if let Some(refusal) = self.no_session(&caller) {
+        if let Some(refusal) = self.no_session(&caller, tags[1]) {
             return effects.push(Effect::Reply(Reply::Refused(refusal)));
         }
         let ttl_ms = if ttl_ms == 0 { TTL_DEFAULT.as_millis() as u32 } else { ttl_ms };
@@ -87,9 +89,10 @@ impl Machine {
     }
 
     /// Why the access document refuses a caller one more session.
-    fn no_session(&self, caller: &Caller) -> Option<Refusal> {
+    fn no_session(&self, caller: &Caller, incarnation: Option<&str>) -> Option<Refusal> {
+        let is_cleanup = self.version >= ClusterVersion::ACCOUNTS && is_for_cleanup(incarnation);
         match self.must(caller, Need::Session) {
-            Ok(rights) => self.access.over_sessions(caller.name(), rights?.bounds()),
+            Ok(rights) => self.access.over_sessions(caller.name(), rights?.bounds(), is_cleanup),
             Err(refusal) => Some(refusal),
         }
     }

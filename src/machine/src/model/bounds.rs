@@ -87,7 +87,14 @@ impl Model {
             .or_else(|| self.over_prefix(key, bytes, all.iter().map(|(key, size, _)| (key, *size))))
     }
 
-    pub(super) fn too_many_sessions(&self, caller: &Caller) -> Option<Refusal> {
+    /// A session for deleting keys also passes if such sessions alone are within the quota, and at most four.
+    pub(super) fn too_many_sessions(&self, caller: &Caller, fresh: &Session) -> Option<Refusal> {
+        let cleans = |s: &Session| s.incarnation.as_ref().is_some_and(|tag| tag.starts_with("cleanup-"));
+        let cleanups = self.sessions.iter().filter(|s| cleans(s)).map(|s| (s.id, 1));
+        let reserve: Bound = |it| it.sessions.map(|quota| quota.min(4).into());
+        if self.version.0 >= 11 && cleans(fresh) {
+            self.over_name(caller, ("sessions", reserve, 1), cleanups)?;
+        }
         let sessions = self.sessions.iter().map(|s| (s.id, 1));
         self.over_name(caller, ("sessions", |it| it.sessions.map(u64::from), 1), sessions)
     }

@@ -14,7 +14,9 @@ impl Model {
         let spent = self.ended.iter().find(|e| e.1 == fresh.token && !self.unused.contains(&e.0));
         let refusal = if let Some(&(session, _, cause)) = spent {
             Some(Refusal::SessionEnded { session, cause })
-        } else if let Some(refusal) = self.lacks(caller, Need::Session).or(self.too_many_sessions(caller)) {
+        } else if let Some(refusal) =
+            self.lacks(caller, Need::Session).or(self.too_many_sessions(caller, &fresh))
+        {
             Some(refusal)
         } else if !(500..=3_600_000).contains(&ttl_ms) {
             Some(Refusal::BadRequest { reason: "the TTL must be between 500 ms and 1 h".to_string() })

@@ -6,6 +6,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use palisade_types::limits::is_for_cleanup;
 use palisade_types::usage::AccountKind;
 use palisade_types::{Caller, Name};
 
@@ -95,6 +96,8 @@ impl Accounts {
         charge.bytes *= i64::from(charge.is_live);
         let usage = &mut self.entries[charge.account as usize].usage;
         usage[Use::Session as usize] += sign * i64::from(charge.is_live);
+        usage[Use::Cleanup as usize] +=
+            sign * i64::from(charge.is_live && is_for_cleanup(session.incarnation.as_deref()));
         usage[Use::Key as usize] += sign * session.keys() as i64;
         usage[Use::Waiter as usize] += sign * i64::from(session.waiting());
         usage[Use::Bytes as usize] += sign * charge.bytes;

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 use palisade_types::access::{Bounds, Document};
+use palisade_types::limits::CLEANUP_SESSIONS_MAX;
 use palisade_types::usage::{AccountKind, Quota};
 use palisade_types::{Name, Refusal};
 
@@ -25,14 +26,16 @@ pub(crate) enum Use {
     Bytes,
     /// The record of a job's schedule, which can exist before the job has run.
     Schedule,
+    /// A session for deleting keys, which is a session as well.
+    Cleanup,
 }
 
-pub(crate) type Usage = [i64; 6];
+pub(crate) type Usage = [i64; 7];
 
 impl Use {
     pub(crate) fn quota(self) -> Quota {
         match self {
-            Use::Session => Quota::Sessions,
+            Use::Session | Use::Cleanup => Quota::Sessions,
             Use::Key => Quota::Keys,
             Use::Waiter => Quota::Waiters,
             Use::Kept | Use::Schedule => Quota::StoredKeys,
@@ -99,8 +102,12 @@ impl Access {
     }
 
     /// Why a name may not have one more session.
-    pub(crate) fn over_sessions(&self, name: &Name, bounds: Bounds) -> Option<Refusal> {
-        Use::Session.over(1, bounds, (AccountKind::Name, name), || self.accounts.of_name(name))
+    pub(crate) fn over_sessions(&self, name: &Name, bounds: Bounds, is_cleanup: bool) -> Option<Refusal> {
+        let used = || self.accounts.of_name(name);
+        let refusal = Use::Session.over(1, bounds, (AccountKind::Name, name), used)?;
+        let cleanups = used().map_or(0, |usage| usage[Use::Cleanup as usize]);
+        let has_room = cleanups < bounds.sessions?.min(CLEANUP_SESSIONS_MAX).into();
+        (!is_cleanup || !has_room).then_some(refusal)
     }
 
     /// Why the prefixes of a key may not have `more`.

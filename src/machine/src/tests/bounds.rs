@@ -2,11 +2,12 @@
 
 use alloc::string::String;
 use alloc::{format, vec};
+use palisade_types::ClusterVersion;
 use palisade_types::access::{Limit, Rule, Verb};
 use palisade_types::usage::{AccountKind, Quota};
 use palisade_types::write::Change;
 
-use super::names::{caller, open, world};
+use super::names::{by, caller, open, world};
 use super::rights::put;
 use super::*;
 
@@ -39,6 +40,25 @@ fn each_name_has_the_lowest_bound_on_sessions_that_fits_it() {
     w.does(&open(&caller(&["cn:b"]), 4));
     w.end(a, Cause::Closed, 0);
     w.does(&open(&caller(&["cn:a"]), 3));
+}
+
+#[test]
+fn a_name_at_or_over_its_quota_of_sessions_still_gets_a_few_for_deleting_keys() {
+    for (version, quota, cleanups) in [(10, 2, 0), (11, 0, 0), (11, 2, 2), (11, 6, 4)] {
+        let mut w = World::with(ClusterLimits { sessions: 20, ..random::small() });
+        w.apply(&Command::RaiseVersion { version: ClusterVersion(version) });
+        let [a, ..] = [1, 2, 3, 4, 5, 6].map(|token| w.open_as(&caller(&["cn:a"]), token));
+        limit(&mut w, vec![of("*", [Some(quota), None, None])]);
+        let cleanup = |token: u128| {
+            let (token, incarnation) = (SessionToken(100 + token), Some(name("cleanup-1")));
+            by(&caller(&["cn:a"]), &Command::OpenSession { token, ttl_ms: 0, owner: None, incarnation })
+        };
+        (0..cleanups).for_each(|token| w.does(&cleanup(token)));
+        w.end(a, Cause::Closed, 0);
+        for refused in [cleanup(9), open(&caller(&["cn:a"]), 99)] {
+            assert_eq!(w.refusal(&refused), over("sessions of", "cn:a", quota.into()));
+        }
+    }
 }
 
 #[test]

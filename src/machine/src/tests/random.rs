@@ -58,7 +58,7 @@ struct Run {
 impl Run {
     fn opening(rng: &mut Rng, shape: &Shape) -> Command {
         let tags =
-            |rng: &mut Rng| rng.per_mille(500).then(|| name(["x", "yy", "zzz"][rng.below(3) as usize]));
+            |rng: &mut Rng| rng.per_mille(500).then(|| name(["x", "yy", "cleanup-z"][rng.below(3) as usize]));
         let token = SessionToken(u128::from(rng.below(shape.tokens)));
         let ttl_ms = [0, 500, 40_000, 3][(rng.below(1000) / 300) as usize];
         Command::OpenSession { token, ttl_ms, owner: tags(rng), incarnation: tags(rng) }

@@ -2,19 +2,26 @@
 
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use palisade_tls::Token;
+use palisade_tls::rustls::ClientConfig;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::error::{BenchError, Result};
 
 /// Callers come from so many addresses, because a proxy limits each.
 const HOSTS: u8 = 16;
 
-pub(crate) struct Caller {
-    stream: TcpStream,
+pub(crate) struct Caller<S = TcpStream> {
+    stream: S,
+    /// Further lines of each request's head.
+    headers: String,
     input: Vec<u8>,
 }
 
@@ -35,11 +42,25 @@ impl Caller {
             stream.set_nodelay(true).map(|()| stream)
         };
         let stream = connect.await.map_err(|e| BenchError::io(address, e))?;
-        Ok(Caller { stream, input: Vec::with_capacity(1_024) })
+        Ok(Caller { stream, headers: String::new(), input: Vec::with_capacity(1_024) })
     }
 
+    /// Connects with TLS, and sends this token with each request.
+    pub(crate) async fn secured(
+        address: &str,
+        tls: Arc<ClientConfig>,
+        token: &Token,
+    ) -> Result<Caller<TlsStream<TcpStream>>> {
+        let Caller { stream, input, .. } = Caller::connect(address).await?;
+        let stream = TlsConnector::from(tls).connect(Ipv4Addr::LOCALHOST.into(), stream).await;
+        let headers = format!("authorization: Bearer {}\r\n", token.as_str());
+        Ok(Caller { stream: stream.map_err(|e| BenchError::io(address, e))?, headers, input })
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Caller<S> {
     /// The status and the body of the answer.
-    pub(super) async fn post(&mut self, path: &str, body: &str) -> Result<(u16, String)> {
+    pub(crate) async fn post(&mut self, path: &str, body: &str) -> Result<(u16, String)> {
         let Head { status, length } = self.ask(path, body).await?;
         let mut body = self.take(length.unwrap_or(0)).await?;
         while length.is_none()
@@ -72,7 +93,7 @@ impl Caller {
     }
 
     /// Begins an answer that is read by [`Caller::chunk`].
-    pub(super) async fn stream(&mut self, path: &str, body: &str) -> Result<()> {
+    pub(crate) async fn stream(&mut self, path: &str, body: &str) -> Result<()> {
         match self.ask(path, body).await? {
             Head { status: 200, length: None } => Ok(()),
             Head { status, length } => Err(BenchError::Protocol(format!(
@@ -94,7 +115,8 @@ impl Caller {
         let (mut request, length) = (Vec::with_capacity(body.len() + 128), body.len());
         let _ = write!(
             request,
-            "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {length}\r\n\r\n{body}"
+            "POST {path} HTTP/1.1\r\nhost: localhost\r\n{}content-length: {length}\r\n\r\n{body}",
+            self.headers
         );
         self.stream.write_all(&request).await.map_err(|e| BenchError::io(path, e))?;
         loop {

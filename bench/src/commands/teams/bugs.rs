@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use palisade_client::{Client, Selector, Session};
+use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, LocalSet};
 
@@ -25,6 +26,8 @@ pub(super) enum Bug {
     Locks,
     /// Starts watches, and never ends them.
     Watches,
+    /// Starts watches at the HTTP ports with two tokens, and never ends them.
+    HttpWatches,
     /// Runs ever more slots of a thousand jobs.
     JobSlots,
     /// Makes a new job name for each request.
@@ -35,13 +38,16 @@ pub(super) enum Bug {
     ListingLoop,
     /// Retries a refused request without a pause.
     RetryLoop,
+    /// Connects with a revoked token again and again.
+    RevokedToken,
 }
 
 impl Bug {
     /// How many tasks make the mistake, and how long each pauses between two mistakes.
     fn pace(self) -> (usize, Duration) {
         match self {
-            Bug::Connections => (4, Duration::from_millis(40)),
+            Bug::Connections | Bug::RevokedToken => (4, Duration::from_millis(40)),
+            Bug::HttpWatches => (8, Duration::from_millis(20)),
             Bug::ListingLoop | Bug::RetryLoop => (64, Duration::ZERO),
             _ => (32, Duration::from_millis(20)),
         }
@@ -67,11 +73,17 @@ impl Bug {
                 watch.started().await.ok()?;
                 return Some(Box::new(watch));
             }
+            Bug::HttpWatches => {
+                let mut caller = team.caller(n).await.ok()?;
+                caller.stream("/v1/watch", &json!({ "key": team.key(n) }).to_string()).await.ok()?;
+                return Some(Box::new(caller));
+            }
             Bug::JobSlots => drop(run(n % 1_000, n / 1_000).await),
             Bug::JobNames => drop(run(n, 0).await),
             Bug::LargeValues => drop(session.write().set(team.key(n), LARGE_VALUE).commit().await),
             Bug::ListingLoop => drop(client.list(&team.key("")).await),
             Bug::RetryLoop => drop(session.advisory("teams/misspelled/key").try_acquire().await),
+            Bug::RevokedToken => drop(team.connect_revoked().ok()?.session().open().await),
         }
         None
     }

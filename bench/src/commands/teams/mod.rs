@@ -2,18 +2,20 @@
 
 mod bugs;
 mod others;
+mod team;
 
 use std::fs;
 use std::thread;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use palisade_client::{Client, ClientConfig, Credentials, Usage};
-use palisade_tls::issue::{Authority, Subject, Validity};
+use palisade_client::Usage;
 use tokio::sync::watch;
 
 use self::bugs::Bug;
+use self::team::Team;
 use super::counted_seconds;
+use crate::cluster::others::free_ports;
 use crate::cluster::{Cluster, Launch};
 use crate::error::{BenchError, Result};
 use crate::idlers::one_thread;
@@ -45,36 +47,6 @@ pub(crate) struct Options {
     launch: Launch,
 }
 
-/// What a team needs to use the cluster.
-#[derive(Clone)]
-struct Team {
-    name: String,
-    config: ClientConfig,
-}
-
-impl Team {
-    fn issue(cluster: &Cluster, name: &str) -> Result<Team> {
-        let dir = cluster.dir().join(tls::DIR);
-        Authority::open(&dir.join("ca"))?.issue(
-            &Subject::client(name)?,
-            Validity::days(1),
-            &dir.join(name),
-        )?;
-        let mut config = tls::config(&cluster.endpoints());
-        config.credentials = Some(Credentials::from_dir(dir.join(name)).map_err(failed)?);
-        config.uses_callers_runtime = true;
-        Ok(Team { name: name.to_owned(), config })
-    }
-
-    fn connect(&self) -> Result<Client> {
-        Client::connect(self.config.clone()).map_err(failed)
-    }
-
-    fn key(&self, rest: impl std::fmt::Display) -> String {
-        format!("teams/{}/{rest}", self.name)
-    }
-}
-
 fn failed(error: impl ToString) -> BenchError {
     BenchError::Clients(error.to_string())
 }
@@ -97,6 +69,7 @@ async fn largest_account(cluster: &Cluster) -> Result<String> {
 
 fn round(options: &Options, bug: Option<Bug>) -> Result<Report> {
     let mut cluster = Cluster::format(NODES, &options.launch, true)?;
+    cluster.http = free_ports(NODES)?.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     cluster.start_all()?;
     let file = cluster.dir().join("teams.toml");
     fs::write(&file, policy()).map_err(|e| BenchError::io(file.display(), e))?;
@@ -128,10 +101,11 @@ fn round(options: &Options, bug: Option<Bug>) -> Result<Report> {
     })
 }
 
-/// Whether the other teams were unharmed, and the team at fault is listed first.
-fn is_contained(report: &Report) -> bool {
+/// Whether the other teams were unharmed, and the team at fault is listed first. A revoked token has no account.
+fn is_contained(bug: Bug, report: &Report) -> bool {
     let is_first = report.get("first").as_str().is_some_and(|first| first.contains(AT_FAULT));
-    is_first && ["lost", "refused"].iter().all(|harm| report.number(harm) == Some(0.0))
+    (is_first || bug == Bug::RevokedToken)
+        && ["lost", "refused"].iter().all(|harm| report.number(harm) == Some(0.0))
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -151,7 +125,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             true => println!("{report}"),
             false => println!("{name:<15} {}", report.text(LINE)),
         }
-        uncontained += u32::from(bug.is_some() && !is_contained(&report));
+        uncontained += u32::from(bug.is_some_and(|bug| !is_contained(bug, &report)));
     }
     if uncontained == 0 { Ok(()) } else { Err(BenchError::Failed(uncontained)) }
 }

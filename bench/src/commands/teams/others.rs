@@ -6,11 +6,12 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use palisade_client::{Selector, Session};
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Team, failed};
+use super::{NODES, Team, failed};
 use crate::error::Result;
 use crate::idlers::one_thread;
 use crate::measure::histogram;
@@ -36,6 +37,28 @@ async fn visit(team: &Team, number: u64) -> Outcome {
     session.write().set(team.key(format_args!("visits/{number}")), "x").commit().await?;
     session.job(team.key("nightly"), number.to_string()).run(async |_| Ok::<_, Infallible>(())).await?;
     Ok(session.close().await?)
+}
+
+/// An HTTP client takes a lock, and closes its session. As the libraries do, it tries the next port if a node is down.
+async fn visit_by_http(team: &Team, number: u64) -> Outcome {
+    let key = team.key(format_args!("reports/{number}"));
+    let acquire = json!({ "key": key, "resource": key, "open": { "ttl_ms": 10_000 } }).to_string();
+    let attempt = async |port| {
+        let mut caller = team.caller(port).await.ok()?;
+        let (status, answer) = caller.post("/v1/locks/acquire", &acquire).await.ok()?;
+        Some((caller, status, answer))
+    };
+    for port in (number as usize..).take(NODES) {
+        let Some((mut caller, status, answer)) = attempt(port).await else { continue };
+        let granted: Value = serde_json::from_str(&answer)?;
+        if status != 200 || granted["state"] != "granted" {
+            return Err(answer.into());
+        }
+        // If this node is killed now, the session expires.
+        drop(caller.post("/v1/sessions/close", &json!({ "session": granted["session"] }).to_string()).await);
+        return Ok(());
+    }
+    Err("no HTTP port has answered".into())
 }
 
 async fn cycle(team: &Team, session: &Session, number: u64) -> Outcome<Duration> {
@@ -70,13 +93,14 @@ async fn repeat<T, F: Future<Output = Outcome<T>>>(
 async fn work(team: Team, is_stopped: watch::Receiver<bool>) -> Outcome<Seen> {
     let session = team.connect()?.session().open().await?;
     let primary = session.fenced(team.key("primary"), team.key("database")).acquire().await?;
-    let ((waits, failed_cycles), (_, failed_visits)) = tokio::join!(
+    let ((waits, failed_cycles), (_, failed_visits), (_, failed_calls)) = tokio::join!(
         repeat(CYCLE_EVERY, &is_stopped, |number| cycle(&team, &session, number)),
         repeat(VISIT_EVERY, &is_stopped, |number| visit(&team, number)),
+        repeat(VISIT_EVERY, &is_stopped, |number| visit_by_http(&team, number)),
     );
     Ok(Seen {
         latencies_us: waits.iter().map(|wait| wait.as_micros() as u64).collect(),
-        refused: failed_cycles + failed_visits,
+        refused: failed_cycles + failed_visits + failed_calls,
         lost: (!primary.is_valid()).into(),
     })
 }

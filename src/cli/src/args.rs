@@ -159,6 +159,9 @@ pub(crate) enum Verb {
     ///
     /// If DIR is empty but the cluster already exists, the node exits with 78. With PALISADE_REPLACE=yes, the node
     /// instead takes a new ID and replaces the member that has the same address.
+    ///
+    /// With PALISADE_SUSPENDED=yes, the node leaves DIR alone and only answers /healthz, so that you can restore into
+    /// the volume of a running container.
     Serve(ServeArgs),
     /// Run a command while holding a lock.
     ///
@@ -342,6 +345,8 @@ pub(crate) enum Verb {
     /// Stop all nodes of the old cluster, and then run `restore` once for each new node. The command first waits for
     /// the old cluster's leases to expire. The new cluster starts without sessions, and its fencing tokens are higher
     /// than all tokens of the old cluster.
+    ///
+    /// If you omit --cluster, --node or --peers, the command reads the same environment variables as `palisade serve`.
     Restore(RestoreArgs),
     /// Print a shell completion script.
     Completions(CompletionsArgs),

@@ -19,12 +19,11 @@ use self::layout::Layout;
 use self::node_log::Logs;
 use self::nodes::{Nodes, Settings};
 use crate::args::{DEFAULT_PORT, DevArgs, Global};
-use crate::connect::advice;
-use crate::connect::credentials;
+use crate::connect::{self, advice, credentials};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
 use crate::forming::shards_asked;
-use crate::output;
+use crate::{container, output};
 
 /// How often a port that is taken is looked at again.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -65,7 +64,18 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
         layout.dir.display()
     ));
     let http = http::addresses(&layout);
-    let mut nodes = Nodes::start("palisade dev", &layout, &logs, &http, Settings::Inherited);
+    let settings = if args.expose { Settings::Exposed } else { Settings::Inherited };
+    if args.expose && !args.tls {
+        stdio::say(match container::is_inside() {
+            true => "palisade dev: the nodes accept every client, so publish their ports only on 127.0.0.1",
+            false => "palisade dev: warning: other hosts can connect, and take or release any lock",
+        });
+    } else if !args.expose && container::is_inside() {
+        stdio::say(
+            "palisade dev: only this container can connect; hint: add --expose, and publish port 7701",
+        );
+    }
+    let mut nodes = Nodes::start("palisade dev", &layout, &logs, &http, settings);
     let end = tokio::select! {
         end = announce(&layout, &mut nodes, client.as_deref(), &http) => end,
         _ = ends.next() => Ok(0),
@@ -140,6 +150,10 @@ async fn announce(
 /// What to try first, as this program was called.
 fn first_command(layout: &Layout, client: Option<&Path>) -> String {
     let program = std::env::args().next().unwrap_or_else(|| "palisade".to_owned());
+    let program = match container::is_inside() {
+        true => format!("docker exec {} palisade", connect::host()),
+        false => program,
+    };
     let endpoints = match (layout.port, layout.shards) {
         (DEFAULT_PORT, 1) => String::new(),
         _ => format!(" --endpoints {}", layout.endpoints().join(",")),

@@ -7,6 +7,7 @@
 mod args;
 mod commands;
 mod connect;
+mod container;
 mod demo;
 mod dev;
 mod exec;

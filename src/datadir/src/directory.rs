@@ -25,7 +25,7 @@ pub const HISTORY_DIR: &str = "history";
 
 /// Whether a name is that of a directory which file systems and storage servers show in a new volume, such as `lost+found`,
 /// `.snapshot`, `.zfs` or `@eaDir`.
-fn is_of_storage(dir: &Path, name: &str) -> bool {
+pub(crate) fn is_of_storage(dir: &Path, name: &str) -> bool {
     let is_marked = name.starts_with(['.', '@', '#', '~', '$']) || name == "System Volume Information";
     name == "lost+found" || (is_marked && dir.join(name).is_dir())
 }
@@ -220,10 +220,12 @@ fn explain_missing(dir: &Path) -> Result<(), DirectoryError> {
             Err(DirectoryError::Missing { dir: dir.to_owned() })
         }
         Err(other) => Err(other),
-        Ok(entries) => Err(match entries.into_iter().find(|name| !is_of_storage(dir, name)) {
-            None => DirectoryError::Unformatted { dir: dir.to_owned() },
-            Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
-        }),
+        Ok(entries) => Err(
+            match crate::swap::trace(&entries).or(entries.into_iter().find(|it| !is_of_storage(dir, it))) {
+                None => DirectoryError::Unformatted { dir: dir.to_owned() },
+                Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
+            },
+        ),
     }
 }
 

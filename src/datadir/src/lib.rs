@@ -2,7 +2,8 @@
 //!
 //! [`format`] and [`join`] make one, [`config`] reads its settings, [`directory`] locks it and reads its identity,
 //! [`shards`] finds the shards in it, [`volume`] tells whether it has taken part in a cluster, and [`inspect`] looks at
-//! its log. [`rescue`] overrides two safety checks. The command line shares [`duration`] and [`spelling`] with the settings.
+//! its log. [`swap`] replaces its contents, and [`rescue`] overrides two safety checks.
+//! The command line shares [`duration`] and [`spelling`] with the settings.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -22,4 +23,5 @@ pub mod rescue;
 pub mod shards;
 pub mod spelling;
 pub mod superseded;
+pub mod swap;
 pub mod volume;

@@ -35,6 +35,9 @@ pub fn examine(dir: &Path) -> Result<Volume, FormatError> {
         return Ok(unused(dir)?.map_or(Volume::Used, Volume::Unused));
     }
     if dir.exists() {
+        if let Some(entry) = crate::swap::trace(&directory::entries(dir)?) {
+            return Err(DirectoryError::Foreign { dir: dir.to_owned(), entry }.into());
+        }
         refuse_used(dir)?;
     }
     Ok(Volume::Empty)

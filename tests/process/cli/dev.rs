@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::support::network::{NODES, Network};
 use crate::support::night::is_installed;
 use crate::support::shell::has;
 use crate::support::{Process, finish, free_ports, marked, one_cluster, palisade, until};
@@ -172,4 +173,38 @@ fn a_temporary_cluster_needs_an_open_stdin_and_takes_no_directory() {
         has(&end.stderr, words);
     }
     assert!(is_empty(tmp.path()));
+}
+
+#[test]
+fn only_an_exposed_cluster_answers_at_other_addresses() {
+    let _one = one_cluster();
+    let Some(network) = Network::make() else { return };
+    let dir = tempfile::tempdir().expect("a directory for temporary files");
+    for options in [&[][..], &["--expose"], &[]] {
+        let mut command = palisade();
+        command.args(["dev", "--dir"]).arg(dir.path()).args(options);
+        let mut dev = Process::start(&mut network.nodes.runs(&command));
+        dev.line();
+        for port in [7401, 7502, 7703] {
+            let mut connect = Command::new("bash");
+            connect.args(["-c", &format!("exec 3<>/dev/tcp/{NODES}/{port}")]);
+            assert_eq!(
+                finish(&mut network.first.runs(&connect)).code == Some(0),
+                !options.is_empty(),
+                "{port}"
+            );
+        }
+        dev.signal(Signal::TERM);
+        dev.wait();
+    }
+}
+
+#[test]
+fn in_the_image_an_error_gives_the_next_step_for_a_container() {
+    let dir = tempfile::tempdir().expect("a directory for temporary files");
+    for (inside, step) in [("yes", "add `dev --expose`"), ("", "run `palisade format`")] {
+        let end = finish(palisade().arg("serve").arg(dir.path()).env("PALISADE_CONTAINER", inside));
+        has(&end.stderr, step);
+        assert_eq!((end.code, end.stderr.matches("hint: ").count()), (Some(78), 1));
+    }
 }

@@ -10,5 +10,6 @@ pub(crate) mod repair;
 mod reset;
 mod restarts;
 mod restore_again;
+mod restore_in_place;
 mod ring;
 pub(crate) mod snapshots;

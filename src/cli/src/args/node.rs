@@ -47,12 +47,17 @@ pub(crate) struct DevArgs {
     /// The certificates are created in DIR/tls. The output shows which environment variables to export.
     #[arg(long)]
     pub(crate) tls: bool,
+    /// Listen on all IPv4 interfaces, so that a container can publish the ports.
+    ///
+    /// Without --tls, whoever reaches a port can take and release any lock.
+    #[arg(long)]
+    pub(crate) expose: bool,
     /// Run a single node for tests, on free ports and in a temporary directory.
     ///
     /// When the node is ready, the command prints one line of JSON with the fields `url` and `endpoints`. When stdin is
     /// closed or a signal arrives, the command stops the node and deletes its data. The node ignores all `PALISADE_*`
     /// settings.
-    #[arg(long, conflicts_with_all = ["nodes", "dir", "port", "fresh", "tls"])]
+    #[arg(long, conflicts_with_all = ["nodes", "dir", "port", "fresh", "tls", "expose"])]
     pub(crate) temporary: bool,
 }
 
@@ -61,14 +66,14 @@ pub(crate) struct FormatArgs {
     /// Set the cluster's name. Use the same name on all nodes.
     ///
     /// The name is part of the cluster's identity.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) cluster: String,
+    #[arg(long, value_name = "NAME", required = true)]
+    pub(crate) cluster: Option<String>,
     /// Set this node's ID, which must be listed in --peers.
-    #[arg(long, value_name = "ID")]
-    pub(crate) node: u32,
+    #[arg(long, value_name = "ID", required = true)]
+    pub(crate) node: Option<u32>,
     /// List all initial members, including this node: 1=HOST:PORT,2=HOST:PORT,…
-    #[arg(long, value_name = "LIST")]
-    pub(crate) peers: String,
+    #[arg(long, value_name = "LIST", required = true)]
+    pub(crate) peers: Option<String>,
     /// Set the number of shards, from 1 to 64 [default: PALISADE_SHARDS, or 1].
     ///
     /// Use the same number on all nodes. Shard N listens on the node's port + N. `restore` keeps the backup's number of
@@ -198,6 +203,12 @@ pub(crate) struct BackupArgs {
 }
 
 #[derive(Args, Debug)]
+#[command(
+    mut_arg("cluster", |arg| arg.required(false)),
+    mut_arg("node", |arg| arg.required(false)),
+    mut_arg("peers", |arg| arg.required(false)),
+    mut_arg("dir", |arg| arg.help("The data directory, which must be new unless you give --keep-old"))
+)]
 pub(crate) struct RestoreArgs {
     /// Derive the new cluster's first epoch from this time at the earliest, in Unix seconds or as a date with a time zone.
     ///
@@ -223,6 +234,12 @@ pub(crate) struct RestoreArgs {
     /// they use. Otherwise, a lock can have two holders.
     #[arg(long)]
     pub(crate) no_wait: bool,
+    /// Restore into a directory that has a node's data, and keep that data in DIR/before-restore-N.
+    ///
+    /// The old data is moved only after the backup has been checked and written. If the command is interrupted, run it
+    /// again.
+    #[arg(long)]
+    pub(crate) keep_old: bool,
     #[command(flatten)]
     pub(crate) settings: SettingsArg,
     /// The file or directory that `palisade backup` wrote, or `-` for stdin.

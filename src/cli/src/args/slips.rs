@@ -11,7 +11,8 @@ use crate::output::{last_argument, word};
 const PREFIX: &str = "PALISADE_";
 /// The variables that are not options and not keys of the configuration.
 const OF_CLIENTS: [&str; 2] = ["CLUSTER_ID", "STANDBYS"];
-const OF_NODES: [&str; 5] = ["CLUSTER_NAME", "NODE", "REPLACE", "SHARDS", "DEFAULT_CORES"];
+const OF_NODES: [&str; 7] =
+    ["CLUSTER_NAME", "NODE", "REPLACE", "SHARDS", "SUSPENDED", "CONTAINER", "DEFAULT_CORES"];
 /// The client libraries read this variable, whose name resembles `TOKENS` and `TOKEN_FILE`.
 const OF_LIBRARIES: &str = "TOKEN";
 

@@ -14,9 +14,9 @@ use crate::args::{FormatArgs, Global, LogFormat, ServeArgs};
 use crate::connect::advice;
 use crate::dev::layout::format_failure;
 use crate::exit::Failure;
-use crate::forming;
 use crate::output::row::{Brief, rows};
 use crate::output::{self, Output, remark};
+use crate::{container, forming};
 
 /// Makes the directory of one node.
 pub(crate) fn format(global: &Global, args: &FormatArgs) -> Result<u8, Failure> {
@@ -30,12 +30,15 @@ pub(crate) fn format(global: &Global, args: &FormatArgs) -> Result<u8, Failure> 
 
 /// The node that the arguments mean.
 pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
-    let cluster = Name::new(&args.cluster).map_err(|e| Failure::usage(format!("--cluster: {e}")))?;
-    let peers = config::peers(&args.peers).map_err(|e| Failure::usage(format!("--peers: {e}")))?;
+    let (Some(cluster), Some(node), Some(peers)) = (&args.cluster, args.node, &args.peers) else {
+        return forming::complete(args);
+    };
+    let cluster = Name::new(cluster).map_err(|e| Failure::usage(format!("--cluster: {e}")))?;
+    let peers = config::peers(peers).map_err(|e| Failure::usage(format!("--peers: {e}")))?;
     if let Some(said) = advice::even(peers.len()) {
         remark(&said);
     }
-    let mut spec = FormatSpec::new(cluster, NodeId(args.node), peers);
+    let mut spec = FormatSpec::new(cluster, NodeId(node), peers);
     spec.shards = forming::shards_asked(args.shards)?.unwrap_or(1);
     spec.listen = args.listen;
     spec.insecure = args.insecure;
@@ -109,5 +112,9 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
 
 /// Why a node did not start, with its exit status.
 pub(crate) fn serve_failure(error: ServeError) -> Failure {
-    Failure::new(error.exit_code(), error.to_string())
+    let text = match &error {
+        ServeError::Directory(error) => container::advised(error),
+        other => other.to_string(),
+    };
+    Failure::new(error.exit_code(), text)
 }

@@ -6,6 +6,9 @@ use std::time::Duration;
 use palisade_backup::restore::{MakeError, Start, restore_shards, verify_growth};
 use palisade_backup::tally::READ;
 use palisade_backup::wait::Wait;
+use palisade_datadir::directory::DirectoryError;
+use palisade_datadir::format::FormatError;
+use palisade_datadir::swap::Swap;
 use palisade_os::clock::wall_ms;
 use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites};
 use palisade_tls::span;
@@ -88,9 +91,15 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
             wait_for_old_leases(ttl, assumed, start);
         }
     };
-    let made = restore_shards(&args.file, &args.node.dir, &spec, start, now, wait);
+    let unusable = |error: DirectoryError| format_failure(&error.into());
+    let swap = args.keep_old.then(|| Swap::begin(&args.node.dir)).transpose().map_err(unusable)?;
+    let dir = swap.as_ref().map_or_else(|| args.node.dir.clone(), Swap::stage);
+    let made = restore_shards(&args.file, &dir, &spec, start, now, wait);
     drop(progress);
     let (identity, first) = made.map_err(|e| not_made(&e))?;
+    if let Some(kept) = swap.map_or(Ok(None), Swap::finish).map_err(unusable)? {
+        remark(&format!("the old data is in {}; hint: delete it when you no longer need it", kept.display()));
+    }
     warn(&first);
     given.unwrap_or_else(|| Source::of("the backup", first.settings.as_deref())).hand_to(&args.node.dir)?;
     let mut out = Output::new(global.json);
@@ -153,6 +162,11 @@ fn reading(what: &'static str, file: &Path) -> Progress {
 
 fn not_made(error: &MakeError) -> Failure {
     match error {
+        MakeError::Format(error @ FormatError::AlreadyFormatted(_)) => {
+            let hint =
+                "choose a new directory, or add --keep-old to move the node's data into a subdirectory";
+            Failure::new(exit::CONFIG, exit::with_hint(error, hint))
+        }
         MakeError::Format(error) => format_failure(error),
         MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error.to_string()),
         MakeError::File { error: RestoreError::Backup(BackupError::Damaged { offset: 0, .. }), .. } => {

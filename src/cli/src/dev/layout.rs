@@ -14,6 +14,7 @@ use palisade_types::{ClusterId, Name, NodeId};
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE, Identity, read_boot, read_identity};
 use tempfile::TempDir;
 
+use crate::container;
 use crate::exit::{self, Failure};
 
 /// The name of the cluster that `dev` makes; `--fresh` wipes no other.
@@ -133,8 +134,7 @@ pub(crate) fn remove_temporary(dir: TempDir) -> Result<(), Failure> {
 
 /// Makes the directory if need be and claims it for this process, until the file is dropped.
 pub(crate) fn claim(dir: &Path) -> Result<File, Failure> {
-    let trouble =
-        |e: io::Error| Failure::new(exit::CONFIG, format!("cannot use the directory {}: {e}", dir.display()));
+    let trouble = |e: io::Error| format_failure(&directory::failed(dir, "use the directory")(e).into());
     std::fs::create_dir_all(dir).map_err(trouble)?;
     let path = dir.join(CLAIM_FILE);
     let file = File::options().create(true).truncate(false).write(true).open(path).map_err(trouble)?;
@@ -219,7 +219,10 @@ pub(crate) fn made_with(layout: &Layout) -> Option<String> {
 /// The exit code of a failed format.
 pub(crate) fn format_failure(error: &FormatError) -> Failure {
     let code = if matches!(error, FormatError::Spec(_)) { exit::USAGE } else { exit::CONFIG };
-    Failure::new(code, error.to_string())
+    match error {
+        FormatError::Directory(error) => Failure::new(code, container::advised(error)),
+        other => Failure::new(code, other.to_string()),
+    }
 }
 
 /// Whose directory it is, if it is a node's.

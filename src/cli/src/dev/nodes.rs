@@ -36,6 +36,8 @@ const STOP_TIME: Duration = Duration::from_secs(5);
 pub(crate) enum Settings {
     /// Those of this process.
     Inherited,
+    /// The same, and those that make the nodes listen on all interfaces.
+    Exposed,
     Only(&'static [(&'static str, &'static str)]),
 }
 
@@ -66,7 +68,8 @@ impl Nodes {
             let (program, report) = (program.clone(), report.clone());
             let (dir, log_file, logs) = (layout.node_dir(node), layout.log_file(node), logs.clone());
             let http = http.get(node as usize - 1).copied();
-            let runner = NodeRunner { node, http, settings, dir, log_file, program, logs, report };
+            let port = layout.first_port(node);
+            let runner = NodeRunner { node, port, http, settings, dir, log_file, program, logs, report };
             runners.spawn(runner.run(stopping.clone()));
         }
         Nodes { name, stop, runners, reports }
@@ -176,6 +179,7 @@ impl Report {
 /// Keeps one node running.
 struct NodeRunner {
     node: u32,
+    port: u32,
     http: Option<SocketAddrV4>,
     settings: Settings,
     dir: PathBuf,
@@ -254,6 +258,13 @@ impl NodeRunner {
         }
         // Not in the file, so that an older build can still serve the directory.
         command.envs(self.http.map(|address| (HttpAddress::VARIABLE, address.to_string())));
+        if let Settings::Exposed = self.settings {
+            command.env(crate::forming::LISTEN, format!("0.0.0.0:{}", self.port));
+            command.envs(
+                self.http.map(|address| (HttpAddress::VARIABLE, format!("0.0.0.0:{}", address.port()))),
+            );
+            command.env(crate::forming::INSECURE, "yes");
+        }
         // Tables in huge pages, where the host allows it to those who ask: see docs/deploy/tuning.md.
         if std::env::var_os(MALLOC_TUNABLES).is_none() {
             command.env(MALLOC_TUNABLES, "glibc.malloc.hugetlb=1");

@@ -8,6 +8,7 @@ use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_types::{Name, NodeId, SHARDS_MAX};
 
 use super::refusal;
+use crate::args::FormatArgs;
 use crate::connect;
 use crate::exit::Failure;
 
@@ -18,7 +19,8 @@ pub(super) const REPLACE: &str = "PALISADE_REPLACE";
 pub(super) const SHARDS: &str = "PALISADE_SHARDS";
 const NODE: &str = "PALISADE_NODE";
 pub(crate) const LISTEN: &str = "PALISADE_LISTEN";
-const INSECURE: &str = "PALISADE_INSECURE";
+pub(crate) const INSECURE: &str = "PALISADE_INSECURE";
+pub(super) const SUSPENDED: &str = "PALISADE_SUSPENDED";
 
 /// What the variables ask for.
 pub(super) struct Wanted {
@@ -32,20 +34,7 @@ pub(super) struct Wanted {
 impl Wanted {
     /// Checks everything before anything is written.
     pub(super) fn read(dir: &Path, peers: &str) -> Result<Wanted, Failure> {
-        let peers = config::peers(peers).map_err(|why| refusal(format!("{PEERS}: {why}")))?;
-        let name =
-            environment(NAME).ok_or_else(|| refusal(format!("{PEERS} is set, so {NAME} must be set too")))?;
-        let name = Name::new(&name).map_err(|why| refusal(format!("{NAME}: {why}")))?;
-        let node = match parsed(NODE, "a node ID")? {
-            Some(number) => NodeId(number),
-            None => node_of(&connect::host(), &peers)?,
-        };
-        let spec = FormatSpec {
-            shards: shards()?.unwrap_or(1),
-            listen: parsed(LISTEN, "IP:PORT")?,
-            insecure: is_yes(INSECURE)?,
-            ..FormatSpec::new(name, node, peers)
-        };
+        let spec = spec(peers, environment(NAME), None)?;
         let config = match NodeConfig::of_new(dir, &spec) {
             Ok(config) => Ok(config),
             Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
@@ -68,6 +57,42 @@ impl Wanted {
     pub(super) fn endpoints(&self) -> Vec<String> {
         self.spec.peers.values().cloned().collect()
     }
+}
+
+/// The node that the variables describe. A cluster name or a node ID that is given takes the place of its variable.
+fn spec(peers: &str, name: Option<String>, node: Option<u32>) -> Result<FormatSpec, Failure> {
+    let peers = config::peers(peers).map_err(|why| refusal(format!("{PEERS}: {why}")))?;
+    let name = name.ok_or_else(|| refusal(format!("{PEERS} is set, so {NAME} must be set too")))?;
+    let name = Name::new(&name).map_err(|why| refusal(format!("{NAME}: {why}")))?;
+    let node = match node.map_or_else(|| parsed(NODE, "a node ID"), |node| Ok(Some(node)))? {
+        Some(number) => NodeId(number),
+        None => node_of(&connect::host(), &peers)?,
+    };
+    Ok(FormatSpec {
+        shards: shards()?.unwrap_or(1),
+        listen: parsed(LISTEN, "IP:PORT")?,
+        insecure: is_yes(INSECURE)?,
+        ..FormatSpec::new(name, node, peers)
+    })
+}
+
+/// The node that a command's options describe, with the variables in place of the options that are missing.
+pub(crate) fn complete(args: &FormatArgs) -> Result<FormatSpec, Failure> {
+    let missing = |option, variable| {
+        Failure::usage(format!(
+            "{option} is missing; hint: give --cluster, --node and --peers, or set {variable}"
+        ))
+    };
+    let peers = args.peers.clone().or_else(|| environment(PEERS)).ok_or_else(|| missing("--peers", PEERS))?;
+    let name =
+        args.cluster.clone().or_else(|| environment(NAME)).ok_or_else(|| missing("--cluster", NAME))?;
+    let spec = spec(&peers, Some(name), args.node)?;
+    Ok(FormatSpec { listen: args.listen.or(spec.listen), insecure: args.insecure || spec.insecure, ..spec })
+}
+
+/// Whether the node is to leave its directory alone.
+pub(super) fn is_suspended() -> Result<bool, Failure> {
+    is_yes(SUSPENDED)
 }
 
 /// The founders, if the node is to form itself. A mounted file may list them, if the environment names the cluster.

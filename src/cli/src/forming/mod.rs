@@ -19,8 +19,8 @@ use palisade_types::NodeId;
 use palisade_wal::{IDENTITY_FILE, Identity};
 use tokio::runtime::Runtime;
 
-pub(crate) use self::environment::{LISTEN, PEERS};
-use self::environment::{NAME, REPLACE, SHARDS, Wanted};
+pub(crate) use self::environment::{INSECURE, LISTEN, PEERS, complete};
+use self::environment::{NAME, REPLACE, SHARDS, SUSPENDED, Wanted};
 use crate::args::Global;
 use crate::commands::node::serve_failure;
 use crate::connect::advice;
@@ -52,6 +52,9 @@ impl From<Failure> for Halt {
 
 /// Returns once the directory can be served. The last step of a replacement goes on beside the node.
 pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Result<(), Failure> {
+    if environment::is_suspended()? {
+        return suspend(global, dir, startup);
+    }
     if let Some(peers) = environment::founders(dir) {
         let found = volume::examine(dir).map_err(unusable)?;
         if found != Volume::Used {
@@ -67,6 +70,22 @@ pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Res
         ));
     }
     replace::promote_in_background(dir, startup.pending())
+}
+
+/// Answers the probes of a container until a signal ends the process, and writes nothing.
+fn suspend(global: &Global, dir: &Path, startup: &mut Startup) -> Result<(), Failure> {
+    let NodeConfig { base: Config { listen, log, .. }, security, .. } = match environment::founders(dir) {
+        Some(peers) => Wanted::read(dir, &peers)?.config,
+        None => NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?,
+    };
+    startup.secure(dir, &security).map_err(serve_failure)?;
+    let why = format!("suspended by {SUSPENDED}; hint: finish the restore, or remove that variable");
+    startup.pending().set(&why);
+    startup.show(listen, global.log.as_deref().unwrap_or(&log)).map_err(serve_failure)?;
+    tracing::warn!("{why}");
+    loop {
+        std::thread::park();
+    }
 }
 
 /// How many shards a new cluster is to have, if the option or else the environment says.

@@ -1,0 +1,60 @@
+//! A restore into the volumes of containers: from their variables, and beside their old data.
+
+use crate::cluster::forming::until_says;
+use crate::support::shell::has;
+use crate::support::{Cluster, one_cluster};
+
+/// The variables of a node's container.
+fn variables(cluster: &Cluster, node: u16) -> String {
+    let peers = [1, 2, 3].map(|peer| format!("{peer}={}", cluster.endpoint(peer))).join(",");
+    format!("env PALISADE_CLUSTER_NAME=test PALISADE_PEERS={peers} PALISADE_NODE={node}")
+}
+
+#[test]
+fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_nothing() {
+    let _one = one_cluster();
+    for shards in [1, 2] {
+        let mut cluster = Cluster::start_sharded(shards);
+        cluster.prints("palisade --timeout 1m set k saved; palisade backup - > saved; palisade set k later");
+        let restore = |cluster: &Cluster, node, words: &str| {
+            format!("{} palisade restore --no-wait {words} node-{node}", variables(cluster, node))
+        };
+        cluster.ends(&restore(&cluster, 1, "--keep-old saved"), 78, "in use");
+        cluster.kill_all();
+        let before = cluster.prints("head -c -1 saved > short; rm -r node-3; ls node-1");
+        cluster.ends(&restore(&cluster, 1, "saved"), 78, "add --keep-old");
+        cluster.ends(&restore(&cluster, 1, "--keep-old short"), 78, "short");
+        cluster.ends("palisade restore --node 1 --keep-old saved node-1", 64, "or set PALISADE_PEERS");
+        assert_eq!(cluster.prints("ls node-1"), before);
+
+        let suspended = cluster
+            .spawn(&format!("{} PALISADE_SUSPENDED=yes palisade serve node-1", variables(&cluster, 1)));
+        until_says(cluster.port(1), "/healthz", " 200 ");
+        until_says(cluster.port(1), "/readyz/traffic", "suspended");
+        for node in [1, 1, 2, 3] {
+            cluster.prints(&restore(&cluster, node, "< saved --keep-old -"));
+        }
+        drop(suspended);
+        cluster.start_all();
+        assert_eq!(cluster.prints("palisade --timeout 1m get k"), "saved");
+        assert_eq!(
+            cluster.prints("echo node-?/before*"),
+            "node-1/before-restore-1 node-1/before-restore-2 node-2/before-restore-1"
+        );
+        let old = cluster
+            .prints("palisade backup --offline node-1/before-restore-1 - | palisade backup --verify -");
+        has(&old, "can be restored");
+    }
+}
+
+#[test]
+fn a_node_neither_serves_nor_formats_a_volume_whose_restore_was_interrupted() {
+    let _one = one_cluster();
+    let cluster = Cluster::format("");
+    cluster.prints("mkdir -p node-1/restoring node-4/restoring; rm node-1/IDENTITY");
+    for (variables, dir) in
+        [(String::new(), "node-1"), (variables(&cluster, 1), "node-1"), (variables(&cluster, 1), "node-4")]
+    {
+        cluster.ends(&format!("{variables} palisade serve {dir}"), 78, "run the same restore again");
+    }
+}

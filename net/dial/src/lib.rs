@@ -3,7 +3,7 @@
 
 mod names;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -41,6 +41,13 @@ pub async fn reach(endpoint: &str, within: Duration, attempt: usize) -> io::Resu
 /// What DNS has to do with it, if an attempt of [`reach`] has not ended in time.
 pub fn dns_trouble(endpoint: &str) -> Option<String> {
     SYSTEM.trouble(endpoint)
+}
+
+/// Whether the last lookup of this name has found several hosts. An IPv4 and an IPv6 address count as one host.
+pub fn has_several_hosts(endpoint: &str) -> bool {
+    let addresses: BTreeSet<SocketAddr> = SYSTEM.addresses(endpoint).into_iter().collect();
+    let of_v6 = addresses.iter().filter(|address| address.is_ipv6()).count();
+    of_v6.max(addresses.len() - of_v6) > 1
 }
 
 /// Looks up all these names at once, and waits at most so long. Call it before attempts that have less time than DNS

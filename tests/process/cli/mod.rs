@@ -6,6 +6,7 @@ mod doctor;
 mod endpoints;
 mod habits;
 mod help;
+mod one_name;
 pub(crate) mod readme;
 mod tour;
 mod two_clusters;

@@ -65,13 +65,9 @@ fn without_a_cluster_a_command_says_what_each_endpoint_said() {
     let nobody = nobody.args(["--endpoints", "127.0.0.1:1,127.0.0.1:2", "--timeout", "300ms"]);
     let end = finish(nobody.args(["describe", "k"]));
     assert_eq!(end.code, Some(69), "{}", end.stderr);
-    for word in [
-        "no usable cluster",
-        "0 of 2 nodes answer, but a quorum needs 2",
-        "127.0.0.1:1 ",
-        "127.0.0.1:2 ",
-        "PALISADE_ENDPOINTS",
-    ] {
+    for word in
+        ["no usable cluster", "no endpoint answers", "127.0.0.1:1 ", "127.0.0.1:2 ", "PALISADE_ENDPOINTS"]
+    {
         assert!(end.stderr.contains(word), "{word:?} is not in: {}", end.stderr);
     }
     // Whoever has said where the cluster is has one.

@@ -33,7 +33,8 @@ const NEIGHBOURS: u32 = 3;
 const NEIGHBOUR_TIME: Duration = Duration::from_millis(500);
 
 /// The question to a shard's leader, which runs beside the survey.
-type LeaderAsked = JoinHandle<Result<Option<Trouble>, CallError>>;
+type LeaderAsked = JoinHandle<Verdict>;
+type Verdict = Result<Option<Trouble>, CallError>;
 
 /// Asks every endpoint for itself, and meanwhile each leader for its shard. Ends with 69 when there is a shard in which this
 /// client could take no lock.
@@ -44,16 +45,27 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     let client = connect::quiet_client(global, time)?;
     let surveyor = Surveyor::new(&global.endpoints, time);
     let (shards, mut surveys, leaders) = match meant.shard[..] {
-        [] => look_at_all(&client, surveyor, &global.endpoints).await?,
-        _ => look_at_some(&client, surveyor, meant).await?,
+        [] => look_at_all(&client, surveyor.clone(), &global.endpoints).await?,
+        _ => look_at_some(&client, surveyor.clone(), meant).await?,
     };
     endpoint_status::compare(&mut surveys);
+    let mut verdicts = Vec::new();
+    for (survey, leader) in surveys.iter().zip(leaders) {
+        // Where nobody is there, nobody has to be waited for.
+        verdicts.push(if survey.answers().next().is_some() { leader.await.ok() } else { None });
+    }
+    let has_shared_name = global.endpoints.iter().any(|it| palisade_dial::has_several_hosts(it));
+    if has_shared_name || verdicts.iter().any(|verdict| !matches!(verdict, Some(Ok(_)))) {
+        surveys = surveyor.widen_each(surveys).await?;
+    }
     let (mut serving, mut troubles) = (Vec::new(), Vec::new());
-    for (survey, leader) in surveys.iter_mut().zip(leaders) {
-        let trouble = trouble(survey, leader, time).await;
-        problems::add_own_view(survey, trouble.as_ref());
+    for (survey, verdict) in surveys.iter_mut().zip(verdicts) {
+        let is_reported = matches!(verdict, Some(Ok(_))) || survey.reports_outage();
+        let trouble = trouble(survey, verdict, time);
+        survey.own_failure = trouble.clone().filter(|_| !is_reported);
+        problems::add_own_view(survey, trouble.as_ref().filter(|_| is_reported));
         match trouble {
-            Some(trouble) => troubles.push((survey.shard, trouble)),
+            Some(trouble) => troubles.push((survey.shard, (is_reported, trouble))),
             None => serving.push(survey.shard),
         }
     }
@@ -73,7 +85,9 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     deadlocks.iter().flatten().flat_map(|of_kind| why::reports(of_kind)).for_each(|text| remark(&text));
     let deadlocks = deadlocks.map(|kinds| kinds.map(|of_kind| of_kind.len()));
     if global.json || !terminal::shows_stdout() {
-        surveys.iter().try_for_each(|survey| lines::print(global, shards, survey, deadlocks))?;
+        surveys
+            .iter()
+            .try_for_each(|survey| lines::print(global, shards, survey, has_shared_name, deadlocks))?;
         // Stdout has a line for each endpoint, and these may be few.
         told(shards, surveys.iter().filter_map(degradation)).iter().for_each(|text| remark(text));
         problems::texts(shards, &surveys).iter().for_each(|text| remark(text));
@@ -91,9 +105,10 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
             format!("only shard 0 of {shards} answered in time; hint: retry, or choose shards with --shard");
         return Err(Failure::new(exit::UNAVAILABLE, why));
     }
-    let line = |(trouble, of): (String, Vec<ShardId>)| {
+    let line = |((is_reported, trouble), of): ((bool, String), Vec<ShardId>)| {
         let place = if of.len() == shards as usize { String::new() } else { format!(" in {}", named(&of)) };
-        format!("nothing can be locked{place}: {trouble}")
+        let what = if is_reported { "nothing can be locked" } else { "this client cannot take a lock" };
+        format!("{what}{place}: {trouble}")
     };
     let troubles: Vec<String> = grouped(troubles).into_iter().map(line).collect();
     if troubles.is_empty() {
@@ -186,7 +201,7 @@ async fn look_at(
 
 /// The leader's verdict on the cluster, which a released node does not have. The read finds the leader, and shows that
 /// this client can use it.
-async fn ask_leader(client: Client) -> Result<Option<Trouble>, CallError> {
+async fn ask_leader(client: Client) -> Verdict {
     let cluster = match client.locks(None, 1).await {
         Ok(_) | Err(CallError::Refused(_)) => client.health().await.map(|health| health.cluster),
         Err(error) => Err(error),
@@ -197,17 +212,15 @@ async fn ask_leader(client: Client) -> Result<Option<Trouble>, CallError> {
     }
 }
 
-/// Why nothing can be locked in a shard.
-async fn trouble(survey: &Survey, leader: LeaderAsked, time: Duration) -> Option<String> {
-    // Where nobody is there, nobody has to be waited for.
-    let verdict = if survey.answers().next().is_some() { leader.await.ok() } else { None };
+/// Why this client can take no lock in a shard.
+fn trouble(survey: &Survey, verdict: Option<Verdict>, time: Duration) -> Option<String> {
     match verdict {
         Some(Ok(trouble)) => trouble.map(|trouble| trouble.to_string()),
         unanswered => survey.trouble().or_else(|| {
             let leader = survey.newest().and_then(|status| status.leader);
             let leader = leader.map_or(String::new(), |node| format!(", node {node},"));
             let why = unanswered.and_then(Result::err).map_or(String::new(), |error| format!(": {error}"));
-            Some(format!("no quorum answered through the leader{leader} within {}{why}", Span::from(time)))
+            Some(format!("it got no answer from the leader{leader} within {}{why}", Span::from(time)))
         }),
     }
 }

@@ -25,6 +25,8 @@ const MEMBERS_TIME: Duration = Duration::from_millis(500);
 pub(crate) struct EndpointStatus {
     /// With the port of the shard that was asked.
     pub(crate) endpoint: String,
+    /// The address is a member's, and was not given as an endpoint.
+    pub(crate) is_extra: bool,
     /// Its node; of one that does not answer, by the word of the others.
     pub(crate) node: Option<NodeId>,
     /// The id of its cluster, if it has said so.
@@ -47,6 +49,8 @@ pub(crate) struct Survey {
     pub(crate) cluster: Option<ClusterReport>,
     /// That of a leader, if an endpoint has one. Older releases have none.
     pub(crate) overview: Option<Overview>,
+    /// Why this client could not use the shard, although no node reports an outage.
+    pub(crate) own_failure: Option<String>,
 }
 
 /// Asks every endpoint for itself in shard 0, all at once. Whoever says nothing is given so much time.
@@ -93,12 +97,34 @@ impl Surveyor {
         let newest = heard.iter().filter(|it| it.cluster.is_some()).max_by_key(applied);
         let cluster = newest.and_then(|it| it.cluster.clone());
         let overviews = heard.iter().filter_map(|it| it.overview.as_ref());
-        let overview = overviews.max_by_key(|it| (it.is_from_leader(), it.load.clock_ms)).cloned();
+        let overview = best(overviews).cloned();
         let shards = heard.iter().filter_map(|it| it.shards).min();
-        let mut survey =
-            Survey { shard, shards, seen: heard.into_iter().map(|it| it.seen).collect(), cluster, overview };
+        let seen = heard.into_iter().map(|it| it.seen).collect();
+        let mut survey = Survey { shard, shards, seen, cluster, overview, own_failure: None };
         survey.name_nodes(|_| None);
         Ok(survey)
+    }
+
+    /// Also asks the members that no endpoint has led to. Without them, the nodes that answer cannot be counted.
+    pub(crate) async fn widen(self, mut survey: Survey) -> Result<Survey, Failure> {
+        let members = survey.cluster.iter().flat_map(|report| &report.members).map(|row| &row.member);
+        let unasked = members.filter(|member| survey.seen.iter().all(|one| one.node != Some(member.node)));
+        let endpoints = unasked.filter_map(|member| node_address(&member.address, survey.shard)).collect();
+        let more = Surveyor { endpoints, ..self }.ask(survey.shard).await?;
+        // The address of a member that has moved may belong to another cluster by now.
+        let own = survey.seen.iter().find_map(|one| one.cluster_id);
+        if more.seen.iter().all(|one| one.cluster_id.is_none_or(|id| Some(id) == own)) {
+            survey.overview = best(survey.overview.iter().chain(&more.overview)).cloned();
+            survey.seen.extend(more.seen.into_iter().map(|one| EndpointStatus { is_extra: true, ..one }));
+            survey.name_nodes(|_| None);
+        }
+        Ok(survey)
+    }
+
+    /// Widens all these surveys at once.
+    pub(crate) async fn widen_each(self, surveys: Vec<Survey>) -> Result<Vec<Survey>, Failure> {
+        let asked: Vec<_> = surveys.into_iter().map(|survey| self.clone().widen(survey)).collect();
+        shards::each(asked).await?.into_iter().collect()
     }
 
     /// Asks all these shards at once.
@@ -106,6 +132,10 @@ impl Surveyor {
         let asked: Vec<_> = shards.into_iter().map(|shard| self.clone().ask(shard)).collect();
         shards::each(asked).await?.into_iter().collect()
     }
+}
+
+fn best<'a>(overviews: impl Iterator<Item = &'a Overview>) -> Option<&'a Overview> {
+    overviews.max_by_key(|it| (it.is_from_leader(), it.load.clock_ms))
 }
 
 /// Names the nodes that answer in other shards only, and leaves out of each shard the silent ones that are no members of it.
@@ -139,7 +169,8 @@ async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
         }
     }
     let cluster_id = cluster.as_ref().map(|report| report.charter.cluster);
-    let seen = EndpointStatus { endpoint, node: None, cluster_id, host, access, health, answer };
+    let seen =
+        EndpointStatus { endpoint, is_extra: false, node: None, cluster_id, host, access, health, answer };
     let shards = if seen.is_silent() { None } else { client.shards().await.ok() };
     Heard { seen, shards, cluster, overview }
 }
@@ -370,11 +401,25 @@ impl Survey {
         })
     }
 
+    /// Whether some node says that the shard is down, as opposed to this client failing to use it.
+    pub(crate) fn reports_outage(&self) -> bool {
+        let is_down = |one: &EndpointStatus| one.health.as_ref().is_some_and(|it| it.cluster.is_some());
+        match self.newest().map(|status| status.leader) {
+            Some(None) => true,
+            Some(Some(leader)) => self.seen.iter().any(|one| one.node == Some(leader) && is_down(one)),
+            None => false,
+        }
+    }
+
     /// Why nothing can be locked, in a sentence; none where it seems that it can.
     pub(crate) fn trouble(&self) -> Option<String> {
         let (there, all, needed) = self.count();
+        if self.is_silent() {
+            return Some("no endpoint answers".to_owned());
+        }
         let answer = if there == 1 { "answers" } else { "answer" };
-        let answering = format!("{there} of {all} nodes {answer}");
+        let counted = if self.cluster.is_some() { "nodes" } else { "endpoints" };
+        let answering = format!("{there} of {all} {counted} {answer}");
         // Forming needs all initial members, not a quorum.
         if self.answers().next().is_some() && self.answers().all(NodeStatus::is_forming) {
             return Some(format!(

@@ -9,8 +9,8 @@ use palisade_types::{CompactSort, ShardId};
 
 use super::endpoint_status::{self, Survey, Surveyor};
 use crate::args::{Cli, Global};
-use crate::connect;
 use crate::exit::{self, Failure, before_hints};
+use crate::{connect, container};
 
 /// How long a last look at each endpoint may take.
 const LAST_LOOK: Duration = Duration::from_secs(1);
@@ -28,6 +28,9 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
     }
     if survey.shard != ShardId(0) || survey.shards.is_some() {
         "; hint: if a shard has moved to other hosts, add those hosts to --endpoints or PALISADE_ENDPOINTS"
+    } else if is_default(global) && container::is_inside() {
+        "; hint: 127.0.0.1 is this container itself. Run the command in a node's container with `docker exec` \
+         or `kubectl exec`, or set PALISADE_ENDPOINTS to the nodes' addresses"
     } else if is_default(global) {
         "; hint: to start a cluster on this machine, run `palisade dev`. To use an existing cluster, set \
          --endpoints or PALISADE_ENDPOINTS"
@@ -74,15 +77,16 @@ async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
     let first = surveyor.clone().ask(ShardId(0)).await?.authenticated()?;
     if let (None, Some(shard @ ShardId(1..))) = (first.shards, heard_of) {
         // Shard 0 is down too, but the command did not need it.
-        return surveyor.ask(shard).await;
+        return surveyor.clone().widen(surveyor.ask(shard).await?).await;
     }
     let others: Vec<ShardId> = all_shards(first.shards.unwrap_or(1)).skip(1).collect();
     if others.is_empty() {
-        return Ok(first);
+        return surveyor.widen(first).await;
     }
-    let mut all = surveyor.ask_each(others).await?;
+    let mut all = surveyor.clone().ask_each(others).await?;
     all.insert(0, first);
     endpoint_status::compare(&mut all);
+    let mut all = surveyor.widen_each(all).await?;
     all.compact_sort_by_key(|survey| (survey.trouble().is_none(), Some(survey.shard) != heard_of));
     Ok(all.swap_remove(0))
 }
@@ -135,6 +139,7 @@ mod tests {
             let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });
             EndpointStatus {
                 endpoint: endpoint.clone(),
+                is_extra: false,
                 node: None,
                 cluster_id: None,
                 host: None,
@@ -144,7 +149,17 @@ mod tests {
             }
         };
         let seen = global.endpoints.iter().map(refused).collect();
-        (global, Survey { shard: ShardId(0), shards: None, seen, cluster: None, overview: None })
+        (
+            global,
+            Survey {
+                shard: ShardId(0),
+                shards: None,
+                seen,
+                cluster: None,
+                overview: None,
+                own_failure: None,
+            },
+        )
     }
 
     #[test]
@@ -152,16 +167,13 @@ mod tests {
         let (global, survey) = nobody("127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403");
         assert!(next_step(&global, &survey).contains("palisade dev"));
         let told = explanation(&survey, "refused", next_step(&global, &survey));
-        assert!(
-            told.starts_with(
-                "; 0 of 3 nodes answer, but a quorum needs 2\n  127.0.0.1:7401         refused\n"
-            ),
-            "{told}"
-        );
+        assert!(told.starts_with("; no endpoint answers\n  127.0.0.1:7401         refused\n"), "{told}");
         let (global, survey) = nobody("db1:7401,db2:7401");
         assert!(explanation(&survey, "db3:7401: DNS fails", "").ends_with("\n  db3:7401: DNS fails"));
         assert!(!explanation(&survey, "db2:7401: DNS fails", "").contains("DNS"));
-        assert!(explanation(&survey, "shard 0: db2:7401: refused", "").starts_with("; in shard 0, 0 of 2"));
+        assert!(
+            explanation(&survey, "shard 0: db2:7401: refused", "").starts_with("; in shard 0, no endpoint")
+        );
         assert!(!next_step(&global, &survey).contains("palisade dev"));
         assert!(next_step(&global, &Survey { shard: ShardId(2), ..survey }).contains("has moved"));
     }

@@ -12,7 +12,7 @@ use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
 use crate::connect::shards::{self, Access};
 use crate::exit::Failure;
 
-/// Adds what this command has seen to the overview. `outage` says why this command could not take a lock.
+/// Adds what this command has seen to the overview. `outage` says why no lock can be taken, if the nodes confirm that.
 pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
     let Some(overview) = &mut survey.overview else { return };
     for (seen, node) in survey.seen.iter().filter_map(|seen| Some((seen, seen.node?))) {
@@ -51,6 +51,10 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
     if let Some(why) = outage.filter(|_| overview.trouble.is_none() && overview.is_from_leader()) {
         overview.trouble = Some(why.clone());
         overview.problems.push(Problem::new(Reason::NoQuorum, Severity::Down, Subject::Cluster, why));
+    }
+    if let Some(why) = &survey.own_failure {
+        let text = format!("this client cannot take a lock: {why}");
+        overview.problems.push(Problem::new(Reason::Unreachable, Severity::Degraded, Subject::Cluster, text));
     }
     overview.sort_problems();
 }

@@ -12,7 +12,14 @@ use crate::exit::{self, Failure};
 use crate::output::{self, row::rows};
 
 pub(super) fn advice(shards: u32, surveys: &[Survey], node: NodeId) -> RestartAdvice {
-    RestartAdvice::for_process(node, (0..shards as usize).map(|at| surveys.get(at)?.overview.as_ref()))
+    let advice =
+        RestartAdvice::for_process(node, (0..shards as usize).map(|at| surveys.get(at)?.overview.as_ref()));
+    match surveys.iter().find_map(|survey| survey.own_failure.as_ref()) {
+        Some(why) if advice == RestartAdvice::Safe => {
+            RestartAdvice::Unknown(format!("this client cannot take a lock: {why}"))
+        }
+        _ => advice,
+    }
 }
 
 fn no_overview() -> RestartAdvice {

@@ -4,6 +4,7 @@
 //! also while the log is read, which may take minutes.
 
 mod accounts;
+mod evictions;
 mod port;
 pub(crate) mod readiness;
 mod reads;
@@ -15,7 +16,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -123,10 +124,14 @@ fn is_admitted(cores: &Cores, origin: &Origin, headers: &HeaderMap) -> bool {
 async fn takes_traffic(
     State(cores): State<Cores>,
     Extension(origin): Extension<Origin>,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Response {
     let node = NodeHealth::gather(&cores).await;
-    ready_or_not(&cores, &origin, &headers, node.against_traffic())
+    // A query and not a path, so that a probe with it still passes at an older release.
+    let guards = uri.query().is_some_and(|query| query.split('&').any(|it| it == "guard=evictions"));
+    let unready = node.against_traffic().or_else(|| guards.then(|| node.against_evictions())?);
+    ready_or_not(&cores, &origin, &headers, unready)
 }
 
 fn ready_or_not(

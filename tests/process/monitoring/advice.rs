@@ -4,6 +4,7 @@ use std::fs;
 
 use palisade_tls::issue::create_token;
 
+use crate::cluster::forming::until_says;
 use crate::support::night::{followers, holder, newest_cluster, waiter};
 use crate::support::shell::has;
 use crate::support::tls_kit::{FILES, authority, certify, certify_client, configure};
@@ -21,6 +22,8 @@ pub(crate) fn until_advised(cluster: &Cluster, node: u16, words: &str) {
     until_printed(cluster, &format!("palisade status --may-restart {node}"), words);
 }
 
+const GUARDED: &str = "/readyz/traffic?guard=evictions";
+
 #[test]
 fn a_node_whose_log_was_deleted_is_neither_restarted_nor_counted_on_and_can_be_backed_up() {
     let _one = one_cluster();
@@ -31,9 +34,13 @@ fn a_node_whose_log_was_deleted_is_neither_restarted_nor_counted_on_and_can_be_b
     has(&until_printed(&cluster, "palisade status", "is missing"), "[files");
     until_advised(&cluster, hurt, "could not return with its data");
     until_advised(&cluster, other, &format!("cannot count on node {hurt}"));
+    until_says(cluster.port(other), GUARDED, "unready to block evictions");
+    has(&cluster.ask(other, "/readyz/traffic"), " 200 ");
+    has(&cluster.ask(6 - hurt - other, GUARDED), " 200 ");
     cluster.ends(&format!("palisade --timeout 1m member remove {other}"), 1, "add --force");
     cluster.prints(&format!("mv aside/* node-{hurt}/shard-0000"));
     until_advised(&cluster, other, "may be restarted");
+    (1..=3).for_each(|node| until_says(cluster.port(node), GUARDED, " 200 "));
 
     cluster.prints(&format!("rm node-{hurt}/shard-0000/wal-*"));
     until_advised(&cluster, other, "cannot count on");

@@ -13,6 +13,7 @@ use palisade_types::health::{Health, Reason, Trouble};
 use palisade_types::overview::Overview;
 use palisade_types::problem::{Problem, Severity};
 
+use super::evictions::blocks_evictions;
 use super::request;
 use crate::health;
 use crate::inbox::{Event, Report};
@@ -91,6 +92,14 @@ impl NodeHealth {
             true => self.first(|health| health.node.as_ref().filter(|it| it.reason != Reason::NoLeader)),
             false => self.first(|health| health.node.as_ref()),
         }
+    }
+
+    /// Why this node gives up its readiness to keep another node from being evicted.
+    pub(super) fn against_evictions(&self) -> Option<(StatusCode, Trouble)> {
+        let shards: Vec<&Overview> = self.each.iter().filter_map(ShardHealth::overview).collect();
+        let why = blocks_evictions(self.each.first()?.core.node?, &shards)?;
+        let text = format!("this node works, but is unready to block evictions, because {why}");
+        Some((StatusCode::SERVICE_UNAVAILABLE, Reason::Members.because(text)))
     }
 
     /// The problems that `/readyz` mentions although the node is ready. Every rolling change of a setting passes through a

@@ -64,7 +64,7 @@ fn settings_of_the_containerfile() -> Value {
     let settings = stage.lines().filter_map(|line| match line.split_once(' ')? {
         ("COPY", _) => None,
         ("USER", user) => Some(("User", json!(user))),
-        ("ENV", variable) => Some(("Env", json!([variable]))),
+        ("ENV", variables) => Some(("Env", variables.split(' ').collect())),
         ("EXPOSE", ports) => Some(("ExposedPorts", set(ports))),
         ("VOLUME", paths) => Some(("Volumes", set(paths))),
         ("ENTRYPOINT", words) => Some(("Entrypoint", serde_json::from_str(words).unwrap())),

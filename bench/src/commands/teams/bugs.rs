@@ -34,6 +34,8 @@ pub(super) enum Bug {
     JobNames,
     /// Stores ever more large values.
     LargeValues,
+    /// Overwrites one key with large values.
+    Overwrites,
     /// Lists its keys without a pause.
     ListingLoop,
     /// Retries a refused request without a pause.
@@ -81,6 +83,7 @@ impl Bug {
             Bug::JobSlots => drop(run(n % 1_000, n / 1_000).await),
             Bug::JobNames => drop(run(n, 0).await),
             Bug::LargeValues => drop(session.write().set(team.key(n), LARGE_VALUE).commit().await),
+            Bug::Overwrites => drop(session.write().set(team.key("state"), LARGE_VALUE).commit().await),
             Bug::ListingLoop => drop(client.list(&team.key("")).await),
             Bug::RetryLoop => drop(session.advisory("teams/misspelled/key").try_acquire().await),
             Bug::RevokedToken => drop(team.connect_revoked().ok()?.session().open().await),

@@ -220,3 +220,26 @@ fn a_rate_names_itself_once_and_holds_up_no_deletion_that_frees_a_key() {
         assert!(matches!(c.ask(at, delete(91, "a/own")), Reply::Deleted { existed: true, .. }));
     }
 }
+
+#[test]
+fn under_a_quota_of_bytes_a_value_counts_toward_the_rate_once_for_each_kib() {
+    for (scope, size, passing) in [
+        (None, 10_000, 4),
+        (Some("b/"), 10_000, 4),
+        (Some("cn:*"), 1_024, 4),
+        (Some("cn:*"), 10_000, 1),
+        (Some("{team}/"), 1_025, 2),
+    ] {
+        let (mut c, at) = cluster();
+        let (_, session, value) = (c.connect(&["cn:a"]), c.open(), vec![0; size]);
+        let rate = limit("cn:*", |it| it.bounds.requests_per_second = Some(4));
+        let bytes = scope.map(|scope| limit(scope, |it| it.bounds.bytes = Some(5_000)));
+        c.apply(rules(), [rate].into_iter().chain(bytes).collect());
+        let is_admitted = |ticket: &u64| {
+            let write = Write::new(&[], &[Change::Ephemeral { key: "a/k", value: &value }]).expect("a write");
+            let reply = c.ask(at, Request::Write { session, ticket: Ticket(*ticket), write });
+            !matches!(reply, Reply::Refused(Refusal::Busy { .. }))
+        };
+        assert_eq!((1..9).take_while(is_admitted).count(), passing, "{scope:?} {size}");
+    }
+}

@@ -30,6 +30,20 @@ impl<'a> Counted<'a> {
     }
 }
 
+/// The size of the values that a request would put into the log, whether or not the state machine accepts them.
+fn value_bytes(request: &Request) -> usize {
+    match request.inner() {
+        Request::Write { write, .. } => {
+            write.as_ref().changes().filter_map(|change| change.value()).map(<[u8]>::len).sum()
+        }
+        Request::Put { value, .. }
+        | Request::SetNote { value, .. }
+        | Request::Campaign { value, .. }
+        | Request::Proclaim { value, .. } => value.len(),
+        _ => 0,
+    }
+}
+
 impl Lead {
     /// Judges and counts a request.
     #[inline]
@@ -101,7 +115,7 @@ impl Lead {
             }
             Permission::ToAdminister(_) => return party.must(in_force, Need::All(Verb::Access)),
         }
-        replica.count_request(conn, &counted.keys[..counted.len])
+        replica.count_request(conn, &counted.keys[..counted.len], value_bytes(request))
     }
 
     /// Judges a command by the names of its session. Returns the keys to count, of which a retry has none.

@@ -12,6 +12,9 @@ use super::meters::{Meter, MeterId};
 use crate::replica::Replica;
 
 const SECOND: Duration = Duration::from_secs(1);
+/// Under a quota of bytes, a request counts once for so many bytes of values. Otherwise a client could use up the disks'
+/// bandwidth by overwriting one key, or with values that its quota refuses only after they are in the log.
+const BYTES_PER_REQUEST: usize = 1 << 10;
 
 #[derive(Default)]
 pub(crate) struct Rates {
@@ -29,9 +32,9 @@ impl Rates {
     }
 }
 
-/// When a meter's requests would be over, after one more.
-fn one_more(now: Time, meter: &Meter, rate: u32) -> Time {
-    now.max(meter.paced_until) + SECOND / rate
+/// When a meter's requests would be over, after so many more. No request weighs more than a second, or it would never pass.
+fn after(now: Time, meter: &Meter, rate: u32, weight: u32) -> Time {
+    now.max(meter.paced_until) + SECOND / rate * weight.min(rate)
 }
 
 impl Replica {
@@ -45,25 +48,27 @@ impl Replica {
         match need {
             _ if !self.limits_rates() => Ok(()),
             Need::Key(_, key) | Need::Some(_, key) if self.may(conn, need) => {
-                self.count_request(conn, &[key])
+                self.count_request(conn, &[key], 0)
             }
-            _ => self.count_request(conn, &[]),
+            _ => self.count_request(conn, &[], 0),
         }
     }
 
     /// Counts a request, or says when to repeat it. Keys are given only if the caller has a right to them, so that no
     /// stranger uses up the rate of a prefix. A prefix counts the request once, however many of the keys it has.
-    pub(crate) fn count_request(&mut self, conn: ConnId, keys: &[&str]) -> Result<(), Refusal> {
+    pub(crate) fn count_request(&mut self, conn: ConnId, keys: &[&str], bytes: usize) -> Result<(), Refusal> {
         let Some(in_force) = self.machine.access() else { return Ok(()) };
         let (now, applying) = (self.seen, &mut self.rates.applying);
         let (client, meters) = self.clients.with_meters(conn);
         applying.clear();
-        applying
-            .extend(client.party.rights(in_force).bounds().requests_per_second.map(|it| (client.meter, it)));
-        let prefixes = || {
-            let limits = keys.iter().flat_map(|key| in_force.document.limits_over(key));
-            limits.filter_map(|(_, prefix, bounds)| Some((prefix, bounds.requests_per_second?)))
-        };
+        let of_name = client.party.rights(in_force).bounds();
+        applying.extend(of_name.requests_per_second.map(|it| (client.meter, it)));
+        let limits = || keys.iter().flat_map(|key| in_force.document.limits_over(key));
+        let prefixes =
+            || limits().filter_map(|(_, prefix, bounds)| Some((prefix, bounds.requests_per_second?)));
+        let is_weighed = bytes > BYTES_PER_REQUEST
+            && (of_name.bytes.is_some() || limits().any(|(.., bounds)| bounds.bytes.is_some()));
+        let weight = if is_weighed { bytes.div_ceil(BYTES_PER_REQUEST) as u32 } else { 1 };
         for (prefix, rate) in prefixes() {
             let meter = meters.of(AccountKind::Prefix, prefix);
             match applying.iter_mut().find(|(known, _)| *known == meter) {
@@ -74,10 +79,16 @@ impl Replica {
                 }
             }
         }
-        let latest =
-            applying.iter().map(|&(meter, rate)| (one_more(now, &meters[meter], rate), meter, rate)).max();
+        let latest = applying
+            .iter()
+            .map(|&(meter, rate)| (after(now, &meters[meter], rate, weight), meter, rate))
+            .max();
         let Some((latest, meter, rate)) = latest.filter(|(latest, ..)| *latest > now + SECOND) else {
-            applying.iter().for_each(|&(id, rate)| meters[id].paced_until = one_more(now, &meters[id], rate));
+            for &(id, rate) in &*applying {
+                meters[id].paced_until = after(now, &meters[id], rate, weight);
+                // Its arrival has been counted once already.
+                (1..weight).for_each(|_| meters[id].count_request());
+            }
             return Ok(());
         };
         if now >= client.explains_at {

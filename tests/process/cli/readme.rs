@@ -67,6 +67,13 @@ pub(crate) fn typed(command: &str, endpoints: &str) -> Command {
     shell
 }
 
+/// A line for `sh` that runs the command at a terminal, where listings are tables. Both of the command's streams arrive
+/// on stdout.
+pub(crate) fn at_a_terminal(command: &str) -> String {
+    let quoted = command.replace('\'', r"'\''");
+    format!("SHELL=/bin/sh script --quiet --return --command '{quoted}' /dev/null")
+}
+
 /// What is the same in every run: numbers, names with numbers, units, who leads and a host's `io` are not.
 pub(crate) fn gist(text: &str) -> String {
     let word = |word: &str| match word.trim_end_matches([',', ';', ':']) {
@@ -105,9 +112,9 @@ fn the_examples_of_the_quick_start_show_what_the_page_says() {
         let mut seen = String::new();
         // Again, for what the nodes say of a leader that is new to them.
         until(&format!("{command}\nshows\n{shows}"), || {
-            let end = finish(&mut typed(command, &endpoints));
+            let end = finish(&mut typed(&at_a_terminal(command), &endpoints));
             let refused = shows.starts_with("palisade: ");
-            assert_eq!(end.code, Some(i32::from(refused)), "{command}\n{}", end.stderr);
+            assert_eq!(end.code, Some(i32::from(refused)), "{command}\n{}\n{}", end.stdout, end.stderr);
             let said = gist(&format!("{}\n{}", end.stdout, end.stderr));
             if said != gist(shows) && said != seen {
                 note(&format!("{command}\nsays\n{}\n{}", end.stdout, end.stderr));

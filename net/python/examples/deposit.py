@@ -1,6 +1,7 @@
 """A deposit with SQLAlchemy, and a paused holder whose late write PostgreSQL refuses.
 
-Point the PG* variables at a database, start `palisade dev`, and run `python deposit.py`.
+In a virtual environment, run `pip install ./net/python "psycopg[binary]" sqlalchemy` from the repository's root.
+Point the PG* variables at a database of PostgreSQL 14 or later, start `palisade dev`, and run `python deposit.py`.
 """
 
 from concurrent.futures import ThreadPoolExecutor

@@ -5,6 +5,7 @@ use palisade_types::limits::JOBS_MAX;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::cli::readme::{at_a_terminal, examples, gist};
 use crate::proxy::kit::{Proxy, includes};
 use crate::storage::backup::{now, restore_all};
 use crate::support::asking::{eventually, run};
@@ -29,6 +30,15 @@ fn until_a_minute_begins() {
     until("the next minute", || (now() / 60 > minute).then_some(()));
 }
 
+/// The words of a table without its numbers and units, sorted, because cells wrap differently in every run.
+fn words_of(table: &str) -> Vec<String> {
+    let gist = gist(table);
+    let words = gist.split(' ').filter(|word| !["#", "s", "min", "h"].contains(word));
+    let mut words: Vec<String> = words.map(String::from).collect();
+    words.sort();
+    words
+}
+
 #[test]
 fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
     if !is_installed("chromium") {
@@ -41,15 +51,22 @@ fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
     cluster.prints("! palisade once sync --slot 2026-01-02T00:00Z --tries 1 -- false");
     cluster.prints("palisade once paused --slot a -- true; palisade job pause paused --reason r");
     has(&cluster.prints(&expect("never")), "no job with this key has run yet");
-    cluster.prints(&format!("{}; {}", expect("sync"), expect("paused")));
+    let readme = examples("README.md", &["console"]);
+    let shown = |start: &str| readme.iter().find(|it| it.command.starts_with(start)).expect("an example");
+    let (once, jobs) = (shown("palisade once nightly"), shown("palisade jobs nightly"));
+    // A long host name would wrap inside a word, and a run of the coming night's slot would hide the miss.
+    let once = once.command.replace("-- ./backup", "--owner host-3:812 -- true");
+    cluster.prints(&format!("TZ=UTC PALISADE_MAX_EARLY=1s {once}"));
+    cluster.prints(&["nightly", "sync", "paused"].map(expect).join("; "));
     let missed = || cluster.object("jobs sync")["missed"]["slot"].as_str().map(String::from);
     until_a_minute_begins();
     let slot = until("a miss", missed);
     has(&cluster.prints("palisade jobs sync"), &format!("; missed slot {slot}"));
+    assert_eq!(words_of(&cluster.prints(&at_a_terminal(&jobs.command))), words_of(&jobs.shows));
     has(&cluster.prints("palisade describe sync"), "job expect sync --none");
     has(&cluster.prints("palisade describe never"), "next due");
     for node in 1..=3 {
-        assert_eq!(cluster.metric(node, "palisade_jobs_missed"), 2);
+        assert_eq!(cluster.metric(node, "palisade_jobs_missed"), 3);
         has(&cluster.ask(node, "/metrics"), "\npalisade_job_missed{key=\"sync\"} 1\n");
     }
     let mut browser = Browser::start(&cluster.path("browser"));

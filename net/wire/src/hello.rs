@@ -94,7 +94,7 @@ pub enum Errand {
         /// The first of them runs out in so many milliseconds.
         within_ms: u32,
     },
-    /// An operator looks after the cluster, or a command deletes keys.
+    /// An operator looks after the cluster.
     Operate,
     /// It is served elsewhere, and wants a standby here. A node before [`VERSION_STANDBYS`] reads this as a visit.
     StandBy,

@@ -42,7 +42,11 @@ async fn visit(team: &Team, number: u64) -> Outcome {
 /// An HTTP client takes a lock, and closes its session. As the libraries do, it tries the next port if a node is down.
 async fn visit_by_http(team: &Team, number: u64) -> Outcome {
     let key = team.key(format_args!("reports/{number}"));
-    let acquire = json!({ "key": key, "resource": key, "open": { "ttl_ms": 10_000 } }).to_string();
+    // With the same secret, an attempt at another port finds the session of the first.
+    let mut secret = [0; 16];
+    getrandom::fill(&mut secret).map_err(failed)?;
+    let open = json!({ "ttl_ms": 10_000, "secret": format!("{:032x}", u128::from_le_bytes(secret)) });
+    let acquire = json!({ "key": key, "resource": key, "open": open }).to_string();
     let attempt = async |port| {
         let mut caller = team.caller(port).await.ok()?;
         let (status, answer) = caller.post("/v1/locks/acquire", &acquire).await.ok()?;

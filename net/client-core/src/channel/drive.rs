@@ -227,8 +227,8 @@ fn demand(owner: &impl Owner, id: ConnectionId) -> Demand {
     // Before the first hello, a session in another shard waits for the layout that the probe finds.
     let Channel { cluster, slots, .. } = owner.channel();
     let waiting = slots.iter().filter(|(id, slot)| !cluster.is_known() && slot.has_work && !id.is_probe());
-    let urgent = waiting.map(|(id, _)| owner.demand(*id).errand).find(|it| *it != Errand::Visit);
-    Demand { errand: urgent.unwrap_or(Errand::Visit), ..Demand::ANY_NODE }
+    let keep = waiting.map(|(id, _)| owner.demand(*id).errand).find(|it| matches!(it, Errand::Keep { .. }));
+    Demand { errand: keep.unwrap_or(Errand::Visit), ..Demand::ANY_NODE }
 }
 
 /// Only a tick finds a node silent, because the I/O driver reads from every socket before it looks at the time.

@@ -1,6 +1,7 @@
 //! The router as the owner of its channel: what it needs of each shard's connection, and who gets each timer and answer.
 
 use ::core::time::Duration;
+use palisade_types::limits::TTL_DEFAULT;
 use palisade_types::time::millis;
 use palisade_types::{Refusal, Reply, ShardId, Signature, Time};
 use palisade_wire::{Errand, Push};
@@ -52,8 +53,10 @@ impl Owner for Router {
             Duration::MAX if self.calls.in_shard(shard).any(|(_, call)| call.request.is_of_operator()) => {
                 Errand::Operate
             }
-            // A deletion makes room, so no limit on connections may stop it.
-            Duration::MAX if self.sessions.cleans_up(shard) => Errand::Operate,
+            // A deletion makes room, so it comes in like a holder that has just renewed.
+            Duration::MAX if self.sessions.cleans_up(shard) => {
+                Errand::Keep { within_ms: millis(TTL_DEFAULT) as u32 }
+            }
             Duration::MAX => Errand::Visit,
             left => Errand::Keep { within_ms: u32::try_from(millis(left)).unwrap_or(u32::MAX) },
         };

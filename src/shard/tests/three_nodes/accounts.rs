@@ -243,3 +243,33 @@ fn under_a_quota_of_bytes_a_value_counts_toward_the_rate_once_for_each_kib() {
         assert_eq!((1..9).take_while(is_admitted).count(), passing, "{scope:?} {size}");
     }
 }
+
+#[test]
+fn a_name_over_its_rate_still_opens_sessions_for_deleting_keys_at_a_rate_of_their_own() {
+    let (mut c, at) = cluster();
+    c.connect(&["cn:a"]);
+    c.apply(rules(), vec![limit("cn:*", |it| it.bounds.requests_per_second = Some(1))]);
+    let mut tokens = (1_000..).map(SessionToken);
+    let mut opened = |tag: &str| {
+        let is_opened = |token: &SessionToken| {
+            let open =
+                Request::OpenSession { token: *token, ttl_ms: 0, owner: None, incarnation: Some(name(tag)) };
+            matches!(c.ask(at, open), Reply::Opened { .. })
+        };
+        tokens.by_ref().take(100).take_while(is_opened).count()
+    };
+    assert_eq!(opened("other"), 1);
+    assert!((10..20).contains(&opened("cleanup-1")));
+}
+
+#[test]
+fn a_forbidden_request_counts_toward_the_rate_of_its_name_and_of_no_prefix() {
+    for (scope, is_slowed) in [("cn:*", true), ("{team}/", false)] {
+        let (mut c, at) = cluster();
+        let (_, session) = (c.connect(&["cn:a"]), c.open());
+        c.apply(rules(), vec![limit(scope, |it| it.bounds.requests_per_second = Some(1))]);
+        let delete = |ticket| Request::Delete { session, ticket: Ticket(ticket), key: name("b/k") };
+        assert!(matches!(c.ask(at, delete(1)), Reply::Refused(refusal) if refusal.is_not_allowed()));
+        assert_eq!(matches!(c.ask(at, delete(2)), Reply::Refused(Refusal::Busy { .. })), is_slowed);
+    }
+}

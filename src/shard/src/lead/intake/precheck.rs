@@ -2,7 +2,7 @@
 
 use palisade_machine::Party;
 use palisade_types::access::{Ask, Need, Verb};
-use palisade_types::limits::WRITE_CHANGES_MAX;
+use palisade_types::limits::{WRITE_CHANGES_MAX, is_for_cleanup};
 use palisade_types::{ConnId, Refusal, Reply, SessionId, Ticket};
 use palisade_wire::{Permission, Request};
 
@@ -28,6 +28,10 @@ impl<'a> Counted<'a> {
         }
         counted
     }
+}
+
+fn opens_cleanup(request: &Request) -> bool {
+    matches!(request, Request::OpenSession { incarnation, .. } if is_for_cleanup(incarnation.as_deref()))
 }
 
 /// The size of the values that a request would put into the log, whether or not the state machine accepts them.
@@ -67,9 +71,13 @@ impl Lead {
         if passes && !replica.limits_rates() {
             return Ok(());
         }
-        // A new leader may not have applied the newest document yet, and a refusal is final.
-        self.precheck_closely(replica, conn, proof, request)
-            .map_err(|refusal| if self.serving { refusal } else { BUSY })
+        match self.precheck_closely(replica, conn, proof, request) {
+            // A new leader may not have applied the newest document yet, and a refusal is final.
+            Err(_) if !self.serving => Err(BUSY),
+            // As with reads, the rate also slows a client that repeats a forbidden request.
+            Err(refusal) if refusal.is_not_allowed() => replica.count_request(conn, &[], 0).and(Err(refusal)),
+            checked => checked,
+        }
     }
 
     #[inline(never)]
@@ -114,6 +122,9 @@ impl Lead {
                 return Ok(());
             }
             Permission::ToAdminister(_) => return party.must(in_force, Need::All(Verb::Access)),
+        }
+        if opens_cleanup(request) && replica.admits_cleanup(conn) {
+            return Ok(());
         }
         replica.count_request(conn, &counted.keys[..counted.len], value_bytes(request))
     }

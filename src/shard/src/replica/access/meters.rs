@@ -31,6 +31,8 @@ pub(crate) struct Meter {
     requests: [u64; 2],
     /// When the requests so far would be over at the rate of the account's quota.
     pub(crate) paced_until: Time,
+    /// The same for the sessions that were opened to delete keys, which have a rate of their own.
+    pub(crate) cleanups_until: Time,
     /// The last end of a window in which the meter was in use.
     used_at: Time,
 }

@@ -15,6 +15,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Under a quota of bytes, a request counts once for so many bytes of values. Otherwise a client could use up the disks'
 /// bandwidth by overwriting one key, or with values that its quota refuses only after they are in the log.
 const BYTES_PER_REQUEST: usize = 1 << 10;
+/// So many sessions for deleting keys can a name open in a second, beyond its rate.
+const CLEANUPS_PER_SECOND: u32 = 10;
 
 #[derive(Default)]
 pub(crate) struct Rates {
@@ -41,6 +43,18 @@ impl Replica {
     #[inline]
     pub(crate) fn limits_rates(&self) -> bool {
         self.rates.are_limited
+    }
+
+    /// Whether a session for deleting keys passes without being counted.
+    pub(crate) fn admits_cleanup(&mut self, conn: ConnId) -> bool {
+        let (client, meters) = self.clients.with_meters(conn);
+        let until = &mut meters[client.meter].cleanups_until;
+        let next = self.seen.max(*until) + SECOND / CLEANUPS_PER_SECOND;
+        let passes = next <= self.seen + SECOND;
+        if passes {
+            *until = next;
+        }
+        passes
     }
 
     /// Counts a read or a watch that needs this right.

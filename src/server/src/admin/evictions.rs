@@ -8,11 +8,30 @@ use palisade_types::overview::Overview;
 use palisade_types::problem::Severity;
 use palisade_types::restart::RestartAdvice;
 
-/// Why this node should be unready in order to prevent an unsafe eviction. `shards` are its overviews from the leaders.
-///
+/// Why this node should be unready in order to prevent an unsafe eviction. `shards` has the leader's overview of
+/// each of its shards, if this node hears that leader.
+pub(super) fn blocks_evictions(own: NodeId, shards: &[Option<&Overview>]) -> Option<String> {
+    let heard: Vec<&Overview> = shards.iter().copied().flatten().collect();
+    // With fewer voters, no eviction would ever be allowed.
+    let first = heard.first().filter(|it| it.voters().1 >= 3)?;
+    if heard.len() == shards.len() {
+        return by_advice(own, &heard);
+    }
+    // This node cannot know whom the others choose. One leader stays ready, even if a shard has no leader anywhere.
+    let reached = |by: fn(NodeId, NodeId) -> bool| -> Vec<NodeId> {
+        let members = first.members.iter().filter(|it| by(it.node, own));
+        members.flat_map(|it| it.reaches.iter().flatten().copied()).collect()
+    };
+    let by_itself = reached(|node, own| node == own);
+    let has_cut_link =
+        reached(|node, own| node != own).iter().any(|it| *it != own && !by_itself.contains(it));
+    let stays = first.node == own && (shards[0].is_some() || !has_cut_link);
+    (!stays).then(|| "it does not hear the leader of every shard".to_owned())
+}
+
 /// If some voter is safe to restart, one such voter becomes unready, and is then the only node that can be evicted.
 /// Otherwise all voters but the leader become unready, unless the leader cannot take their clients.
-pub(super) fn blocks_evictions(own: NodeId, shards: &[&Overview]) -> Option<String> {
+fn by_advice(own: NodeId, shards: &[&Overview]) -> Option<String> {
     let members = || shards.iter().flat_map(|shard| &shard.members);
     let mut voters: Vec<NodeId> = members().filter(|it| it.votes).map(|it| it.node).collect();
     voters.sort_unstable();
@@ -21,8 +40,7 @@ pub(super) fn blocks_evictions(own: NodeId, shards: &[&Overview]) -> Option<Stri
         RestartAdvice::Unsafe(why) => Some(format!("node {node} must not be restarted: {why}")),
         _ => None,
     };
-    // With fewer voters, no eviction would ever be allowed.
-    let why = voters.iter().copied().find_map(objection).filter(|_| voters.len() >= 3)?;
+    let why = voters.iter().copied().find_map(objection)?;
     let is_unready =
         |node| shards.iter().flat_map(|it| it.problems_of(node)).any(|it| it.severity == Severity::NotReady);
     let lags = |node| members().any(|it| it.node == node && it.trouble.is_some());
@@ -62,7 +80,8 @@ mod tests {
 
     fn unready(shards: &[&Overview]) -> Vec<u32> {
         let nodes = shards[0].members.iter().map(|it| it.node);
-        nodes.filter(|node| blocks_evictions(*node, shards).is_some()).map(|node| node.0).collect()
+        let shards: Vec<_> = shards.iter().copied().map(Some).collect();
+        nodes.filter(|node| blocks_evictions(*node, &shards).is_some()).map(|node| node.0).collect()
     }
 
     #[test]
@@ -80,6 +99,22 @@ mod tests {
         ] {
             assert_eq!(unready(&[&cluster(members, cut)]), expected, "{members} {cut:?}");
         }
+    }
+
+    #[test]
+    fn a_node_that_misses_the_leader_of_a_shard_is_unready_unless_it_may_be_the_last_that_is_ready() {
+        for (own, cut, is_first_missing, is_unready) in [
+            (2, None, false, true),
+            (2, None, true, true),
+            (1, None, true, false),
+            (1, Some((1, 3)), false, false),
+            (1, Some((1, 3)), true, true),
+        ] {
+            let heard = cluster("vvv", cut);
+            let shards = if is_first_missing { [None, Some(&heard)] } else { [Some(&heard), None] };
+            assert_eq!(blocks_evictions(NodeId(own), &shards).is_some(), is_unready, "{own} {cut:?}");
+        }
+        assert_eq!(blocks_evictions(NodeId(2), &[None, None]), None);
     }
 
     #[test]

@@ -96,7 +96,7 @@ impl NodeHealth {
 
     /// Why this node gives up its readiness to keep another node from being evicted.
     pub(super) fn against_evictions(&self) -> Option<(StatusCode, Trouble)> {
-        let shards: Vec<&Overview> = self.each.iter().filter_map(ShardHealth::overview).collect();
+        let shards: Vec<_> = self.each.iter().map(ShardHealth::overview).collect();
         let why = blocks_evictions(self.each.first()?.core.node?, &shards)?;
         let text = format!("this node works, but is unready to block evictions, because {why}");
         Some((StatusCode::SERVICE_UNAVAILABLE, Reason::Members.because(text)))

@@ -25,7 +25,11 @@ pub(crate) fn advised(error: &DirectoryError) -> String {
     );
     match error {
         DirectoryError::Foreign { dir, entry } if is_of_swap(entry) => {
-            format!("a restore into {} has not finished; hint: run the same restore again", dir.display())
+            format!(
+                "{} has no node, but has old data in `{entry}`; hint: if a restore was interrupted, run the \
+                 same restore again. Otherwise move that directory away",
+                dir.display()
+            )
         }
         _ if !is_inside() => error.to_string(),
         DirectoryError::Missing { .. } | DirectoryError::Unformatted { .. } => with_hint(

@@ -2,7 +2,7 @@
 //! cannot be renamed, and nothing beside it is durable.
 //!
 //! The identity leaves first and arrives last. After a crash, a node therefore finds all of the old data, all of the new
-//! data, or a directory that it neither serves nor formats. Another swap can start from each of these states.
+//! data, or no identity. It does not format a directory that has old data. Another swap can start from each of these states.
 
 use std::path::{Path, PathBuf};
 
@@ -10,16 +10,16 @@ use palisade_wal::{BOOT_FILE, IDENTITY_FILE};
 
 use crate::directory::{self, DirectoryError, DirectoryLock, LOCK_FILE, failed, sync_dir};
 
-/// Holds the new contents until they are complete.
-const STAGE: &str = "restoring";
+/// Holds the new contents until they are complete. A node ignores a directory whose name begins with a dot.
+const STAGE: &str = ".restoring";
 /// With a number, holds the old contents.
 const KEPT: &str = "before-restore-";
 /// Holds the old contents while they are being moved.
 const KEEPING: &str = "before-restore-unfinished";
 
-/// Whether a swap has made this name.
+/// Whether a swap keeps old contents under this name.
 pub fn is_of_swap(name: &str) -> bool {
-    name == STAGE || name.starts_with(KEPT)
+    name.starts_with(KEPT)
 }
 
 /// The name that shows that a directory without an identity is in the middle of a swap.
@@ -96,13 +96,8 @@ impl Swap {
 
 impl Drop for Swap {
     fn drop(&mut self) {
-        // Without an identity, the stage is what keeps a node from formatting the directory.
-        let is_half_moved = !self.dir.join(IDENTITY_FILE).exists()
-            && contents(&self.dir).is_ok_and(|(_, others)| !others.is_empty());
-        if !is_half_moved {
-            // The next swap removes what is left.
-            let _ = self.clear_stage();
-        }
+        // The next swap removes what is left.
+        let _ = self.clear_stage();
     }
 }
 
@@ -173,11 +168,10 @@ mod tests {
                 }
                 for (renames, text) in stops.into_iter().zip(["first", "second"]) {
                     let is_stopped = interrupted(&dir, text, renames, crashes);
-                    let is_empty = directory::entries(&dir).unwrap() == [LOCK_FILE, "lost+found"];
                     match dir.join(IDENTITY_FILE).exists() {
                         true if is_stopped => assert!(has_all(&dir, "old") || has_all(&dir, "first")),
                         true => assert!(has_all(&dir, text)),
-                        false => assert!(volume::examine(&dir).is_err() || is_empty && !has_old, "{stops:?}"),
+                        false => assert!(!has_old || volume::examine(&dir).is_err(), "{stops:?}"),
                     }
                 }
                 assert!(!interrupted(&dir, "third", usize::MAX, false));

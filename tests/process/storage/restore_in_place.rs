@@ -21,11 +21,12 @@ fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_
         };
         cluster.ends(&restore(&cluster, 1, "--keep-old saved"), 78, "in use");
         cluster.kill_all();
-        let before = cluster.prints("head -c -1 saved > short; rm -r node-3; ls node-1");
+        let before = cluster.prints("head -c -1 saved > short; rm -r node-3; ls -A node-1");
         cluster.ends(&restore(&cluster, 1, "saved"), 78, "add --keep-old");
         cluster.ends(&restore(&cluster, 1, "--keep-old short"), 78, "short");
         cluster.ends("palisade restore --node 1 --keep-old saved node-1", 64, "or set PALISADE_PEERS");
-        assert_eq!(cluster.prints("ls node-1"), before);
+        cluster.ends(&restore(&cluster, 1, "--keep-old node-1/BOOT"), 64, "inside the data directory");
+        assert_eq!(cluster.prints("ls -A node-1"), before);
 
         let suspended = cluster
             .spawn(&format!("{} PALISADE_SUSPENDED=yes palisade serve node-1", variables(&cluster, 1)));
@@ -51,7 +52,7 @@ fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_
 fn a_node_neither_serves_nor_formats_a_volume_whose_restore_was_interrupted() {
     let _one = one_cluster();
     let cluster = Cluster::format("");
-    cluster.prints("mkdir -p node-1/restoring node-4/restoring; rm node-1/IDENTITY");
+    cluster.prints("mkdir -p node-1/before-restore-unfinished node-4/before-restore-1; rm node-1/IDENTITY");
     for (variables, dir) in
         [(String::new(), "node-1"), (variables(&cluster, 1), "node-1"), (variables(&cluster, 1), "node-4")]
     {

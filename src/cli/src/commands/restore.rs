@@ -83,6 +83,15 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let mut start = Start::not_before(args.as_of.unwrap_or(now));
     (start.epoch_floor, start.shards) = (Epoch(args.epoch_floor), shards_asked(args.node.shards)?);
     let given = args.settings.read()?;
+    if let (true, Ok(file), Ok(dir)) = (args.keep_old, args.file.canonicalize(), args.node.dir.canonicalize())
+        && file.starts_with(dir)
+    {
+        return Err(Failure::usage(format!(
+            "{} is inside the data directory, whose contents would be moved; hint: keep the backup elsewhere, \
+             or give `-` and send it to stdin",
+            args.file.display()
+        )));
+    }
     let mut progress = Some(reading("restore", &args.file));
     let wait = |assumed: Duration| {
         let ttl = args.wait.unwrap_or(assumed);

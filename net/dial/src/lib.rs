@@ -5,7 +5,7 @@ mod names;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use tokio::net::{TcpStream, lookup_host};
@@ -43,11 +43,10 @@ pub fn dns_trouble(endpoint: &str) -> Option<String> {
     SYSTEM.trouble(endpoint)
 }
 
-/// Whether the last lookup of this name has found several hosts. An IPv4 and an IPv6 address count as one host.
-pub fn has_several_hosts(endpoint: &str) -> bool {
-    let addresses: BTreeSet<SocketAddr> = SYSTEM.addresses(endpoint).into_iter().collect();
-    let of_v6 = addresses.iter().filter(|address| address.is_ipv6()).count();
-    of_v6.max(addresses.len() - of_v6) > 1
+/// The IP addresses of an endpoint, without a new lookup. A name that has not been looked up has none.
+pub fn known_hosts(endpoint: &str) -> BTreeSet<IpAddr> {
+    let addresses = endpoint.parse().map_or_else(|_| SYSTEM.addresses(endpoint), |address| vec![address]);
+    addresses.iter().map(SocketAddr::ip).collect()
 }
 
 /// Looks up all these names at once, and waits at most so long. Call it before attempts that have less time than DNS

@@ -35,7 +35,11 @@ fn an_outage_is_counted_among_all_members_whatever_the_endpoints_are() {
     }
     assert_eq!(cluster.prints(&format!("{of_first} status | wc -l")), "1");
     cluster.kill_node(1);
-    cluster.ends(&format!("{of_first} status >lines"), 69, "this client cannot take a lock: no endpoint answers");
+    cluster.ends(
+        &format!("{of_first} status >lines"),
+        69,
+        "this client cannot take a lock: no endpoint answers",
+    );
 }
 
 #[test]

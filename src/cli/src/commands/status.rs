@@ -6,6 +6,8 @@ mod problems;
 mod restart;
 mod table;
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use palisade_client::{CallError, Client, HealthStatus, Overview, Reason, ShardId, Trouble};
@@ -26,6 +28,8 @@ use crate::output::remark;
 
 /// How long `status` waits for a node that says nothing, if `--timeout` is not shorter.
 const STATUS_TIME: Duration = Duration::from_secs(3);
+/// How long it then waits for members that are not among the endpoints.
+const MEMBERS_TIME: Duration = Duration::from_secs(1);
 
 /// If shard 0 is silent, so many ports after its own are tried for a sign of other shards.
 const NEIGHBOURS: u32 = 3;
@@ -45,8 +49,8 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     let client = connect::quiet_client(global, time)?;
     let surveyor = Surveyor::new(&global.endpoints, time);
     let (shards, mut surveys, leaders) = match meant.shard[..] {
-        [] => look_at_all(&client, surveyor.clone(), &global.endpoints).await?,
-        _ => look_at_some(&client, surveyor.clone(), meant).await?,
+        [] => look_at_all(&client, surveyor, &global.endpoints).await?,
+        _ => look_at_some(&client, surveyor, meant).await?,
     };
     endpoint_status::compare(&mut surveys);
     let mut verdicts = Vec::new();
@@ -54,9 +58,12 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         // Where nobody is there, nobody has to be waited for.
         verdicts.push(if survey.answers().next().is_some() { leader.await.ok() } else { None });
     }
-    let has_shared_name = global.endpoints.iter().any(|it| palisade_dial::has_several_hosts(it));
-    if has_shared_name || verdicts.iter().any(|verdict| !matches!(verdict, Some(Ok(_)))) {
-        surveys = surveyor.widen_each(surveys).await?;
+    let shared = shared_hosts(&global.endpoints);
+    if !shared.is_empty() || verdicts.iter().any(|verdict| !matches!(verdict, Some(Ok(_)))) {
+        surveys = Surveyor::new(&[], time.min(MEMBERS_TIME)).widen_each(surveys).await?;
+        for seen in surveys.iter_mut().flat_map(|survey| &mut survey.seen) {
+            seen.is_extra &= shared.is_disjoint(&palisade_dial::known_hosts(&seen.endpoint));
+        }
     }
     let (mut serving, mut troubles) = (Vec::new(), Vec::new());
     for (survey, verdict) in surveys.iter_mut().zip(verdicts) {
@@ -85,9 +92,7 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     deadlocks.iter().flatten().flat_map(|of_kind| why::reports(of_kind)).for_each(|text| remark(&text));
     let deadlocks = deadlocks.map(|kinds| kinds.map(|of_kind| of_kind.len()));
     if global.json || !terminal::shows_stdout() {
-        surveys
-            .iter()
-            .try_for_each(|survey| lines::print(global, shards, survey, has_shared_name, deadlocks))?;
+        surveys.iter().try_for_each(|survey| lines::print(global, shards, survey, deadlocks))?;
         // Stdout has a line for each endpoint, and these may be few.
         told(shards, surveys.iter().filter_map(degradation)).iter().for_each(|text| remark(text));
         problems::texts(shards, &surveys).iter().for_each(|text| remark(text));
@@ -117,6 +122,15 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     let silent = surveys.iter().rfind(|survey| survey.is_silent());
     let step = silent.map_or("", |survey| outage::next_step(global, survey));
     Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}", troubles.join("\n"))))
+}
+
+/// The addresses of the endpoints that may stand for several nodes. One IPv4 and one IPv6 address count as one host.
+fn shared_hosts(endpoints: &[String]) -> BTreeSet<IpAddr> {
+    let are_several = |hosts: &BTreeSet<IpAddr>| {
+        let of_v6 = hosts.iter().filter(|host| host.is_ipv6()).count();
+        of_v6.max(hosts.len() - of_v6) > 1
+    };
+    endpoints.iter().map(|it| palisade_dial::known_hosts(it)).filter(are_several).flatten().collect()
 }
 
 /// The overviews that `status` would show of these shards, for a command that needs most of its timeout for other work.

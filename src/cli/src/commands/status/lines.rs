@@ -12,18 +12,17 @@ use crate::exit::Failure;
 use crate::output::Output;
 use crate::output::row::{Brief, in_shard, merged, rows};
 
-/// What scripts read. A member that is not an endpoint has a line only if an endpoint stands for several nodes.
+/// What scripts read.
 pub(super) fn print(
     global: &Global,
     shards: u32,
     survey: &Survey,
-    has_shared_name: bool,
     deadlocks: Option<[usize; 2]>,
 ) -> Result<(), Failure> {
     let mut out = Output::new(global.json);
     let shard = survey.shard;
     let label = if shards > 1 { format!("shard {:<2}  ", shard.0) } else { String::new() };
-    for seen in survey.seen.iter().filter(|seen| has_shared_name || !seen.is_extra) {
+    for seen in survey.seen.iter().filter(|seen| !seen.is_extra) {
         let EndpointStatus { endpoint, host, access, answer, .. } = seen;
         match answer {
             Ok(status) => {

@@ -1,4 +1,4 @@
-# Draining machines must leave a majority.
+# Draining machines must leave a majority. The readiness probe relies on this budget being 1, even with five nodes.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -16,6 +16,11 @@ spec:
               app.kubernetes.io/name: palisade
       ports: [{ port: 7400, endPort: 7463 }, { port: 7500 }]
     - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: palisade-backup
+      ports: [{ port: 7400, endPort: 7463 }]
+    - from:
         - namespaceSelector:
             matchLabels:
               palisade-client: "true"

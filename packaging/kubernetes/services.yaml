@@ -13,13 +13,15 @@ spec:
     - { name: palisade, port: 7400 }
     - { name: admin, port: 7500 }
 ---
-# One name for the nodes that are ready. A client learns the addresses of the members from any of them.
+# One name for all nodes. A client learns the addresses of the members from any of them.
 apiVersion: v1
 kind: Service
 metadata:
   name: palisade
 spec:
   clusterIP: None
+  # Otherwise the name would vanish during an outage. Clients skip the nodes that do not answer.
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: palisade
   ports:

@@ -65,8 +65,9 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           # Not /readyz, which fails at all pods when nothing can be locked: holders must still reach them to renew.
+          # The query lets a working pod become unready, so that the disruption budget blocks an unsafe eviction.
           readinessProbe:
-            httpGet: { path: /readyz/traffic, port: admin }
+            httpGet: { path: "/readyz/traffic?guard=evictions", port: admin }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3

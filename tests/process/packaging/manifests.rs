@@ -95,13 +95,15 @@ pod=${4#pod/}
 case $3$* in
   delete*) grep -qv ' 0$' /dev/null $(ls palisade-? | grep -v $pod) && [ "$(cut -d ' ' -f 2 $pod)" = 0 ] && echo "too early" >> deleted
     echo $pod >> deleted; echo new 1 > $pod ;;
+  exec*wget*) [ -e $pod.blocks ] ;;
   exec*) [ ! -e forbidden ] || { echo Forbidden >&2; exit 1; }; shift 7; exec "$@" ;;
+  *SUSPENDED*) [ ! -e suspended ] || echo yes ;;
   *running*) [ -e $pod.crashed ] || echo running ;;
   *replicas*) ls palisade-? | grep -c . ;;
   *eneration*) echo 1 ;;
   *updateRevision*) echo new ;;
   *revision-hash*) cut -d ' ' -f 1 $pod ;;
-  *) read revision left < $pod; if [ $left = 0 ]; then echo True; else echo $revision $((left - 1)) > $pod; fi ;;
+  *) read revision left < $pod; if [ $left = 0 ]; then echo True; else echo False; echo $revision $((left - 1)) > $pod; fi ;;
 esac
 "#;
 
@@ -143,6 +145,7 @@ fn a_rollout_waits_for_a_safe_restart_and_warns_if_it_goes_on_without_proof() {
         (ready, "export ROLL_CHECK=no", "ROLL_CHECK", true),
         ("old 0", "echo 1 > answers", "fewer than three", true),
         ("old 0,new 0", "echo 1 > answers", "fewer than three", true),
+        (broken, "echo 1 1 1 1 1 1 1 0 > answers; touch palisade-0.blocks", "answer 0", false),
         (broken, "echo 1 0 > answers", "answer 0", false),
         (broken, "echo 1 > answers", "the change may fix it", true),
         (broken, "echo 1 > answers; touch palisade-0.crashed", "all pods are ready", false),

@@ -4,6 +4,7 @@
 //! The identity leaves first and arrives last. After a crash, a node therefore finds all of the old data, all of the new
 //! data, or no identity. It does not format a directory that has old data. Another swap can start from each of these states.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE};
@@ -63,15 +64,16 @@ impl Swap {
         }
     }
 
-    /// Puts the new contents in place. Returns where the old contents are, if there were any.
+    /// Puts the new contents in place. Returns where this swap and all earlier ones have kept contents, the oldest first.
+    /// After an interruption, the newest of those may hold only a part of a restore.
     ///
     /// # Errors
     /// When the system refuses.
-    pub fn finish(self) -> Result<Option<PathBuf>, DirectoryError> {
+    pub fn finish(self) -> Result<Vec<PathBuf>, DirectoryError> {
         self.finish_with(&mut |from, to| std::fs::rename(from, to))
     }
 
-    fn finish_with(self, rename: &mut Rename<'_>) -> Result<Option<PathBuf>, DirectoryError> {
+    fn finish_with(self, rename: &mut Rename<'_>) -> Result<Vec<PathBuf>, DirectoryError> {
         let (dir, keeping) = (&self.dir, self.dir.join(KEEPING));
         let (identity, others) = contents(dir)?;
         if !identity.is_empty() || !others.is_empty() {
@@ -79,18 +81,20 @@ impl Swap {
             move_all(&identity, dir, &keeping, rename)?;
             move_all(&others, dir, &keeping, rename)?;
         }
-        let mut kept = None;
+        let names = directory::entries(dir)?;
+        let mut kept: BTreeSet<u64> =
+            names.iter().filter_map(|name| name.strip_prefix(KEPT)?.parse().ok()).collect();
+        let path = |number| dir.join(format!("{KEPT}{number}"));
         if keeping.exists() {
-            let names = directory::entries(dir)?;
-            let last = names.iter().filter_map(|name| name.strip_prefix(KEPT)?.parse::<u64>().ok()).max();
-            let to = kept.insert(dir.join(format!("{KEPT}{}", last.unwrap_or(0).saturating_add(1))));
-            rename(&keeping, to).map_err(failed(&keeping, "rename"))?;
+            let next = kept.last().map_or(1, |last| last.saturating_add(1));
+            rename(&keeping, &path(next)).map_err(failed(&keeping, "rename"))?;
             sync_dir(dir)?;
+            kept.insert(next);
         }
         let (identity, others) = contents(&self.stage())?;
         move_all(&others, &self.stage(), dir, rename)?;
         move_all(&identity, &self.stage(), dir, rename)?;
-        Ok(kept)
+        Ok(kept.into_iter().map(path).collect())
     }
 }
 
@@ -174,11 +178,13 @@ mod tests {
                         false => assert!(!has_old || volume::examine(&dir).is_err(), "{stops:?}"),
                     }
                 }
-                assert!(!interrupted(&dir, "third", usize::MAX, false));
+                let third = Swap::begin(&dir).unwrap();
+                fill(&third.stage(), "third");
+                let kept = third.finish().unwrap();
                 assert!(
                     has_all(&dir, "third") && dir.join("lost+found").exists() && !dir.join(STAGE).exists()
                 );
-                assert!(!has_old || has_all(&dir.join("before-restore-1"), "old"), "{stops:?}");
+                assert!(!has_old || has_all(&kept[0], "old"), "{stops:?}");
             }
         }
     }

@@ -32,15 +32,20 @@ fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_
             .spawn(&format!("{} PALISADE_SUSPENDED=yes palisade serve node-1", variables(&cluster, 1)));
         until_says(cluster.port(1), "/healthz", " 200 ");
         until_says(cluster.port(1), "/readyz/traffic", "suspended");
-        for node in [1, 1, 2, 3] {
-            cluster.prints(&restore(&cluster, node, "< saved --keep-old -"));
+        let said = |node, words| cluster.prints(&restore(&cluster, node, &format!("2>&1 < saved {words} -")));
+        for node in [1, 2, 3] {
+            assert!(!said(node, "--keep-old").contains("belongs to"));
         }
+        has(&said(1, "--keep-old --node 2"), "belongs to node 1 of test, but is being restored as node 2");
+        let again = said(1, "--keep-old");
+        has(&again, "the old data is in node-1/before-restore-1,");
+        has(&again, "node-1/before-restore-3");
         drop(suspended);
         cluster.start_all();
         assert_eq!(cluster.prints("palisade --timeout 1m get k"), "saved");
         assert_eq!(
             cluster.prints("echo node-?/before*"),
-            "node-1/before-restore-1 node-1/before-restore-2 node-2/before-restore-1"
+            "node-1/before-restore-1 node-1/before-restore-2 node-1/before-restore-3 node-2/before-restore-1"
         );
         let old = cluster
             .prints("palisade backup --offline node-1/before-restore-1 - | palisade backup --verify -");

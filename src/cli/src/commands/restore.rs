@@ -1,13 +1,13 @@
 //! `restore`, and `backup --verify`, which does the same and writes nothing.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use palisade_backup::restore::{MakeError, Start, restore_shards, verify_growth};
 use palisade_backup::tally::READ;
 use palisade_backup::wait::Wait;
-use palisade_datadir::directory::DirectoryError;
-use palisade_datadir::format::FormatError;
+use palisade_datadir::directory::{DirectoryError, peek_identity};
+use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_datadir::swap::Swap;
 use palisade_os::clock::wall_ms;
 use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites};
@@ -102,13 +102,14 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     };
     let unusable = |error: DirectoryError| format_failure(&error.into());
     let swap = args.keep_old.then(|| Swap::begin(&args.node.dir)).transpose().map_err(unusable)?;
+    if swap.is_some() {
+        warn_of_other_node(&args.node.dir, &spec);
+    }
     let dir = swap.as_ref().map_or_else(|| args.node.dir.clone(), Swap::stage);
     let made = restore_shards(&args.file, &dir, &spec, start, now, wait);
     drop(progress);
     let (identity, first) = made.map_err(|e| not_made(&e))?;
-    if let Some(kept) = swap.map_or(Ok(None), Swap::finish).map_err(unusable)? {
-        remark(&format!("the old data is in {}; hint: delete it when you no longer need it", kept.display()));
-    }
+    say_kept(&swap.map_or(Ok(Vec::new()), Swap::finish).map_err(unusable)?);
     warn(&first);
     given.unwrap_or_else(|| Source::of("the backup", first.settings.as_deref())).hand_to(&args.node.dir)?;
     let mut out = Output::new(global.json);
@@ -139,6 +140,35 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
          hint: run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on MySQL",
     );
     Ok(0)
+}
+
+/// A node that has replaced a member has a higher number than its position in the list of peers.
+fn warn_of_other_node(dir: &Path, spec: &FormatSpec) {
+    let Ok(old) = peek_identity(dir) else { return };
+    if old.cluster_name != spec.cluster || (old.is_founder() && old.node != spec.node) {
+        remark(&format!(
+            "warning: {} belongs to node {} of {}, but is being restored as node {} of {}; hint: if that is a \
+             mistake, correct --node and --cluster, or their variables, and run the restore again",
+            dir.display(),
+            old.node,
+            old.cluster_name,
+            spec.node,
+            spec.cluster
+        ));
+    }
+}
+
+fn say_kept(kept: &[PathBuf]) {
+    let Some((oldest, later)) = kept.split_first() else { return };
+    let later: String = later
+        .iter()
+        .map(|dir| format!(", and what a later restore replaced is in {}", dir.display()))
+        .collect();
+    remark(&format!(
+        "the old data is in {}{later}; hint: copy back any certificates and keys that are stored there, and \
+         delete the rest when you no longer need it",
+        oldest.display()
+    ));
 }
 
 fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {

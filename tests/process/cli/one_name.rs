@@ -42,20 +42,23 @@ fn an_outage_is_counted_among_all_members_whatever_the_endpoints_are() {
     );
 }
 
-#[test]
-fn a_client_that_gets_no_answer_from_the_leader_does_not_call_the_cluster_down() {
-    let _one = one_cluster();
-    let Some(network) = Network::make() else { return };
-    let cluster = Cluster::start_within(&network.nodes, NODES);
-    let leader: u16 = until("a healthy cluster", || {
+fn healthy_leader(network: &Network, cluster: &Cluster) -> u16 {
+    until("a healthy cluster", || {
         network.asked(&cluster.command(["status", "--may-restart", "1"])).contains("may be").then_some(())?;
         let status = network.asked(&cluster.command(["--json", "status"]));
         serde_json::from_str::<serde_json::Value>(status.lines().next()?).ok()?["leader"]
             .as_u64()?
             .try_into()
             .ok()
-    });
-    network.drop_port(cluster.port(leader));
+    })
+}
+
+#[test]
+fn a_client_that_gets_no_answer_from_the_leader_does_not_call_the_cluster_down() {
+    let _one = one_cluster();
+    let Some(network) = Network::make() else { return };
+    let cluster = Cluster::start_within(&network.nodes, NODES);
+    network.drop_port(cluster.port(healthy_leader(&network, &cluster)));
     // A relay would help after a few seconds.
     let ask =
         |words| finish(&mut network.first.runs(&cluster.shell(&format!("palisade --timeout 1s {words}"))));
@@ -65,5 +68,20 @@ fn a_client_that_gets_no_answer_from_the_leader_does_not_call_the_cluster_down()
         assert_ne!(end.code, Some(0), "{said}");
         assert!(!said.contains("grants no locks") && !said.contains("nothing can be locked"), "{said}");
     }
-    has(&ask("status").stderr, "this client cannot take a lock");
+    let end = ask("--json status");
+    has(&end.stderr, "this client cannot take a lock");
+    has(&end.stderr, "a longer --timeout");
+    has(&end.stdout, r#""summary":"unknown: "#);
+}
+
+#[test]
+fn a_follower_that_only_this_client_cannot_reach_is_not_called_a_weakness_of_the_cluster() {
+    let _one = one_cluster();
+    let Some(network) = Network::make() else { return };
+    let cluster = Cluster::start_within(&network.nodes, NODES);
+    network.drop_port(cluster.port(healthy_leader(&network, &cluster) % 3 + 1));
+    until("a status that blames the client's path", || {
+        let end = finish(&mut network.first.runs(&cluster.shell("palisade --timeout 1s status")));
+        end.stderr.contains("3 of 3 voters are up, but this client cannot reach all of them").then_some(())
+    });
 }

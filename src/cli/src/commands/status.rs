@@ -121,7 +121,11 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     }
     let silent = surveys.iter().rfind(|survey| survey.is_silent());
     let step = silent.map_or("", |survey| outage::next_step(global, survey));
-    Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}", troubles.join("\n"))))
+    let patience = match time < STATUS_TIME && surveys.iter().any(|survey| survey.own_failure.is_some()) {
+        true => "; hint: the nodes may need more time to answer, so retry with a longer --timeout",
+        false => "",
+    };
+    Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}{patience}", troubles.join("\n"))))
 }
 
 /// The addresses of the endpoints that may stand for several nodes. One IPv4 and one IPv6 address count as one host.
@@ -234,14 +238,13 @@ fn trouble(survey: &Survey, verdict: Option<Verdict>, time: Duration) -> Option<
             let leader = survey.newest().and_then(|status| status.leader);
             let leader = leader.map_or(String::new(), |node| format!(", node {node},"));
             let why = unanswered.and_then(Result::err).map_or(String::new(), |error| format!(": {error}"));
-            Some(format!("it got no answer from the leader{leader} within {}{why}", Span::from(time)))
+            Some(format!("it could not use the leader{leader} within {}{why}", Span::from(time)))
         }),
     }
 }
 
 /// The first line of a shard that has problems, unless an error will follow.
 fn degradation(survey: &Survey) -> Option<(ShardId, String)> {
-    let overview =
-        survey.overview.as_ref().filter(|it| it.verdict() == HealthStatus::Degraded || !it.sees_cluster())?;
-    Some((survey.shard, overview.summary()))
+    survey.overview.as_ref().filter(|it| it.verdict() == HealthStatus::Degraded || !it.sees_cluster())?;
+    Some((survey.shard, problems::summary(survey)?))
 }

@@ -93,7 +93,7 @@ rows! {
         deadlocks: Option<usize> = deadlocks.map(|[certain, _]| certain),
         possible_deadlocks: Option<usize> = deadlocks.map(|[_, possible]| possible),
         access_revision: Option<u64> = seen.access.map(|revision| revision.0),
-        summary: Option<String> = survey.overview.as_ref().map(|it| it.summary()),
+        summary: Option<String> = super::problems::summary(survey),
         cluster_problems: Value = status::problems(&super::problems::of(survey)),
         ..host: Option<Map<String, Value>> = seen.host.as_ref().map(status::host_fields),
         ..health: Option<Map<String, Value>> = seen.health.as_ref().map(status::health_fields),

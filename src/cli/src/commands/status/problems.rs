@@ -1,7 +1,7 @@
 //! The list of problems that `palisade status` shows. The command is one more observer: it knows whom it cannot reach, and
 //! it carries the reports of nodes that cannot send them to the leader.
 
-use palisade_client::{Client, HostStatus, Problem, Reason, Severity, ShardId, Subject};
+use palisade_client::{Client, HealthStatus, HostStatus, Problem, Reason, Severity, ShardId, Subject};
 use palisade_server::status::expiry_warning;
 use palisade_tls::EXPIRY_WARNING;
 use palisade_types::problem::across_shards;
@@ -57,6 +57,27 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
         overview.problems.push(Problem::new(Reason::Unreachable, Severity::Degraded, Subject::Cluster, text));
     }
     overview.sort_problems();
+}
+
+/// The state of a shard in one line. What only this command has failed to do is not told as the cluster's state.
+pub(super) fn summary(survey: &Survey) -> Option<String> {
+    let overview = survey.overview.as_ref()?;
+    if survey.own_failure.is_some() && overview.sees_cluster() {
+        return Some(
+            "unknown: this client cannot take a lock, but no node has reported an outage".to_owned(),
+        );
+    }
+    let (up, all) = overview.voters();
+    let is_own = |it: &Problem| it.reason == Reason::Unreachable && it.seen_by.is_none();
+    let mut serious = overview.problems.iter().filter(|it| it.severity > Severity::Warning);
+    Some(match overview.verdict() {
+        HealthStatus::Degraded if up == all && overview.sees_cluster() && serious.all(is_own) => {
+            format!(
+                "degraded: {up} of {all} voters are up, but this client cannot reach all of them (unreachable)"
+            )
+        }
+        _ => overview.summary(),
+    })
 }
 
 /// Adds the differences between the serving shards. A node compares only the shards that it hosts, and older nodes do not

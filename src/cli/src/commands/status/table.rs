@@ -72,7 +72,7 @@ fn verdicts(shards: u32, surveys: &[Survey]) -> Vec<String> {
     });
     let summary = |survey: &Survey| {
         let answering = || format!("{} of {} endpoints answer", survey.answers().count(), survey.seen.len());
-        (survey.shard, survey.overview.as_ref().map_or_else(answering, Overview::summary))
+        (survey.shard, problems::summary(survey).unwrap_or_else(answering))
     };
     let line = |(summary, of): (String, Vec<ShardId>)| match shards {
         1 => summary,

@@ -319,7 +319,7 @@ pub fn check_growth(old: u32, new: u32) -> Result<(), String> {
     };
     Err(alloc::format!(
         "cannot restore with --shards {new}: the backup has {old} shards, and {why}; hint: omit \
-         --shards{more}"
+         --shards and PALISADE_SHARDS{more}"
     ))
 }
 

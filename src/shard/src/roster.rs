@@ -436,7 +436,7 @@ impl Roster {
             let text = format!(
                 "node {} belongs to {cluster} ({}), but node {} was formatted for another cluster; hint: check \
                  `peers`, and which data directory each node was started with; nodes restored from a backup \
-                 form one cluster only if they all used the same backup, --epoch-floor and --peers",
+                 form one cluster only if they all used the same backup, shard count, --epoch-floor and --peers",
                 own.node, own.cluster_name, hello.node
             );
             return Err((RefusedReason::Cluster, text));

@@ -21,7 +21,7 @@ const STILL_SERVES: &str = "the old cluster still has a leader, and has a member
     repair only this node, replace it instead of restoring it";
 const OTHER_RESTORE: &str = "the node at this address belongs to a cluster from before or after a restore; hint: \
     check which data directory that node was started with. Restored nodes form one cluster only if they all used the \
-    same backup, --epoch-floor and --peers, and a restore that is repeated must be repeated on every host";
+    same backup, shard count, --epoch-floor and --peers, and a restore that is repeated must be repeated on every host";
 
 /// A hello with all its fields.
 type Said<'a> = (&'a PeerHello, &'a PeerExtras);

@@ -429,8 +429,8 @@ impl Guard {
                  `palisade certs token` printed to the node's `tokens` file"
             }
             (_, Some(_)) => {
-                "this node does not know the token; hint: the token may have been revoked, so ask an \
-                 operator to check `palisade access token list`"
+                "this node does not know the token; hint: check that the token was copied completely. It \
+                 may have been revoked, so ask an operator to check `palisade access token list`"
             }
         };
         Denial { text: text.into(), unknown_token: Some(fingerprint_of_token(token)), is_temporary }

@@ -351,7 +351,8 @@ fn a_shard_that_is_down_is_named_and_holds_up_only_what_needs_it() {
     });
     assert_eq!(column(&cluster, "status --shard 1,3", "shard"), [1, 1, 1, 3, 3, 3]);
     let said = until("only shard 0 is named", || {
-        Some(fails(&cluster, "palisade status", 69)).filter(|it| it.contains("locked in shard 0: 0 of 3"))
+        Some(fails(&cluster, "palisade status", 69))
+            .filter(|it| it.contains("a lock in shard 0: no endpoint answers"))
     });
     has(&said, "if a shard has moved");
 }

@@ -25,7 +25,7 @@ fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_
         cluster.ends(&restore(&cluster, 1, "saved"), 78, "add --keep-old");
         cluster.ends(&restore(&cluster, 1, "--keep-old short"), 78, "short");
         cluster.ends("palisade restore --node 1 --keep-old saved node-1", 64, "or set PALISADE_PEERS");
-        cluster.ends(&restore(&cluster, 1, "--keep-old node-1/BOOT"), 64, "inside the data directory");
+        cluster.ends(&restore(&cluster, 1, "--keep-old node-1/IDENTITY"), 64, "inside the data directory");
         assert_eq!(cluster.prints("ls -A node-1"), before);
 
         let suspended = cluster

@@ -29,11 +29,11 @@ def measure(cluster):
     samples = []
     for host, process in list(cluster.processes.items()):
         proc = Path(f"/proc/{process.pid}")
-        # A process that has just exited has no entry, or no VmRSS.
+        # A process that has just exited has no entry, or no RssAnon.
         with contextlib.suppress(OSError, KeyError):
             status = dict(re.findall(r"^(\w+):\s+(\d+)", (proc / "status").read_text(), re.MULTILINE))
             usage = {
-                "memory_kib": int(status["VmRSS"]),
+                "memory_kib": int(status["RssAnon"]),
                 "descriptors": len(list((proc / "fd").iterdir())),
                 "threads": int(status["Threads"]),
                 "disk_kib": disk_kib(cluster.directory(host)),

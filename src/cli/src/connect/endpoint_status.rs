@@ -401,14 +401,18 @@ impl Survey {
         })
     }
 
-    /// Whether some node says that the shard is down, as opposed to this client failing to use it.
+    /// Whether the nodes say that the shard is down, as opposed to this client failing to use it.
     pub(crate) fn reports_outage(&self) -> bool {
+        let Some(newest) = self.newest() else { return false };
+        let Some(leader) = newest.leader else { return true };
         let is_down = |one: &EndpointStatus| one.health.as_ref().is_some_and(|it| it.cluster.is_some());
-        match self.newest().map(|status| status.leader) {
-            Some(None) => true,
-            Some(Some(leader)) => self.seen.iter().any(|one| one.node == Some(leader) && is_down(one)),
-            None => false,
-        }
+        // A follower keeps naming a dead leader until its election timeout.
+        let misses_leader = |one: &EndpointStatus| {
+            let mut links = one.host.iter().flat_map(|host| host.links.iter().flatten());
+            links.any(|link| link.node == leader && link.down.is_some())
+        };
+        self.seen.iter().any(|one| one.node == Some(leader) && is_down(one))
+            || self.seen.iter().filter(|one| one.answer.is_ok()).all(misses_leader)
     }
 
     /// Why nothing can be locked, in a sentence; none where it seems that it can.

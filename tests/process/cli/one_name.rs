@@ -6,18 +6,19 @@ use crate::support::shell::has;
 use crate::support::{Cluster, finish, one_cluster, until};
 
 #[test]
-fn a_name_with_several_addresses_shows_every_node_and_one_address_shows_one() {
+fn a_name_with_several_addresses_gives_scripts_one_line_that_counts_every_node() {
     let _one = one_cluster();
     let Some(_privileged) = Network::make() else { return };
     let cluster = Cluster::start_steady("");
     until_advised(&cluster, 1, "may be restarted");
-    for (addresses, lines) in [("127.0.0.1 127.0.0.2", 3), ("127.0.0.1 ::1", 1)] {
+    for addresses in ["127.0.0.1 127.0.0.2", "127.0.0.1 ::1"] {
         let printed = cluster.prints(&format!(
             "printf '%s all.test\\n' {addresses} > hosts
-            unshare --mount sh -ec 'mount --bind hosts /etc/hosts; palisade --endpoints all.test:{} status'",
+            unshare --mount sh -ec 'mount --bind hosts /etc/hosts; palisade --endpoints all.test:{} --json status'",
             cluster.port(1)
         ));
-        assert_eq!(printed.lines().count(), lines, "{printed}");
+        assert_eq!(printed.lines().count(), 1, "{printed}");
+        has(&printed, "3 of 3 voters are up");
     }
 }
 

@@ -6,8 +6,6 @@ mod problems;
 mod restart;
 mod table;
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use palisade_client::{CallError, Client, HealthStatus, Overview, Reason, ShardId, Trouble};
@@ -58,12 +56,9 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         // Where nobody is there, nobody has to be waited for.
         verdicts.push(if survey.answers().next().is_some() { leader.await.ok() } else { None });
     }
-    let shared = shared_hosts(&global.endpoints);
-    if !shared.is_empty() || verdicts.iter().any(|verdict| !matches!(verdict, Some(Ok(_)))) {
+    let has_shared_name = global.endpoints.iter().any(|it| has_several_hosts(it));
+    if has_shared_name || verdicts.iter().any(|verdict| !matches!(verdict, Some(Ok(_)))) {
         surveys = Surveyor::new(&[], time.min(MEMBERS_TIME)).widen_each(surveys).await?;
-        for seen in surveys.iter_mut().flat_map(|survey| &mut survey.seen) {
-            seen.is_extra &= shared.is_disjoint(&palisade_dial::known_hosts(&seen.endpoint));
-        }
     }
     let (mut serving, mut troubles) = (Vec::new(), Vec::new());
     for (survey, verdict) in surveys.iter_mut().zip(verdicts) {
@@ -128,13 +123,11 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}{patience}", troubles.join("\n"))))
 }
 
-/// The addresses of the endpoints that may stand for several nodes. One IPv4 and one IPv6 address count as one host.
-fn shared_hosts(endpoints: &[String]) -> BTreeSet<IpAddr> {
-    let are_several = |hosts: &BTreeSet<IpAddr>| {
-        let of_v6 = hosts.iter().filter(|host| host.is_ipv6()).count();
-        of_v6.max(hosts.len() - of_v6) > 1
-    };
-    endpoints.iter().map(|it| palisade_dial::known_hosts(it)).filter(are_several).flatten().collect()
+/// Whether an endpoint may stand for several nodes. One IPv4 and one IPv6 address count as one host.
+fn has_several_hosts(endpoint: &str) -> bool {
+    let hosts = palisade_dial::known_hosts(endpoint);
+    let of_v6 = hosts.iter().filter(|host| host.is_ipv6()).count();
+    of_v6.max(hosts.len() - of_v6) > 1
 }
 
 /// The overviews that `status` would show of these shards, for a command that needs most of its timeout for other work.

@@ -25,7 +25,7 @@ const MEMBERS_TIME: Duration = Duration::from_millis(500);
 pub(crate) struct EndpointStatus {
     /// With the port of the shard that was asked.
     pub(crate) endpoint: String,
-    /// The address is a member's that no endpoint stands for.
+    /// The address is a member's, and not an endpoint. Scripts get a line only for each endpoint.
     pub(crate) is_extra: bool,
     /// Its node; of one that does not answer, by the word of the others.
     pub(crate) node: Option<NodeId>,

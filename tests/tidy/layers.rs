@@ -96,6 +96,7 @@ pub(crate) const LAYERS: &[Layer] = &[
         imports: &[
             "palisade-types",
             "palisade-wal",
+            "palisade-machine",
             "palisade-shard",
             "palisade-client",
             "palisade-os",

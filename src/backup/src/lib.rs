@@ -5,6 +5,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod files;
+pub mod replaced;
 pub mod restore;
 pub mod take;
 pub mod tally;

@@ -63,6 +63,7 @@ pub use action::{Actions, Deposal, Note, Passed, Stage, Stop};
 pub use announcement::Announcement;
 pub use config::{Founding, ShardConfig};
 pub use counters::Counters;
+pub use floors::floor_to_pass;
 pub use formation::{Formation, PeerDecision, Stranger};
 pub use input::{CoreId, DrainId, Input, SLOT_BITS};
 pub use palisade_machine::{Machine, Restored, timings};

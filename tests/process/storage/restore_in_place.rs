@@ -54,6 +54,40 @@ fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_
 }
 
 #[test]
+fn a_restore_beside_data_with_a_higher_floor_is_refused_until_it_gets_the_floor_that_it_names() {
+    let _one = one_cluster();
+    for shards in [1, 2] {
+        let mut cluster = Cluster::start_sharded(shards);
+        cluster.prints("palisade --timeout 1m backup - > saved");
+        let restore = |cluster: &Cluster, node, floor: &str| {
+            format!(
+                "{} palisade restore --no-wait --keep-old {floor} saved node-{node}",
+                variables(cluster, node)
+            )
+        };
+        let epoch_after = |cluster: &mut Cluster, floor: &str| {
+            (1..=3).for_each(|node| drop(cluster.prints(&restore(cluster, node, floor))));
+            cluster.start_all();
+            let epoch =
+                cluster.prints("palisade --timeout 1m lock k --resource r -- printenv PALISADE_EPOCH");
+            cluster.kill_all();
+            epoch.parse::<u64>().unwrap()
+        };
+        cluster.kill_all();
+        // This floor is never used, so it does not count.
+        cluster.prints(&restore(&cluster, 1, "--epoch-floor 4000000000000000000"));
+        let seen = epoch_after(&mut cluster, "--epoch-floor 4600000000000000");
+        let (before, floor) = (cluster.prints("ls -A node-1"), format!("--epoch-floor {}", 1_u64 << 52));
+        cluster.ends(&restore(&cluster, 1, ""), 78, &format!("{floor},"));
+        assert_eq!(cluster.prints("ls -A node-1"), before);
+        // The data that has granted the fence is now in a subdirectory.
+        cluster.prints(&restore(&cluster, 1, &floor));
+        cluster.ends(&restore(&cluster, 1, ""), 78, "node-1/before-restore-3 has reached");
+        assert!(epoch_after(&mut cluster, &floor) > seen);
+    }
+}
+
+#[test]
 fn a_node_neither_serves_nor_formats_a_volume_whose_restore_was_interrupted() {
     let _one = one_cluster();
     let cluster = Cluster::format("");

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use palisade_backup::replaced;
 use palisade_backup::restore::{MakeError, Start, restore_shards, verify_growth};
 use palisade_backup::tally::READ;
 use palisade_backup::wait::Wait;
@@ -10,7 +11,7 @@ use palisade_datadir::directory::{DirectoryError, peek_identity};
 use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_datadir::swap::Swap;
 use palisade_os::clock::wall_ms;
-use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites};
+use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites, floor_to_pass};
 use palisade_tls::span;
 use palisade_types::Epoch;
 use palisade_types::time::Span;
@@ -109,12 +110,15 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let made = restore_shards(&args.file, &dir, &spec, start, now, wait);
     drop(progress);
     let (identity, first) = made.map_err(|e| not_made(&e))?;
+    let total = total(&first);
+    if swap.is_some() {
+        check_fences_rise(&args.node.dir, total.floor, now)?;
+    }
     say_kept(&swap.map_or(Ok(Vec::new()), Swap::finish).map_err(unusable)?);
     warn(&first);
     given.unwrap_or_else(|| Source::of("the backup", first.settings.as_deref())).hand_to(&args.node.dir)?;
     let mut out = Output::new(global.json);
     node::said(&mut out, &args.node, &identity)?;
-    let total = total(&first);
     out.line(RestoredJson::new(&first, &total, start), || made_text(&first, &total, start))?;
     out.flush()?;
     if start.as_of > now + AHEAD_TOLERATED_S {
@@ -140,6 +144,20 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
          hint: run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on MySQL",
     );
     Ok(0)
+}
+
+/// A backup from before a restore with `--epoch-floor` does not know of that floor, but the old data does.
+fn check_fences_rise(dir: &Path, floor: Epoch, now: u64) -> Result<(), Failure> {
+    let Some((used, old)) = replaced::highest_epoch(dir) else { return Ok(()) };
+    let Some(needed) = floor_to_pass(used, floor, now) else { return Ok(()) };
+    let cause = format!(
+        "the old data in {} has reached epoch {used}, so the restored cluster would grant lower fences than \
+         resources have seen. The old data is unchanged",
+        old.display()
+    );
+    let hint =
+        format!("restore all nodes with --epoch-floor {needed}, including those that are already restored");
+    Err(Failure::new(exit::CONFIG, exit::with_hint(cause, hint)))
 }
 
 /// A node that has replaced a member has a higher number than its position in the list of peers.

@@ -46,7 +46,7 @@ pub(crate) use operator::{
 pub(crate) use palisade_datadir::duration::duration;
 pub(crate) use pool::{PlaceArgs, PoolArgs, PoolVerb, ResizeArgs};
 pub(crate) use reads::{
-    CheckArgs, DescribeArgs, GetArgs, HistoryArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging,
+    CheckArgs, DescribeArgs, GetArgs, HistoryArgs, How, JobsArgs, LocksArgs, LsArgs, ObserveArgs, Paging,
     ResourcesArgs, SessionsArgs, WatchArgs,
 };
 pub(crate) use shards::ShardsArg;
@@ -231,7 +231,7 @@ pub(crate) enum Verb {
     /// List jobs and their latest runs.
     ///
     /// The list also shows a pause, a missed run, and an earlier failure if the job still counts as failed.
-    Jobs(LsArgs),
+    Jobs(JobsArgs),
     /// Pause or resume a job, or declare its schedule.
     Job(JobArgs),
     /// List or resize pools (semaphores), or drain a place.

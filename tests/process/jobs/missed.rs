@@ -20,7 +20,7 @@ fn tonight() -> String {
 }
 
 pub(crate) fn schedule_of(cluster: &Cluster, key: &str) -> Value {
-    cluster.object(&format!("--timeout 1m jobs {key}"))["schedule"].clone()
+    cluster.object(&format!("--timeout 1m jobs --expected {key}"))["schedule"].clone()
 }
 
 /// Waits until a job that is due every minute has missed a slot, however short its grace is.
@@ -79,7 +79,28 @@ fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
 
     cluster.prints("palisade job expect never --none");
     cluster.prints("TZ=UTC palisade once sync --schedule '* * * * *' -- true");
-    assert_eq!((missed(), cluster.prints("palisade jobs never 2>/dev/null")), (None, String::new()));
+    assert_eq!(
+        (missed(), cluster.prints("palisade jobs --expected never 2>/dev/null")),
+        (None, String::new())
+    );
+}
+
+#[test]
+fn scripts_get_a_job_without_a_run_only_if_they_ask_for_it() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    cluster.prints("for k in a b d e g; do palisade job expect $k --schedule @yearly --zone UTC; done");
+    cluster.prints("for k in c f; do palisade once $k --slot s -- true; done");
+    let keys = |options: &str| cluster.prints(&format!("palisade jobs {options} | cut -c1 | paste -sd ''"));
+    for page in [1, 2, 3, 100] {
+        assert_eq!(keys(&format!("--page {page}")), "cf");
+        assert_eq!(keys(&format!("--page {page} --expected")), "abcdefg");
+    }
+    has(&cluster.prints("palisade jobs --limit 1"), "go on with --after c");
+    assert_eq!(cluster.object("jobs --after c")["slot"], "s");
+    has(&cluster.prints("palisade jobs a 2>&1"), "add --expected");
+    assert!(!cluster.prints("palisade jobs c 2>&1").contains("--expected"));
+    has(&cluster.prints(&at_a_terminal("palisade jobs a")), "has never run");
 }
 
 #[test]

@@ -79,6 +79,17 @@ pub(crate) struct LsArgs {
 }
 
 #[derive(Args, Debug)]
+pub(crate) struct JobsArgs {
+    /// Also list the jobs that have a schedule but have never run.
+    ///
+    /// Such a job has no slot and no result. The table at a terminal always includes these jobs.
+    #[arg(long)]
+    pub(crate) expected: bool,
+    #[command(flatten)]
+    pub(crate) list: LsArgs,
+}
+
+#[derive(Args, Debug)]
 pub(crate) struct DescribeArgs {
     #[command(flatten)]
     pub(crate) how: How,

@@ -46,7 +46,7 @@ pub(super) fn misspelled_variables(verb: &Verb, mut known: Vec<String>) -> Vec<S
 pub(super) fn odd_prefix(verb: &Verb) -> Option<String> {
     let (command, prefix) = match verb {
         Verb::Locks(args) => ("locks", &args.prefix),
-        Verb::Jobs(args) => ("jobs", &args.prefix),
+        Verb::Jobs(args) => ("jobs", &args.list.prefix),
         Verb::Ls(args) => ("ls", &args.prefix),
         Verb::Watch(args) if !args.key => ("watch", &args.prefix),
         Verb::Pool(PoolArgs { verb: PoolVerb::List(args) }) => ("pool list", &args.prefix),

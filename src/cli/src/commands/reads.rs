@@ -2,6 +2,8 @@
 
 mod waited;
 
+use std::cell::Cell;
+
 use palisade_client::{
     Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
     SessionId, SessionKeys, SessionRow, Wait, shard_of,
@@ -12,7 +14,7 @@ use serde::Serialize;
 use super::lookalikes::Lookalikes;
 use super::why::WaitJson;
 use crate::args::{
-    DescribeArgs, GetArgs, Global, How, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs,
+    DescribeArgs, GetArgs, Global, How, JobsArgs, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs,
 };
 use crate::connect::{self, shards};
 use crate::exec::terminal;
@@ -84,8 +86,12 @@ struct Listing {
 
 impl Listing {
     fn new(global: &Global, paging: Paging, headings: &'static [&'static str]) -> Listing {
-        let table = (!global.json && terminal::shows_stdout()).then(|| Table::new(headings));
+        let table = Listing::is_table(global).then(|| Table::new(headings));
         Listing { paging, table, shown: 0, said: None, out: Output::new(global.json) }
+    }
+
+    fn is_table(global: &Global) -> bool {
+        !global.json && terminal::shows_stdout()
     }
 
     /// Rows to ask for next; none when enough are shown.
@@ -302,7 +308,12 @@ async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
 }
 
 /// The jobs, each with its newest run.
-pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
+pub(crate) async fn jobs(
+    global: &Global,
+    JobsArgs { expected, list: args }: &JobsArgs,
+) -> Result<u8, Failure> {
+    // Scripts rely on a slot and a result in each row.
+    let (all, left_out) = (*expected || Listing::is_table(global), Cell::new(false));
     let kind = Kind {
         plural: "jobs",
         headings: output::jobs::HEADINGS,
@@ -313,9 +324,23 @@ pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> 
         text: Job::text,
     };
     let read = async |client: &Client, after: Option<&str>, rows| {
-        output::jobs::page(client, args.how, &args.prefix, after, rows).await
+        let mut after = after.map(String::from);
+        loop {
+            let mut page = output::jobs::page(client, args.how, &args.prefix, after.as_deref(), rows).await?;
+            after = page.rows.last().map(|job| job.key.to_string());
+            let listed = page.rows.len();
+            page.rows.retain(|job| all || job.result.is_some());
+            left_out.set(left_out.get() || page.rows.len() < listed);
+            if !page.rows.is_empty() || !page.more || after.is_none() {
+                return Ok(page);
+            }
+        }
     };
-    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
+    let status = kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await?;
+    if left_out.get() {
+        output::remark("jobs that have a schedule but have never run are not listed; hint: add --expected");
+    }
+    Ok(status)
 }
 
 /// The pools, and how much of each is in use.

@@ -6,6 +6,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use palisade_machine::{FloorError, Machine};
 use palisade_types::health::Reason;
@@ -13,10 +14,13 @@ use palisade_types::time::millis;
 use palisade_types::{Edge, Epoch, LogIndex, NodeId, SnapshotId, Time};
 use palisade_wal::snapshot_of;
 
-use crate::floors::{CLOCKS_APART_MAX, rise_in};
+use crate::floors::rise_in;
 use crate::replica::lag::MISSED_AFTER;
 use crate::replica::reports::HealthReport;
 use crate::restored::chunks_of;
+
+/// One clock that is far ahead would give this cluster higher fences than a later restore of the same backup.
+const CLOCKS_APART_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// What the first leader knows of the other initial members.
 pub struct FirstLeader {

@@ -140,7 +140,8 @@ def _passing_cursor(base: Any) -> type:
 
     @contextmanager
     def copy(cursor: Any, /, *arguments: Any, **options: Any) -> Iterator[Any]:
-        with _mutexes[connection := cursor.connection], ExitStack() as stack:
+        connection = cursor.connection
+        with _mutexes[connection], ExitStack() as stack:
             if (frame := _frame(connection, arguments, options)).after:
                 stack.enter_context(connection.transaction())
             with translated():

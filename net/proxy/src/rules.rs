@@ -54,6 +54,10 @@ pub(crate) fn shared_or_place(schema: &mut Schema) {
     either(schema, [&[lacks("of")], &[is_off("shared")]]);
 }
 
+pub(crate) fn offer_needs_quarantine(schema: &mut Schema) {
+    either(schema, [&[is_off("offer")], &[is_on("quarantine")]]);
+}
+
 pub(crate) fn key_or_prefix(schema: &mut Schema) {
     either(schema, [&[has("key", "string"), lacks("prefix")], &[has("prefix", "string"), lacks("key")]]);
 }

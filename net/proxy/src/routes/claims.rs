@@ -79,6 +79,7 @@ macro_rules! claim_request {
 
 claim_request! {
     #[schemars(transform = rules::resource_or_advisory, transform = rules::shared_or_place)]
+    #[schemars(transform = rules::offer_needs_quarantine)]
     struct Acquire {
         /// The resource that the lock protects. Send the fence to this resource with every write.
         /// Required unless `advisory` is true.

@@ -32,6 +32,7 @@ struct ListUsage {
     /// of the cluster.
     by: Option<Quota>,
     /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
+    #[schemars(length(min = 1))]
     shards: Option<Vec<Shard>>,
     /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,

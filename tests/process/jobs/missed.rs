@@ -98,8 +98,10 @@ fn scripts_get_a_job_without_a_run_only_if_they_ask_for_it() {
     }
     has(&cluster.prints("palisade jobs --limit 1"), "go on with --after c");
     assert_eq!(cluster.object("jobs --after c")["slot"], "s");
-    has(&cluster.prints("palisade jobs a 2>&1"), "add --expected");
-    assert!(!cluster.prints("palisade jobs c 2>&1").contains("--expected"));
+    has(&cluster.prints(&at_a_terminal("palisade jobs a | cat")), "add --expected");
+    for quiet in ["palisade jobs 2>&1".to_owned(), at_a_terminal("palisade jobs c | cat")] {
+        assert!(!cluster.prints(&quiet).contains("--expected"));
+    }
     has(&cluster.prints(&at_a_terminal("palisade jobs a")), "has never run");
 }
 

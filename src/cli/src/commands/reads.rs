@@ -337,7 +337,8 @@ pub(crate) async fn jobs(
         }
     };
     let status = kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await?;
-    if left_out.get() {
+    // Cron would send this remark as mail.
+    if left_out.get() && terminal::shows_stderr() {
         output::remark("jobs that have a schedule but have never run are not listed; hint: add --expected");
     }
     Ok(status)

@@ -130,22 +130,56 @@ pub fn restore_shards(
     now: u64,
     wait: impl FnOnce(Duration),
 ) -> Result<(Identity, FirstStates), MakeError> {
-    let Start { as_of, shards, .. } = start;
-    if as_of > now.saturating_add(AHEAD_MAX) {
-        return Err(MakeError::Late { as_of, now });
+    Prepared::read(backup, spec, start, now)?.write(dir, wait)
+}
+
+/// The two halves of [`restore_shards`], for a caller that checks the new state before it waits.
+pub struct Prepared {
+    spec: FormatSpec,
+    first: FirstStates,
+}
+
+impl Prepared {
+    /// Replays the backup, and writes nothing.
+    ///
+    /// # Errors
+    /// As [`restore`], for the backup and the time.
+    pub fn read(backup: &Path, spec: &FormatSpec, start: Start, now: u64) -> Result<Prepared, MakeError> {
+        let Start { as_of, shards, .. } = start;
+        if as_of > now.saturating_add(AHEAD_MAX) {
+            return Err(MakeError::Late { as_of, now });
+        }
+        let (restoration, old) = replay(backup, shards, Some(start))?;
+        let spec = FormatSpec { limits: old.limits, shards: shards.unwrap_or(old.shards), ..spec.clone() };
+        let first = restoration.finish(spec.cluster_id()).map_err(bad(backup))?;
+        Ok(Prepared { spec, first })
     }
-    let (restoration, old) = replay(backup, shards, Some(start))?;
-    let spec = FormatSpec { limits: old.limits, shards: shards.unwrap_or(old.shards), ..spec.clone() };
-    let first = restoration.finish(spec.cluster_id()).map_err(bad(backup))?;
-    let mut wait = Some(wait);
-    let identity =
-        format::make(dir, &spec, Cluster { id: first.shards[0].cluster, founders: &[] }, |made| {
-            // Only now, so that nobody waits to hear that the directory is in use.
-            wait.take().into_iter().for_each(|wait| wait(Duration::from_millis(first.longest_ttl_ms.into())));
-            let FirstState { id, chunks, .. } = &first.shards[made.shard.0 as usize];
-            first::write_state(made, *id, chunks)
-        })?;
-    Ok((identity, first))
+
+    pub fn states(&self) -> &FirstStates {
+        &self.first
+    }
+
+    /// Calls `wait` as [`restore_shards`] does, and makes the directory.
+    ///
+    /// # Errors
+    /// As [`restore`], for the directory.
+    pub fn write(
+        self,
+        dir: &Path,
+        wait: impl FnOnce(Duration),
+    ) -> Result<(Identity, FirstStates), MakeError> {
+        let (Prepared { spec, first }, mut wait) = (self, Some(wait));
+        let identity =
+            format::make(dir, &spec, Cluster { id: first.shards[0].cluster, founders: &[] }, |made| {
+                // Only now, so that nobody waits to hear that the directory is in use.
+                wait.take()
+                    .into_iter()
+                    .for_each(|wait| wait(Duration::from_millis(first.longest_ttl_ms.into())));
+                let FirstState { id, chunks, .. } = &first.shards[made.shard.0 as usize];
+                first::write_state(made, *id, chunks)
+            })?;
+        Ok((identity, first))
+    }
 }
 
 /// Does all that a restore would, and writes nothing.

@@ -4,12 +4,7 @@
 //! So every floor is the time of the restore, counted faster than any cluster counts, plus a whole number of *eras*. A
 //! number that is ahead of the time is passed by moving to the next era, and later restores stay in that era.
 
-use core::time::Duration;
-
 use palisade_types::{Epoch, LogIndex};
-
-/// One clock that is far ahead would give a cluster higher fences than a later restore of the same backup.
-pub(crate) const CLOCKS_APART_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// On average, no cluster uses more epochs or revisions in a second.
 const PER_SECOND: u64 = 1 << 20;
@@ -25,14 +20,14 @@ pub(crate) fn rise_in(ms: u64) -> u64 {
     u64::try_from(u128::from(ms) * u128::from(PER_SECOND) / 1_000).unwrap_or(u64::MAX)
 }
 
-/// The `--epoch-floor` that a restore needs in order to pass `used`, if its own `floor` will not do so at the time
-/// `now`, in seconds since 1970. The nodes' clocks may differ by a day, so a smaller lead is left to the first leader.
+/// The `--epoch-floor` that a restore needs in order to pass `used`, unless its own `floor` will do so once the first
+/// leader has raised it. `now` is in seconds since 1970.
 pub fn floor_to_pass(used: Epoch, floor: Epoch, now: u64) -> Option<Epoch> {
-    let reach = rise_in(now.saturating_add(CLOCKS_APART_MAX.as_secs()).saturating_mul(1_000));
+    let reach = rise_in(now.saturating_add(1).saturating_mul(1_000));
     let era_of = |epoch: Epoch| epoch.0 - epoch.0 % ERA;
     // The start of the era is the same for all nodes, and does not move the new cluster to the next era.
     let enough = if used.0 % ERA <= reach { Epoch(era_of(used)) } else { used };
-    (used.0 > era_of(floor).saturating_add(reach)).then_some(enough)
+    (used.0 > era_of(floor).saturating_add(reach).max(floor.0)).then_some(enough)
 }
 
 /// The floors for one backup file. Both rise with the time of the restore, by [`rise_in`].
@@ -113,16 +108,26 @@ mod tests {
     #[test]
     fn an_older_backup_needs_a_floor_exactly_if_it_would_fall_behind_and_that_floor_is_enough() {
         let (backup, later) = ((START - 1, [5, 9]), START + 100);
-        for asked in ASKED.into_iter().chain([(START + 10 * 86_400) * PER_SECOND]) {
-            let ([plain, _], [first, _]) = (restore(backup, 0, later), restore(backup, asked, START));
+        let [plain, _] = restore(backup, 0, later);
+        for (asked, ahead) in ASKED.into_iter().flat_map(|asked| [(asked, 0), (asked, 3_600)]) {
+            let [first, _] = restore(backup, asked, START + ahead);
             // Earlier releases began exactly at the floor.
-            for used in [first, asked].into_iter().filter(|it| *it != (START + 86_400) * PER_SECOND) {
+            for used in [first, asked] {
                 let needed = floor_to_pass(Epoch(used), Epoch(plain), later);
                 assert_eq!(needed.is_some(), used >= plain, "{used}");
                 let [again, _] = restore(backup, needed.map_or(0, |it| it.0), later);
                 assert!(again > used && floor_to_pass(Epoch(used), Epoch(again), later).is_none(), "{used}");
-                assert!(used != first || again / ERA == first / ERA, "{used}");
+                assert!(used != first || ahead > 0 || again / ERA == first / ERA, "{used}");
             }
+        }
+    }
+
+    #[test]
+    fn a_time_in_the_past_needs_no_floor_but_the_same_time_in_the_future_does() {
+        let floor_at = |as_of| Epoch(restore((START - 1, [5, 9]), 0, as_of)[0]);
+        for (as_of, is_needed) in [(START, false), (START + 200, true)] {
+            let used = Epoch(floor_at(as_of.max(START + 50)).0 + 1);
+            assert_eq!(floor_to_pass(used, floor_at(as_of), START + 100).is_some(), is_needed);
         }
     }
 

@@ -34,7 +34,7 @@ fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_
         until_says(cluster.port(1), "/readyz/traffic", "suspended");
         let said = |node, words| cluster.prints(&restore(&cluster, node, &format!("2>&1 < saved {words} -")));
         for node in [1, 2, 3] {
-            assert!(!said(node, "--keep-old").contains("belongs to"));
+            assert!(!said(node, "--keep-old").contains("warning"));
         }
         has(&said(1, "--keep-old --node 2"), "belongs to node 1 of test, but is being restored as node 2");
         let again = said(1, "--keep-old");
@@ -78,12 +78,19 @@ fn a_restore_beside_data_with_a_higher_floor_is_refused_until_it_gets_the_floor_
         cluster.prints(&restore(&cluster, 1, "--epoch-floor 4000000000000000000"));
         let seen = epoch_after(&mut cluster, "--epoch-floor 4600000000000000");
         let (before, floor) = (cluster.prints("ls -A node-1"), format!("--epoch-floor {}", 1_u64 << 52));
-        cluster.ends(&restore(&cluster, 1, ""), 78, &format!("{floor},"));
+        cluster.ends(&restore(&cluster, 1, "").replace("--no-wait", "--wait 1h"), 78, &format!("{floor},"));
         assert_eq!(cluster.prints("ls -A node-1"), before);
         // The data that has granted the fence is now in a subdirectory.
         cluster.prints(&restore(&cluster, 1, &floor));
         cluster.ends(&restore(&cluster, 1, ""), 78, "node-1/before-restore-3 has reached");
         assert!(epoch_after(&mut cluster, &floor) > seen);
+        assert!(!cluster.prints(&restore(&cluster, 1, &format!("{floor} 2>&1"))).contains("cannot read"));
+        for (node, damage) in
+            [(2, "find node-2 -name 'snap-*' -delete"), (3, "find node-3 -name IDENTITY -delete")]
+        {
+            cluster.prints(&format!("rm -r node-{node}/before-*; {damage}"));
+            has(&cluster.prints(&restore(&cluster, node, "2>&1")), "cannot read the epochs of the old data");
+        }
     }
 }
 

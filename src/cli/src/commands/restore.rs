@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use palisade_backup::replaced;
-use palisade_backup::restore::{MakeError, Start, restore_shards, verify_growth};
+use palisade_backup::replaced::OldEpochs;
+use palisade_backup::restore::{MakeError, Prepared, Start, verify_growth};
 use palisade_backup::tally::READ;
 use palisade_backup::wait::Wait;
 use palisade_datadir::directory::{DirectoryError, peek_identity};
@@ -103,17 +103,16 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     };
     let unusable = |error: DirectoryError| format_failure(&error.into());
     let swap = args.keep_old.then(|| Swap::begin(&args.node.dir)).transpose().map_err(unusable)?;
+    let prepared = Prepared::read(&args.file, &spec, start, now).map_err(|e| not_made(&e))?;
+    let total = total(prepared.states());
     if swap.is_some() {
         warn_of_other_node(&args.node.dir, &spec);
-    }
-    let dir = swap.as_ref().map_or_else(|| args.node.dir.clone(), Swap::stage);
-    let made = restore_shards(&args.file, &dir, &spec, start, now, wait);
-    drop(progress);
-    let (identity, first) = made.map_err(|e| not_made(&e))?;
-    let total = total(&first);
-    if swap.is_some() {
         check_fences_rise(&args.node.dir, total.floor, now)?;
     }
+    let dir = swap.as_ref().map_or_else(|| args.node.dir.clone(), Swap::stage);
+    let made = prepared.write(&dir, wait);
+    drop(progress);
+    let (identity, first) = made.map_err(|e| not_made(&e))?;
     say_kept(&swap.map_or(Ok(Vec::new()), Swap::finish).map_err(unusable)?);
     warn(&first);
     given.unwrap_or_else(|| Source::of("the backup", first.settings.as_deref())).hand_to(&args.node.dir)?;
@@ -146,18 +145,31 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     Ok(0)
 }
 
-/// A backup from before a restore with `--epoch-floor` does not know of that floor, but the old data does.
+/// An older backup does not know that a restore has moved the epochs ahead of the time, but the old data does.
 fn check_fences_rise(dir: &Path, floor: Epoch, now: u64) -> Result<(), Failure> {
-    let Some((used, old)) = replaced::highest_epoch(dir) else { return Ok(()) };
+    let OldEpochs { highest, unreadable, .. } = OldEpochs::read(dir);
+    // This is no reason to refuse, because a restore is the remedy for damage.
+    for old in unreadable {
+        remark(&format!(
+            "warning: cannot read the epochs of the old data in {}; hint: if a restore since this backup has used \
+             --epoch-floor, give that option again",
+            old.display()
+        ));
+    }
+    let Some((used, old)) = highest else { return Ok(()) };
     let Some(needed) = floor_to_pass(used, floor, now) else { return Ok(()) };
-    let cause = format!(
-        "the old data in {} has reached epoch {used}, so the restored cluster would grant lower fences than \
-         resources have seen. The old data is unchanged",
-        old.display()
-    );
-    let hint =
-        format!("restore all nodes with --epoch-floor {needed}, including those that are already restored");
-    Err(Failure::new(exit::CONFIG, exit::with_hint(cause, hint)))
+    Err(Failure::new(
+        exit::CONFIG,
+        format!(
+            "the old data in {} has reached epoch {used}, so the restored cluster would grant lower fences than \
+             the old one. Nothing was changed\n\
+             hint: restore all nodes with --epoch-floor {needed}, including those that are already restored. The \
+             restore adds the time to that floor\n\
+             hint: if no resource has seen those fences, you can move the old data out of {} instead",
+            old.display(),
+            dir.display()
+        ),
+    ))
 }
 
 /// A node that has replaced a member has a higher number than its position in the list of peers.

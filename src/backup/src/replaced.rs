@@ -25,7 +25,8 @@ impl OldEpochs {
     pub fn read(dir: &Path) -> OldEpochs {
         let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
         let kept = entries.filter(|it| is_of_swap(&it.file_name().to_string_lossy())).map(|it| it.path());
-        let names = [IDENTITY_FILE, &shard_dir(ShardId(0))];
+        // The identity may be lost. The other names are those of the first shard, alone or among several.
+        let names = [IDENTITY_FILE, &shard_dir(ShardId(0)), &ShardId(0).to_string()];
         let has_data = |node: &PathBuf| names.iter().any(|name| node.join(name).exists());
         let mut old = OldEpochs::default();
         for node in kept.chain([dir.to_owned()]).filter(has_data) {

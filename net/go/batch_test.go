@@ -317,7 +317,7 @@ func TestEachRequestForASlotGoesAloneAndNamesItsJob(t *testing.T) {
 	m, gate, sent := newMock(t), make(chan struct{}), make(chan [2]string, 100)
 	m.always(after(gate, func(w http.ResponseWriter, r *http.Request) {
 		sent <- [2]string{r.URL.Path, r.Header.Get("Palisade-Job")}
-		problem(400, "bad_request", "")(w, r)
+		problem(400, "bad_request", `,"field":"schedule"`)(w, r) // Without a field, the client would ask again.
 	}))
 	client, ended, missing := connect(t, Config{URL: m.URL}), make(chan error), map[[2]string]int{}
 	client.proxies.now = func() time.Duration { return time.Hour } // No attempt becomes overdue.

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{CompactSort, LogIndex, Mutant, Mutants};
+use palisade_types::{CompactSort, Edge, LogIndex, Mutant, Mutants};
 
 use crate::archive::{
     ChunkSink, LogStart, SnapshotHeader, chunk_offset, is_our_leftover, read_chunks, read_header,
@@ -270,6 +270,28 @@ impl Files {
     /// The segments of the log, rising.
     pub(crate) fn in_use(&self) -> impl Iterator<Item = u64> + '_ {
         self.segments.iter().copied().filter(|n| *n >= self.log_start.segment)
+    }
+
+    /// A later start may read the log from where a snapshot says that it begins, so that must agree with the log.
+    pub(crate) fn check_log_starts(&self, log: &Log) -> Result<(), RecoverError> {
+        let place = |edge: Edge| (edge.index, edge.term, edge.chain);
+        for SnapshotHeader { id, log_start: named, .. } in &self.snapshots {
+            let Some(begin) = log.begins.iter().find(|it| it.segment == named.segment) else { continue };
+            // The writer records the edge that a restart sets, and a scan finds the edge before that restart.
+            let edge = begin.edge.filter(|_| !log.restarted).map(place);
+            if (begin.seq, begin.chain) != (named.seq, named.chain)
+                || edge.is_some_and(|it| it != place(named.edge))
+            {
+                let what =
+                    format!("the snapshot and the log disagree about where segment {} begins", named.segment);
+                return Err(RecoverError::Damaged {
+                    file: snapshot_file(self.owner.shard, id.last),
+                    offset: 0,
+                    what,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Which snapshots stay, and what is to be removed, in this order.

@@ -131,6 +131,9 @@ pub(crate) fn recover_into(
     let read = read_log(source, owner, &mut files, &hard, &witness, mutants, &mut notes)?;
     let ReadLog { mut log, mut segments, unfinished, suspect } = read;
     let restart = join(&files, &mut log, mutants, &mut notes)?;
+    if restart.is_none() {
+        files.check_log_starts(&log)?;
+    }
     let snapshot = files.best.map(|h| h.id);
     let mut hard_state = witness.state;
     hard_state.commit = hard_state.commit.max(log.hint).max(snapshot.map_or(LogIndex(0), |s| s.last));

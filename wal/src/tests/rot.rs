@@ -118,6 +118,28 @@ fn shard() -> Run {
     run
 }
 
+#[test]
+fn a_snapshot_that_misplaces_the_start_of_a_segment_is_damage_before_anything_relies_on_it() {
+    let run = shard();
+    let (owner, tail) = (identity().owner(SHARD), run.recovered().tail);
+    let [older, newest] = tail.kept[..] else { panic!("two snapshots are kept") };
+    assert!(older.log_start.segment < newest.log_start.segment);
+    let changes: [fn(&mut LogStart); 5] = [
+        |it| it.seq += 1,
+        |it| it.chain ^= 1,
+        |it| it.edge.index.0 -= 1,
+        |it| it.edge.term.0 += 1,
+        |it| it.edge.chain ^= 1,
+    ];
+    for change in changes {
+        let (mut disk, mut header, name) = (run.disk.clone(), newest, snapshot_file(SHARD, newest.id.last));
+        change(&mut header.log_start);
+        disk.overwrite(&name, 0, &header.encode(&owner));
+        let result = recover_shard(&disk, &identity(), SHARD);
+        assert!(matches!(result, Err(RecoverError::Damaged { file, .. }) if file == name));
+    }
+}
+
 /// Recovers: the same state, if it is one.
 fn same_or_refused(run: &Run, disk: &SimDisk, mutants: Mutants) -> Result<bool, alloc::string::String> {
     let Ok(r) = recover_with(disk, &identity(), SHARD, mutants) else { return Ok(false) };

@@ -108,7 +108,7 @@ impl Repair {
         let first_suspect = LogIndex(r.u64()?);
         let upto = LogIndex(r.u64()?);
         let (term, index) = (Term(r.u64()?), LogIndex(r.u64()?));
-        Ok(Repair {
+        let repair = Repair {
             kind: match kind {
                 1 => RepairKind::Damaged,
                 2 => RepairKind::Whole,
@@ -123,7 +123,12 @@ impl Repair {
             offset: r.u64()?,
             file: text(r)?,
             what: text(r)?,
-        })
+        };
+        // Segments are numbered from 1, so no start would find such a log again.
+        if repair.is_anew() && repair.segment == 0 {
+            return Err(DecodeError::Unknown { what: "segment", value: 0 });
+        }
+        Ok(repair)
     }
 }
 

@@ -29,6 +29,7 @@ fn a_record_with_an_impossible_number_counts_as_unreadable() {
         ("the durable batch of a snapshot", &run.disk, &snapshot, 0, 204, u64::MAX),
         ("a generation", &run.disk, &hard, 2 * PAGE as u64, 48, u64::MAX),
         ("the batch of the hard state", &run.disk, &hard, 0, 76, u64::MAX),
+        ("the segment of a repair", &marked, &marker, 0, 84, 0),
         ("the segment of a repair", &marked, &marker, 0, 84, long),
         ("the batch of a repair", &marked, &marker, 0, 92, u64::MAX),
     ] {

@@ -276,9 +276,12 @@ impl Files {
     pub(crate) fn check_log_starts(&self, log: &Log) -> Result<(), RecoverError> {
         let place = |edge: Edge| (edge.index, edge.term, edge.chain);
         for SnapshotHeader { id, log_start: named, .. } in &self.snapshots {
+            if !self.anew && self.segments.last() < Some(&named.segment) {
+                return Err(RecoverError::Missing { file: segment_file(self.owner.shard, named.segment) });
+            }
             let Some(begin) = log.begins.iter().find(|it| it.segment == named.segment) else { continue };
-            // The writer records the edge that a restart sets, and a scan finds the edge before that restart.
-            let edge = begin.edge.filter(|_| !log.restarted).map(place);
+            // Before a restart the edge does not matter, and the writer may have recorded the edge after it.
+            let edge = begin.edge.filter(|_| !log.restarts.contains(&(begin.seq + 1))).map(place);
             if (begin.seq, begin.chain) != (named.seq, named.chain)
                 || edge.is_some_and(|it| it != place(named.edge))
             {

@@ -131,9 +131,8 @@ pub(crate) fn recover_into(
     let read = read_log(source, owner, &mut files, &hard, &witness, mutants, &mut notes)?;
     let ReadLog { mut log, mut segments, unfinished, suspect } = read;
     let restart = join(&files, &mut log, mutants, &mut notes)?;
-    if restart.is_none() {
-        files.check_log_starts(&log)?;
-    }
+    log.restarts.extend(restart.map(|_| log.seq + 1));
+    files.check_log_starts(&log)?;
     let snapshot = files.best.map(|h| h.id);
     let mut hard_state = witness.state;
     hard_state.commit = hard_state.commit.max(log.hint).max(snapshot.map_or(LogIndex(0), |s| s.last));
@@ -177,7 +176,7 @@ pub(crate) fn recover_into(
         restart,
         trims: segments.iter().filter(|s| s.file_len > s.used).map(|s| (s.file.clone(), s.used)).collect(),
         begins: log.begins,
-        restarted: log.restarted || restart.is_some(),
+        restarted: !log.restarts.is_empty(),
         kept,
         stale: files.stale,
         removals,

@@ -26,8 +26,8 @@ pub(crate) struct Log {
     pub(crate) hint: LogIndex,
     /// Where each segment read so far begins.
     pub(crate) begins: Vec<Begin>,
-    /// A batch has dropped the log and begun it anew.
-    pub(crate) restarted: bool,
+    /// The numbers of the batches that drop the log and begin it anew, including one that is yet to be written.
+    pub(crate) restarts: Vec<u64>,
 }
 
 /// Where a segment begins: behind which batch, and behind which edge, unless that was cut off later.
@@ -86,7 +86,7 @@ impl Log {
             blocks: Vec::new(),
             hint: LogIndex(0),
             begins: Vec::new(),
-            restarted: false,
+            restarts: Vec::new(),
         }
     }
 
@@ -199,7 +199,8 @@ impl Log {
             let edge = restart_edge(batch, body).ok_or_else(|| {
                 damaged(format!("batch {} restarts the log without a valid starting position", batch.seq))
             })?;
-            (self.base, self.restarted) = (edge, true);
+            self.base = edge;
+            self.restarts.push(batch.seq);
             self.blocks.clear();
         }
         self.hint = self.hint.max(batch.commit_hint);

@@ -138,6 +138,10 @@ fn a_snapshot_that_misplaces_the_start_of_a_segment_is_damage_before_anything_re
         let result = recover_shard(&disk, &identity(), SHARD);
         assert!(matches!(result, Err(RecoverError::Damaged { file, .. }) if file == name));
     }
+    let (mut disk, mut header) = (run.disk.clone(), newest);
+    header.log_start.segment += 100;
+    disk.overwrite(&snapshot_file(SHARD, newest.id.last), 0, &header.encode(&owner));
+    assert!(matches!(recover_shard(&disk, &identity(), SHARD), Err(RecoverError::Missing { .. })));
 }
 
 /// Recovers: the same state, if it is one.

@@ -121,8 +121,8 @@ class Stage:
 
     def copy_source(self, path: str) -> str:
         """Writes a page that shows a source file or lists a folder's tracked files. Returns the page's site path."""
-        # Many web servers do not serve names that begin with a dot.
-        page = f"source/{path}.html".replace("/.", "/dot-")
+        # Many web servers do not serve names that begin with a dot, and mdBook rewrites links that contain ".md".
+        page = f"source/{path}.html".replace("/.", "/dot-").replace(".md", "-md")
         if (ROOT / path).is_dir():
             files = git("ls-files", "-z", "--", path).split("\0")[:-1]
             items = (

@@ -70,6 +70,11 @@ def repeat_event(rows):
     rows.insert(rows.index(event), dict(event))
 
 
+def hide_grant(rows):
+    hold = pick(rows, "hold", is_exclusive)
+    rows[:] = [row for row in rows if row["kind"] != "event" or row.get("epoch") != hold["epoch"]]
+
+
 def add_failure(rows):
     rows.append({"kind": "failure", "at": 0})
 
@@ -95,6 +100,7 @@ PLANTS = {
     "dead session outlived its bound": delay_expiry,
     "watch has a gap": drop_event,
     "watch repeats or goes back": repeat_event,
+    "no watch reported a grant": hide_grant,
     "service failed": add_failure,
     **{f"leak of {resource}": functools.partial(add_samples, leaking=resource) for resource in LEAKED},
 }

@@ -118,15 +118,26 @@ def missed_changes(ledger, stretches, histories):
             yield "watch has a gap", {"watcher": stretch.watcher, "missed": missed[:5], "at": first["at"]}
 
 
+def announced_gaps(ledger):
+    """Yields the start and the end of each listing that a watcher did not ask for.
+
+    Each shard is listed separately, so its state can be from any moment up to the end of the listing.
+    """
+    marks = [event for event in ledger["event"] if event["event"] in ("listing", "listed")]
+    for events in group(marks, lambda event: event["watcher"]).values():
+        for event, following in zip(events, [*events[1:], events[-1]], strict=True):
+            if event["event"] == "listing" and event["cause"] != "asked":
+                yield event["at"], (following if following["event"] == "listed" else event)["at"]
+
+
 def missed_grants(ledger, histories):
     """Finds grants that a caller got and no watcher saw."""
     seen = {(change.key, change.epoch) for history in histories.values() for change in history if change.what in GRANTS}
-    # A watch that starts a new listing has announced its gap.
-    listings = [event["at"] for event in ledger["event"] if event["event"] == "listing" and event["cause"] != "asked"]
+    gaps = list(announced_gaps(ledger))
     watchers_ready = ledger["begin"][0]["at"] + 5
     for hold in ledger.holds:
         if (hold["key"], hold["epoch"]) in seen or hold["at"] <= watchers_ready:
             continue
-        is_announced = any(hold["asked"] < at < hold["at"] + 15 for at in listings)
+        is_announced = any(hold["asked"] < end and start < hold["at"] + 15 for start, end in gaps)
         if not is_announced and not ledger.overlaps_restore(hold["at"] - 15, hold["at"] + 15):
             yield "no watch reported a grant", hold

@@ -95,6 +95,31 @@ fn a_restore_beside_data_with_a_higher_floor_is_refused_until_it_gets_the_floor_
 }
 
 #[test]
+fn one_shard_with_a_higher_floor_is_enough_to_refuse_a_restore() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_sharded(2);
+    cluster.prints("palisade --timeout 1m backup - > saved");
+    cluster.kill_all();
+    let restore = |cluster: &Cluster, node, floor: &str| {
+        format!(
+            "{} palisade restore --no-wait --keep-old {floor} saved node-{node}",
+            variables(cluster, node)
+        )
+    };
+    (1..=3).for_each(|node| drop(cluster.prints(&restore(&cluster, node, "--epoch-floor 4600000000000000"))));
+    cluster.prints("cp -a node-1 unused");
+    cluster.start_all();
+    cluster.prints("palisade --timeout 1m locks");
+    cluster.kill_all();
+    for shard in [0, 1] {
+        // As if this shard had never had a leader.
+        cluster.prints(&format!("mv node-1/{shard} used; mv unused/{shard} node-1"));
+        cluster.ends(&restore(&cluster, 1, ""), 78, "node-1 has reached");
+        cluster.prints(&format!("rm -r node-1/{shard}; mv used node-1/{shard}"));
+    }
+}
+
+#[test]
 fn a_node_neither_serves_nor_formats_a_volume_whose_restore_was_interrupted() {
     let _one = one_cluster();
     let cluster = Cluster::format("");

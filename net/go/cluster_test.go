@@ -279,10 +279,13 @@ func TestAJobThatLosesItsLockIsToldAndRecordsNothing(t *testing.T) {
 	})
 	equal(t, ran, true)
 	is(t, err, ErrLost)
+	// The lost lock is released in the background, and the next slot waits for that.
+	_, err = client.Once(background, Job{Key: key, Slot: "v2"}, func(context.Context, *Run) error { return nil })
+	check(t, err)
 	var states []string
 	for run, err := range client.Runs(background, key) {
 		check(t, err)
 		states = append(states, run.State)
 	}
-	equal(t, fmt.Sprint(states), "[running]")
+	equal(t, fmt.Sprint(states), "[done lost]")
 }

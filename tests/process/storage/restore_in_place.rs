@@ -53,18 +53,16 @@ fn a_restore_beside_the_old_data_changes_nothing_until_it_can_succeed_and_loses_
     }
 }
 
+fn restore(cluster: &Cluster, node: u16, floor: &str) -> String {
+    format!("{} palisade restore --no-wait --keep-old {floor} saved node-{node}", variables(cluster, node))
+}
+
 #[test]
 fn a_restore_beside_data_with_a_higher_floor_is_refused_until_it_gets_the_floor_that_it_names() {
     let _one = one_cluster();
     for shards in [1, 2] {
         let mut cluster = Cluster::start_sharded(shards);
         cluster.prints("palisade --timeout 1m backup - > saved");
-        let restore = |cluster: &Cluster, node, floor: &str| {
-            format!(
-                "{} palisade restore --no-wait --keep-old {floor} saved node-{node}",
-                variables(cluster, node)
-            )
-        };
         let epoch_after = |cluster: &mut Cluster, floor: &str| {
             (1..=3).for_each(|node| drop(cluster.prints(&restore(cluster, node, floor))));
             cluster.start_all();
@@ -100,12 +98,6 @@ fn one_shard_with_a_higher_floor_is_enough_to_refuse_a_restore() {
     let mut cluster = Cluster::start_sharded(2);
     cluster.prints("palisade --timeout 1m backup - > saved");
     cluster.kill_all();
-    let restore = |cluster: &Cluster, node, floor: &str| {
-        format!(
-            "{} palisade restore --no-wait --keep-old {floor} saved node-{node}",
-            variables(cluster, node)
-        )
-    };
     (1..=3).for_each(|node| drop(cluster.prints(&restore(&cluster, node, "--epoch-floor 4600000000000000"))));
     cluster.prints("cp -a node-1 unused");
     cluster.start_all();

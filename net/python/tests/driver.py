@@ -2,7 +2,6 @@
 
 import asyncio
 import contextvars
-import ctypes
 import json
 import queue
 import signal
@@ -18,6 +17,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 import palisade
+from tests import ctrl_c
 
 KINDS = {
     palisade.Busy: "busy",
@@ -474,8 +474,7 @@ class Blocking(Driver):
             with gate:
                 state["cancelled"] = True
                 if state["thread"]:
-                    ident = ctypes.c_ulong(state["thread"])
-                    ctypes.pythonapi.PyThreadState_SetAsyncExc(ident, ctypes.py_object(KeyboardInterrupt))
+                    ctrl_c.interrupt(state["thread"])
                     # The signal ends the system call, and Python then raises the exception.
                     signal.pthread_kill(state["thread"], signal.SIGUSR1)
 

@@ -25,6 +25,7 @@ pub use api::reply::{
 };
 pub use base::address::AddressError;
 pub use base::codec::{DecodeError, Reader, Writer};
+pub use base::diagnostic::{Diagnostic, Explain};
 pub use base::ids::{
     ClusterId, ConnId, Epoch, Incarnation, LogIndex, NodeId, RequestId, SessionId, SessionToken, ShardId,
     StartNonce, Term, Ticket,

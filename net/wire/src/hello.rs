@@ -9,8 +9,8 @@ use palisade_types::layout::{Field, put_text, take_text};
 use palisade_types::older::hello as older;
 pub use palisade_types::older::hello::TLS_REQUIRED;
 use palisade_types::{
-    ClusterId, ClusterIdentity, DecodeError, LogIndex, NodeId, Reader, RequestId, SHARDS_MAX, ShardId, Term,
-    Writer, layout,
+    ClusterId, ClusterIdentity, DecodeError, Diagnostic, LogIndex, NodeId, Reader, RequestId, SHARDS_MAX,
+    ShardId, Term, Writer, layout,
 };
 
 pub use self::peer::{PeerExtras, PeerHello};
@@ -269,7 +269,7 @@ impl RefusedReason {
 pub struct HelloRefused {
     pub reason: RefusedReason,
     /// The same for people; cut at [`crate::TEXT_BYTES_MAX`] bytes.
-    pub text: String,
+    pub text: Diagnostic,
 }
 
 /// What the other side sent is not this protocol. The connection is closed after it.
@@ -489,7 +489,7 @@ impl HelloRefused {
         let open = begin(out, Kind::HelloRefused, RequestId(0));
         let mut w = Writer(out);
         w.u16(self.reason.number());
-        put_text(&mut w, &self.text);
+        self.text.put(&mut w);
         if let Some(ms) = retry_after_ms {
             w.u32(ms);
         }
@@ -511,8 +511,8 @@ impl HelloRefused {
     pub fn decode_until(frame: &Frame<'_>) -> Result<(HelloRefused, Option<u32>), MessageError> {
         let mut r = body(frame, Kind::HelloRefused)?;
         let mut read = || {
-            let (reason, text): (_, String) = (RefusedReason::from_number(r.u16()?)?, take(&mut r)?);
-            let refused = HelloRefused { reason: reason.refined_by(&text), text };
+            let (reason, text): (_, Diagnostic) = (RefusedReason::from_number(r.u16()?)?, take(&mut r)?);
+            let refused = HelloRefused { reason: reason.refined_by(text.message()), text };
             let retry_after_ms = if r.remaining() == 0 { None } else { Some(r.u32()?) };
             Ok((refused, retry_after_ms))
         };

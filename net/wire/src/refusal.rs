@@ -3,10 +3,11 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use palisade_types::layout::{Custom, Field, Variants, put_text};
+use palisade_types::layout::{Custom, Field, Variants};
 use palisade_types::older::labels::NAMED_TICKETS_MAX;
 use palisade_types::{
-    BadRequestKind, DecodeError, LimitKind, MembersError, NodeId, Reader, Refusal, Ticket, Writer, variants,
+    BadRequestKind, DecodeError, Diagnostic, LimitKind, MembersError, NodeId, Reader, Refusal, Ticket,
+    Writer, variants,
 };
 
 use crate::parts::take;
@@ -53,7 +54,7 @@ const HOLDS_QUARANTINE: u16 = 45;
 pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
     if let Some(why) = refusal.why_not_allowed().filter(|_| version >= VERSION_LIMIT_KINDS) {
         w.u16(NOT_ALLOWED);
-        return put_text(w, why);
+        return why.put(w);
     }
     let limit_kind = refusal.limit_kind().filter(|_| version >= VERSION_LIMIT_KINDS);
     let request_kind = refusal.bad_request_kind().filter(|_| version >= VERSION_PROBLEMS);
@@ -78,7 +79,7 @@ pub(crate) fn take_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
     match r.u16()? {
         QUOTA_OF_KIND => limit_of_kind(r).map(|(limit, what)| Refusal::QuotaExceeded { what, limit }),
         SESSION_FULL_OF_KIND => limit_of_kind(r).map(|(limit, what)| Refusal::SessionFull { what, limit }),
-        NOT_ALLOWED => Ok(Refusal::not_allowed(&take::<String>(r)?)),
+        NOT_ALLOWED => Ok(Refusal::not_allowed(take::<Diagnostic>(r)?)),
         BAD_REQUEST_OF_KIND => bad_request_of_kind(r),
         HOLDS_QUARANTINE => holds_quarantine(r),
         number => Refusals.take_fields(number, r),
@@ -93,7 +94,7 @@ fn limit_of_kind(r: &mut Reader<'_>) -> Result<(u64, String), DecodeError> {
 
 /// The number decides the kind, whatever the text says. Later builds may add kinds.
 fn bad_request_of_kind(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
-    Ok(match (BadRequestKind::from_number(r.u16()?), take::<String>(r)?) {
+    Ok(match (BadRequestKind::from_number(r.u16()?), take::<Diagnostic>(r)?) {
         (Some(kind), reason) => kind.labelled(reason),
         (None, reason) => Refusal::BadRequest { reason },
     })

@@ -373,12 +373,12 @@ fn a_page_that_does_not_fit_a_frame_ends_early_and_says_so() {
 #[test]
 fn long_texts_are_cut_at_a_character() {
     let mut out = Vec::new();
-    let reason = "é".repeat(TEXT_BYTES_MAX);
+    let reason = "é".repeat(TEXT_BYTES_MAX).into();
     encode_reply(&Reply::Refused(Refusal::BadRequest { reason }), RequestId(1), &mut out);
     let Ok(Reply::Refused(Refusal::BadRequest { reason })) = decode_reply(&only_frame(&out)) else {
         panic!("unreadable");
     };
-    assert_eq!(reason, "é".repeat(TEXT_BYTES_MAX / 2));
+    assert_eq!(reason.message(), "é".repeat(TEXT_BYTES_MAX / 2));
 }
 
 /// A refusal as another server might write it.
@@ -435,7 +435,7 @@ fn the_number_of_a_bad_request_decides_whatever_its_text_says() {
 #[test]
 fn the_number_of_a_missing_right_decides_whatever_its_text_says() {
     for text in ["", "interdit", "not allowed: twice"] {
-        assert_eq!(refusal(&[&[43, 0]], text).unwrap().why_not_allowed(), Some(text));
+        assert_eq!(refusal(&[&[43, 0]], text).unwrap().why_not_allowed(), Some(text.into()));
     }
     assert!(!refusal(&[&[10, 0]], "interdit").unwrap().is_not_allowed());
 }

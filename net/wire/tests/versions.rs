@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-use palisade_types::{BadRequestKind, Events, LimitKind, Refusal, Reply, RequestId, Signature};
+use palisade_types::{BadRequestKind, Events, Explain, LimitKind, Refusal, Reply, RequestId, Signature};
 use palisade_wire::{
     HelloRefused, PeerHello, Push, RefusedReason, VERSION, VERSION_MAX, VERSION_MIN, decode_reply,
     encode_reply_in, signature_of,
@@ -335,7 +335,7 @@ fn a_bad_request_keeps_its_kind_in_every_version_and_has_a_number_from_11_on() {
 #[test]
 fn a_refused_hello_has_its_reason_in_the_text_before_version_11_and_in_the_number_since() {
     let refused =
-        |reason, text: &str| Message::HelloRefused(HelloRefused { reason, text: text.to_owned() }, None);
+        |reason, text: &str| Message::HelloRefused(HelloRefused { reason, text: text.into() }, None);
     for (reason, number, released) in [
         (RefusedReason::OldCopy, 9, "node 2 runs from an old copy of its data directory"),
         (RefusedReason::Removed, 9, "node 2 has left the cluster, so its node ID"),
@@ -361,12 +361,13 @@ fn a_reason_of_a_later_release_is_read_as_degraded_and_passed_on_unchanged() {
         problem.put(&mut Writer(&mut bytes));
         bytes
     };
-    let problem = Problem::new(Reason::Limit, Severity::Refusing, Subject::Cluster, "key a; hint: b");
-    let mut bytes = bytes_of(&problem.with_hint("wait"));
+    let problem =
+        Problem::new(Reason::Limit, Severity::Refusing, Subject::Cluster, "key a; hint: b".hint("wait"));
+    let mut bytes = bytes_of(&problem);
     bytes[0] = 200;
     let read = Problem::take(&mut Reader::new(&bytes), "problem").unwrap();
     assert_eq!((read.reason, read.severity), (Reason::Degraded, Severity::Refusing));
-    assert_eq!((&*read.cause(), read.hint.as_deref()), ("key a, hint: b", Some("wait")));
+    assert_eq!((&*read.cause(), read.text.hints()), ("key a, hint: b", &["wait".to_owned()][..]));
     for (version, number) in [(11, Reason::Degraded as u8), (12, 200)] {
         let mut sent = [read.clone()];
         palisade_wire::reduce_problems(version, &mut sent);

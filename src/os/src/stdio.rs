@@ -4,12 +4,12 @@
 //! says how many were. What is printed on stdout waits for its reader: [`Stdout`].
 
 use std::collections::VecDeque;
-use std::fmt::Display;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use palisade_types::Explain;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::FileType;
 use rustix::io::Errno;
@@ -27,14 +27,13 @@ pub fn start() {
     LINES.waiting().start(&LINES);
 }
 
-/// Prints a message on stderr without waiting for the reader. Each `; hint: ` in the message starts a new line.
-pub fn say(line: impl Display) {
-    LINES.push(for_people(line).into_bytes());
+/// Prints a message and its hints on stderr, without waiting for the reader.
+pub fn say(what: impl Explain) {
+    LINES.push(for_people(what));
 }
 
-/// Errors keep their hint on the same line, because logs and protocols need one line. People get two.
-fn for_people(message: impl Display) -> String {
-    format!("{message}\n").replace("; hint: ", "\nhint: ")
+fn for_people(what: impl Explain) -> Vec<u8> {
+    (what.explain().lines() + "\n").into_bytes()
 }
 
 /// Waits until all that was said is written, no longer than a moment: for before the end of a process, and for what
@@ -44,8 +43,8 @@ pub fn flush() {
 }
 
 /// Says a line at once, without the thread, if stderr takes it.
-pub fn say_at_once(line: impl Display) {
-    let _ = write_if_taken(for_people(line).as_bytes());
+pub fn say_at_once(what: impl Explain) {
+    let _ = write_if_taken(&for_people(what));
 }
 
 /// How many lines nobody took.
@@ -293,14 +292,6 @@ mod tests {
         fn text(&self) -> String {
             String::from_utf8(self.read.lock().unwrap().0.clone()).unwrap()
         }
-    }
-
-    #[test]
-    fn a_hint_gets_a_line_of_its_own() {
-        assert_eq!(
-            for_people("cannot read x: no such file; hint: check the path"),
-            "cannot read x: no such file\nhint: check the path\n"
-        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! Replicas judge commands by it, so what a document means is replicated behaviour.
 
+use alloc::format;
 mod codec;
 mod pattern;
 mod prefix_limit;
@@ -20,10 +21,12 @@ pub use tokens::{StoredToken, StoredTokens};
 
 use self::prefix_limit::LimitedPrefix;
 use crate::api::caller::Caller;
+use crate::base::diagnostic::Diagnostic;
 use crate::base::ids::LogIndex;
 use crate::capacity::usage::{Amounts, Quota};
 use crate::changes::audit::Actor;
 use crate::cluster::version::ClusterVersion;
+use crate::explain;
 
 /// The most bytes of an encoded document. Comments and layout of its file do not count.
 pub const DOCUMENT_BYTES_MAX: usize = 16 * 1024;
@@ -196,27 +199,29 @@ pub struct Limit {
 #[non_exhaustive]
 pub enum DocumentError {
     /// A rule is invalid. The fields are the rule's number, counted from 1, and the reason.
-    #[error("[[allow]] number {0}: {1}")]
-    Rule(usize, String),
+    Rule(usize, Diagnostic),
     /// A limit is invalid. The fields are the limit's number, counted from 1, and the reason.
-    #[error("[[limit]] number {0}: {1}")]
-    Limit(usize, String),
+    Limit(usize, Diagnostic),
     /// The encoded policy is too large. The field is its size in bytes.
-    #[error(
-        "the access policy is {0} bytes when encoded, but the maximum is {DOCUMENT_BYTES_MAX}; hint: \
-         replace similar rules with one rule that uses a {{part}} placeholder"
-    )]
     TooLarge(usize),
     /// A token is invalid. The fields are the token's number, counted from 1, and the reason.
-    #[error("token number {0}: {1}")]
     Token(usize, String),
     /// The encoded policy is too large with its tokens. The fields are its size in bytes and the number of tokens.
-    #[error(
-        "the access policy would be {0} bytes with its {1} tokens, but the maximum is {DOCUMENT_BYTES_MAX}; \
-         hint: revoke unused tokens, shorten the policy, or use certificates or token files, which do not count"
-    )]
     TooLargeWithTokens(usize, usize),
 }
+
+explain!(DocumentError {
+    Self::Rule(number, why) => why.context(format!("[[allow]] number {number}")),
+    Self::Limit(number, why) => why.context(format!("[[limit]] number {number}")),
+    Self::TooLarge(bytes) =>
+        format!("the access policy is {bytes} bytes when encoded, but the maximum is {DOCUMENT_BYTES_MAX}")
+        .hint("replace similar rules with one rule that uses a {part} placeholder"),
+    Self::Token(number, why) => format!("token number {number}: {why}"),
+    Self::TooLargeWithTokens(bytes, tokens) =>
+        format!("the access policy would be {bytes} bytes with its {tokens} tokens, but the maximum is \
+         {DOCUMENT_BYTES_MAX}")
+        .hint("revoke unused tokens, shorten the policy, or use certificates or token files, which do not count"),
+});
 
 /// A validated access policy, made of rules and limits. A request is refused unless a rule allows it.
 #[derive(Clone, Debug, PartialEq, Eq)]

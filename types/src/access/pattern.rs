@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use super::prefix_limit::LimitedPrefix;
 use super::{Bounds, Limit, Rule};
 use crate::api::caller::{ANONYMOUS, NAME_KINDS};
+use crate::base::diagnostic::{Diagnostic, Explain};
 use crate::base::name;
 
 /// A text around its first `{part}`, which is returned with its braces.
@@ -103,56 +104,53 @@ pub(super) fn names_a_tag(rule: &Rule) -> bool {
     rule.keys.iter().any(|prefix| outline(prefix, &defined).contains('{'))
 }
 
-pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
+pub(super) fn check_rule(rule: &Rule) -> Result<(), Diagnostic> {
     if rule.who.is_empty() || rule.may.is_empty() {
         return Err("a rule needs at least one name in `who` and one verb in `may`".into());
     }
     check_names(&rule.who, &rule.except)?;
     if let Some(verb) = rule.may.iter().find(|verb| verb.has_keys() && rule.keys.is_empty()) {
-        return Err(format!(
-            "`{verb}` needs `keys`; hint: list key prefixes, or write keys = [\"\"] for all keys"
-        ));
+        return Err(
+            format!("`{verb}` needs `keys`").hint("list key prefixes, or write keys = [\"\"] for all keys")
+        );
     }
     let is_narrowed = rule.keys.iter().any(|prefix| !prefix.is_empty());
     if let Some(verb) = rule.may.iter().find(|verb| !verb.has_keys() && is_narrowed) {
-        return Err(format!(
-            "`{verb}` applies to the whole cluster and cannot be restricted by `keys`; hint: move `{verb}` \
-             to a rule without `keys`"
-        ));
+        return Err(format!("`{verb}` applies to the whole cluster and cannot be restricted by `keys`")
+            .hint(format!("move `{verb}` to a rule without `keys`")));
     }
     let defined = parts_of(&rule.who);
     rule.keys.iter().try_for_each(|prefix| check_prefix(prefix, &rule.who, &defined))
 }
 
 /// `defined` has the placeholders of all rules.
-pub(super) fn check_limit(limit: &Limit, defined: &BTreeSet<&str>) -> Result<(), String> {
+pub(super) fn check_limit(limit: &Limit, defined: &BTreeSet<&str>) -> Result<(), Diagnostic> {
     if limit.who.is_empty() == limit.prefix.is_none() {
         return Err("a limit needs either `who` or `prefix`, but not both".into());
     }
     if limit.bounds == Bounds::default() {
-        return Err("the limit sets no quota; hint: set `sessions`, `keys`, `waiters`, `bytes`, `watches`, \
-             `connections` or `requests_per_second`"
-            .into());
+        return Err("the limit sets no quota".hint(
+            "set `sessions`, `keys`, `waiters`, `bytes`, `watches`, `connections` or \
+                     `requests_per_second`",
+        ));
     }
     if limit.bounds.requests_per_second == Some(0) {
-        return Err(
-            "`requests_per_second` must be at least 1; hint: to refuse all requests, remove the rule that allows them"
-                .into(),
-        );
+        return Err("`requests_per_second` must be at least 1"
+            .hint("to refuse all requests, remove the rule that allows them"));
     }
     match &limit.prefix {
         Some(_) if limit.bounds.sessions.is_some() => {
-            Err("`sessions` cannot be limited by `prefix`; hint: limit sessions with `who`".into())
+            Err("`sessions` cannot be limited by `prefix`".hint("limit sessions with `who`"))
         }
         Some(_) if limit.bounds.connections.is_some() => {
-            Err("`connections` cannot be limited by `prefix`; hint: limit connections with `who`".into())
+            Err("`connections` cannot be limited by `prefix`".hint("limit connections with `who`"))
         }
         Some(prefix) => check_limited_prefix(prefix, &limit.except, defined),
         None => check_names(&limit.who, &limit.except),
     }
 }
 
-fn check_names(who: &[String], except: &[String]) -> Result<(), String> {
+fn check_names(who: &[String], except: &[String]) -> Result<(), Diagnostic> {
     who.iter().chain(except).try_for_each(|pattern| check_pattern(pattern))?;
     // A name that no pattern matches is probably misspelled, unless it is another name of the same certificate.
     let kind = |pattern: &str| NAME_KINDS.iter().position(|kind| pattern.starts_with(kind));
@@ -162,79 +160,77 @@ fn check_names(who: &[String], except: &[String]) -> Result<(), String> {
             && (kind(name).is_none() || who.iter().all(|pattern| kind(pattern) == kind(name)))
     };
     except.iter().find(has_no_effect).map_or(Ok(()), |name| {
-        Err(format!("`except` has the name {name:?}, which `who` does not match; hint: check the spelling"))
+        Err(format!("`except` has the name {name:?}, which `who` does not match").hint("check the spelling"))
     })
 }
 
-fn check_limited_prefix(prefix: &str, except: &[String], defined: &BTreeSet<&str>) -> Result<(), String> {
+fn check_limited_prefix(prefix: &str, except: &[String], defined: &BTreeSet<&str>) -> Result<(), Diagnostic> {
     let limited = LimitedPrefix::new(prefix, defined);
     check_prefix(prefix, &[], &if limited.has_placeholder() { defined.clone() } else { BTreeSet::new() })?;
     except.iter().try_for_each(|exempt| {
         if outline(exempt, defined) != *exempt {
-            return Err(format!("the prefix {exempt:?} in `except` cannot contain a placeholder"));
+            return Err(format!("the prefix {exempt:?} in `except` cannot contain a placeholder").into());
         }
         check_prefix(exempt, &[], &BTreeSet::new())?;
         limited.of(exempt).map(drop).ok_or_else(|| {
-            format!(
-                "`except` has {exempt:?}, which is not under the prefix {prefix:?}; hint: list key prefixes, each \
-                 with its final /"
-            )
+            format!("`except` has {exempt:?}, which is not under the prefix {prefix:?}")
+                .hint("list key prefixes, each with its final /")
         })
     })
 }
 
-fn check_pattern(pattern: &str) -> Result<(), String> {
+fn check_pattern(pattern: &str) -> Result<(), Diagnostic> {
     name::check(pattern).map_err(|error| format!("invalid name {pattern:?}: {error}"))?;
     let has_kind =
         NAME_KINDS.iter().filter_map(|kind| pattern.strip_prefix(kind)).any(|rest| !rest.is_empty());
     if !has_kind && pattern != "*" && pattern != ANONYMOUS {
-        return Err(format!(
-            "the name {pattern:?} has no kind; hint: start the name with uri:, dns:, cn: or token:"
-        ));
+        return Err(
+            format!("the name {pattern:?} has no kind").hint("start the name with uri:, dns:, cn: or token:")
+        );
     }
     if pattern.split_once(':').is_some_and(|(_, rest)| rest != rest.trim()) {
-        return Err(format!("the name {pattern:?} has leading or trailing spaces; hint: remove the spaces"));
+        return Err(format!("the name {pattern:?} has leading or trailing spaces").hint("remove the spaces"));
     }
     let (holes, end) = pieces(pattern);
     let fixed: String = holes.iter().map(|(before, _)| *before).chain([end]).collect();
     if fixed.contains(['*', '{', '}']) || holes.iter().skip(1).any(|(before, _)| !before.contains('/')) {
         return Err(format!(
             "invalid name {pattern:?}: each segment between slashes can have at most one * or {{part}}"
-        ));
+        )
+        .into());
     }
     check_parts_differ(pattern, &holes)?;
     let host = fixed.strip_prefix("dns:").and_then(|rest| rest.split('/').next());
     if host.is_some_and(|host| host.contains(|c: char| c.is_ascii_uppercase())) {
-        return Err(format!(
-            "the name {pattern:?} has uppercase letters in its host name; hint: write host names in lowercase"
-        ));
+        return Err(format!("the name {pattern:?} has uppercase letters in its host name")
+            .hint("write host names in lowercase"));
     }
     Ok(())
 }
 
-fn check_prefix(prefix: &str, who: &[String], defined: &BTreeSet<&str>) -> Result<(), String> {
+fn check_prefix(prefix: &str, who: &[String], defined: &BTreeSet<&str>) -> Result<(), Diagnostic> {
     if !prefix.is_empty() {
         name::check(prefix).map_err(|error| format!("invalid key prefix {prefix:?}: {error}"))?;
     }
     if let Some((before, _)) = prefix.split_once('*') {
-        return Err(format!(
-            "the key prefix {prefix:?} cannot contain *; hint: write {before:?}, which covers every key \
-             that starts with it"
-        ));
+        return Err(format!("the key prefix {prefix:?} cannot contain *")
+            .hint(format!("write {before:?}, which covers every key that starts with it")));
     }
     let (parts, end) = placeholders(prefix, |part| defined.contains(part));
     let outline = outline(prefix, defined);
     if outline.matches(['{', '}']).collect::<Vec<_>>().chunks(2).any(|pair| pair != ["{", "}"]) {
         return Err(format!(
-            "the key prefix {prefix:?} has braces that enclose neither a tag nor a placeholder; hint: write a \
-             tag as it stands in the key, such as {{orders}}"
-        ));
+            "the key prefix {prefix:?} has braces that enclose neither a tag nor a placeholder"
+        )
+        .hint("write a tag as it stands in the key, such as {orders}"));
     }
     // A misspelled placeholder must not pass for a tag, which all clients of the rule would share.
     if let (Some((_, tag, _)), Some(part), true) = (around_part(prefix), defined.first(), parts.is_empty()) {
-        return Err(format!(
-            "the key prefix {prefix:?} uses {tag}, but `who` does not define it; hint: write {part}, or if {tag} \
-             is a tag, move the prefix to a rule that has * in place of {part}"
+        return Err(format!("the key prefix {prefix:?} uses {tag}, but `who` does not define it").hint(
+            format!(
+                "write {part}, or if {tag} is a tag, move the prefix to a rule that has * in \
+                         place of {part}"
+            ),
         ));
     }
     check_parts_differ(prefix, &parts)?;
@@ -244,24 +240,26 @@ fn check_prefix(prefix: &str, who: &[String], defined: &BTreeSet<&str>) -> Resul
             return Err(format!(
                 "the key prefix {prefix:?} needs a / after {part}, or else client \"a\" could use the keys \
                  of client \"ab\""
-            ));
+            )
+            .into());
         }
         if let Some(pattern) =
             who.iter().find(|pattern| !pieces(pattern).0.iter().any(|(_, hole)| hole == part))
         {
             return Err(format!(
-                "the key prefix {prefix:?} uses {part}, but the name {pattern:?} does not define it; hint: \
-                 move that name to a separate rule"
-            ));
+                "the key prefix {prefix:?} uses {part}, but the name {pattern:?} does not \
+                             define it"
+            )
+            .hint("move that name to a separate rule"));
         }
     }
     Ok(())
 }
 
-fn check_parts_differ(text: &str, holes: &[(&str, &str)]) -> Result<(), String> {
+fn check_parts_differ(text: &str, holes: &[(&str, &str)]) -> Result<(), Diagnostic> {
     let is_repeated =
         |at: &usize| holes[*at].1 != "*" && holes[..*at].iter().any(|(_, hole)| *hole == holes[*at].1);
     (0..holes.len()).find(is_repeated).map_or(Ok(()), |at| {
-        Err(format!("{text:?} uses {} twice; hint: use each placeholder only once", holes[at].1))
+        Err(format!("{text:?} uses {} twice", holes[at].1).hint("use each placeholder only once"))
     })
 }

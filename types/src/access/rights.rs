@@ -11,6 +11,7 @@ use super::{Bounds, Document, Verb};
 use crate::api::caller::Caller;
 use crate::api::refusal::Refusal;
 use crate::api::write::WriteRef;
+use crate::base::diagnostic::Explain;
 use crate::base::ids::Ticket;
 use crate::base::name::Name;
 
@@ -139,7 +140,7 @@ impl Need<'_> {
                 "ask an administrator to add a rule to the access policy (`palisade access apply`)".into()
             }
         };
-        Refusal::not_allowed(&format!("{caller} lacks the permission {self}; hint: {next}"))
+        Refusal::not_allowed(format!("{caller} lacks the permission {self}").hint(next))
     }
 }
 

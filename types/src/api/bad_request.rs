@@ -4,6 +4,7 @@
 //! number, and [`crate::older::labels`] stores it in the reason.
 
 use crate::api::refusal::Refusal;
+use crate::base::diagnostic::Explain;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $number:literal;)*) => {
@@ -68,11 +69,8 @@ impl BadRequestKind {
     }
 
     /// The hint that follows the reason in a message, if the reason does not have its own.
-    pub fn hint(self) -> &'static str {
-        match self {
-            BadRequestKind::OtherKind => "; hint: use another key, or delete this key first",
-            _ => "",
-        }
+    pub fn hint(self) -> Option<&'static str> {
+        (self == BadRequestKind::OtherKind).then_some("use another key, or delete this key first")
     }
 }
 
@@ -92,10 +90,15 @@ impl Refusal {
         }
     }
 
+    /// Creates the refusal of a request that is simply invalid.
+    pub fn bad_request(reason: impl Explain) -> Refusal {
+        Refusal::BadRequest { reason: reason.explain() }
+    }
+
     /// Creates the refusal for a write that would turn an ephemeral key into a lasting key, or the reverse.
     pub fn other_kind(key: &str, is_lasting: bool) -> Refusal {
         let kind = if is_lasting { "lasting" } else { "ephemeral" };
-        BadRequestKind::OtherKind.refusal(&alloc::format!("{key} is {kind}"))
+        BadRequestKind::OtherKind.refusal(alloc::format!("{key} is {kind}"))
     }
 
     /// Whether this refusal was created by [`Refusal::other_kind`].
@@ -105,7 +108,7 @@ impl Refusal {
 
     /// Creates the refusal for a request to run a job that an operator has paused.
     pub fn paused(by: &str, reason: &str) -> Refusal {
-        BadRequestKind::Paused.refusal(&alloc::format!("{by}: {reason}"))
+        BadRequestKind::Paused.refusal(alloc::format!("{by}: {reason}"))
     }
 
     /// Whether this refusal was created by [`Refusal::paused`]. If so, the slot did not run and no attempt was used.
@@ -114,12 +117,12 @@ impl Refusal {
     }
 
     /// Creates the refusal for a caller that lacks a permission.
-    pub fn not_allowed(why: &str) -> Refusal {
+    pub fn not_allowed(why: impl Explain) -> Refusal {
         BadRequestKind::NotAllowed.refusal(why)
     }
 
     /// Whether the caller lacks a permission. A retry needs other credentials or a changed access policy.
     pub fn is_not_allowed(&self) -> bool {
-        self.why_not_allowed().is_some()
+        self.bad_request_kind() == Some(BadRequestKind::NotAllowed)
     }
 }

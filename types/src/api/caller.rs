@@ -7,6 +7,7 @@ use core::fmt;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::name::{NAME_BYTES_MAX, Name};
+use crate::explain;
 
 /// The name of a client that shows neither a certificate nor a token.
 pub const ANONYMOUS: &str = "anonymous";
@@ -19,11 +20,12 @@ pub const NAMES_BYTES_MAX: usize = 2_048;
 
 /// A caller has more names than a log entry carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "a client can have at most {NAMES_MAX} names, with {NAMES_BYTES_MAX} bytes in total; hint: issue a \
-     certificate with fewer names"
-)]
 pub struct TooManyNames;
+
+explain!(TooManyNames {
+    Self => format!("a client can have at most {NAMES_MAX} names, with {NAMES_BYTES_MAX} bytes in total")
+        .hint("issue a certificate with fewer names"),
+});
 
 /// A client and its authenticated names.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,7 +25,7 @@ use crate::cluster::health::{Health, Reason, Trouble};
 use crate::cluster::members::Charter;
 use crate::cluster::operator::{ActRef, OperatorAct, OperatorRow};
 use crate::cluster::overview::{Load, MemberState, Overview};
-use crate::cluster::problem::{Problem, Severity, Subject, hint_in};
+use crate::cluster::problem::{Problem, Severity, Subject};
 use crate::cluster::service::OutOfService;
 use crate::cluster::version::ClusterVersion;
 use crate::layout;
@@ -119,7 +119,6 @@ layout! {
     struct Trouble { reason | unknown_reason as REASON, text }
     struct Problem {
         reason | unknown_reason as REASON, severity, subject, seen_by, for_ms, awaited, text,
-        hint as Implied(hint_in(&text)),
     }
 }
 

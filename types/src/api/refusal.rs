@@ -1,16 +1,19 @@
 //! Why requests are refused: typed, and each says whether it is final.
 
-use alloc::string::String;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
 use crate::api::bad_request::BadRequestKind;
 use crate::api::reply::{Class, Outcome};
+use crate::base::diagnostic::{Diagnostic, Explain};
 use crate::base::ids::{Epoch, LogIndex, NodeId, SessionId, Term, Ticket};
 use crate::base::name::Name;
 use crate::capacity::limit_kind::LimitKind;
 use crate::cluster::members::MembersError;
 use crate::cluster::version::ClusterVersion;
+use crate::explain;
 use crate::locks::cause::Cause;
 
 /// The reason why the cluster refused a request. Unless a variant says otherwise, nothing was changed.
@@ -18,26 +21,22 @@ use crate::locks::cause::Cause;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// This node is not the leader. Send the request to the leader, or to another node if the leader is unknown.
-    #[error("this node is not the leader{}", Hint(*leader))]
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
     /// This node lost leadership while the request was in progress. The request may or may not take effect. It is safe
     /// to retry the request at the new leader.
-    #[error("leadership was lost while the request was in progress{}, so retry the request", Hint(*leader))]
     Interrupted {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
     /// The node is overloaded.
-    #[error("the server is busy: try again in {retry_after_ms} ms")]
     Busy {
         /// How long to wait before a retry, in milliseconds.
         retry_after_ms: u32,
     },
     /// A limit was reached, such as the size of the log or of the state. Releases, renewals and reads still work.
-    #[error("quota exceeded: {what} has reached its limit of {limit}{}", quota_hint(what))]
     QuotaExceeded {
         /// A human-readable description of the limit. Programs should use [`Refusal::limit_kind`].
         what: String,
@@ -45,39 +44,28 @@ pub enum Refusal {
     },
     /// The disk of this node is full, and no majority of nodes has free space without it. Releases, renewals and reads
     /// still work.
-    #[error(
-        "the disk of node {node} is full, and a majority of the voters needs free space; hint: free disk space on \
-         each node whose disk is full"
-    )]
     DiskFull { node: NodeId },
     /// The session has ended, and so have its locks and waits.
-    #[error("session {session} {}", Gone(*cause))]
     SessionEnded { session: SessionId, cause: Cause },
     /// The session's token has not been sent on this connection.
-    #[error("session {session} is not attached to this connection; hint: send the session's token first")]
     NotAttached { session: SessionId },
     /// The session has reached its limit of keys or of ticket ranges.
-    #[error("the session is full: at most {limit} {what}")]
     SessionFull {
         /// A human-readable description of the limit. Programs should use [`Refusal::limit_kind`].
         what: String,
         limit: u64,
     },
     /// The key is already in use with another class.
-    #[error("the key already has the class `{has}` and cannot be used with another class")]
     ClassMismatch { has: Class },
     /// The ticket was already used with different parameters.
-    #[error("ticket {ticket} was already used for a different request")]
     TicketMismatch { ticket: Ticket },
     /// The ticket's request has finished. A retry changes nothing.
-    #[error("ticket {ticket} is finished: {outcome}")]
     TicketFinished {
         ticket: Ticket,
         /// How the request ended.
         outcome: Outcome,
     },
     /// The grant that the operator named no longer holds the key, or never held it.
-    #[error("the grant with epoch {asked} does not hold the key: the last epoch granted is {last}")]
     NotHeld {
         /// The epoch that the operator wanted to release.
         asked: Epoch,
@@ -86,18 +74,14 @@ pub enum Refusal {
     },
     /// The ephemeral key belongs to another session. That session is alive, or has ended and its keys are about to be
     /// removed.
-    #[error("the ephemeral key belongs to session {session}{}; hint: use another key, or wait until that \
-        session ends", Owner(owner.as_ref()))]
     OwnedByOther {
         session: SessionId,
         /// The owner tag of that session.
         owner: Option<Name>,
     },
     /// The key cannot be retired, because it has a holder or a waiter.
-    #[error("cannot retire the key, because it has a holder or a waiter")]
     InUse,
     /// The key cannot be retired at this epoch. The key has no record, or its last grant has another epoch.
-    #[error("the key has no record with last epoch {asked}: the last epoch granted is {last}")]
     NotAtEpoch {
         /// The epoch that the operator expected to be the last.
         asked: Epoch,
@@ -105,12 +89,8 @@ pub enum Refusal {
         last: Epoch,
     },
     /// Leadership cannot be transferred to a node that is not a voter.
-    #[error("node {node} is not a voter of this cluster")]
     NotAVoter { node: NodeId },
     /// The transfer named a term other than the current term, or its target already leads.
-    #[error(
-        "term {asked} has ended, or the target node is already the leader: node {leader} leads in term {term}"
-    )]
     OtherTerm {
         /// The term that the request named.
         asked: Term,
@@ -120,19 +100,14 @@ pub enum Refusal {
         leader: NodeId,
     },
     /// The leadership transfer timed out, or the successor is down, in repair, behind or out of disk space.
-    #[error(
-        "the leadership transfer timed out or had no able successor, and node {leader} is still the leader"
-    )]
     NotHandedOver {
         /// The node that is still the leader.
         leader: NodeId,
     },
     /// The membership change is not possible.
-    #[error("cannot change the members: {0}")]
     Members(MembersError),
     /// The learner cannot become a voter until it has nearly all of the log. A voter that is far behind is as bad as a
     /// voter that is down.
-    #[error("node {node} is {behind} commands behind{}, so it cannot vote until it has caught up", Besides(*behind, *answers))]
     NotCaughtUp {
         node: NodeId,
         /// The number of commands that are missing from the node's disk.
@@ -142,10 +117,6 @@ pub enum Refusal {
     },
     /// The request needs a later cluster version. The cluster moves to that version automatically once every member
     /// runs a build that supports it.
-    #[error(
-        "the request needs cluster version {needed}, but the cluster is at version {present}{}",
-        HeldBack(held_by)
-    )]
     NotYet {
         /// The version that the request needs.
         needed: ClusterVersion,
@@ -157,28 +128,69 @@ pub enum Refusal {
     },
     /// This node no longer has the changes after the requested revision. Ask another node, or start again from the
     /// current state.
-    #[error(
-        "the history after the requested revision is no longer kept: the history starts after revision {oldest}"
-    )]
     Compacted {
         /// The node still has the changes after this revision.
         oldest: LogIndex,
     },
     /// The request depends on a cursor, session, epoch or earlier read from another cluster, or from this cluster
     /// before it was restored from a backup. All such state is invalid now.
-    #[error(
-        "the cluster was replaced or restored from a backup, so earlier sessions and cursors are invalid; \
-         hint: open a new session, and start watches again without a cursor"
-    )]
     ClusterReset,
     /// The request is invalid, conflicts with the state of its key, or needs a permission that the caller lacks.
     /// [`Refusal::bad_request_kind`] tells you which. Do not retry the request.
-    #[error("{}{reason}{}", label(reason), BadRequestKind::of(reason).map_or("", BadRequestKind::hint))]
-    BadRequest { reason: String },
+    BadRequest { reason: Diagnostic },
 }
 
+explain!(Refusal {
+    Self::NotLeader { leader } => format!("this node is not the leader{}", Leader(*leader)),
+    Self::Interrupted { leader } =>
+        format!("leadership was lost while the request was in progress{}, so retry the request", Leader(*leader)),
+    Self::Busy { retry_after_ms } => format!("the server is busy: try again in {retry_after_ms} ms"),
+    Self::QuotaExceeded { what, limit } =>
+        format!("quota exceeded: {what} has reached its limit of {limit}").with_hints(quota_hint(what)),
+    Self::DiskFull { node } =>
+        format!("the disk of node {node} is full, and a majority of the voters needs free space")
+        .hint("free disk space on each node whose disk is full"),
+    Self::SessionEnded { session, cause } => format!("session {session} {}", Gone(*cause)),
+    Self::NotAttached { session } => format!("session {session} is not attached to this connection")
+        .hint("send the session's token first"),
+    Self::SessionFull { what, limit } => format!("the session is full: at most {limit} {what}"),
+    Self::ClassMismatch { has } =>
+        format!("the key already has the class `{has}` and cannot be used with another class"),
+    Self::TicketMismatch { ticket } => format!("ticket {ticket} was already used for a different request"),
+    Self::TicketFinished { ticket, outcome } => format!("ticket {ticket} is finished: {outcome}"),
+    Self::NotHeld { asked, last } =>
+        format!("the grant with epoch {asked} does not hold the key: the last epoch granted is {last}"),
+    Self::OwnedByOther { session, owner } =>
+        format!("the ephemeral key belongs to session {session}{}", Owner(owner.as_ref()))
+        .hint("use another key, or wait until that session ends"),
+    Self::InUse => "cannot retire the key, because it has a holder or a waiter",
+    Self::NotAtEpoch { asked, last } =>
+        format!("the key has no record with last epoch {asked}: the last epoch granted is {last}"),
+    Self::NotAVoter { node } => format!("node {node} is not a voter of this cluster"),
+    Self::OtherTerm { asked, term, leader } =>
+        format!("term {asked} has ended, or the target node is already the leader: node {leader} leads in term \
+         {term}"),
+    Self::NotHandedOver { leader } =>
+        format!("the leadership transfer timed out or had no able successor, and node {leader} is still the leader"),
+    Self::Members(error) => error.context("cannot change the members"),
+    Self::NotCaughtUp { node, behind, answers } =>
+        format!("node {node} is {behind} commands behind{}, so it cannot vote until it has caught up",
+            Besides(*behind, *answers)),
+    Self::NotYet { needed, present, held_by } =>
+        format!("the request needs cluster version {needed}, but the cluster is at version {present}")
+        .append(held_back(held_by)),
+    Self::Compacted { oldest } =>
+        format!("the history after the requested revision is no longer kept: the history starts after revision \
+         {oldest}"),
+    Self::ClusterReset =>
+        "the cluster was replaced or restored from a backup, so earlier sessions and cursors are invalid"
+        .hint("open a new session, and start watches again without a cursor"),
+    Self::BadRequest { reason } =>
+        label(reason).append(reason).with_hints(BadRequestKind::of(reason).and_then(BadRequestKind::hint)),
+});
+
 /// The text that goes before the reason of a bad request, unless the reason has a label of its own.
-fn label(reason: &str) -> &'static str {
+fn label(reason: &Diagnostic) -> &'static str {
     match BadRequestKind::of(reason) {
         Some(BadRequestKind::NotAllowed | BadRequestKind::Paused | BadRequestKind::Disruptive) => "",
         _ => "bad request: ",
@@ -186,22 +198,22 @@ fn label(reason: &str) -> &'static str {
 }
 
 /// The hint for a limit on lasting keys. Unlike locks and sessions, lasting keys never free their space automatically.
-fn quota_hint(what: &str) -> &'static str {
-    match LimitKind::of_label(what) {
-        LimitKind::StateBytes => "; hint: delete unused keys, or raise `state-bytes` with `palisade limits`",
+fn quota_hint(what: &str) -> Option<&'static str> {
+    Some(match LimitKind::of_label(what) {
+        LimitKind::StateBytes => "delete unused keys, or raise `state-bytes` with `palisade limits`",
         LimitKind::LastingKeys => {
-            "; hint: delete unused lasting keys, or raise `lasting-keys` with `palisade limits`"
+            "delete unused lasting keys, or raise `lasting-keys` with `palisade limits`"
         }
         LimitKind::LastingBytes => {
-            "; hint: delete unused lasting keys, or raise `state-bytes` with `palisade limits`"
+            "delete unused lasting keys, or raise `state-bytes` with `palisade limits`"
         }
-        _ => "",
-    }
+        _ => return None,
+    })
 }
 
-struct Hint(Option<NodeId>);
+struct Leader(Option<NodeId>);
 
-impl fmt::Display for Hint {
+impl fmt::Display for Leader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(node) => write!(f, " (the leader is node {node})"),
@@ -225,20 +237,15 @@ impl fmt::Display for Besides {
     }
 }
 
-struct HeldBack<'a>(&'a [NodeId]);
-
-impl fmt::Display for HeldBack<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some((first, others)) = self.0.split_first() else {
-            return f.write_str("; hint: every member now supports the needed version, so try again");
-        };
-        write!(f, " and is held back by node {first}")?;
-        others.iter().try_for_each(|node| write!(f, ", {node}"))?;
-        f.write_str(
-            "; hint: make sure that each of these nodes is up, runs a build that supports the needed \
-             version, and has no lower `hold_version`",
-        )
+fn held_back(nodes: &[NodeId]) -> Diagnostic {
+    if nodes.is_empty() {
+        return "".hint("every member now supports the needed version, so try again");
     }
+    let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    format!(" and is held back by node {}", nodes.join(", ")).hint(
+        "make sure that each of these nodes is up, runs a build that supports the needed version, and has no \
+         lower `hold_version`",
+    )
 }
 
 struct Owner<'a>(Option<&'a Name>);
@@ -285,7 +292,6 @@ impl Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::ToString;
 
     #[test]
     fn refusals_of_writes_end_with_a_hint_that_names_no_flag() {

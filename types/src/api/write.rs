@@ -6,6 +6,7 @@
 //! changes u8, then each: kind u8 (1 lasting, 2 ephemeral, 3 delete), key name, and for 1 and 2 the value
 //! ```
 
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -15,6 +16,7 @@ use crate::base::ids::{Epoch, LogIndex};
 use crate::base::name::{self, NameError};
 use crate::capacity::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX, WRITE_CHANGES_MAX, WRITE_GUARDS_MAX};
 use crate::cluster::shards::shard_of;
+use crate::explain;
 
 /// A condition of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,42 +104,40 @@ impl<'a> Change<'a> {
 #[non_exhaustive]
 pub enum InvalidWrite {
     /// The write has too many guards. The field is their number.
-    #[error(
-        "a write can have at most {WRITE_GUARDS_MAX} guards, but this write has {0}; hint: guard the write \
-         with one lock, or with one key that every writer updates"
-    )]
     Guards(usize),
     /// The write changes no keys, or too many. The field is their number.
-    #[error(
-        "a write must change 1 to {WRITE_CHANGES_MAX} keys, but this write changes {0}; hint: put at least \
-         one change in each write, and split a larger write if it need not be atomic"
-    )]
     Changes(usize),
     /// A key is not a valid name.
-    #[error("a key of the write is invalid: {0}")]
     Key(#[from] NameError),
     /// The write changes this key twice.
-    #[error("the write changes the key {0:?} twice; hint: keep only one change for each key")]
     Twice(String),
     /// A value is too long. The field is its size in bytes.
-    #[error(
-        "a value can be at most {VALUE_BYTES_MAX} bytes, but this value has {0}; hint: store the data \
-         elsewhere, and write a reference to it"
-    )]
     Value(usize),
     /// The keys and values are too long in total. The field is their size in bytes.
-    #[error(
-        "the keys and values of a write can be at most {WRITE_BYTES_MAX} bytes in total, but this write has \
-         {0}; hint: use smaller values, or split the write if it need not be atomic"
-    )]
     Bytes(usize),
     /// These two keys are in different shards.
-    #[error(
-        "{0:?} and {1:?} are in different shards; hint: give all keys and locks of one write the same \
-         {{tag}}, such as {{orders}}/leader and {{orders}}/checkpoint"
-    )]
     Shards(String, String),
 }
+
+explain!(InvalidWrite {
+    Self::Guards(count) => format!("a write can have at most {WRITE_GUARDS_MAX} guards, but this write has {count}")
+        .hint("guard the write with one lock, or with one key that every writer updates"),
+    Self::Changes(count) =>
+        format!("a write must change 1 to {WRITE_CHANGES_MAX} keys, but this write changes {count}")
+        .hint("put at least one change in each write, and split a larger write if it need not be atomic"),
+    Self::Key(error) => format!("a key of the write is invalid: {error}"),
+    Self::Twice(text) => format!("the write changes the key {text:?} twice")
+        .hint("keep only one change for each key"),
+    Self::Value(count) => format!("a value can be at most {VALUE_BYTES_MAX} bytes, but this value has {count}")
+        .hint("store the data elsewhere, and write a reference to it"),
+    Self::Bytes(count) =>
+        format!("the keys and values of a write can be at most {WRITE_BYTES_MAX} bytes in total, but this write \
+         has {count}")
+        .hint("use smaller values, or split the write if it need not be atomic"),
+    Self::Shards(first, second) => format!("{first:?} and {second:?} are in different shards")
+        .hint("give all keys and locks of one write the same {tag}, such as {orders}/leader and \
+         {orders}/checkpoint"),
+});
 
 fn check(guards: &[Guard<'_>], changes: &[Change<'_>]) -> Result<(), InvalidWrite> {
     if guards.len() > WRITE_GUARDS_MAX {

@@ -2,8 +2,11 @@
 //! variables.
 
 use alloc::borrow::ToOwned;
+use alloc::format;
 use alloc::string::String;
 use core::net::Ipv6Addr;
+
+use crate::explain;
 
 /// The administration port of a node is that for clients and peers plus this.
 pub const ADMIN_PORT_OFFSET: u16 = 100;
@@ -12,24 +15,28 @@ pub const ADMIN_PORT_OFFSET: u16 = 100;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// There is no port.
-    #[error("the address must have the form host:port")]
     NoPort,
     /// The host is empty, or no name can look so.
-    #[error("the host is missing or malformed")]
     Host,
     /// The port is none.
-    #[error("the port must be a number from 1 to 65535")]
     Port,
     /// An IPv6 address without a port, or with one that cannot be told from it.
-    #[error("an IPv6 address needs brackets and a port; hint: write [{0}]:7401")]
     Bare(String),
     /// It is a URL with host and port in it.
-    #[error("a node address is not a URL; hint: write {0}")]
     Url(String),
     /// It is a URL without a port.
-    #[error("a node address is not a URL; hint: write the host and the port, such as {0}:7401")]
     UrlWithoutPort(String),
 }
+
+explain!(AddressError {
+    Self::NoPort => "the address must have the form host:port",
+    Self::Host => "the host is missing or malformed",
+    Self::Port => "the port must be a number from 1 to 65535",
+    Self::Bare(text) => "an IPv6 address needs brackets and a port".hint(format!("write [{text}]:7401")),
+    Self::Url(text) => "a node address is not a URL".hint(format!("write {text}")),
+    Self::UrlWithoutPort(text) => "a node address is not a URL"
+        .hint(format!("write the host and the port, such as {text}:7401")),
+});
 
 /// The addresses of a list. Commas, blanks and ends of lines stand between them, and may stand around them.
 pub fn split(list: &str) -> impl Iterator<Item = &str> {

@@ -2,6 +2,7 @@
 
 pub mod address;
 pub mod codec;
+pub(crate) mod diagnostic;
 pub mod hash;
 pub mod ids;
 pub mod layout;

@@ -1,5 +1,6 @@
 //! The limits of a cluster one by one: their names and bounds, changes of them, and how much of each is in use.
 
+use alloc::format;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::RangeInclusive;
@@ -8,6 +9,7 @@ use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::LogIndex;
 use crate::capacity::limits::{ClusterLimits, LASTING_KEYS_DEFAULT, LOST_KEPT};
 use crate::cluster::version::ClusterVersion;
+use crate::explain;
 
 /// An index grows by one of its 1,024 parts at a time, so one command then moves some 20,000 entries at most.
 const RECORDS_MAX: u64 = 20_000_000;
@@ -131,12 +133,16 @@ impl ClusterLimits {
 
 /// A value outside the [bounds](ClusterLimit::bounds) of its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{limit} cannot be {value}; hint: choose a value from {} to {}", limit.bounds().start(), limit.bounds().end())]
 #[non_exhaustive]
 pub struct OutOfBounds {
     pub limit: ClusterLimit,
     pub value: u64,
 }
+
+explain!(OutOfBounds {
+    Self { limit, value } => format!("{limit} cannot be {value}")
+        .hint(format!("choose a value from {} to {}", limit.bounds().start(), limit.bounds().end())),
+});
 
 /// New values for some cluster limits. Each value is within the bounds of its limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! What a node says about its history.
 
+use crate::base::diagnostic::{Diagnostic, Explain};
+
 /// How far a node's history of one shard reaches, and whether the node is recording.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -35,12 +37,12 @@ impl HistoryStop {
     }
 
     /// The cause and the next step, to follow "the node records no history, because".
-    pub fn text(self) -> &'static str {
+    pub fn text(self) -> Diagnostic {
         match self {
-            HistoryStop::DiskFull => "its disk is nearly full; hint: free disk space",
-            HistoryStop::DiskSlow => "its disk is too slow; hint: run `palisade doctor` on its host",
+            HistoryStop::DiskFull => "its disk is nearly full".hint("free disk space"),
+            HistoryStop::DiskSlow => "its disk is too slow".hint("run `palisade doctor` on its host"),
             HistoryStop::WriteFailed => {
-                "it cannot write the history files; hint: the node's log has the error"
+                "it cannot write the history files".hint("the node's log has the error")
             }
         }
     }

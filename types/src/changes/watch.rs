@@ -8,6 +8,7 @@ use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::hash::hash128;
 use crate::base::ids::{ClusterId, Incarnation, LogIndex, ShardId};
 use crate::base::name::{Key, Name, NameError};
+use crate::explain;
 use crate::layout;
 
 /// The longest cursor, in bytes.
@@ -182,8 +183,11 @@ impl fmt::Display for Cursor {
 
 /// A saved cursor could not be parsed. Start the watch without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid cursor; hint: use a cursor that a watch reported with an event")]
 pub struct CursorError;
+
+explain!(CursorError {
+    Self => "invalid cursor".hint("use a cursor that a watch reported with an event"),
+});
 
 impl FromStr for Cursor {
     type Err = CursorError;

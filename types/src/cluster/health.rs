@@ -5,7 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::cluster::problem::{Problem, Severity, Subject, join_hint, split_hint};
+use crate::base::diagnostic::{Diagnostic, Explain};
+use crate::cluster::problem::{Problem, Severity, Subject};
 
 /// The health status that one node reports. The leader has the most complete view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,11 +61,7 @@ impl Health {
     /// Adds a warning. If there is a warning already, its reason is kept and the new text is appended to its text.
     pub fn warn(&mut self, trouble: Trouble) {
         self.warning = Some(match self.warning.take() {
-            Some(first) => {
-                let (cause, hint) = split_hint(&first.text);
-                let both = format!("{cause}; {trouble}");
-                first.reason.because(join_hint(&both, hint.filter(|hint| !both.ends_with(hint))))
-            }
+            Some(first) => first.reason.because(first.text.append("; ").append(trouble.text)),
             None => trouble,
         });
     }
@@ -93,7 +90,7 @@ pub struct Trouble {
     /// The kind of problem, for programs.
     pub reason: Reason,
     /// A human-readable description of the cause and the next step.
-    pub text: String,
+    pub text: Diagnostic,
     /// The number of a reason that this build does not know.
     pub(crate) unknown_reason: Option<u8>,
 }
@@ -102,14 +99,13 @@ impl Trouble {
     /// Rewrites the cause, and keeps the hint after it.
     #[must_use]
     pub fn map_cause(&self, rewrite: impl FnOnce(&str) -> String) -> Trouble {
-        let (cause, hint) = split_hint(&self.text);
-        self.reason.because(join_hint(&rewrite(cause), hint))
+        self.reason.because(self.text.map_message(rewrite))
     }
 }
 
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        self.text.fmt(f)
     }
 }
 
@@ -194,7 +190,7 @@ impl Reason {
     }
 
     /// Creates a [`Trouble`] with this reason and text.
-    pub fn because(self, text: impl Into<String>) -> Trouble {
-        Trouble { reason: self, text: text.into(), unknown_reason: None }
+    pub fn because(self, text: impl Explain) -> Trouble {
+        Trouble { reason: self, text: text.explain(), unknown_reason: None }
     }
 }

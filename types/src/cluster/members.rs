@@ -2,12 +2,14 @@
 //! snapshot holds the one before (thesis, chapter 4). A change of voters goes through a joint record, in
 //! which a decision needs a majority of the voters before it and of those after it (section 4.3).
 
+use alloc::format;
 use alloc::vec::Vec;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::{ClusterId, Incarnation, NodeId};
 use crate::base::name::Name;
 use crate::capacity::limits::ClusterLimits;
+use crate::explain;
 use crate::layout;
 
 /// The most members, learners included, also while a change is under way.
@@ -20,8 +22,12 @@ pub const FREE_NODE_ID_MAX: u32 = 4_000_000_000;
 
 /// A new member's ID would leave too few IDs for later members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("node ID {0} is too high, because every later node needs a higher ID; hint: use the next unused ID")]
 pub struct IdTooHigh(NodeId);
+
+explain!(IdTooHigh {
+    Self(node) => format!("node ID {node} is too high, because every later node needs a higher ID")
+        .hint("use the next unused ID"),
+});
 
 /// Checks the ID of a new member, given the highest ID that was used so far.
 ///
@@ -99,37 +105,39 @@ pub struct Members {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     /// The node ID is too low, because IDs must increase and are never reused. The field is the highest ID used so far.
-    #[error("node IDs must increase and cannot be reused, so the next ID must be {} or higher", .0.0.saturating_add(1))]
     Used(NodeId),
     /// The new node has the same address or incarnation as this existing member.
-    #[error(
-        "node {0} already has the same address or the same data directory; hint: if node {0} is permanently \
-         lost, remove it first with `palisade member remove {0}`"
-    )]
     Twin(NodeId),
     /// The node is not a member.
-    #[error("node {0} is not a member")]
     Unknown(NodeId),
     /// The node is already a voter.
-    #[error("node {0} is already a voter")]
     Votes(NodeId),
     /// Another membership change is still in progress.
-    #[error("another membership change is in progress")]
     UnderWay,
     /// The change would leave the cluster without voters.
-    #[error("node {0} is the last voter")]
     LastVoter(NodeId),
     /// The remaining voters would have no working majority, because this node is unreachable, far behind, in repair or
     /// out of disk space.
-    #[error(
-        "the remaining voters would have no majority, because node {0} does not respond or is far behind, \
-         in repair or out of disk space; hint: run `palisade status`, and fix or replace that node first"
-    )]
     NoMajority(NodeId),
     /// The cluster would have too many members or voters.
-    #[error("a cluster can have at most {MEMBERS_MAX} members and {VOTERS_MAX} voters")]
     TooMany,
 }
+
+explain!(MembersError {
+    Self::Used(node) => format!("node IDs must increase and cannot be reused, so the next ID must be {} or higher",
+        node.0.saturating_add(1)),
+    Self::Twin(node) => format!("node {node} already has the same address or the same data directory")
+        .hint(format!("if node {node} is permanently lost, remove it first with `palisade member remove {node}`")),
+    Self::Unknown(node) => format!("node {node} is not a member"),
+    Self::Votes(node) => format!("node {node} is already a voter"),
+    Self::UnderWay => "another membership change is in progress",
+    Self::LastVoter(node) => format!("node {node} is the last voter"),
+    Self::NoMajority(node) =>
+        format!("the remaining voters would have no majority, because node {node} does not respond or is far \
+         behind, in repair or out of disk space")
+        .hint("run `palisade status`, and fix or replace that node first"),
+    Self::TooMany => format!("a cluster can have at most {MEMBERS_MAX} members and {VOTERS_MAX} voters"),
+});
 
 impl Members {
     /// The members a cluster begins with: all vote.

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
+use crate::base::diagnostic::Diagnostic;
 use crate::base::ids::{LogIndex, NodeId};
 use crate::base::name::Name;
 use crate::cluster::health::Reason;
@@ -21,7 +22,7 @@ pub struct Overview {
     pub node: NodeId,
     pub leader: Option<NodeId>,
     /// The reason why the cluster cannot grant locks, if it cannot.
-    pub trouble: Option<String>,
+    pub trouble: Option<Diagnostic>,
     /// The members, sorted by node ID.
     pub members: Vec<MemberState>,
     pub load: Load,
@@ -38,7 +39,7 @@ pub struct MemberState {
     /// Whether the member is a voter.
     pub votes: bool,
     /// The reason why the member cannot help to commit entries at the moment, if it cannot.
-    pub trouble: Option<String>,
+    pub trouble: Option<Diagnostic>,
     /// The members with which this member exchanges messages. `None` if there is no current report from this member.
     pub reaches: Option<Vec<NodeId>>,
 }
@@ -97,7 +98,7 @@ impl HealthStatus {
 
 impl MemberState {
     /// Creates a member state from its fields.
-    pub fn new(node: NodeId, address: Name, votes: bool, trouble: Option<String>) -> MemberState {
+    pub fn new(node: NodeId, address: Name, votes: bool, trouble: Option<Diagnostic>) -> MemberState {
         MemberState { node, address, votes, trouble, reaches: None }
     }
 }
@@ -187,7 +188,7 @@ impl Overview {
             .iter()
             .find(|it| it.is_own() && matches!(it.reason, Reason::Repair | Reason::TailInDoubt));
         if !is_from_leader {
-            member.trouble = repair.map(|_| format!("node {node} is in repair"));
+            member.trouble = repair.map(|_| format!("node {node} is in repair").into());
         }
         let known: Vec<_> = self.problems.iter().map(|it| (it.subject, it.reason)).collect();
         for problem in problems {

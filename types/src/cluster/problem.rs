@@ -3,11 +3,12 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
+use crate::base::diagnostic::{Diagnostic, Explain};
 use crate::base::ids::{NodeId, ShardId};
 use crate::cluster::health::{Reason, Trouble};
 use crate::cluster::status::HostStatus;
+use crate::explain;
 
 /// Something that is wrong with a cluster, a node or a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,27 +23,10 @@ pub struct Problem {
     pub for_ms: u64,
     /// The nodes whose answer would end the problem.
     pub awaited: Vec<NodeId>,
-    /// The cause and the next step, for people. "This node" means `seen_by`.
-    pub text: String,
-    /// The next step alone. `text` ends with it too, because released programs show only that field.
-    pub hint: Option<String>,
+    /// The cause and the next step.
+    pub text: Diagnostic,
     /// The number of a reason that this build does not know. A node passes it on unchanged.
     pub(crate) unknown_reason: Option<u8>,
-}
-
-/// Separates the cause from the next step in the protocol, and in error messages.
-const HINT: &str = "; hint: ";
-
-pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
-    text.split_once(HINT).map_or((text, None), |(cause, hint)| (cause, Some(hint)))
-}
-
-pub(crate) fn hint_in(text: &impl AsRef<str>) -> Option<String> {
-    split_hint(text.as_ref()).1.map(String::from)
-}
-
-pub(super) fn join_hint(cause: &str, hint: Option<&str>) -> String {
-    hint.map_or_else(|| cause.into(), |hint| [cause, HINT, hint].concat())
 }
 
 /// What a problem means for clients, from the mildest to the worst. The numbers are those of the protocol.
@@ -103,9 +87,8 @@ impl Subject {
 }
 
 impl Problem {
-    /// Creates a problem that has just been found. If `text` is an error message with a hint, the problem gets that hint.
-    pub fn new(reason: Reason, severity: Severity, subject: Subject, text: impl Into<String>) -> Problem {
-        let text = text.into();
+    /// Creates a problem that has just been found.
+    pub fn new(reason: Reason, severity: Severity, subject: Subject, text: impl Explain) -> Problem {
         Problem {
             reason,
             severity,
@@ -113,17 +96,9 @@ impl Problem {
             seen_by: None,
             for_ms: 0,
             awaited: Vec::new(),
-            hint: hint_in(&text),
-            text,
+            text: text.explain(),
             unknown_reason: None,
         }
-    }
-
-    /// Sets the next step. All of the present text becomes the cause, so a key or owner in it cannot pose as a hint.
-    #[must_use]
-    pub fn with_hint(self, hint: &str) -> Problem {
-        let cause = self.text.replace(HINT.trim_end(), ", hint:");
-        Problem { text: join_hint(&cause, Some(hint)), hint: Some(hint.into()), ..self }
     }
 
     /// Replaces the reason, for a receiver that fails on reasons which it does not know.
@@ -143,29 +118,21 @@ impl Problem {
 
     /// The cause, in words that name the node.
     pub fn cause(&self) -> String {
-        let (cause, _) = split_hint(&self.text);
+        let cause = self.text.message();
         self.seen_by
             .filter(|_| self.is_own())
             .map_or_else(|| cause.into(), |node| format!("node {node}: {cause}"))
     }
 
-    /// The next step, if there is one.
-    pub fn hint(&self) -> Option<&str> {
-        self.hint.as_deref()
-    }
-
     /// The problem as a part of a [`crate::health::Health`], where a tail in doubt has always counted as a repair.
     pub fn trouble(&self) -> Trouble {
-        if self.reason == Reason::TailInDoubt { Reason::Repair } else { self.reason }
-            .because(self.text.clone())
+        if self.reason == Reason::TailInDoubt { Reason::Repair } else { self.reason }.because(&self.text)
     }
 }
 
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&join_hint(&self.cause(), self.hint()))
-    }
-}
+explain!(Problem {
+    problem => problem.cause().with_hints(problem.text.hints()),
+});
 
 /// Merges the lists of several shards, which share their hosts and so most of their problems. Returns each problem with the
 /// shards that have it, the worst first.
@@ -192,14 +159,14 @@ impl HostStatus {
     pub fn problems(&self, node: NodeId) -> Vec<Problem> {
         let settings = self.differences.iter().map(|it| {
             let hint = "unless a rolling change is under way, give all nodes the same settings";
-            Problem::new(Reason::Settings, Severity::Warning, Subject::Cluster, &it.text).with_hint(hint)
+            Problem::new(Reason::Settings, Severity::Warning, Subject::Cluster, it.text.hint(hint))
         });
         let links = self.links.iter().flatten().filter_map(|link| {
-            let text = format!("no link to node {}: {}", link.node, link.down.as_ref()?);
+            let text = link.down.as_ref()?.context(format!("no link to node {}", link.node));
             Some(Problem::new(Reason::Link, Severity::Degraded, Subject::Link(node, link.node), text))
         });
         let history = self.history.and_then(|it| it.stopped).map(|why| {
-            let text = format!("this node records no history, because {}", why.text());
+            let text = "this node records no history, because ".append(why.text());
             Problem::new(Reason::History, Severity::Warning, Subject::Node(node), text)
         });
         settings.chain(links).chain(history).collect()

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use crate::base::diagnostic::Explain;
 use crate::base::ids::ShardId;
 use crate::capacity::cluster_limit::{ClusterLimit, LimitsReport};
 use crate::cluster::health::Reason;
@@ -29,7 +30,7 @@ pub fn grouped<T: PartialEq>(all: impl IntoIterator<Item = (ShardId, T)>) -> Vec
 }
 
 fn problem(cause: String, hint: &str) -> Problem {
-    Problem::new(Reason::ShardsDiffer, Severity::Warning, Subject::Cluster, cause).with_hint(hint)
+    Problem::new(Reason::ShardsDiffer, Severity::Warning, Subject::Cluster, cause.hint(hint))
 }
 
 /// A problem for each limit on which these shards disagree.

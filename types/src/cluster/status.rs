@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::base::diagnostic::Diagnostic;
 use crate::base::ids::{LogIndex, NodeId, Term};
 use crate::capacity::limits::BEHIND_MAX;
 use crate::changes::history::HistoryStatus;
@@ -122,7 +123,7 @@ pub struct LinkStatus {
     /// Whether the connection is up and uses TLS.
     pub has_tls: bool,
     /// A human-readable reason why the connection is down, if it is down.
-    pub down: Option<String>,
+    pub down: Option<Diagnostic>,
 }
 
 impl LinkStatus {
@@ -132,7 +133,7 @@ impl LinkStatus {
     }
 
     /// Creates the status of a connection that is down.
-    pub fn down(node: NodeId, why: String) -> LinkStatus {
+    pub fn down(node: NodeId, why: Diagnostic) -> LinkStatus {
         LinkStatus { node, has_tls: false, down: Some(why) }
     }
 }

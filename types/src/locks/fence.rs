@@ -19,6 +19,7 @@
 //! The resource learns only from the fences it is shown. It would accept A between steps 4 and 5. The rule
 //! promises that A gets nothing through *after* C has.
 
+use alloc::format;
 use alloc::string::{String, ToString};
 use core::cmp::Ordering;
 use core::fmt;
@@ -28,6 +29,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use crate::base::ids::{Epoch, digits};
 use crate::base::name::{Key, NameError};
+use crate::explain;
 
 /// A fencing token. The holder of a lock sends its fence to the protected resource with every write.
 ///
@@ -148,16 +150,18 @@ pub struct Floor(pub u64);
 /// The resource refused a fence, because a newer holder has already used the resource. Do not retry without a new
 /// grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "superseded: this grant has epoch {epoch}, but the resource requires at least {floor}; do not retry; hint: \
-     either the lock has a newer holder, or the cluster was created again"
-)]
 pub struct Refused {
     /// The epoch of the refused fence.
     pub epoch: Epoch,
     /// The floor that the resource has stored.
     pub floor: u64,
 }
+
+explain!(Refused {
+    Self { epoch, floor } =>
+        format!("superseded: this grant has epoch {epoch}, but the resource requires at least {floor}; do not retry")
+        .hint("either the lock has a newer holder, or the cluster was created again"),
+});
 
 impl Floor {
     /// Applies the fencing rule: accepts the fence only if `epoch >= floor`. Returns the new floor, `max(floor,

@@ -41,7 +41,7 @@ pub fn problems_of_node(
     for (severity, trouble) in parts.filter_map(|(severity, trouble)| Some((severity, trouble.as_ref()?))) {
         if !matches!(trouble.reason, Reason::Repair | Reason::NoLeader | Reason::Settings | Reason::Degraded)
         {
-            all.push(Problem::new(trouble.reason, severity, own, trouble.text.clone()));
+            all.push(Problem::new(trouble.reason, severity, own, &trouble.text));
         }
     }
     all.extend(host.iter().flat_map(|host| host.problems(status.node)));

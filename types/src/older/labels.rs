@@ -5,11 +5,15 @@
 use alloc::format;
 use alloc::string::String;
 
+use crate::base::diagnostic::{Diagnostic, Explain};
 use crate::capacity::limits::THE_LOG;
 use crate::{BadRequestKind, LimitKind, Refusal, Ticket};
 
 /// The most tickets that a refusal names. A longer reason could be cut off on the wire, in the middle of a number.
 pub const NAMED_TICKETS_MAX: usize = 16;
+
+/// The tickets to release follow these words in a hint.
+const RELEASE_FIRST: &str = "first release the tickets";
 
 /// Separates the label of a limit from the rest of the text.
 const SEPARATOR: &str = ", ";
@@ -42,25 +46,34 @@ impl BadRequestKind {
             Self::StillWaiting => "the request with this ticket is still waiting for the lock",
             Self::NotExclusive => "only an exclusive holder can write the note",
             Self::Overtaken => "a later order has overtaken this one: check the present state, and try again",
-            Self::HoldsQuarantine => {
-                "the session holds locks with quarantine; hint: first release the tickets"
-            }
+            Self::HoldsQuarantine => "the session holds locks with quarantine",
             Self::Disruptive => "this could interrupt the service: ",
         }
     }
 
+    /// The label as a complete message.
+    fn bare_label(self) -> &'static str {
+        self.label().trim_end_matches("; ")
+    }
+
     /// Creates a refusal of this kind. Its reason is the kind's label, followed by `rest`.
-    pub fn refusal(self, rest: &str) -> Refusal {
-        Refusal::BadRequest { reason: [self.label(), rest].concat() }
+    pub fn refusal(self, rest: impl Explain) -> Refusal {
+        let rest = rest.explain();
+        let label = if rest.message().is_empty() { self.bare_label() } else { self.label() };
+        Refusal::BadRequest { reason: label.append(rest) }
     }
 
     /// Creates a refusal of this kind from a complete reason. Prepends the label, unless the reason has it.
-    pub fn labelled(self, reason: String) -> Refusal {
+    pub fn labelled(self, reason: Diagnostic) -> Refusal {
         if Self::of(&reason) == Some(self) { Refusal::BadRequest { reason } } else { self.refusal(&reason) }
     }
 
-    pub(crate) fn of(reason: &str) -> Option<BadRequestKind> {
-        let labelled = Self::ALL.iter().copied().find(|kind| reason.starts_with(kind.label()));
+    pub(crate) fn of(reason: &Diagnostic) -> Option<BadRequestKind> {
+        let reason = reason.message();
+        let labelled = Self::ALL
+            .iter()
+            .copied()
+            .find(|kind| reason.starts_with(kind.label()) || reason == kind.bare_label());
         labelled.or_else(|| FORMER.iter().find(|(_, words)| reason.contains(words)).map(|(kind, _)| *kind))
     }
 }
@@ -109,24 +122,24 @@ impl Refusal {
     /// Creates the refusal to close a session whose grants with these tickets have asked for quarantine.
     pub fn holds_quarantine(tickets: impl Iterator<Item = Ticket>) -> Refusal {
         let named: String = tickets.take(NAMED_TICKETS_MAX).map(|ticket| format!(" {}", ticket.0)).collect();
-        BadRequestKind::HoldsQuarantine.refusal(&named)
+        BadRequestKind::HoldsQuarantine.refusal("".hint(format!("{RELEASE_FIRST}{named}")))
     }
 
     /// The tickets that a refusal from [`Refusal::holds_quarantine`] names. The session may have more.
     pub fn tickets_to_release(&self) -> impl Iterator<Item = Ticket> {
         let named = match self {
-            Refusal::BadRequest { reason } => reason.strip_prefix(BadRequestKind::HoldsQuarantine.label()),
+            Refusal::BadRequest { reason } => {
+                reason.hints().iter().find_map(|it| it.strip_prefix(RELEASE_FIRST))
+            }
             _ => None,
         };
         named.unwrap_or_default().split(' ').filter_map(|number| number.parse().ok().map(Ticket))
     }
 
     /// A human-readable description of the missing permission, if the caller lacks one.
-    pub fn why_not_allowed(&self) -> Option<&str> {
-        match self {
-            Refusal::BadRequest { reason } => reason.strip_prefix(BadRequestKind::NotAllowed.label()),
-            _ => None,
-        }
+    pub fn why_not_allowed(&self) -> Option<Diagnostic> {
+        let Refusal::BadRequest { reason } = self else { return None };
+        Some(reason.message().strip_prefix(BadRequestKind::NotAllowed.label())?.with_hints(reason.hints()))
     }
 }
 
@@ -167,7 +180,7 @@ mod tests {
             ("the key of a pool can be at most 507 bytes", None),
             ("a fenced lock must name its resource", None),
         ] {
-            assert_eq!(BadRequestKind::of(reason), kind, "{reason}");
+            assert_eq!(BadRequestKind::of(&Diagnostic::from_line(reason)), kind, "{reason}");
         }
     }
 
@@ -187,7 +200,7 @@ mod tests {
             "the request with this ticket is still waiting for the lock",
             "only an exclusive holder can write the note",
             "a later order has overtaken this one: check the present state, and try again",
-            "the session holds locks with quarantine; hint: first release the tickets",
+            "the session holds locks with quarantine",
         ];
         for (number, label) in (1..).zip(released) {
             assert_eq!(BadRequestKind::from_number(number).map(BadRequestKind::label), Some(label));

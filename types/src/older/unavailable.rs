@@ -11,9 +11,8 @@ use crate::ShardId;
 pub const IS_FULL: &str = "is full";
 /// Begins the problem of an endpoint that is a web server.
 pub const ANSWERS_IN_HTTP: &str = "answers in HTTP";
-/// The text of a proxy's failure when the nodes reject a connection because it does not use TLS.
-pub const NEEDS_TLS: &str = "the nodes require TLS, but the proxy connects without TLS; hint: start the proxy \
-    with --ca-file, or if it already has a CA file, call the proxy with https:// and a token";
+/// The message of a proxy's failure when the nodes reject a connection because it does not use TLS.
+pub const NEEDS_TLS: &str = "the nodes require TLS, but the proxy connects without TLS";
 
 /// Adds the shard to a text.
 pub fn in_shard(shard: ShardId, text: &str) -> String {

@@ -80,10 +80,10 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
         RefusedReason::Twice,
         RefusedReason::Outdated,
     ] {
-        let refused = HelloRefused { reason, text: "no".to_string() };
+        let refused = HelloRefused { reason, text: "no".into() };
         all.push((format!("hello refused {reason:?}"), Message::HelloRefused(refused, None)));
     }
-    let full = HelloRefused { reason: RefusedReason::Full, text: "no".to_string() };
+    let full = HelloRefused { reason: RefusedReason::Full, text: "no".into() };
     all.push(("hello refused Full, come again".to_string(), Message::HelloRefused(full, Some(1_500))));
     let error = ProtocolError { text: "frame kind 0x0999 is unknown".to_string() };
     all.push(("protocol error".to_string(), Message::ProtocolError(error)));

@@ -14,7 +14,7 @@ pub(super) fn all() -> Vec<(String, Message)> {
         (format!("reply refused {name}"), Message::Reply(RequestId(0xa1b2), Reply::Refused(refusal)))
     });
     let hellos = [RefusedReason::OldCopy, RefusedReason::Removed, RefusedReason::NeedsTls].map(|reason| {
-        let refused = HelloRefused { reason, text: "no".to_owned() };
+        let refused = HelloRefused { reason, text: "no".into() };
         (format!("hello refused {reason:?}"), Message::HelloRefused(refused, None))
     });
     replies.into_iter().chain(hellos).collect()

@@ -47,7 +47,7 @@ pub(super) fn refusals() -> Vec<(&'static str, Refusal)> {
                 held_by: vec![NodeId(3), NodeId(5)],
             },
         ),
-        ("BadRequest", Refusal::BadRequest { reason: "a name has at least one byte".to_string() }),
+        ("BadRequest", Refusal::BadRequest { reason: "a name has at least one byte".into() }),
         ("OwnedByOther", Refusal::OwnedByOther { session, owner: Some(name("höst")) }),
         ("OwnedByOther, no owner tag", Refusal::OwnedByOther { session, owner: None }),
         ("DiskFull", Refusal::DiskFull { node: NodeId(2) }),

@@ -1,13 +1,14 @@
 //! The usual layouts of numbers, IDs, names and containers.
 
 use alloc::boxed::Box;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::num::NonZeroU16;
 
 use super::{Field, Layout, List, Usual};
 use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::diagnostic::Diagnostic;
 use crate::base::ids::{
     ClusterId, Epoch, Incarnation, LogIndex, NodeId, SessionId, SessionToken, ShardId, Term, Ticket,
 };
@@ -98,6 +99,7 @@ primitives! { |it, w, r, what|
     Name: w.name(it), r.name(), option: w.opt_name(it.map(Name::as_str)), r.opt_name();
     &'a str: w.name(it), r.name_str(), option: w.opt_name(it.copied()), r.opt_name_str();
     String: put_text(w, it), take_text(r, "text", TEXT_BYTES_MAX);
+    Diagnostic: put_text(w, &it.to_string()), String::take(r, what).map(|line| Diagnostic::from_line(&line));
     Value: w.bytes(it), r.bytes("value", VALUE_BYTES_MAX).map(Value::from);
     &'a [u8]: w.bytes(it), r.bytes("value", VALUE_BYTES_MAX);
 }

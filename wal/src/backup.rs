@@ -15,7 +15,7 @@ use palisade_types::block::{BODY_BYTES_MAX, HEADER_BYTES};
 use palisade_types::hash::Xxh3;
 use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
-use palisade_types::{
+use palisade_types::{explain, 
     BackupPlan, Block, ClusterId, ClusterIdentity, ClusterLimits, DecodeError, LogIndex, Name, Reader,
     ShardId, Writer,
 };
@@ -87,13 +87,8 @@ impl BackupHeader {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
     /// A newer version wrote it.
-    #[error(
-        "the backup has format {0}, but this build reads only format 1; hint: use the Palisade version that \
-         wrote the backup"
-    )]
     Newer(u16),
     /// It is none, or damaged.
-    #[error("the backup is damaged at byte {offset}: {what}")]
     Damaged {
         /// Where that shows.
         offset: u64,
@@ -101,9 +96,15 @@ pub enum BackupError {
         what: String,
     },
     /// It could not be read.
-    #[error("cannot read the backup: {0}")]
     Unreadable(String),
 }
+
+explain!(BackupError {
+    Self::Newer(format) => format!("the backup has format {format}, but this build reads only format 1")
+        .hint("use the Palisade version that wrote the backup"),
+    Self::Damaged { offset, what } => format!("the backup is damaged at byte {offset}: {what}"),
+    Self::Unreadable(text) => format!("cannot read the backup: {text}"),
+});
 
 /// A part of a backup, in the order of the file.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use palisade_types::{Block, HardState, LogIndex, Mutants, ShardId, SnapshotId, Term};
+use palisade_types::{Diagnostic, Explain, Block, HardState, LogIndex, Mutants, ShardId, SnapshotId, Term};
 
 use crate::archive::{SnapshotHeader, read_chunks, read_header, snapshot_file, snapshot_name};
 use crate::error::RecoverError;
@@ -87,7 +87,7 @@ pub struct SegmentView {
     /// The terms of the blocks.
     pub terms: BTreeSet<Term>,
     /// What cannot be read of it.
-    pub fault: Option<String>,
+    pub fault: Option<Diagnostic>,
 }
 
 /// Looks through a shard's files and reads all of them.
@@ -160,14 +160,14 @@ fn segment_view(source: &dyn Source, owner: Owner, number: u64) -> SegmentView {
             return view;
         }
         Err(fault) => {
-            view.fault = Some(format!("{fault}"));
+            view.fault = Some(fault.explain());
             return view;
         }
     };
     (view.salt, view.opening) = (Some(header.salt), header.opening.is_some());
     match source.read(&file) {
         Ok(bytes) => view.scan(&bytes, owner, &header),
-        Err(fault) => view.fault = Some(format!("{fault}")),
+        Err(fault) => view.fault = Some(format!("{fault}").into()),
     }
     view
 }
@@ -177,7 +177,7 @@ impl SegmentView {
         let mut offset = DATA_START;
         while let Some((batch, _)) = header.batch(bytes, owner, offset) {
             let Some(body) = batch.body(bytes) else {
-                self.fault = Some(format!("the body of batch {} at byte {offset} is unreadable", batch.seq));
+                self.fault = Some(format!("the body of batch {} at byte {offset} is unreadable", batch.seq).into());
                 break;
             };
             if self.batches == 0 {

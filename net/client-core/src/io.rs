@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::{NodeId, Refusal, ShardId, Time};
+use palisade_types::{NodeId, Refusal, ShardId, Time, Diagnostic};
 use palisade_wire::RefusedReason;
 
 use crate::config::{Layout, NUMBER_BITS, SideLinks};
@@ -91,7 +91,7 @@ pub enum LinkError {
     Refused {
         reason: RefusedReason,
         /// The same for people.
-        text: String,
+        text: Diagnostic,
     },
     /// Another cluster answered than the one meant.
     OtherCluster,

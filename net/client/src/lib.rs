@@ -153,7 +153,7 @@ pub use palisade_types::usage::{Account, AccountKind, Amounts, NearLimit, Quota,
 pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, BadRequestKind, Caller, Cause, Class, ClusterId, ClusterIdentity,
-    ClusterLimit, ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor,
+    ClusterLimit, ClusterVersion, Cursor, CursorError, Description, Diagnostic, Epoch, Event, Explain, Fence, FenceError, Floor,
     Happened, HolderInfo, Incarnation, Key, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow,
     LogIndex, MemberRecord, MembersError, Mode, Name, NameError, NodeId, Note, NoteEvent, NoteRow,
     OperatorAct, OperatorRow, OutOfBounds, OutOfService, Outcome, PoolRow, Refusal, Refused, ResourceRow,

@@ -21,7 +21,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use palisade_types::Refusal;
+use palisade_tls::{diagnostic_of};
+use palisade_types::{Refusal, Explain};
 
 use crate::blocking;
 use crate::cluster::client::Client;
@@ -64,9 +65,9 @@ impl TestCluster {
     pub fn start_program(program: impl AsRef<Path>) -> io::Result<TestCluster> {
         let program = program.as_ref();
         let failed = |error: io::Error| {
-            let hint = "hint: install a current palisade, or set PALISADE_BIN to its path";
-            let text = format!("cannot start `{} dev --temporary`: {error}; {hint}", program.display());
-            io::Error::new(error.kind(), text)
+            let hint = "install a current palisade, or set PALISADE_BIN to its path";
+            let text = format!("cannot start `{} dev --temporary`: {error}", program.display());
+            io::Error::new(error.kind(), text.hint(hint))
         };
         let mut command = Command::new(program);
         command.args(["dev", "--temporary"]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -105,13 +106,13 @@ impl TestCluster {
     /// rejects the request.
     pub fn revoke(&self, key: &str) -> io::Result<()> {
         let revoke = || {
-            let client = blocking::Client::connect(self.config()).map_err(io::Error::other)?;
-            client.wait_for(async |client| revoke_holders(client, key).await)
+            let client = blocking::Client::connect(self.config()).map_err(failed)?;
+client.wait_for(async |client| revoke_holders(client, key).await)
         };
         // A blocking call would panic on the thread of an async test.
         let result = thread::scope(|scope| scope.spawn(revoke).join());
         let result = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        result.map_err(|error| io::Error::new(error.kind(), format!("cannot revoke `{key}`: {error}")))
+        result.map_err(|error| io::Error::new(error.kind(), diagnostic_of(&error).context(format!("cannot revoke `{key}`"))))
     }
 
     fn await_ready(&mut self, stdout: Option<ChildStdout>) -> io::Result<()> {
@@ -154,9 +155,13 @@ impl Drop for TestCluster {
     }
 }
 
+fn failed(error: impl Explain) -> io::Error {
+ io::Error::other(error.explain())
+}
+
 async fn revoke_holders(client: &Client, key: &str) -> io::Result<()> {
-    let operator = client.operator("test").map_err(io::Error::other)?;
-    let describe = async || client.describe(key).await.map(|answer| answer.value).map_err(io::Error::other);
+    let operator = client.operator("test").map_err(failed)?;
+    let describe = async || client.describe(key).await.map(|answer| answer.value).map_err(failed);
     let mut state = describe().await?;
     if state.holding == 0 {
         return Err(io::Error::new(io::ErrorKind::NotFound, "nobody holds the key"));
@@ -169,7 +174,7 @@ async fn revoke_holders(client: &Client, key: &str) -> io::Result<()> {
         for holder in &state.holders {
             match operator.force_release(key, holder.epoch, "revoked by a test").await {
                 Ok(_) | Err(CallError::Refused(Refusal::NotHeld { .. })) => left = left.saturating_sub(1),
-                Err(error) => return Err(io::Error::other(error)),
+                Err(error) => return Err(failed(error)),
             }
         }
         if is_complete || left == 0 {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use palisade_types::{Key, Refused};
+use palisade_types::{Key, Refused, explain};
 
 use crate::record::RecordError;
 
@@ -15,7 +15,6 @@ pub enum Failed<E: std::error::Error + 'static> {
     Refused(#[from] Refused),
     /// The fence belongs to a different key than the key that protects this resource. This error is final, because two
     /// locks cannot protect the same resource.
-    #[error("this resource is protected by the lock {wanted}, not by {shown}; hint: acquire {wanted}")]
     WrongKey {
         /// The key that protects the resource.
         wanted: Key,
@@ -23,9 +22,15 @@ pub enum Failed<E: std::error::Error + 'static> {
         shown: Key,
     },
     /// The storage for the floor failed, so no write is admitted. Retry after you have fixed the cause.
-    #[error("cannot admit writes, because the fence ledger failed: {0}")]
     Ledger(#[source] E),
 }
+
+explain!(Failed<E: std::error::Error> {
+    Self::Refused(refused) => refused,
+    Self::WrongKey { wanted, shown } => format!("this resource is protected by the lock {wanted}, not by {shown}")
+        .hint(format!("acquire {wanted}")),
+    Self::Ledger(e) => format!("cannot admit writes, because the fence ledger failed: {e}"),
+});
 
 impl<E: std::error::Error + 'static> Failed<E> {
     /// Returns `true` if a retry with the same fence can never succeed. Check this in a retry loop.
@@ -39,7 +44,6 @@ impl<E: std::error::Error + 'static> Failed<E> {
 pub enum FileError {
     /// A system call failed. The file has either its old content or its new content, never a mix. The next call
     /// determines which.
-    #[error("cannot {what} {path}: {source}")]
     Io {
         /// The operation that failed.
         what: &'static str,
@@ -50,10 +54,6 @@ pub enum FileError {
     },
     /// The fence record next to the file is corrupt. All writes fail until the record is restored, because without the
     /// floor a replaced holder cannot be told from the current holder.
-    #[error(
-        "{path} is damaged: {why}; hint: restore the file from a copy, or remove it once you are sure that no \
-         earlier holder is still running"
-    )]
     Damaged {
         /// The damaged file.
         path: PathBuf,
@@ -61,3 +61,10 @@ pub enum FileError {
         why: RecordError,
     },
 }
+
+explain!(FileError {
+    Self::Io { what, path, source } => format!("cannot {what} {}: {source}", path.display()),
+    Self::Damaged { path, why } => format!("{} is damaged: {why}", path.display())
+        .hint("restore the file from a copy, or remove it once you are sure that no earlier holder is still \
+         running"),
+});

@@ -1,28 +1,27 @@
 //! The keys for signing and verifying fences, in the formats that `openssl` writes.
 
+use palisade_types::{explain};
 use ed25519_dalek::pkcs8::{DecodePrivateKey, DecodePublicKey};
 
 /// The error returned when `from_pem` rejects a key. Show it to the person who configured the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The text is not an Ed25519 private key.
-    #[error(
-        "not an Ed25519 private key in PEM format (one unencrypted PKCS#8 block, BEGIN PRIVATE KEY); \
-         hint: create a key with `openssl genpkey -algorithm ed25519`"
-    )]
     Private,
     /// The text is not an Ed25519 public key.
-    #[error(
-        "not an Ed25519 public key in PEM format (one block, BEGIN PUBLIC KEY); \
-         hint: derive it from the cluster's signing key with `openssl pkey -in PRIVATE -pubout`"
-    )]
     Public,
     /// The key is one of the few weak Ed25519 keys, for which one signature is valid for many messages.
-    #[error(
-        "the public key is a weak Ed25519 key, whose signatures can be forged; hint: create a new key pair"
-    )]
     Weak,
 }
+
+explain!(KeyError {
+    Self::Private => "not an Ed25519 private key in PEM format (one unencrypted PKCS#8 block, BEGIN PRIVATE KEY)"
+        .hint("create a key with `openssl genpkey -algorithm ed25519`"),
+    Self::Public => "not an Ed25519 public key in PEM format (one block, BEGIN PUBLIC KEY)"
+        .hint("derive it from the cluster's signing key with `openssl pkey -in PRIVATE -pubout`"),
+    Self::Weak => "the public key is a weak Ed25519 key, whose signatures can be forged"
+        .hint("create a new key pair"),
+});
 
 /// The private key with which a cluster signs its fences.
 ///

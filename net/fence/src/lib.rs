@@ -84,7 +84,7 @@ pub use keys::{KeyError, PublicKey, SigningKey};
 pub use ledger::Ledger;
 pub use operation::{Begun, OperationId, Past};
 pub use palisade_types::name::{Name, NameError};
-pub use palisade_types::{
+pub use palisade_types::{Diagnostic, Explain, 
     ClusterIdentity, ClusterIdentityError, Epoch, Fence, FenceError, Floor, Key, Refused, Signature,
     SignedFence,
 };

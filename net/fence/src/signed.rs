@@ -5,7 +5,7 @@
 //! epoch. The floor still determines whether that epoch is superseded.
 
 use ed25519_dalek::Signer as _;
-use palisade_types::{ClusterIdentity, Fence, Signature, SignedFence};
+use palisade_types::{ClusterIdentity, Fence, Signature, SignedFence, explain};
 
 use crate::keys::{PublicKey, SigningKey};
 
@@ -73,8 +73,11 @@ pub struct Unverified {
 
 /// The error returned when [`Verifier::new`] is given no public key. Such a verifier would reject every fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot verify signatures without a public key; hint: give the cluster's public key")]
 pub struct NoKeys;
+
+explain!(NoKeys {
+    Self => "cannot verify signatures without a public key".hint("give the cluster's public key"),
+});
 
 /// A verifier that checks offline whether the cluster signed a fence. Use it when a writer could forge an epoch.
 ///

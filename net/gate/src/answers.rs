@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use palisade_types::{Explain};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::{ClusterIdentity, Epoch, Fence, Key, Refused, Unverified};
@@ -14,8 +15,8 @@ pub const FENCE_HEADER: &str = "palisade-fence";
 /// whoever has it can show it.
 pub const SIGNATURE_HEADER: &str = "palisade-signature";
 
-fn answer(status: StatusCode, error: &str, message: String, more: Value) -> Response {
-    let mut body = json!({ "error": error, "message": message });
+fn answer(status: StatusCode, error: &str, message: impl Explain, more: Value) -> Response {
+    let mut body = json!({ "error": error, "message": message.explain().to_string() });
     if let (Some(body), Value::Object(more)) = (body.as_object_mut(), more) {
         body.extend(more);
     }
@@ -33,34 +34,26 @@ fn again(mut response: Response, after: Duration) -> Response {
 
 /// 502: the resource sends a write to an address where no gate checks its fence.
 pub(crate) fn redirected(status: StatusCode) -> Response {
-    let message = format!(
-        "the upstream redirected the write ({status}) to an address outside this gate, where the fence \
-         cannot be checked; hint: correct the request path or --upstream"
-    );
+    let message = format!("the upstream redirected the write ({status}) to an address outside this gate, where \
+                     the fence cannot be checked").hint("correct the request path or --upstream");
     answer(StatusCode::BAD_GATEWAY, "redirected", message, json!({ "status": status.as_u16() }))
 }
 
 /// 428: the request changes something and shows no fence.
 pub(crate) fn no_fence() -> Response {
-    let message = format!(
-        "this request needs a fencing token; hint: acquire the lock, and send the grant's fence in the \
-         {FENCE_HEADER} header"
-    );
+    let message = "this request needs a fencing token".hint(format!("acquire the lock, and send the grant's fence in the {FENCE_HEADER} header"));
     answer(StatusCode::PRECONDITION_REQUIRED, "no_fence", message, json!({}))
 }
 
 /// 400: what it shows is no fence.
-pub(crate) fn bad_fence(why: &str) -> Response {
-    answer(StatusCode::BAD_REQUEST, "bad_fence", format!("invalid {FENCE_HEADER} header: {why}"), json!({}))
+pub(crate) fn bad_fence(why: impl Explain) -> Response {
+    answer(StatusCode::BAD_REQUEST, "bad_fence", why.context(format!("invalid {FENCE_HEADER} header")), json!({}))
 }
 
 /// 401: the fence is shown without a signature.
 pub(crate) fn unsigned(cluster: ClusterIdentity) -> Response {
-    let message = format!(
-        "this gate accepts only fences signed by cluster {cluster}; hint: send the grant's signature \
-         (PALISADE_SIGNATURE) in the {SIGNATURE_HEADER} header; if the grant has no signature, set \
-         fence_signing_key on the nodes"
-    );
+    let message = format!("this gate accepts only fences signed by cluster {cluster}").hint(format!("send the grant's signature (PALISADE_SIGNATURE) in the {SIGNATURE_HEADER} header; if \
+                     the grant has no signature, set fence_signing_key on the nodes"));
     let more = json!({ "cluster": cluster.to_string() });
     let mut response = answer(StatusCode::UNAUTHORIZED, "unsigned", message, more);
     // A 401 says how to do better (RFC 9110, section 15.5.2).
@@ -69,11 +62,11 @@ pub(crate) fn unsigned(cluster: ClusterIdentity) -> Response {
 }
 
 /// 400: what it shows is no signature.
-pub(crate) fn bad_signature(why: &str) -> Response {
+pub(crate) fn bad_signature(why: impl Explain) -> Response {
     answer(
         StatusCode::BAD_REQUEST,
         "bad_signature",
-        format!("invalid {SIGNATURE_HEADER} header: {why}"),
+        why.context(format!("invalid {SIGNATURE_HEADER} header")),
         json!({}),
     )
 }
@@ -86,95 +79,79 @@ pub(crate) fn unverified(refused: &Unverified) -> Response {
 
 /// 400: resources understand the path differently.
 pub(crate) fn bad_path() -> Response {
-    let message = "the path is ambiguous, so nothing was forwarded; hint: remove `.` and `..` segments and \
-                   double slashes, and do not use a slash, backslash, semicolon or percent sign inside a \
-                   segment, even if escaped";
-    answer(StatusCode::BAD_REQUEST, "bad_path", message.to_owned(), json!({}))
+    let message = "the path is ambiguous, so nothing was forwarded".hint("remove `.` and `..` segments and double slashes, and do not use a slash, backslash, \
+                 semicolon or percent sign inside a segment, even if escaped");
+    answer(StatusCode::BAD_REQUEST, "bad_path", message, json!({}))
 }
 
 /// 403: the request names a second path.
 pub(crate) fn second_path() -> Response {
     let message =
         "one fence cannot protect the second path in the Destination header, so nothing was forwarded";
-    answer(StatusCode::FORBIDDEN, "second_path", message.to_owned(), json!({}))
+    answer(StatusCode::FORBIDDEN, "second_path", message, json!({}))
 }
 
 /// 403: the fence is of another key than the one that protects this path.
 pub(crate) fn wrong_key(wanted: Option<&Key>) -> Response {
     let message = match wanted {
         Some(key) => {
-            format!("this path is protected by the lock {key}; hint: acquire that lock, and send its fence")
+            format!("this path is protected by the lock {key}").hint("acquire that lock, and send its fence")
         }
-        None => "no lock protects this path, so the gate rejects writes to it; hint: check the path, or \
-                 add it to the gate's --protect options"
-            .to_owned(),
+        None => "no lock protects this path, so the gate rejects writes to it".hint("check the path, or add it to the gate's --protect options"),
     };
     answer(StatusCode::FORBIDDEN, "wrong_key", message, json!({ "wanted": wanted.map(|key| &**key) }))
 }
 
 /// 412: somebody newer has acted.
 pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
-    let message = format!(
-        "superseded: the fence is {fence}, and the floor is {}, so the lock has a newer holder or the cluster \
-         was created again; hint: stop, and do not retry without a new grant",
-        refused.floor
-    );
+    let message = format!("superseded: the fence is {fence}, and the floor is {}, so the lock has a newer \
+                     holder or the cluster was created again", refused.floor).hint("stop, and do not retry without a new grant");
     let more = json!({ "key": &**fence.key(), "epoch": refused.epoch.0, "floor": refused.floor });
     answer(StatusCode::PRECONDITION_FAILED, "superseded", message, more)
 }
 
 /// 503: the outcome of an earlier write is unknown, and it may still take effect.
 pub(crate) fn held_back(fence: &Fence, unknown: Epoch, left: Duration) -> Response {
-    let message = format!(
-        "a write with epoch {unknown} of {} has an unknown outcome and may still take effect, so the gate \
-         blocks later epochs; hint: retry in {} s",
-        fence.key(),
-        left.as_secs_f64().ceil()
-    );
+    let message = format!("a write with epoch {unknown} of {} has an unknown outcome and may still take effect, \
+                     so the gate blocks later epochs", fence.key()).hint(format!("retry in {} s", left.as_secs_f64().ceil()));
     let more = json!({ "key": &**fence.key(), "unknown_epoch": unknown.0 });
     again(answer(StatusCode::SERVICE_UNAVAILABLE, "held_back", message, more), left)
 }
 
 /// 503: too many requests, of this key or at all.
 pub(crate) fn busy() -> Response {
-    let message = "too many requests are in progress, so nothing was forwarded; hint: retry later".to_owned();
+    let message = "too many requests are in progress, so nothing was forwarded".hint("retry later");
     again(answer(StatusCode::SERVICE_UNAVAILABLE, "busy", message, json!({})), Duration::from_secs(1))
 }
 
 /// 503: the ledger failed.
 pub(crate) fn no_ledger() -> Response {
     let message =
-        "the gate cannot write its ledger, so nothing was forwarded; hint: check the gate's log and disk"
-            .to_owned();
+        "the gate cannot write its ledger, so nothing was forwarded".hint("check the gate's log and disk");
     again(answer(StatusCode::SERVICE_UNAVAILABLE, "no_ledger", message, json!({})), Duration::from_secs(5))
 }
 
 /// 413: the body is longer than the gate forwards.
 pub(crate) fn too_long(most: usize) -> Response {
-    let message = format!(
-        "the request body exceeds {most} bytes, so nothing was forwarded; hint: send a smaller body, or \
-         raise the gate's --body-max"
-    );
+    let message = format!("the request body exceeds {most} bytes, so nothing was forwarded").hint("send a smaller body, or raise the gate's --body-max");
     answer(StatusCode::PAYLOAD_TOO_LARGE, "too_long", message, json!({}))
 }
 
 /// 408: the body stalled or broke off before anything was forwarded.
 pub(crate) fn incomplete() -> Response {
-    let message = "the request body stalled or ended early, so nothing was forwarded; hint: send it again";
-    answer(StatusCode::REQUEST_TIMEOUT, "incomplete", message.to_owned(), json!({}))
+    let message = "the request body stalled or ended early, so nothing was forwarded".hint("send it again");
+    answer(StatusCode::REQUEST_TIMEOUT, "incomplete", message, json!({}))
 }
 
 /// 502: the resource could not be reached, so nothing has happened.
-pub(crate) fn unreachable(why: &str) -> Response {
-    let message = format!("cannot reach the upstream, so nothing was forwarded: {why}");
+pub(crate) fn unreachable(why: impl Explain) -> Response {
+    let message = why.context("cannot reach the upstream, so nothing was forwarded");
     answer(StatusCode::BAD_GATEWAY, "unreachable", message, json!({}))
 }
 
 /// 504: nobody knows whether the write happened.
-pub(crate) fn unknown(why: &str) -> Response {
-    let message = format!(
-        "the outcome is unknown ({why}), so the request may have taken effect or may still take effect; \
-         hint: check the resource, or retry with the same fence if the request is idempotent"
-    );
+pub(crate) fn unknown(why: impl Explain) -> Response {
+    let message = why.map_message(|why| format!("the outcome is unknown ({why}), so the request may have taken effect or may still \
+                     take effect")).hint("check the resource, or retry with the same fence if the request is idempotent");
     answer(StatusCode::GATEWAY_TIMEOUT, "unknown", message, json!({}))
 }

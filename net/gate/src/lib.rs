@@ -32,6 +32,7 @@ mod serve;
 mod tls;
 mod turns;
 
+use palisade_types::{explain};
 use palisade_fence::LedgerError;
 
 pub use answers::{FENCE_HEADER, SIGNATURE_HEADER};
@@ -46,15 +47,17 @@ pub use tls::Tls;
 #[derive(Debug, thiserror::Error)]
 pub enum GateError {
     /// Its ledger could not be opened.
-    #[error(
-        "cannot open the gate's ledger: {0}; hint: check that no other gate uses the directory, and that \
-         the directory is writable"
-    )]
     Ledger(#[from] LedgerError),
     /// Its routes do not go together.
     #[error(transparent)]
     Route(#[from] RouteError),
     /// A socket failed, or the TLS settings do not fit the scheme of the resource.
-    #[error("cannot serve: {0}")]
     Io(#[from] std::io::Error),
 }
+
+explain!(GateError {
+    Self::Ledger(error) => format!("cannot open the gate's ledger: {error}")
+        .hint("check that no other gate uses the directory, and that the directory is writable"),
+    Self::Route(error) => error,
+    Self::Io(error) => format!("cannot serve: {error}"),
+});

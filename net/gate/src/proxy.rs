@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_types::{Explain, Diagnostic};
 use axum::extract::Request;
 use axum::http::header;
 use axum::http::{Method, StatusCode};
@@ -112,16 +113,16 @@ impl Proxy {
     /// The fence in a request's header.
     fn carried(request: &Request) -> Result<Fence, Box<Response>> {
         let mut shown = request.headers().get_all(FENCE_HEADER).iter();
-        let bad = |why: &str| Box::new(answers::bad_fence(why));
+        let bad = |why: Diagnostic| Box::new(answers::bad_fence(why));
         let value = match (shown.next(), shown.next()) {
             (Some(value), None) => value,
-            (Some(_), Some(_)) => return Err(bad("the header appears more than once")),
-            (None, _) => return Err(Box::new(answers::no_fence())),
+            (Some(_), Some(_)) => return Err(bad("the header appears more than once".into())),
+(None, _) => return Err(Box::new(answers::no_fence())),
         };
         let text = std::str::from_utf8(value.as_bytes()).map_err(|_| {
-            bad("the value is not UTF-8; hint: percent-encode the whole fence, as in PALISADE_FENCE")
+            bad("the value is not UTF-8".hint("percent-encode the whole fence, as in PALISADE_FENCE"))
         })?;
-        text.parse().map_err(|e: FenceError| bad(&e.to_string()))
+        text.parse().map_err(|e: FenceError| bad(e.to_string().into()))
     }
 
     /// The fence of a request, if it shows the right one.

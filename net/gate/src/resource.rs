@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
+use palisade_types::{Diagnostic};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::HeaderValue;
@@ -30,9 +31,9 @@ const OTHER_PATHS: [&str; 2] = ["x-original-url", "x-rewrite-url"];
 #[derive(Clone, Debug)]
 pub(crate) enum NoAnswer {
     /// No connection came about, so the resource has not heard of it.
-    NotSent(String),
+    NotSent(Diagnostic),
     /// The connection broke when it may have been heard.
-    Broken(String),
+    Broken(Diagnostic),
     /// Nothing passed for too long.
     Late,
 }
@@ -97,7 +98,7 @@ async fn send(
         () = passage.pulse.stopped(config.answer_within) => {
             return Err(match connection.connection_metadata().is_some() {
                 true => NoAnswer::Late,
-                false => NoAnswer::NotSent("the connection attempt timed out".to_owned()),
+                false => NoAnswer::NotSent("the connection attempt timed out".into()),
             });
         }
     };
@@ -105,7 +106,7 @@ async fn send(
     match answer {
         // Nobody has asked for another protocol.
         Ok(response) if response.status().is_informational() => {
-            Err(NoAnswer::Broken(format!("the upstream sent the unexpected status {}", response.status())))
+            Err(NoAnswer::Broken(format!("the upstream sent the unexpected status {}", response.status()).into()))
         }
         Ok(mut response) => {
             strip_hop_by_hop(response.headers_mut());
@@ -170,11 +171,11 @@ fn strip_hop_by_hop(headers: &mut HeaderMap) {
     }
 }
 
-fn root_cause(e: &(dyn Error + 'static)) -> String {
+fn root_cause(e: &(dyn Error + 'static)) -> Diagnostic {
     let mut cause = e;
     while let Some(deeper) = cause.source() {
         cause = deeper;
     }
     let explained = cause.downcast_ref().and_then(|error| explain_io(error, Side::Client));
-    explained.map_or_else(|| cause.to_string(), |explained| explained.text)
+    explained.map_or_else(|| cause.to_string().into(), |explained| explained.text)
 }

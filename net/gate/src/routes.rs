@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::str::FromStr;
 
+use palisade_types::{explain};
 use palisade_fence::{Key, NameError};
 use percent_encoding::percent_decode_str;
 
@@ -24,23 +25,12 @@ pub struct Route {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
     /// It does not read `/PATH=KEY`.
-    #[error("expected /PATH=KEY")]
     Syntax,
     /// The key is no name.
-    #[error("invalid key for a protected path: {0}")]
     Key(#[from] NameError),
     /// The gate forwards no write to such a path.
-    #[error(
-        "cannot protect {0}, because the gate never forwards writes to such a path; hint: remove `.` and \
-         `..` segments, double slashes, backslashes, semicolons and any query, and use `%` only in an \
-         escape such as %20. A segment can have at most one placeholder, such as {{id}}"
-    )]
     Path(String),
     /// One path has two keys.
-    #[error(
-        "{path} is protected by both {one} and {other}, and two locks do not exclude each other; hint: use \
-         one key for each path"
-    )]
     Twice {
         path: String,
         /// Its first key.
@@ -49,6 +39,17 @@ pub enum RouteError {
         other: Key,
     },
 }
+
+explain!(RouteError {
+    Self::Syntax => "expected /PATH=KEY",
+    Self::Key(error) => format!("invalid key for a protected path: {error}"),
+    Self::Path(path) => format!("cannot protect {path}, because the gate never forwards writes to such a path")
+        .hint("remove `.` and `..` segments, double slashes, backslashes, semicolons and any query, and use `%` \
+         only in an escape such as %20. A segment can have at most one placeholder, such as {id}"),
+    Self::Twice { path, one, other } =>
+        format!("{path} is protected by both {one} and {other}, and two locks do not exclude each other")
+        .hint("use one key for each path"),
+});
 
 impl FromStr for Route {
     type Err = RouteError;

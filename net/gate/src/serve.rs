@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_types::{Diagnostic, Explain};
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -195,7 +196,8 @@ impl Service for Port {
     async fn answer(&self, (front, _): &Self::Client, serving: Serving, request: Request) -> Response {
         if self.tls.front.is_some() && !front.is_tls {
             let close = [(header::CONNECTION, "close")];
-            return (StatusCode::BAD_REQUEST, close, "this gate requires TLS; hint: use https://\n")
+            let why = "this gate requires TLS".hint("use https://");
+return (StatusCode::BAD_REQUEST, close, format!("{why}\n"))
                 .into_response();
         }
         let serving = serving.admitted();
@@ -221,9 +223,9 @@ struct AdminPort {
 
 impl AdminPort {
     /// Why no write is admitted.
-    async fn trouble(&self) -> Option<String> {
+    async fn trouble(&self) -> Option<Diagnostic> {
         match self.tls.unusable() {
-            None => self.proxy.look().await.err().map(|why| format!("cannot write the ledger: {why}")),
+            None => self.proxy.look().await.err().map(|why| why.context("cannot write the ledger")),
             unusable => unusable,
         }
     }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use palisade_types::{Diagnostic, Explain};
 use palisade_listener::{CredentialReport, TlsSet, keep_reloading};
 use palisade_tls::rustls::{ClientConfig, CommonState};
 use palisade_tls::{
@@ -82,7 +83,7 @@ impl Tls {
     }
 
     /// Why no client, or not the resource, accepts the gate's certificate.
-    pub(crate) fn unusable(&self) -> Option<String> {
+    pub(crate) fn unusable(&self) -> Option<Diagnostic> {
         let of_front = self.front.as_ref().and_then(|front| front.current().unusable());
         of_front.or_else(|| self.back.as_ref()?.current().unusable())
     }
@@ -112,10 +113,9 @@ impl Tls {
 }
 
 impl Back {
-    fn unusable(&self) -> Option<String> {
-        let why = "the gate's client certificate for the upstream has expired or is not valid yet; hint: \
-                   renew the certificate, or correct this host's clock";
-        self.certificate.as_ref().filter(|own| !own.is_in_date(unix_now())).map(|_| why.to_owned())
+    fn unusable(&self) -> Option<Diagnostic> {
+        let why = "the gate's client certificate for the upstream has expired or is not valid yet";
+        self.certificate.as_ref().filter(|own| !own.is_in_date(unix_now())).map(|_| why.hint("renew the certificate, or correct this host's clock"))
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_types::{Diagnostic, Explain};
 use palisade_tls::rustls::ServerConfig;
 use palisade_tls::{
     Authorities, ClientCertificates, FileError, Problem, RELOAD_INTERVAL, Reloading, ServerCertificate,
@@ -65,7 +66,7 @@ impl TlsSet {
     }
 
     /// Why no client accepts the certificate now.
-    pub fn unusable(&self) -> Option<String> {
+    pub fn unusable(&self) -> Option<Diagnostic> {
         self.certificate.unusable(self.role)
     }
 
@@ -128,10 +129,11 @@ async fn warn_of_expiry(files: &Reloading<TlsSet>) {
         if is_news && set.certificate.is_due(today) {
             warned = Some((about, Instant::now()));
             let (file, when) = (set.file.display(), expiry(end - today));
+let warning = format!("a certificate {when}").hint("replace the certificate file");
             if end < today {
-                tracing::error!(%file, "a certificate {when}; hint: replace the certificate file");
+                tracing::error!(%file, "{warning}");
             } else {
-                tracing::warn!(%file, "a certificate {when}; hint: replace the certificate file");
+                tracing::warn!(%file, "{warning}");
             }
         }
         sleep(RELOAD_INTERVAL).await;

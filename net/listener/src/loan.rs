@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use palisade_types::{Explain};
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 
@@ -53,10 +54,8 @@ impl Loan {
 
 async fn move_to(spare: SocketAddr) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(spare).await?;
-    tracing::warn!(
-        "the admin port is {spare}, because another program needs the default port; hint: choose a port \
-         with --admin"
-    );
+    let moved = format!("the admin port is {spare}, because another program needs the default port");
+    tracing::warn!("{}", moved.hint("choose a port with --admin"));
     Ok(listener)
 }
 

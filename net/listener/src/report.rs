@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use palisade_types::{Diagnostic, Explain};
 use palisade_tls::{Certificate, FileError, unix_now};
 
 use crate::families;
@@ -17,8 +18,8 @@ pub struct CredentialReport {
 }
 
 /// The warning for files that are refused. `what` is a plural, such as `tokens`.
-pub fn refused_files(what: &str, error: &FileError) -> String {
-    format!("the new {what} are refused, and the old ones stay in use: {error}")
+pub fn refused_files(what: &str, error: &FileError) -> Diagnostic {
+    error.context(format!("the new {what} are refused, and the old ones stay in use"))
 }
 
 impl CredentialReport {
@@ -47,9 +48,9 @@ impl CredentialReport {
     }
 
     /// Names all files that are refused, if any are.
-    pub fn warning(&self) -> Option<String> {
+    pub fn warning(&self) -> Option<Diagnostic> {
         let refused = self.files.iter().filter_map(|(what, why)| Some(refused_files(what, why.as_ref()?)));
-        refused.reduce(|all, next| format!("{all}; {next}"))
+        refused.reduce(|all, next| all.append("; ").append(next))
     }
 
     /// Appends the metrics in the text format of Prometheus.

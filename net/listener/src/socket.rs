@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use std::{fs, io};
 
+use palisade_types::{Explain};
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use tokio::net::{TcpListener, UnixListener};
 
@@ -82,7 +83,7 @@ fn remove_stale(path: &Path, name: &SockAddr) -> io::Result<()> {
     let Ok(there) = fs::symlink_metadata(path) else { return Ok(()) };
     if !there.file_type().is_socket() {
         return Err(io::Error::other(
-            "the path exists and is not a socket; hint: remove the file, or choose another path",
+            "the path exists and is not a socket".hint("remove the file, or choose another path"),
         ));
     }
     let probe = Socket::new(Domain::UNIX, Type::STREAM, None)?;
@@ -91,7 +92,7 @@ fn remove_stale(path: &Path, name: &SockAddr) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path),
         Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
         _ => Err(io::Error::other(
-            "another process is listening on this socket; hint: stop that process, or choose another path",
+            "another process is listening on this socket".hint("stop that process, or choose another path"),
         )),
     }
 }

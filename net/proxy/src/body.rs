@@ -7,12 +7,12 @@ use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures_util::future::poll_immediate;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use palisade_types::SHARDS_MAX;
+use palisade_types::{SHARDS_MAX, Explain};
 use palisade_wire::RENEW_SESSIONS_MAX;
 use serde::Deserialize;
 use serde_json::error::Category;
 
-use crate::fields::{Object, PART_BYTES_MAX};
+use crate::fields::{Object, PART_BYTES_MAX, with_hints_of_field};
 use crate::problem::{Code, Problem};
 
 /// The longest value fits even if each of its bytes is escaped, and so does the longest list of renewals in one shard.
@@ -52,7 +52,7 @@ async fn read(body: Body, bytes_max: usize, mut take: impl FnMut(&[u8])) -> Resu
                 Ok(frame) => frame.data_ref().into_iter().for_each(|piece| take(piece)),
                 Err(error) if error.is::<LengthLimitError>() => return Err(too_large()),
                 Err(_) => {
-                    let why = "the request body is incomplete; hint: retry the request";
+                    let why = "the request body is incomplete".hint("retry the request");
                     return Err(Problem::new(Code::BadRequest, why));
                 }
             }
@@ -100,18 +100,16 @@ fn explain(error: &serde_json::Error, path: &str) -> Problem {
         let within =
             |rest: &str| [path, rest.trim_end_matches('`')].join(".").trim_start_matches('.').to_owned();
         match (why.strip_prefix("missing field `"), why.strip_prefix("duplicate field `")) {
-            (Some(name), _) => (within(name), "this required field is missing".to_owned()),
+            (Some(name), _) => (within(name), "this required field is missing".into()),
             (_, Some(name)) => {
-                (within(name), "this field appears twice; hint: remove the duplicate".to_owned())
+                (within(name), "this field appears twice".hint("remove the duplicate"))
             }
-            _ => (path.to_owned(), why.to_owned()),
+            _ => (path.to_owned(), with_hints_of_field(why)),
         }
     } else {
         (
             path.to_owned(),
-            format!(
-                r#"the body is not JSON ({text}); hint: send a UTF-8 JSON object, such as {{"key": "a"}}"#
-            ),
+            format!("the body is not JSON ({text})").hint(r#"send a UTF-8 JSON object, such as {"key": "a"}"#),
         )
     };
     if field.is_empty() { Problem::new(Code::BadRequest, detail) } else { Problem::bad_field(&field, detail) }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use palisade_client::ClientConfig;
 use palisade_listener::Address;
-use palisade_tls::FileError;
-use palisade_types::address;
+use palisade_tls::{FileError, diagnostic_of};
+use palisade_types::{address, Diagnostic, Explain, explain};
 
 use crate::overflow::Overflow;
 
@@ -85,7 +85,7 @@ impl Config {
         // Connections to the cluster are made only when a caller comes, which is too late for a typing error.
         for endpoint in self.cluster.endpoints.iter().flat_map(|text| address::split(text)) {
             address::check(endpoint).map_err(|why| {
-                StartError::Cluster(format!("invalid endpoint {endpoint:?} (expected HOST:PORT): {why}"))
+                StartError::Cluster(why.context(format!("invalid endpoint {endpoint:?} (expected HOST:PORT)")))
             })?;
         }
         match self.listen.iter().find(|address| !address.is_local() && !self.insecure) {
@@ -100,19 +100,25 @@ impl Config {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    #[error("{0} is not a loopback address, and without TLS anyone on the network can read session secrets")]
     Plain(Address),
-    #[error(
-        "{0} is not a loopback address, and anyone who can connect would get the proxy's own permissions"
-    )]
     LendsName(Address),
-    #[error("{0}")]
-    Cluster(String),
-    #[error("cannot listen on {address}: {error}")]
+    Cluster(Diagnostic),
     Listen { address: Address, error: io::Error },
     #[error(transparent)]
     Tls(#[from] FileError),
 }
+
+explain!(StartError {
+    Self::Plain(address) =>
+        format!("{address} is not a loopback address, and without TLS anyone on the network can read session \
+         secrets"),
+    Self::LendsName(address) =>
+        format!("{address} is not a loopback address, and anyone who can connect would get the proxy's own \
+         permissions"),
+    Self::Cluster(why) => why,
+    Self::Listen { address, error } => diagnostic_of(error).context(format!("cannot listen on {address}")),
+    Self::Tls(error) => error,
+});
 
 #[cfg(test)]
 mod tests {

@@ -1,13 +1,14 @@
 //! The kinds of fields in requests and answers. Each is checked as it is read, and its schema states the same rule.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 
 use palisade_types::history::HistoryPosition;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value, usage};
+use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value, usage, Explain, Diagnostic, FenceError};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Unexpected, Visitor};
@@ -16,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub(crate) use crate::handle::{PART_BYTES_MAX, Session};
 use crate::handle::{digits, session, session_id, token};
-use crate::problem::{Problem, with_hint};
+use crate::problem::Problem;
 
 /// The characters of names, as `palisade_types::name::check` has them.
 const NAME_PATTERN: &str = r"^[^\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]*$";
@@ -46,7 +47,17 @@ macro_rules! text_field {
     };
 }
 
-struct Parser<T>(fn(&str) -> Result<T, String>);
+thread_local! {
+    /// Why the last field was rejected. An error of serde carries only a message, which may quote the request.
+    static REJECTED: Cell<Option<Diagnostic>> = const { Cell::new(None) };
+}
+
+/// A message of serde, with hints if it is the rejection of a text field.
+pub(crate) fn with_hints_of_field(message: &str) -> Diagnostic {
+    REJECTED.take().filter(|why| why.message() == message).unwrap_or_else(|| message.into())
+}
+
+struct Parser<T>(fn(&str) -> Result<T, Diagnostic>);
 
 impl<T> Visitor<'_> for Parser<T> {
     type Value = T;
@@ -56,7 +67,11 @@ impl<T> Visitor<'_> for Parser<T> {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
-        self.0(text).map_err(E::custom)
+        self.0(text).map_err(|why| {
+let error = E::custom(why.message());
+REJECTED.set(Some(why));
+error
+})
     }
 }
 
@@ -79,8 +94,8 @@ text_field!(Name, name, {
     "minLength": 1, "maxLength": NAME_BYTES_MAX, "pattern": NAME_PATTERN, "examples": ["reports/daily"],
 });
 
-fn name(text: &str) -> Result<palisade_types::Name, String> {
-    palisade_types::Name::new(text).map_err(|error| error.to_string())
+fn name(text: &str) -> Result<palisade_types::Name, Diagnostic> {
+    palisade_types::Name::new(text).map_err(|error| error.to_string().into())
 }
 
 #[derive(Clone, Debug)]
@@ -111,7 +126,7 @@ text_field!(SessionName, |text| session_id(text).ok_or_else(|| "expected a `sess
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Position(#[serde(serialize_with = "as_text")] pub(crate) HistoryPosition);
 
-text_field!(Position, |text| text.parse().map_err(str::to_owned), {
+text_field!(Position, |text| text.parse().map_err(Diagnostic::from), {
     "description": "The position at which a history page starts. Treat it as opaque.",
     "pattern": "^([0-9]{1,19}|18446744073709551615)-[0-9]{1,19}$",
 });
@@ -139,10 +154,14 @@ impl Serialize for Session {
 
 pub(crate) struct Fence(pub(crate) palisade_types::Fence);
 
-text_field!(Fence, |text| text.parse().map_err(|error| with_hint(error, "send the `fence` field of a grant")), {
+text_field!(Fence, fence, {
     "description": "A fencing token, as returned in the `fence` field of a grant.",
     "pattern": "^.+(@|%40)[0-9]{1,19}/[0-9]{1,19}$", "examples": ["report@5/5"],
 });
+
+fn fence(text: &str) -> Result<palisade_types::Fence, Diagnostic> {
+    text.parse().map_err(|error: FenceError| error.to_string().hint("send the `fence` field of a grant"))
+}
 
 pub(crate) struct Text(pub(crate) Value);
 
@@ -158,11 +177,11 @@ text_field!(Hex, |text| value(&unhex(text).ok_or("expected two hexadecimal digit
     "maxLength": 2 * VALUE_BYTES_MAX, "pattern": "^([0-9a-fA-F]{2})*$",
 });
 
-fn value(bytes: &[u8]) -> Result<Value, String> {
+fn value(bytes: &[u8]) -> Result<Value, Diagnostic> {
     match bytes.len() {
         ..=VALUE_BYTES_MAX => Ok(bytes.into()),
         length => {
-            Err(format!("a value can be at most {VALUE_BYTES_MAX} bytes, and this value is {length} bytes"))
+            Err(format!("a value can be at most {VALUE_BYTES_MAX} bytes, and this value is {length} bytes").into())
         }
     }
 }
@@ -301,7 +320,7 @@ text_field!(Consistency, consistency, {
     "enum": ["linearizable", "lease", "stale"],
 });
 
-fn consistency(text: &str) -> Result<palisade_types::reply::Consistency, String> {
+fn consistency(text: &str) -> Result<palisade_types::reply::Consistency, Diagnostic> {
     use palisade_types::reply::Consistency::{Lease, Linearizable, Stale};
     match text {
         "linearizable" => Ok(Linearizable),
@@ -320,8 +339,8 @@ fn quota_words() -> Vec<&'static str> {
 
 text_field!(Quota, quota, {"description": "Something that is counted for each account.", "enum": quota_words()});
 
-fn quota(text: &str) -> Result<usage::Quota, String> {
-    usage::Quota::named(text).ok_or_else(|| format!("expected one of {}", quota_words().join(", ")))
+fn quota(text: &str) -> Result<usage::Quota, Diagnostic> {
+    usage::Quota::named(text).ok_or_else(|| format!("expected one of {}", quota_words().join(", ")).into())
 }
 
 /// Why a session has ended.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use palisade_types::{LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId};
+use palisade_types::{LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId, Explain, Diagnostic};
 
 pub(crate) fn digits<T: std::str::FromStr>(text: &str, max: usize) -> Option<T> {
     (text.len() <= max && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
@@ -38,7 +38,7 @@ pub(crate) const PART_BYTES_MAX: usize = 20;
 #[derive(Clone)]
 pub(crate) struct Session(pub(crate) (SessionToken, SessionId, Vec<LogIndex>));
 
-pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogIndex>), String> {
+pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogIndex>), Diagnostic> {
     let read = || {
         let (ids, secret) = text.split_once('.')?;
         let (first, rest) = ids.split_at(ids.match_indices('-').nth(1).map_or(ids.len(), |(at, _)| at));
@@ -48,9 +48,8 @@ pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogInd
         fits.then_some((token(secret)?, session_id(first)?, further))
     };
     read().ok_or_else(|| {
-        "invalid session handle; hint: send the full `session` value from the response that opened the \
-         session, not the `session_id`"
-            .into()
+        "invalid session handle".hint("send the full `session` value from the response that opened the session, not the \
+                     `session_id`")
     })
 }
 

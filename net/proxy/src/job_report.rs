@@ -86,7 +86,7 @@ impl From<&palisade_client::JobReport> for JobReport {
                 grace_ms: it.grace_ms,
                 declared: report.is_declared,
             }),
-            not_monitored: report.not_monitored.clone(),
+            not_monitored: report.not_monitored.as_ref().map(ToString::to_string),
             next_due: report.next_due_ms.map(utc),
             missed: report.missed.as_ref().map(Into::into),
             recent: report.slots.iter().map(Into::into).collect(),

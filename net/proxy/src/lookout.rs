@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use palisade_client::upstream::{Identity, NEEDS_TLS, PATIENCE, Upstream};
+use palisade_client::upstream::{Identity, PATIENCE, Upstream, needs_tls};
 use palisade_listener::Peer;
-use palisade_types::ShardId;
+use palisade_types::{ShardId, Explain, Diagnostic};
 use palisade_types::reply::Consistency;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -34,8 +34,8 @@ pub(crate) const NO_LEADER: &str = "no leader answers";
 #[derive(Clone)]
 pub(crate) struct Loss {
     /// Names no address, so anybody may read it.
-    pub(crate) summary: String,
-    pub(crate) details: String,
+    pub(crate) summary: Diagnostic,
+    pub(crate) details: Diagnostic,
 }
 
 /// What the lookout has found.
@@ -71,7 +71,7 @@ impl Lookout {
                 }
                 Err(last) if heard.elapsed() >= LOST_AFTER => {
                     let loss = Loss::new(last, &scout.knock().await);
-                    let why = loss.details.clone();
+                    let why = loss.details.to_string();
                     if lock(&self.loss).replace(loss).is_none() {
                         tracing::warn!(
                             why,
@@ -92,7 +92,7 @@ type Knock = (String, std::io::Result<()>);
 impl Loss {
     fn new(last: Problem, knocks: &[Knock]) -> Loss {
         if last.facts.needs_tls {
-            return Loss { summary: NEEDS_TLS.to_owned(), details: NEEDS_TLS.to_owned() };
+            return Loss { summary: needs_tls(), details: needs_tls() };
         }
         let (open, all) = (knocks.iter().filter(|(_, result)| result.is_ok()).count(), knocks.len());
         let cause = format!("{NO_LEADER}, and this proxy can connect to {open} of {all} node addresses");
@@ -105,10 +105,11 @@ impl Loss {
             Err(error) => format!("{address}: {error}"),
         };
         let mut facts: Vec<String> = knocks.iter().map(describe).collect();
-        facts.extend((open > 0).then(|| format!("last problem: {}", last.of_read().detail)));
+        let last = (open > 0).then(|| last.of_read().detail.context("last problem"));
+facts.extend(last.iter().map(|last| last.message().to_owned()));
         Loss {
-            summary: format!("{cause}; hint: {hint}"),
-            details: format!("{cause} ({}); hint: {hint}", facts.join("; ")),
+            summary: cause.hint(hint),
+            details: format!("{cause} ({})", facts.join("; ")).with_hints(last.iter().flat_map(Diagnostic::hints)).hint(hint),
         }
     }
 }
@@ -167,7 +168,7 @@ fn silence() -> Problem {
 }
 
 /// Asks for a leader, and returns the reason if the nodes refuse the identity. A limit is not an outage.
-async fn refusal(asker: &Asker) -> Result<Option<&str>, Problem> {
+async fn refusal(asker: &Asker) -> Result<Option<&Diagnostic>, Problem> {
     let asked = asker.ask_any(ShardId(0), HEAD_START, |shard| asker.probe(shard, Consistency::Linearizable));
     match timeout(ANSWER_WITHIN, asked).await.unwrap_or_else(|_| Err(silence())) {
         Ok(_) | Err(Problem { code: Code::TooManyRequests | Code::Unauthenticated, .. }) => {

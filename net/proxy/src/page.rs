@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
-use palisade_types::{Refusal, Reply, ShardId};
+use palisade_types::{Refusal, Reply, ShardId, Explain, Diagnostic};
 use palisade_wire::Query;
 
 use crate::answer::{JSON, response};
@@ -58,8 +58,7 @@ pub(crate) fn file(method: &Method, path: &str) -> Option<Response> {
     Some(response)
 }
 
-const NO_VALUES: &str = "this admin port does not show values or notes (`admin_port_values = false`); \
-                         hint: read them through the HTTP API";
+const NO_VALUES: &str = "this admin port does not show values or notes (`admin_port_values = false`)";
 /// Its answer cannot leave the value out.
 const LEADER: &str = "/v1/elections/leader";
 
@@ -71,7 +70,7 @@ pub enum Access {
     /// The same, without values and notes.
     NoValues,
     /// It is not let in, for this reason.
-    Unauthenticated(String),
+    Unauthenticated(Diagnostic),
 }
 
 /// Answers a request to a node's administration port, if it is for a file of the page or a read of the API. `ask` gives
@@ -105,7 +104,7 @@ where
     let hides_values = access == Access::NoValues;
     let allowed = match access {
         Access::Unauthenticated(why) => Err(Problem::new(Code::Unauthenticated, why)),
-        Access::NoValues if head.uri.path() == LEADER => Err(Refusal::not_allowed(NO_VALUES).into()),
+        Access::NoValues if head.uri.path() == LEADER => Err(Refusal::not_allowed(NO_VALUES.hint("read them through the HTTP API")).into()),
         Access::All | Access::NoValues => Ok(()),
     };
     // The node judges tokens and TLS.
@@ -134,7 +133,7 @@ fn without_values(reply: Reply) -> Reply {
             Reply::Described { read, description }
         }
         Reply::Value { .. } | Reply::Values { .. } | Reply::Note { .. } | Reply::Notes { .. } => {
-            Reply::Refused(Refusal::not_allowed(NO_VALUES))
+            Reply::Refused(Refusal::not_allowed(NO_VALUES.hint("read them through the HTTP API")))
         }
         other => other,
     }

@@ -13,7 +13,7 @@ use palisade_client::ClientConfig;
 use palisade_client::upstream::{Counters, Failure, Identity, KnownLayout, Registry, Upstream};
 use palisade_listener::{Peer, PerThread, Threads};
 use palisade_tls::TokenHash;
-use palisade_types::Name;
+use palisade_types::{Name, Diagnostic};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -52,7 +52,7 @@ pub(crate) struct Entry {
     /// Whether it might read a node's status when a node last said so.
     pub(crate) sees_status: AtomicBool,
     pub(crate) watches: PerThread<LazySource>,
-    refusal: OnceLock<String>,
+    refusal: OnceLock<Diagnostic>,
     accounts: Arc<Accounts>,
     /// That of the identity's name, once a node has said the name.
     account: RwLock<Option<Arc<Account>>>,
@@ -71,12 +71,12 @@ impl Entry {
     }
 
     /// Notes that the nodes refuse this identity. The pool hands the entry out no more.
-    pub(crate) fn refused(&self, why: &str) {
-        self.refusal.get_or_init(|| why.to_owned());
+    pub(crate) fn refused(&self, why: &Diagnostic) {
+        self.refusal.get_or_init(|| why.clone());
     }
 
-    pub(crate) fn refusal(&self) -> Option<&str> {
-        self.refusal.get().map(String::as_str)
+    pub(crate) fn refusal(&self) -> Option<&Diagnostic> {
+        self.refusal.get()
     }
 
     /// Whether a call that has just got no answer was rejected by a node at its connection limit.

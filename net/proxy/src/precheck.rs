@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use palisade_types::{Explain, Diagnostic};
 use axum::http::{HeaderMap, header};
 use palisade_tls::{Token, host_of};
 
@@ -37,9 +38,8 @@ impl Ingress {
         }
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
         if host.is_some_and(|host| !host.to_str().is_ok_and(is_own_name)) {
-            let detail = "the Host header is neither localhost nor an IP address; hint: connect to \
-                          localhost or the IP address, or start the proxy with --insecure if a load \
-                          balancer forwards another host name";
+            let detail = "the Host header is neither localhost nor an IP address".hint("connect to localhost or the IP address, or start the proxy with --insecure if a \
+                         load balancer forwards another host name");
             return Err(Problem::new(Code::ForeignOrigin, detail).because("host"));
         }
         Ok(())
@@ -56,10 +56,10 @@ impl Ingress {
             Some(token) if self.is_private => return Ok(Some(token)),
             Some(_) => (
                 "needs_tls",
-                "a token is accepted only over TLS, loopback or the Unix socket; hint: use https://",
+                "a token is accepted only over TLS, loopback or the Unix socket".hint("use https://"),
             ),
             None => {
-                ("bad_header", "invalid Authorization header; hint: send the header once, as `Bearer TOKEN`")
+                ("bad_header", "invalid Authorization header".hint("send the header once, as `Bearer TOKEN`"))
             }
         };
         Err(Problem::new(Code::Unauthenticated, detail).because(cause))
@@ -68,7 +68,7 @@ impl Ingress {
 
 /// Passes only the reads of the proxy's own page. A browser sets `X-Forwarded-Host` for no page of another origin,
 /// because nothing here answers its preflight request.
-fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<(), &'static str> {
+fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<(), Diagnostic> {
     // Each further load balancer appends a name.
     let named = |name| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
     let is_called = |authority: &str| {
@@ -79,15 +79,14 @@ fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<
     };
     match origin.split_once("://").filter(|(_, authority)| is_called(authority)) {
         _ if !only_reads => {
-            Err("web pages cannot call this endpoint; hint: send the request without an Origin header")
+            Err("web pages cannot call this endpoint".hint("send the request without an Origin header"))
         }
-        None => Err("the Origin header does not match the Host header, and other websites cannot call this \
-                     API; hint: if the web UI is behind a load balancer, forward the browser's host and \
-                     port in Host or X-Forwarded-Host"),
+        None => Err("the Origin header does not match the Host header, and other websites cannot call \
+                     this API".hint("if the web UI is behind a load balancer, forward the browser's host and port in Host \
+                     or X-Forwarded-Host")),
         // Without TLS, the owner of a public name could point it here, and its page would have this origin.
         Some(("http", authority)) if !is_own_name(authority) && !is_private_name(authority) => {
-            Err("without TLS, the web UI works only at an IP address or a private host name; hint: open \
-                 the web UI by IP address, or use https://")
+            Err("without TLS, the web UI works only at an IP address or a private host name".hint("open the web UI by IP address, or use https://"))
         }
         Some(_) => Ok(()),
     }
@@ -163,7 +162,7 @@ mod tests {
             let mut all = headers("origin", &[origin]);
             all.extend(headers("host", &["localhost"]));
             all.extend(headers("x-forwarded-host", forwarded));
-            LOOPBACK.precheck(&all, true).map_err(|problem| problem.detail)
+            LOOPBACK.precheck(&all, true).map_err(|problem| problem.detail.to_string())
         };
         assert_eq!(precheck("https://locks.example.org", &["Locks.example.org, inner"]), Ok(()));
         assert_eq!(precheck("http://10.0.0.1:8000", &["10.0.0.1:8000"]), Ok(()));

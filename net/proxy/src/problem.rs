@@ -1,21 +1,18 @@
 //! Errors, as `application/problem+json` (RFC 9457).
 
 use std::borrow::Cow;
-use std::fmt::Display;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use palisade_client::upstream::Failure;
 use palisade_types::write::{FailedGuard, Guard};
-use palisade_types::{
-    BadRequestKind, Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Standing, Ticket,
-};
+use palisade_types::{BadRequestKind, Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Standing, Ticket, Explain, Diagnostic};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
 use crate::answer;
-use crate::fields::{Digits, Name, SessionName, cause_word};
+use crate::fields::{Digits, Name, SessionName, as_text, cause_word};
 use crate::rows::{Class, Holder, Outcome};
 
 pub(crate) const MEDIA_TYPE: &str = "application/problem+json";
@@ -103,7 +100,9 @@ pub(crate) struct Problem {
     title: &'static str,
     /// The cause, for people. A next step, if there is one, follows `; hint: `. The wording can change between
     /// releases.
-    pub(crate) detail: String,
+    #[serde(serialize_with = "as_text")]
+#[schemars(with = "String")]
+pub(crate) detail: Diagnostic,
     #[serde(flatten)]
     pub(crate) facts: Box<Facts>,
 }
@@ -166,11 +165,11 @@ pub(crate) struct Facts {
 }
 
 impl Problem {
-    pub(crate) fn new(code: Code, detail: impl Into<String>) -> Problem {
-        Problem::with(code, detail.into(), Facts::default())
+    pub(crate) fn new(code: Code, detail: impl Explain) -> Problem {
+        Problem::with(code, detail.explain(), Facts::default())
     }
 
-    fn with(code: Code, detail: String, facts: Facts) -> Problem {
+    fn with(code: Code, detail: Diagnostic, facts: Facts) -> Problem {
         Problem { status: code.status().as_u16(), code, title: code.title(), detail, facts: Box::new(facts) }
     }
 
@@ -180,19 +179,19 @@ impl Problem {
         self
     }
 
-    pub(crate) fn bad_field(field: &str, why: impl Display) -> Problem {
+    pub(crate) fn bad_field(field: &str, why: impl Explain) -> Problem {
         let facts = Facts { field: Some(field.to_owned()), ..Facts::default() };
-        Problem::with(Code::BadRequest, format!("field `{field}`: {why}"), facts)
+        Problem::with(Code::BadRequest, why.context(format!("field `{field}`")), facts)
     }
 
-    pub(crate) fn busy(why: impl Display) -> Problem {
+    pub(crate) fn busy(why: impl Explain) -> Problem {
         Problem::busy_for(BUSY_PAUSE, why)
     }
 
-    pub(crate) fn busy_for(pause: Duration, why: impl Display) -> Problem {
+    pub(crate) fn busy_for(pause: Duration, why: impl Explain) -> Problem {
         let ms = pause.as_micros().div_ceil(1_000).max(1) as u64;
         let facts = Facts { retry_after_ms: Some(ms), ..Facts::default() };
-        Problem::with(Code::TooManyRequests, format!("{why}; hint: retry in {ms} ms"), facts)
+        Problem::with(Code::TooManyRequests, why.hint(format!("retry in {ms} ms")), facts)
     }
 
     pub(crate) fn held(holder: HolderInfo, waiting: u32) -> Problem {
@@ -200,22 +199,15 @@ impl Problem {
         let (cause, detail) = match holder.session == SessionId::default() {
             true => (
                 Some("drained"),
-                "all places of the pool are drained; hint: set `wait_ms` to wait in the queue".to_owned(),
+                "all places of the pool are drained".hint("set `wait_ms` to wait in the queue"),
             ),
             false if holder.standing == Standing::Quarantined => (
                 Some("quarantined"),
-                format!(
-                    "the key is in quarantine, because session {}{owner} ended while holding it; hint: ask an \
-                 operator to release the lock",
-                    holder.session
-                ),
+                format!("the key is in quarantine, because session {}{owner} ended while holding it", holder.session).hint("ask an operator to release the lock"),
             ),
             false => (
                 None,
-                format!(
-                    "session {}{owner} holds the key; hint: set `wait_ms` to wait in the queue",
-                    holder.session
-                ),
+                format!("session {}{owner} holds the key", holder.session).hint("set `wait_ms` to wait in the queue"),
             ),
         };
         let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), cause, ..Facts::default() };
@@ -238,32 +230,29 @@ impl Problem {
         let modified = matches!(guard, Guard::Revision { .. }).then_some(Digits(present));
         let facts =
             Facts { guard: Some(failed.guard), key: Some(key.to_owned()), modified, ..Facts::default() };
-        Problem::with(Code::GuardFailed, format!("nothing was written, because {why}"), facts).hint(hint)
+        Problem::with(Code::GuardFailed, format!("nothing was written, because {why}").hint(hint), facts)
     }
 
     pub(crate) fn other_shard(key: &str, shard: ShardId, session: SessionId) -> Problem {
-        let detail = format!(
-            "{key} is in shard {shard}, but session {session} was opened only for shard {}; hint: open \
-             another session with this `key`, open a session for all keys (POST /v1/sessions/open without \
-             `key` and `near`), or give related keys the same {{tag}} to keep them in one shard",
-            session.shard
-        );
+        let detail = format!("{key} is in shard {shard}, but session {session} was opened only for shard {}", session.shard).hint("open another session with this `key`, open a session for all keys (POST \
+                         /v1/sessions/open without `key` and `near`), or give related keys the same {tag} \
+                         to keep them in one shard");
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })
             .because("key")
     }
 
     /// A request that is well formed, but that the caller's permissions or the state of its key do not allow.
-    fn of_kind(kind: BadRequestKind, reason: &str) -> Problem {
+    fn of_kind(kind: BadRequestKind, reason: &Diagnostic) -> Problem {
         use BadRequestKind::*;
         match kind {
             NotAllowed => Problem::new(Code::NotAllowed, reason),
             Paused => Problem::new(Code::Paused, reason),
             OtherKind | IsJob | IsPlace | IsPool | IsNotPool | PlaceNameTaken => {
-                Problem::new(Code::ClassMismatch, [reason, kind.hint()].concat())
+                Problem::new(Code::ClassMismatch, reason.with_hints(kind.hint()))
             }
             NoSuchGrant | StillWaiting | NotExclusive => Problem::new(
                 Code::TicketMismatch,
-                format!("the ticket in `holds` does not allow this request: {reason}"),
+                reason.context("the ticket in `holds` does not allow this request"),
             ),
             _ => Problem::new(Code::BadRequest, reason),
         }
@@ -276,18 +265,18 @@ impl Problem {
 
     /// Sets the next step, in place of any hint that the detail has.
     pub(crate) fn hint(mut self, hint: &str) -> Problem {
-        self.detail = with_hint(&self.detail, hint);
+        self.detail = self.detail.hint_instead(hint);
         self
     }
 
     pub(crate) fn stopping() -> Problem {
-        Problem::new(Code::Unavailable, "this proxy is shutting down; hint: retry on another proxy")
+        Problem::new(Code::Unavailable, "this proxy is shutting down".hint("retry on another proxy"))
             .because("stopping")
     }
 
     /// The cluster has answered with what belongs to another kind of request.
     pub(crate) fn unexpected() -> Problem {
-        Problem::new(Code::Unavailable, "the node sent an unexpected response; hint: retry the request")
+        Problem::new(Code::Unavailable, "the node sent an unexpected response".hint("retry the request"))
     }
 
     /// Whether this only says that an earlier try under the ticket has succeeded.
@@ -317,7 +306,7 @@ impl Problem {
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Problem {
-        let detail = remedy(&refusal).map_or_else(|| refusal.to_string(), |hint| with_hint(&refusal, hint));
+        let detail = remedy(&refusal).map_or_else(|| refusal.explain(), |hint| refusal.hint_instead(hint));
         let base = Facts { cause: cause_of(&refusal), ..Facts::default() };
         let (code, facts) = match refusal {
             Refusal::Busy { retry_after_ms } => {
@@ -382,13 +371,6 @@ fn cause_of(refusal: &Refusal) -> Option<&'static str> {
     })
 }
 
-/// A message that ends with this hint, and not with its own.
-pub(crate) fn with_hint(message: impl Display, hint: &str) -> String {
-    let message = message.to_string();
-    let cause = message.split_once("; hint: ").map_or(message.as_str(), |(cause, _)| cause);
-    format!("{cause}; hint: {hint}")
-}
-
 /// The next step, where a refusal does not name it.
 fn remedy(refusal: &Refusal) -> Option<&'static str> {
     Some(match (refusal, refusal.limit_kind()) {
@@ -410,7 +392,7 @@ const MAY_HAVE_TAKEN_EFFECT: &str = "; the request may have taken effect, and is
 impl Problem {
     /// The same for a request that changes nothing.
     pub(crate) fn of_read(mut self) -> Problem {
-        self.detail = self.detail.replace(MAY_HAVE_TAKEN_EFFECT, "");
+        self.detail = self.detail.map_message(|message| message.replace(MAY_HAVE_TAKEN_EFFECT, ""));
         self
     }
 }
@@ -422,10 +404,10 @@ impl From<Failure> for Problem {
             Failure::Refused(refusal) => refusal.into(),
             Failure::Unavailable(why) => {
                 let facts = Facts { needs_tls, cause: needs_tls.then_some("needs_tls"), ..Facts::default() };
-                Problem::with(Code::Unavailable, why + MAY_HAVE_TAKEN_EFFECT, facts)
+                Problem::with(Code::Unavailable, why.append(MAY_HAVE_TAKEN_EFFECT), facts)
             }
             Failure::Unauthenticated(why) => {
-                Problem::new(Code::Unauthenticated, format!("the nodes rejected the request: {why}")).hint(
+                Problem::new(Code::Unauthenticated, why.context("the nodes rejected the request")).hint(
                     "send a valid token as `Authorization: Bearer TOKEN` (the HTTP API does not use client \
                      certificates)",
                 )

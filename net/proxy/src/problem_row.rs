@@ -46,7 +46,7 @@ impl ProblemRow {
             seen_by: it.seen_by.map(|node| node.0),
             for_ms: it.for_ms,
             text: it.cause(),
-            hint: it.hint().map(str::to_owned),
+            hint: Some(it.text.hints().join("; ")).filter(|hint| !hint.is_empty()),
         }
     }
 }

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use palisade_client::upstream::scatter;
 use palisade_types::reply::Consistency;
 use palisade_types::shards::all_shards;
-use palisade_types::{NodeId, Reply, ShardId};
+use palisade_types::{NodeId, Reply, ShardId, Explain, Diagnostic};
 use palisade_wire::{Query, Request};
 
 use crate::call::Call;
@@ -18,9 +18,9 @@ use crate::problem::{Code, Problem};
 #[derive(Debug)]
 pub enum Unanswered {
     /// The caller is not let in, for this reason.
-    Unauthenticated(String),
+    Unauthenticated(Diagnostic),
     /// The node cannot be asked, for this reason.
-    Unavailable(String),
+    Unavailable(Diagnostic),
 }
 
 /// The node whose administration port is asked.
@@ -42,8 +42,8 @@ pub(crate) enum Reader {
     Node(Host, Box<dyn Fn(ShardId, Query) -> Answering + Send + Sync>),
 }
 
-fn unfit(why: &str) -> Problem {
-    Problem::new(Code::OtherShard, format!("field `shards`: {why}")).because("shards")
+fn unfit(why: impl Explain) -> Problem {
+    Problem::new(Code::OtherShard, why.context("field `shards`")).because("shards")
 }
 
 /// The shards of a request's field `shards`, each once.
@@ -51,7 +51,7 @@ pub(crate) fn named(only: &[Shard], shards: u32) -> Result<Vec<ShardId>, Problem
     let only: BTreeSet<ShardId> = only.iter().map(|shard| ShardId(shard.0 as u32)).collect();
     match only.iter().find(|shard| shard.0 >= shards) {
         Some(unknown) => {
-            Err(unfit(&format!("shard {unknown} does not exist (the last shard is {})", shards - 1)))
+            Err(unfit(format!("shard {unknown} does not exist (the last shard is {})", shards - 1)))
         }
         None => Ok(only.into_iter().collect()),
     }
@@ -94,15 +94,13 @@ impl Reader {
             (Some(questions), _) => questions,
             (None, Some(&[shard])) => vec![(shard, query.clone())],
             (None, _) => {
-                let why = format!(
-                    "each of the {shards} shards has its own list; hint: name one shard, such as [0]"
-                );
-                return Err(unfit(&why));
+                let why = format!("each of the {shards} shards has its own list").hint("name one shard, such as [0]");
+                return Err(unfit(why));
             }
         };
         questions.retain(|(shard, _)| only.as_ref().is_none_or(|only| only.contains(shard)));
         if questions.is_empty() {
-            return Err(unfit("none of these shards can contain the requested keys; hint: omit the field"));
+            return Err(unfit("none of these shards can contain the requested keys".hint("omit the field")));
         }
         let consistency = asked.map_or(Consistency::Linearizable, |asked| asked.0);
         let ask = |(shard, query)| self.ask(shard, consistency, query);
@@ -122,15 +120,11 @@ impl Reader {
             }
             Reader::Node(..) if consistency != Consistency::Stale => Err(Problem::bad_field(
                 "consistency",
-                "a node's admin port serves only `stale` reads; hint: set the field to `stale`, or use the \
-                 HTTP API",
+                "a node's admin port serves only `stale` reads".hint("set the field to `stale`, or use the HTTP API"),
             )),
             Reader::Node(host, _) if !host.own.contains(&shard) => Err(Problem::new(
                 Code::Unavailable,
-                format!(
-                    "shard {shard}: not hosted on this node; hint: ask a node that hosts the shard, or use \
-                     the HTTP API"
-                ),
+                format!("shard {shard}: not hosted on this node").hint("ask a node that hosts the shard, or use the HTTP API"),
             )
             .because("not_hosted")),
             Reader::Node(host, ask) => match ask(shard, query).await {
@@ -141,7 +135,7 @@ impl Reader {
                     Err(Problem::new(Code::Unavailable, why))
                 }
                 Err(Unanswered::Unavailable(why)) => {
-                    Err(Problem::new(Code::Unavailable, format!("shard {shard}: {why}")))
+                    Err(Problem::new(Code::Unavailable, why.context(format!("shard {shard}"))))
                 }
             },
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use palisade_types::{Explain};
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -137,7 +138,7 @@ async fn target<'a>(
     )?;
     if origin.ingress.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
         return Err(
-            Problem::new(Code::BadRequest, "this port requires TLS; hint: use https://").because("needs_tls")
+            Problem::new(Code::BadRequest, "this port requires TLS".hint("use https://")).because("needs_tls")
         );
     }
     if let Some(file) = file {
@@ -146,12 +147,12 @@ async fn target<'a>(
     let no_path = || {
         Problem::new(
             Code::NoPath,
-            "the Palisade HTTP API has no such path; hint: GET /openapi.json lists the paths",
+            "the Palisade HTTP API has no such path".hint("GET /openapi.json lists the paths"),
         )
     };
     let operation = operation.ok_or_else(no_path)?;
     if operation.method != if head.method == Method::HEAD { &Method::GET } else { &head.method } {
-        let why = format!("{} does not support this method; hint: use {}", operation.path, operation.method);
+        let why = format!("{} does not support this method", operation.path).hint(format!("use {}", operation.method));
         return Err(Problem::new(Code::NoMethod, why));
     }
     if operation.path == health::METRICS

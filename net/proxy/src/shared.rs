@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_types::{Diagnostic};
 use palisade_client::Credentials;
 use palisade_client::upstream::Identity;
 use palisade_listener::{CredentialReport, Limits, PerThread, Server, Threads, TlsSet};
@@ -74,7 +75,7 @@ impl Shared {
     }
 
     /// Why no caller can connect with TLS, if callers must.
-    pub(crate) fn unusable_certificate(&self) -> Option<String> {
+    pub(crate) fn unusable_certificate(&self) -> Option<Diagnostic> {
         self.tls.as_ref().filter(|_| !self.pool.accepts_plain()).and_then(|current| current().unusable())
     }
 

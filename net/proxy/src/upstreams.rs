@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use palisade_client::ConnectError;
 use palisade_client::upstream::{Counters, Upstream};
 use palisade_listener::{PerThread, Threads};
-use palisade_types::SessionToken;
+use palisade_types::{SessionToken, Explain};
 use palisade_types::hash::hash128;
 use palisade_wire::Request;
 
@@ -56,7 +56,7 @@ impl Upstreams {
         }
         let _entered = self.threads.enter(thread);
         let upstream = (self.start)().map_err(|error| {
-            Problem::new(Code::Unavailable, format!("the proxy cannot connect to the cluster: {error}"))
+            Problem::new(Code::Unavailable, error.context("the proxy cannot connect to the cluster"))
         })?;
         // If another thread was faster, this upstream ends before it has connected.
         Ok(self.started[thread].get_or_init(|| upstream))

@@ -29,7 +29,7 @@ use hyper::body::{Body, Frame};
 use palisade_client::upstream::watched_shards;
 use palisade_types::reply::Consistency;
 use palisade_types::usage::Quota;
-use palisade_types::{Cursor, Reply, Selector};
+use palisade_types::{Cursor, Reply, Selector, Explain};
 use palisade_wire::{Query, Request};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -84,7 +84,7 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
         _ => {
             return Err(Problem::bad_field(
                 "key",
-                "exactly one of `key` and `prefix` is required; hint: to watch all keys, use the prefix \"\"",
+                "exactly one of `key` and `prefix` is required".hint("to watch all keys, use the prefix \"\""),
             ));
         }
     };
@@ -132,7 +132,7 @@ async fn newest(call: &Call, selector: &Selector, consistency: Consistency) -> R
 fn position(field: &str, text: &str) -> Result<Position, Problem> {
     let position = text.trim().parse::<Cursor>().ok().as_ref().and_then(Position::of);
     position.ok_or_else(|| {
-        Problem::bad_field(field, "invalid cursor; hint: send the `id` of an event, or omit the cursor")
+        Problem::bad_field(field, "invalid cursor".hint("send the `id` of an event, or omit the cursor"))
     })
 }
 
@@ -141,8 +141,7 @@ fn problem(end: End, entry: &Entry) -> Problem {
         End::Failed(failure) => entry.problem(failure),
         End::TooSlow => Problem::new(
             Code::Unavailable,
-            "the proxy cannot buffer the unread part of the watch's initial listing; hint: read the stream \
-             faster, or watch a longer prefix",
+            "the proxy cannot buffer the unread part of the watch's initial listing".hint("read the stream faster, or watch a longer prefix"),
         )
         .because("slow_reader"),
     }

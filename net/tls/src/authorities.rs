@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_types::{Diagnostic, Explain};
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::{CertificateError, Error, RootCertStore};
 
@@ -27,7 +28,7 @@ pub struct Authorities {
     /// Those that stand only for themselves.
     pinned: Vec<(CertificateDer<'static>, TrustAnchor<'static>)>,
     certificates: Vec<Certificate>,
-    warnings: Vec<String>,
+    warnings: Vec<Diagnostic>,
 }
 
 impl Authorities {
@@ -36,7 +37,7 @@ impl Authorities {
     }
 
     /// For the log: a line for each certificate that is skipped, has expired or is not marked as an authority, with the next step.
-    pub fn warnings(&self) -> &[String] {
+    pub fn warnings(&self) -> &[Diagnostic] {
         &self.warnings
     }
 
@@ -96,7 +97,7 @@ impl Authorities {
     }
 
     /// What this side can tell of why another one refuses its chain. It follows the words "the certificate".
-    pub fn doubt(&self, chain: &[Certificate], at: i64) -> Option<String> {
+    pub fn doubt(&self, chain: &[Certificate], at: i64) -> Option<Diagnostic> {
         match self.verify_client(chain, at) {
             Ok(()) => None,
             // The other side may have other authorities.
@@ -104,10 +105,8 @@ impl Authorities {
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             )) => {
                 let issuer = missing_link(chain, &self.certificates)?;
-                Some(format!(
-                    "has a chain that ends at the issuer {issuer}; hint: if that issuer is an intermediate, \
-                     append it to the certificate file, and if it is a root, add it to the CA file"
-                ))
+                Some(format!("has a chain that ends at the issuer {issuer}").hint("if that issuer is an intermediate, append it to the certificate file, \
+                                 and if it is a root, add it to the CA file"))
             }
             Err(Error::InvalidCertificate(why)) => Some(flaw(&why, "server", "client")),
             Err(_) => None,
@@ -133,7 +132,7 @@ impl Authorities {
         check(Arc::new(alive)).or_else(|_| {
             check(all)?;
             Err(Described::error(
-                "was issued by a CA that has expired; hint: reissue the CA certificate with the same key and subject",
+                "was issued by a CA that has expired".hint("reissue the CA certificate with the same key and subject"),
             ))
         })
     }
@@ -162,10 +161,7 @@ impl Authorities {
                     .position(|one| one.not_after() == end.cast_signed())
                     .filter(|place| *place > 0);
                 place.map(|place| {
-                    format!(
-                        "has the intermediate {} in its chain, which expired {ago} ago; hint: renew the intermediate",
-                        chain[place].label()
-                    )
+                    format!("has the intermediate {} in its chain, which expired {ago} ago", chain[place].label()).hint("renew the intermediate")
                 })
             }
             CertificateError::NotValidYetContext { .. } | CertificateError::InvalidPurposeContext { .. } => {
@@ -202,34 +198,27 @@ impl Files {
     /// As there.
     pub fn authorities_for(&mut self, file: &Path, own: Option<&Identity>) -> Result<Authorities, FileError> {
         let (certificates, others) = self.certificates_and_others(file)?;
-        let mut warnings: Vec<String> =
-            others.iter().map(|text| format!("{}: {text}", file.display())).collect();
+        let mut warnings: Vec<Diagnostic> =
+            others.iter().map(|text| text.context(file.display())).collect();
         let (mut roots, mut ends, mut pinned) = (RootCertStore::empty(), Vec::new(), Vec::new());
         let is_own =
             |one: &&Certificate| own.zip(anchor(one)).is_some_and(|(own, anchor)| has_issued(&anchor, own));
         let own_root = certificates.iter().filter(is_own).max_by_key(|one| one.not_after()).cloned();
         for (place, one) in (1..).zip(&certificates) {
             let anchor = anchor(one).ok_or_else(|| Problem::BadCertificate(place).of(file))?;
-            let mut warn = |text: &str| {
+            let mut warn = |text: Diagnostic| {
                 let (file, name, serial) = (file.display(), one.label(), one.serial());
-                warnings.push(format!("{file}: certificate {place} ({name}, serial {serial}) {text}"));
+                warnings.push(format!("{file}: certificate {place} ({name}, serial {serial}) ").append(text));
             };
             match one.kind {
                 Kind::Authority => {}
-                Kind::OldRoot => warn(&format!(
-                    "is an X.509 version 1 certificate, and can sign any name; hint: if it is a CA, \
-                     {ISSUE_AGAIN}, and otherwise remove it"
-                )),
-                Kind::Leaf(mark) if own.is_some_and(|own| has_issued(&anchor, own)) => warn(&format!(
-                    "lacks {mark}, and is trusted to sign any name only because it issued the certificate \
-                     in use here; hint: {ISSUE_AGAIN}"
-                )),
+                Kind::OldRoot => warn("is an X.509 version 1 certificate, and can sign any name".hint(format!("if it is a CA, {ISSUE_AGAIN}, and otherwise remove it"))),
+                Kind::Leaf(mark) if own.is_some_and(|own| has_issued(&anchor, own)) => warn(format!("lacks {mark}, and is trusted to sign any name only because it issued the \
+                                 certificate in use here").hint(ISSUE_AGAIN)),
                 Kind::Leaf(mark) => {
-                    warn(&format!(
-                        "lacks {mark}, so it is not a CA, and certificates that it signed are rejected; \
-                         hint: if it should be a CA, {ISSUE_AGAIN}, and otherwise remove it once its \
-                         holder has a certificate from a CA"
-                    ));
+                    warn(format!("lacks {mark}, so it is not a CA, and certificates that it signed are \
+                                     rejected").hint(format!("if it should be a CA, {ISSUE_AGAIN}, and otherwise remove it once \
+                                     its holder has a certificate from a CA")));
                     pinned.push((one.der().clone(), anchor));
                     continue;
                 }
@@ -237,8 +226,7 @@ impl Files {
             let is_own = own_root.as_ref() == Some(one);
             if !is_own && one.not_after() < unix_now() {
                 warn(
-                    "has expired, so all certificates from this CA are rejected; hint: remove it, \
-                     or reissue it with the same key and subject",
+                    "has expired, so all certificates from this CA are rejected".hint("remove it, or reissue it with the same key and subject"),
                 );
             }
             roots.roots.push(anchor);

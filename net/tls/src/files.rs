@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use palisade_types::{Diagnostic, explain};
 use ring::digest::{Digest, SHA256, digest};
 
 #[cfg(not(unix))]
@@ -26,88 +27,85 @@ pub const OPEN_SECRETS: &str = "PALISADE_OPEN_SECRETS";
 
 /// A file of credentials cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{file}: {problem}")]
 pub struct FileError {
     pub file: PathBuf,
     pub problem: Problem,
 }
+
+explain!(FileError {
+    Self { file, problem } => problem.context(file.display()),
+});
 
 /// What is wrong with a file. Each message names the next step.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
     /// The system's error.
-    #[error("cannot read the file: {0}; hint: check the path and the file's owner")]
     Unreadable(String),
     /// It is a directory, a pipe that nobody writes to, or the like.
-    #[error("not a regular file or a non-empty pipe; hint: check the path")]
     NoFile,
     /// It is longer than credentials are.
-    #[error("the file is larger than {FILE_BYTES_MAX} bytes; hint: check the path")]
     TooLong,
     /// Others than its owner may read or write a secret.
-    #[error(
-        "this secret has mode {mode:04o} and belongs to user {owner}, so other users can access it; hint: \
-         run `chmod 600` on the file, and replace the secret if others may have read it. Group read \
-         access is allowed only if root (user 0) owns the file. If your platform sets this mode, set \
-         {OPEN_SECRETS}=yes"
-    )]
     Exposed { mode: u32, owner: u32 },
     /// It is binary.
-    #[error(
-        "the file is binary (DER or PKCS#12), not PEM; hint: convert it with `openssl x509 -inform der`, \
-         `openssl pkey -inform der` or `openssl pkcs12 -nodes`"
-    )]
     Binary,
     /// A block has no end, or cannot be decoded.
-    #[error("a PEM block is truncated or damaged; hint: write the whole file again")]
     Damaged,
     /// It has no certificate.
-    #[error("the file contains no certificate; hint: use a PEM file with a BEGIN CERTIFICATE block")]
     NoCertificate,
     /// The certificate in this place, counted from 1, cannot be parsed.
-    #[error(
-        "certificate {0} in the file is not well-formed X.509 version 3; hint: reissue the certificate with \
-         a subjectAltName"
-    )]
     BadCertificate(usize),
     /// It has no key.
-    #[error("the file contains no private key; hint: use a PEM file with a BEGIN PRIVATE KEY block")]
     NoKey,
     /// The key needs a passphrase.
-    #[error("the key is encrypted; hint: decrypt it with `openssl pkey -in FILE -out NEW`")]
     Encrypted,
     /// The key is of an unsupported kind.
-    #[error(
-        "the key type is not supported; hint: use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"
-    )]
     KeyKind,
     /// The same, with the kind that its certificate names.
-    #[error(
-        "the key is {0}, which is not supported; hint: use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"
-    )]
     KeyAlgorithm(String),
     /// The key is not that of a certificate in this file.
-    #[error(
-        "the key does not match the certificate in {0}; hint: use the key and the certificate that were issued together"
-    )]
     Mismatch(PathBuf),
     /// It has no token.
-    #[error("the file must contain one token on one line; hint: create a token with `palisade certs token`")]
     NoToken,
     /// This line of a list of tokens is malformed.
-    #[error(
-        "line {0} does not have the form `NAME sha256:HEX` with 64 hex digits; hint: `palisade certs token` \
-         prints such a line"
-    )]
     TokenLine(usize),
     /// This line gives a second name to a token.
-    #[error("line {0} has the same hash as another name; hint: give each name its own token")]
     TokenTwice(usize),
     /// The file is well-formed, but its user rejects it for this reason.
-    #[error("{0}")]
-    Unfit(String),
+    Unfit(Diagnostic),
 }
+
+explain!(Problem {
+    Self::Unreadable(error) => error.context("cannot read the file").hint("check the path and the file's owner"),
+    Self::NoFile => "not a regular file or a non-empty pipe".hint("check the path"),
+    Self::TooLong => format!("the file is larger than {FILE_BYTES_MAX} bytes").hint("check the path"),
+    Self::Exposed { mode, owner } =>
+        format!("this secret has mode {mode:04o} and belongs to user {owner}, so other users can access it")
+        .hint(format!("run `chmod 600` on the file, and replace the secret if others may have read it. Group read \
+         access is allowed only if root (user 0) owns the file. If your platform sets this mode, set \
+         {OPEN_SECRETS}=yes")),
+    Self::Binary => "the file is binary (DER or PKCS#12), not PEM"
+        .hint("convert it with `openssl x509 -inform der`, `openssl pkey -inform der` or `openssl pkcs12 -nodes`"),
+    Self::Damaged => "a PEM block is truncated or damaged".hint("write the whole file again"),
+    Self::NoCertificate => "the file contains no certificate".hint("use a PEM file with a BEGIN CERTIFICATE block"),
+    Self::BadCertificate(place) => format!("certificate {place} in the file is not well-formed X.509 version 3")
+        .hint("reissue the certificate with a subjectAltName"),
+    Self::NoKey => "the file contains no private key".hint("use a PEM file with a BEGIN PRIVATE KEY block"),
+    Self::Encrypted => "the key is encrypted".hint("decrypt it with `openssl pkey -in FILE -out NEW`"),
+    Self::KeyKind => "the key type is not supported"
+        .hint("use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"),
+    Self::KeyAlgorithm(kind) => format!("the key is {kind}, which is not supported")
+        .hint("use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"),
+    Self::Mismatch(path) => format!("the key does not match the certificate in {}", path.display())
+        .hint("use the key and the certificate that were issued together"),
+    Self::NoToken => "the file must contain one token on one line".hint("create a token with `palisade certs token`"),
+    Self::TokenLine(line) => format!("line {line} does not have the form `NAME sha256:HEX` with 64 hex digits")
+        .hint("`palisade certs token` prints such a line"),
+    Self::TokenTwice(line) => format!("line {line} has the same hash as another name")
+        .hint("give each name its own token"),
+    Self::Unfit(why) => why,
+});
 
 impl Problem {
     /// The problem with its file.

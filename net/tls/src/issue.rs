@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use palisade_types::{Name, NodeId};
+use palisade_types::{Name, NodeId, Diagnostic, Explain, explain};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
@@ -44,23 +44,26 @@ const COMMON_NAME_MAX: usize = 64;
 #[non_exhaustive]
 pub enum IssueError {
     /// This name cannot be used, for this reason.
-    #[error("{0:?} {1}")]
-    Name(String, &'static str),
+    Name(String, Diagnostic),
     /// An authority or a token is there already.
-    #[error(
-        "{0} already exists and is never overwritten; hint: use the existing file, or choose another path"
-    )]
     Exists(PathBuf),
     /// A file that is needed cannot be used.
     #[error(transparent)]
     Read(#[from] FileError),
     /// A file cannot be written.
-    #[error("cannot write {0}: {1}")]
     Write(PathBuf, #[source] std::io::Error),
     /// No key or signature could be made.
-    #[error("cannot generate a key or a certificate: {0}")]
     Crypto(#[from] rcgen::Error),
 }
+
+explain!(IssueError {
+    Self::Name(name, why) => format!("{name:?} ").append(why),
+    Self::Exists(path) => format!("{} already exists and is never overwritten", path.display())
+        .hint("use the existing file, or choose another path"),
+    Self::Read(error) => error,
+    Self::Write(path, error) => format!("cannot write {}: {error}", path.display()),
+    Self::Crypto(error) => format!("cannot generate a key or a certificate: {error}"),
+});
 
 /// When a certificate is valid, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,25 +127,25 @@ impl Subject {
         let (kind, text) = name.split_once(':').unwrap_or(("cn", name));
         if text.is_empty() || text.trim() != text || Name::new(&format!("{kind}:{text}")).is_err() {
             return bad(
-                "is not a valid name; hint: use short, printable text without leading or trailing spaces",
+                "is not a valid name".hint("use short, printable text without leading or trailing spaces"),
             );
         }
         let is_uri = text.contains(':') && text.bytes().all(|byte| byte.is_ascii_graphic());
         let (common_name, names) = match kind {
             "cn" if text.chars().count() > COMMON_NAME_MAX => {
-                return bad("is longer than 64 characters; hint: use a shorter name");
+                return bad("is longer than 64 characters".hint("use a shorter name"));
             }
             "cn" => (Some(text.to_owned()), Vec::new()),
             "uri" if text.starts_with(NODE_URI) => {
                 return bad(
-                    "is reserved for nodes; hint: use `palisade certs node` to issue a node's certificate",
+                    "is reserved for nodes".hint("use `palisade certs node` to issue a node's certificate"),
                 );
             }
             "uri" if is_uri => (None, vec![SanType::URI(text.try_into()?)]),
             "dns" if DnsName::try_from(text).is_ok() => (None, vec![host_name(text)?]),
             _ => {
                 return bad(
-                    "is not a valid client name; hint: write NAME, cn:NAME, dns:HOST or uri:SCHEME://PATH",
+                    "is not a valid client name".hint("write NAME, cn:NAME, dns:HOST or uri:SCHEME://PATH"),
                 );
             }
         };
@@ -158,7 +161,7 @@ fn host_name(host: &str) -> Result<SanType, IssueError> {
     if DnsName::try_from(name.strip_prefix("*.").unwrap_or(&name)).is_err() {
         return Err(IssueError::Name(
             host.to_owned(),
-            "is not a valid host; hint: give a host name or an IP address, without a port",
+            "is not a valid host".hint("give a host name or an IP address, without a port"),
         ));
     }
     Ok(SanType::DnsName(name.try_into()?))
@@ -199,9 +202,8 @@ impl Authority {
         // Its subject and key identifier are derived from the key, so they need not be parsed.
         let is_ours = |key: &KeyPair| identity.certificate().label() == format!("cn:{}", authority_name(key));
         let Some(key) = KeyPair::try_from(&Files::default().key(&key_file)?).ok().filter(is_ours) else {
-            let why = "this CA was not created by `palisade certs init`; hint: issue certificates with the \
-                tool that created the CA";
-            return Err(Problem::Unfit(why.to_owned()).of(&file).into());
+            let why = "this CA was not created by `palisade certs init`".hint("issue certificates with the tool that created the CA");
+            return Err(Problem::Unfit(why).of(&file).into());
         };
         Ok(Authority {
             issuer: Issuer::new(authority_params(&key), key),

@@ -42,7 +42,7 @@ pub use authorities::Authorities;
 pub use certificate::{Certificate, EXPIRY_WARNING, unix_now};
 pub use config::{ClientCertificates, client_config, host_of, provider, server_config, server_name};
 pub use connection::{Negotiation, Records, UNFINISHED_MAX};
-pub use explain::{Cause, Explained, Side, expiry, explain, explain_io, is_unknown_ca, span};
+pub use explain::{Cause, Explained, Side, diagnostic_of, expiry, explain, explain_io, is_unknown_ca, span};
 #[cfg(unix)]
 pub use files::is_left_open;
 pub use files::{FileError, Files, OPEN_SECRETS, Problem, is_exposed};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use palisade_types::NodeId;
+use palisade_types::{NodeId, explain};
 use rustls::ClientConfig;
 
 use crate::verifier::OfServers;
@@ -18,36 +18,34 @@ pub const MEMBER_PROTOCOL: &[u8] = b"palisade-member";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotMember {
     /// The node claimed, and the number in the certificate.
-    #[error(
-        "the certificate is for node {1}, not for node {0}; hint: issue a certificate with `palisade certs \
-         node --id {0}`, or with the URI {NODE_URI}:{0}"
-    )]
     Another(NodeId, String),
     /// The node claimed, and the name in the certificate.
-    #[error(
-        "the certificate ({1}) is for a client, not for node {0}; hint: issue a certificate with `palisade \
-         certs node --id {0}`, with the URI {NODE_URI}:{0}, or from a CA in `tls_peer_authorities`"
-    )]
     Unmarked(NodeId, String),
     /// The node claimed, and its host.
-    #[error(
-        "the certificate is not valid for {1}, the host of node {0}; hint: issue a certificate that names this host"
-    )]
     Host(NodeId, String),
     /// The certificate has no number, and the node has no known address.
-    #[error(
-        "the certificate has no node ID, and the address of node {0} is not known here yet; hint: if node {0} \
-         joined while this node was down, add its address to `[peers]` in this node's palisade.toml, and \
-         restart this node. Or give node {0} a certificate with the URI {NODE_URI}:{0}"
-    )]
     NoAddress(NodeId),
     /// Members are limited to authorities of their own, and it is from another.
-    #[error(
-        "the certificate is not from a CA in `tls_peer_authorities`, and `tls_peer_authorities_only` is \
-         set; hint: issue the certificate of node {0} from one of those CAs"
-    )]
     Foreign(NodeId),
 }
+
+explain!(NotMember {
+    Self::Another(node, other) => format!("the certificate is for node {other}, not for node {node}")
+        .hint(format!("issue a certificate with `palisade certs node --id {node}`, or with the URI {NODE_URI}:{node}")),
+    Self::Unmarked(node, name) => format!("the certificate ({name}) is for a client, not for node {node}")
+        .hint(format!("issue a certificate with `palisade certs node --id {node}`, with the URI {NODE_URI}:{node}, or \
+         from a CA in `tls_peer_authorities`")),
+    Self::Host(node, host) => format!("the certificate is not valid for {host}, the host of node {node}")
+        .hint("issue a certificate that names this host"),
+    Self::NoAddress(node) =>
+        format!("the certificate has no node ID, and the address of node {node} is not known here yet")
+        .hint(format!("if node {node} joined while this node was down, add its address to `[peers]` in this node's \
+         palisade.toml, and restart this node. Or give node {node} a certificate with the URI \
+         {NODE_URI}:{node}")),
+    Self::Foreign(node) =>
+        "the certificate is not from a CA in `tls_peer_authorities`, and `tls_peer_authorities_only` is set"
+        .hint(format!("issue the certificate of node {node} from one of those CAs")),
+});
 
 /// Checks that a trusted certificate is that of this member, which is known at these addresses.
 ///

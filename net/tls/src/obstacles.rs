@@ -1,6 +1,7 @@
 //! What other programs accept in a chain and rustls does not, in the words of whoever issues certificates. Nothing here
 //! decides about trust: it is asked once a chain has been refused.
 
+use palisade_types::{Diagnostic, Explain};
 use x509_parser::extensions::{GeneralName, NameConstraints};
 use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
 use x509_parser::public_key::PublicKey;
@@ -44,7 +45,7 @@ fn name(oid: &str) -> String {
 }
 
 /// The first obstacle in a chain, or in an authority that has issued a part of it. It follows the words "the certificate".
-pub(crate) fn obstacle(chain: &[Certificate], authorities: &[Certificate]) -> Option<String> {
+pub(crate) fn obstacle(chain: &[Certificate], authorities: &[Certificate]) -> Option<Diagnostic> {
     let own = chain.first()?;
     let has_issued =
         |issuer: &&Certificate| chain.iter().any(|one| one != *issuer && one.names_as_issuer(issuer));
@@ -52,11 +53,11 @@ pub(crate) fn obstacle(chain: &[Certificate], authorities: &[Certificate]) -> Op
     let is_link = |one: &&Certificate| has_issued(one) && !one.names_as_issuer(one);
     let of_issuer = |one: &Certificate| {
         let why =
-            unsupported_key(one, 8_192).map(|key| format!("has an unsupported key ({key}); hint: {KEYS}"));
-        why.or_else(|| constraint(one, own)).map(|why| format!("is from the CA {}, which {why}", one.label()))
+            unsupported_key(one, 8_192).map(|key| format!("has an unsupported key ({key})").hint(KEYS));
+        why.or_else(|| constraint(one, own)).map(|why| format!("is from the CA {}, which ", one.label()).append(why))
     };
     let of_link = |one: &Certificate| {
-        Some(format!("has the intermediate {} in its chain, which {}", one.label(), in_itself(one)?))
+        Some(format!("has the intermediate {} in its chain, which ", one.label()).append(in_itself(one)?))
     };
     issuers()
         .find_map(of_issuer)
@@ -65,22 +66,19 @@ pub(crate) fn obstacle(chain: &[Certificate], authorities: &[Certificate]) -> Op
 }
 
 /// What keeps one certificate from being a part of any chain.
-pub(crate) fn in_itself(one: &Certificate) -> Option<String> {
+pub(crate) fn in_itself(one: &Certificate) -> Option<Diagnostic> {
     // Key usage, alternative names, basic and name constraints, points of distribution, and extended key usage.
     const KNOWN: [&str; 6] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.31", "2.5.29.37"];
     let fields = one.fields();
     if fields.version() != X509Version::V3 {
-        return Some("is not X.509 version 3; hint: reissue it with a subjectAltName".to_owned());
+        return Some("is not X.509 version 3".hint("reissue it with a subjectAltName"));
     }
     let mut critical = fields.extensions().iter().filter(|it| it.critical).map(|it| it.oid.to_id_string());
     if let Some(oid) = critical.find(|oid| !KNOWN.contains(&oid.as_str())) {
-        return Some(format!(
-            "marks the extension {} as critical, which is not supported; hint: reissue it without the critical flag",
-            name(&oid)
-        ));
+        return Some(format!("marks the extension {} as critical, which is not supported", name(&oid)).hint("reissue it without the critical flag"));
     }
     let signature = unsupported_signature(&fields.signature_algorithm)?;
-    Some(format!("is signed with {signature}, which is not supported; hint: {SIGNATURES}"))
+    Some(format!("is signed with {signature}, which is not supported").hint(SIGNATURES))
 }
 
 fn unsupported_signature(algorithm: &AlgorithmIdentifier<'_>) -> Option<String> {
@@ -131,7 +129,7 @@ pub(crate) fn unsupported_key(one: &Certificate, rsa_bits_max: usize) -> Option<
 }
 
 /// rustls refuses every name of a kind whose constraints it cannot check.
-fn constraint(issuer: &Certificate, own: &Certificate) -> Option<String> {
+fn constraint(issuer: &Certificate, own: &Certificate) -> Option<Diagnostic> {
     let fields = issuer.fields();
     let constraints: NameConstraints<'_> = extension(&fields, &OID_X509_EXT_NAME_CONSTRAINTS)??;
     let has_uri = own.names().iter().any(|name| name.starts_with("uri:"));
@@ -141,10 +139,8 @@ fn constraint(issuer: &Certificate, own: &Certificate) -> Option<String> {
         GeneralName::DirectoryName(_) => Some("directory names"),
         _ => None,
     })?;
-    Some(format!(
-        "has a name constraint on {kind}, but only constraints on DNS names and IP addresses are supported; \
-         hint: use a CA without this constraint"
-    ))
+    Some(format!("has a name constraint on {kind}, but only constraints on DNS names and IP addresses \
+                     are supported").hint("use a CA without this constraint"))
 }
 
 /// The issuer at which a chain ends, if that is not among the authorities: an intermediate may be missing.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use palisade_types::{Diagnostic, Explain};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -73,7 +74,7 @@ impl Files {
                 Err(rustls::Error::InconsistentKeys(_)) => Problem::Mismatch(certificate.to_owned()).of(key),
                 _ => in_itself(&chain[0])
                     .map_or(Problem::BadCertificate(1), |why| {
-                        Problem::Unfit(format!("certificate 1 in the file {why}"))
+                        Problem::Unfit("certificate 1 in the file ".append(why))
                     })
                     .of(certificate),
             });
@@ -94,7 +95,7 @@ impl Files {
     pub(crate) fn certificates_and_others(
         &mut self,
         file: &Path,
-    ) -> Result<(Vec<Certificate>, Vec<String>), FileError> {
+    ) -> Result<(Vec<Certificate>, Vec<Diagnostic>), FileError> {
         certificates(&self.ascii(file, Secrecy::Public)?).map_err(|problem| problem.of(file))
     }
 
@@ -107,15 +108,15 @@ impl Files {
     }
 }
 
-fn certificates(text: &str) -> Result<(Vec<Certificate>, Vec<String>), Problem> {
+fn certificates(text: &str) -> Result<(Vec<Certificate>, Vec<Diagnostic>), Problem> {
     const OTHERS: [(&str, &str); 2] =
         [("TRUSTED CERTIFICATE", "openssl x509 -in FILE"), ("PKCS7", "openssl pkcs7 -print_certs -in FILE")];
     let (blocks, mut found) = (blocks(text)?, Vec::new());
     let has = |label: &str| blocks.iter().any(|block| block.starts_with(&format!("-----BEGIN {label}-")));
     let others = OTHERS.into_iter().filter(|(label, _)| has(label));
-    let mut others: Vec<String> = others
+    let mut others: Vec<Diagnostic> = others
         .map(|(label, how)| {
-            format!("a {label} block is not supported and was skipped; hint: convert it with `{how}`")
+            format!("a {label} block is not supported and was skipped").hint(format!("convert it with `{how}`"))
         })
         .collect();
     for block in blocks.iter().filter(|block| block.starts_with("-----BEGIN CERTIFICATE-")) {

@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use palisade_types::{Diagnostic, Explain};
+
 use crate::certificate::is_due;
 use crate::{Authorities, Certificate, Identity, unix_now};
 
@@ -36,25 +38,15 @@ impl ServerCertificate {
     }
 
     /// Why no client accepts it now, whichever CAs the client trusts. `role` names the server, such as `node`.
-    pub fn unusable(&self, role: &str) -> Option<String> {
+    pub fn unusable(&self, role: &str) -> Option<Diagnostic> {
         Some(match unix_now() {
-            _ if !self.is_for_servers => format!(
-                "this {role}'s certificate is not meant for a server; hint: issue a certificate with the \
-                 extended key usage serverAuth"
-            ),
+            _ if !self.is_for_servers => format!("this {role}'s certificate is not meant for a server").hint("issue a certificate with the extended key usage serverAuth"),
             now if now > self.identity.certificate().not_after() => {
-                format!(
-                    "this {role}'s certificate has expired; hint: write a renewed certificate to the certificate file"
-                )
+                format!("this {role}'s certificate has expired").hint("write a renewed certificate to the certificate file")
             }
-            now if now < *self.validity.start() => format!(
-                "this {role}'s certificate is not valid yet; hint: check the clocks of this host and of the issuer"
-            ),
+            now if now < *self.validity.start() => format!("this {role}'s certificate is not valid yet").hint("check the clocks of this host and of the issuer"),
             now if now > *self.validity.end() => {
-                format!(
-                    "an intermediate of this {role}'s certificate has expired; hint: replace the \
-                     intermediate in the certificate file"
-                )
+                format!("an intermediate of this {role}'s certificate has expired").hint("replace the intermediate in the certificate file")
             }
             _ => return None,
         })
@@ -72,23 +64,20 @@ impl ServerCertificate {
 
     /// Why the clients that accept `old` would refuse this certificate, as far as the two show it. Use it where neither
     /// the CAs of the clients nor the host that they dial is known.
-    pub fn worse_than(&self, old: &ServerCertificate) -> Option<String> {
+    pub fn worse_than(&self, old: &ServerCertificate) -> Option<Diagnostic> {
         if !old.validity.contains(&unix_now()) {
             return None;
         }
         let (chain, hosts) = (self.identity.chain(), old.identity.certificate().hosts());
         if !hosts.is_empty() && self.hosts_dropped(old) == hosts {
-            return Some(format!(
-                "the new certificate is not valid for any host of the current certificate ({}); hint: issue \
-                 a certificate that names those hosts, or restart to use the new certificate anyway",
-                hosts.join(", ")
-            ));
+            return Some(format!("the new certificate is not valid for any host of the current certificate ({})", hosts.join(", ")).hint("issue a certificate that names those hosts, or restart to use the new \
+                             certificate anyway"));
         }
         let lost = issuers(&chain[0], old.identity.chain())
             .next()
             .filter(|_| issuers(&chain[0], chain).count() == 0);
         lost.map(|lost| {
-            format!("the intermediate {} is missing; hint: append it to the certificate file", lost.label())
+            format!("the intermediate {} is missing", lost.label()).hint("append it to the certificate file")
         })
     }
 }

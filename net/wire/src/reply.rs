@@ -6,10 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::access::AccessReport;
 use palisade_types::layout::{Boxed, Custom, Field, List, Variants};
-use palisade_types::{
-    ClusterVersion, LimitsReport, NotedGrant, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId,
-    Signature, Writer, block, variants,
-};
+use palisade_types::{ClusterVersion, LimitsReport, NotedGrant, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, Signature, Writer, block, variants, Explain};
 
 use crate::frame::{Frame, begin};
 use crate::health::{
@@ -141,7 +138,7 @@ fn without_sections(report: &AccessReport) -> Result<Box<AccessReport>, Refusal>
         if document.version() >= ClusterVersion::ACCOUNTS {
             return Err(Refusal::not_allowed(
                 "this client is too old to read the access policy, which uses `except`, a placeholder in a \
-                 limit, or a newer quota; hint: upgrade the client",
+                 limit, or a newer quota".hint("upgrade the client"),
             ));
         }
     }

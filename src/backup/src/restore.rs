@@ -11,7 +11,7 @@ use palisade_datadir::first;
 use palisade_datadir::format::{self, Cluster, FormatError, FormatSpec};
 use palisade_shard::{FirstState, FirstStates, Restoration, RestoreError, check_growth};
 use palisade_types::shards::all_shards;
-use palisade_types::{Epoch, SHARDS_MAX};
+use palisade_types::{Explain, explain, Epoch, SHARDS_MAX};
 use palisade_wal::{BackupHeader, BackupReader, Identity};
 
 use crate::files::{file_of, header_of, pull_from, shards_in};
@@ -24,17 +24,12 @@ const AHEAD_MAX: u64 = 24 * 3_600;
 #[derive(Debug, thiserror::Error)]
 pub enum MakeError {
     /// The file.
-    #[error("{}: {error}", path.display())]
     File {
         path: PathBuf,
         /// What is wrong with it.
         error: RestoreError,
     },
     /// The time given lies before the backup.
-    #[error(
-        "--as-of {as_of} is earlier than the backup, which was taken at {taken}, so the old cluster may \
-         have granted locks after that time; hint: check this host's clock, or give a later --as-of"
-    )]
     Early {
         /// What was given, or the time it is.
         as_of: u64,
@@ -42,10 +37,6 @@ pub enum MakeError {
         taken: u64,
     },
     /// The epochs would start higher than they need to, and every restore after it must start above them.
-    #[error(
-        "--as-of {as_of} is more than a day ahead of this host's clock, which reads {now}; hint: give the \
-         time in seconds since 1970"
-    )]
     Late {
         /// What was given.
         as_of: u64,
@@ -53,9 +44,20 @@ pub enum MakeError {
         now: u64,
     },
     /// The new directory.
-    #[error(transparent)]
     Format(#[from] FormatError),
 }
+
+explain!(MakeError {
+    Self::File { path, error } => error.context(path.display()),
+    Self::Early { as_of, taken } =>
+        format!("--as-of {as_of} is earlier than the backup, which was taken at {taken}, so the old cluster may \
+         have granted locks after that time")
+        .hint("check this host's clock, or give a later --as-of"),
+    Self::Late { as_of, now } =>
+        format!("--as-of {as_of} is more than a day ahead of this host's clock, which reads {now}")
+        .hint("give the time in seconds since 1970"),
+    Self::Format(error) => error,
+});
 
 /// What must be the same for all nodes of a new cluster, beside the backup and the options of a format.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +107,7 @@ pub fn restore(
 ) -> Result<(Identity, FirstState), MakeError> {
     if spec.shards != 1 {
         return Err(FormatError::Spec(
-            "`restore` creates only one shard; hint: use `restore_shards` for several shards".into(),
+            "`restore` creates only one shard".hint("use `restore_shards` for several shards"),
         )
         .into());
     }
@@ -258,13 +260,13 @@ fn replay(
         }
     }
     begun.ok_or_else(|| {
-        unfit(backup, "the directory is not a backup (it has no file such as `shard-0.backup`)".to_owned())
+        unfit(backup, "the directory is not a backup (it has no file such as `shard-0.backup`)")
     })
 }
 
 fn incomplete(file: &Path, fault: &str) -> MakeError {
     let hint = "give the directory that contains the files of all shards, or a whole stream with the shards in order";
-    unfit(file, format!("the file {fault}; hint: {hint}"))
+    unfit(file, format!("the file {fault}").hint(hint))
 }
 
 /// In the order of their shards. What is missing is said before anything is replayed.
@@ -281,11 +283,8 @@ fn files_of(backup: &Path) -> Result<Vec<PathBuf>, MakeError> {
     if missing.is_empty() {
         return Ok(files);
     }
-    let why = format!(
-        "the backup has {shards} shards, but is missing {}; hint: copy the missing files into the backup, \
-         or add them with `palisade backup --offline` on a stopped node that has those shards",
-        missing.join(", ")
-    );
+    let why = format!("the backup has {shards} shards, but is missing {}", missing.join(", ")).hint("copy the missing files into the backup, or add them with `palisade backup --offline` \
+                     on a stopped node that has those shards");
     Err(unfit(backup, why))
 }
 
@@ -293,8 +292,8 @@ fn bad<E: Into<RestoreError>>(path: &Path) -> impl FnOnce(E) -> MakeError {
     move |error| MakeError::File { path: path.to_owned(), error: error.into() }
 }
 
-fn unfit(path: &Path, why: String) -> MakeError {
-    bad(path)(RestoreError::Unfit(why))
+fn unfit(path: &Path, why: impl Explain) -> MakeError {
+    bad(path)(RestoreError::Unfit(why.explain()))
 }
 
 /// The file of a name; `-` is stdin.

@@ -15,7 +15,7 @@ use palisade_client::{CallError, Client};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::superseded;
-use palisade_types::{LogIndex, NodeId, ShardId};
+use palisade_types::{Explain, explain, LogIndex, NodeId, ShardId};
 use palisade_wal::{BackupError, BackupHeader, Note};
 
 use draft::{Draft, Overwrite, Target};
@@ -31,44 +31,24 @@ pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_sha
 #[derive(Debug, thiserror::Error)]
 pub enum TakeError {
     /// The directory.
-    #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// There is such a file.
-    #[error("{} already exists; hint: choose another name, or use --force to overwrite it", .0.display())]
     Exists(PathBuf),
     /// Another backup is being written to it.
-    #[error("another `palisade backup` is already writing {}", .0.display())]
     Busy(PathBuf),
     /// The node has nothing.
-    #[error("cannot back up {}: the node's log is empty", .0.display())]
     Empty(PathBuf),
     /// The running cluster does not answer, or refuses.
-    #[error(transparent)]
     Call(#[from] CallError),
     /// No copy was whole before the cluster had moved on.
-    #[error(
-        "the backup failed {0} times, because the nodes compacted their logs before the download finished; \
-         hint: the network may be too slow, so run `palisade backup` on or near a node"
-    )]
     Outrun(u32),
     /// The same, where what has come of it is gone into a pipe or a device.
-    #[error(
-        "the nodes compacted their logs before the download finished, so the output is incomplete and is \
-         not a valid backup; hint: run the backup again, or write it to a file, which allows automatic \
-         retries"
-    )]
     CutShort,
     /// Nobody reads a backup on a screen.
-    #[error("cannot write a backup to a terminal; hint: give a file name, or redirect stdout")]
     Terminal,
     /// One file, or a stream, cannot hold several shards.
-    #[error(
-        "the cluster has {0} shards, so its backup is a directory with one file for each shard; hint: give \
-         the path of a new directory"
-    )]
     Shards(u32),
     /// What was written is not what was meant.
-    #[error("the new backup {} failed verification and was removed: {error}", path.display())]
     Unverified {
         /// The file.
         path: PathBuf,
@@ -76,6 +56,29 @@ pub enum TakeError {
         error: BackupError,
     },
 }
+
+explain!(TakeError {
+    Self::Directory(error) => error,
+    Self::Exists(path) => format!("{} already exists", path.display())
+        .hint("choose another name, or use --force to overwrite it"),
+    Self::Busy(path) => format!("another `palisade backup` is already writing {}", path.display()),
+    Self::Empty(path) => format!("cannot back up {}: the node's log is empty", path.display()),
+    Self::Call(error) => error,
+    Self::Outrun(attempts) =>
+        format!("the backup failed {attempts} times, because the nodes compacted their logs before the download \
+         finished")
+        .hint("the network may be too slow, so run `palisade backup` on or near a node"),
+    Self::CutShort =>
+        "the nodes compacted their logs before the download finished, so the output is incomplete and is \
+         not a valid backup"
+        .hint("run the backup again, or write it to a file, which allows automatic retries"),
+    Self::Terminal => "cannot write a backup to a terminal".hint("give a file name, or redirect stdout"),
+    Self::Shards(shards) =>
+        format!("the cluster has {shards} shards, so its backup is a directory with one file for each shard")
+        .hint("give the path of a new directory"),
+    Self::Unverified { path, error } =>
+        error.context(format!("the new backup {} failed verification and was removed", path.display())),
+});
 
 /// A backup that was taken.
 #[derive(Debug)]
@@ -135,9 +138,8 @@ pub fn back_up_node(dir: &Path, path: &Path, options: OfflineOptions) -> Result<
         error => error,
     })?;
     if superseded::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
-        let text = "a restore has replaced this node's cluster, so the backup lacks all later changes; hint: back up \
-                    the restored cluster instead";
-        all.warnings.push(text.to_owned());
+        let text = "a restore has replaced this node's cluster, so the backup lacks all later changes".hint("back up the restored cluster instead");
+        all.warnings.push(text);
     }
     Ok(all)
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use palisade_client::{CallError, Client, ClientConfig, ClusterId, ClusterIdentity, ConnectError, Refusal};
 use palisade_os::stdio;
-use palisade_types::BadRequestKind;
 use palisade_types::time::Span;
+use palisade_types::{BadRequestKind, Explain};
 use tracing_subscriber::EnvFilter;
 
 use crate::args::LogFormat;
@@ -107,7 +107,7 @@ fn config(global: &Global, named_by: &str) -> Result<ClientConfig, Failure> {
     let mut config = unpinned(&global.endpoints);
     config.standbys = wants_standbys()?;
     match variable(named_by).filter(|id| !id.trim().is_empty()) {
-        Some(id) => config.only_cluster(&id).map_err(|e| Failure::usage(format!("{named_by}: {e}"))),
+        Some(id) => config.only_cluster(&id).map_err(|e| Failure::usage(e.context(named_by))),
         None => Ok(config),
     }
 }
@@ -124,7 +124,7 @@ fn wants_standbys() -> Result<bool, Failure> {
         "" | "on" | "true" | "yes" | "1" => Ok(true),
         "off" | "false" | "no" | "0" => Ok(false),
         other => {
-            Err(Failure::usage(format!("invalid {STANDBYS} value {other:?}; hint: set it to on or off")))
+            Err(Failure::usage(format!("invalid {STANDBYS} value {other:?}").hint("set it to on or off")))
         }
     }
 }
@@ -154,7 +154,7 @@ fn start(mut config: ClientConfig) -> Result<Client, Failure> {
     config.uses_callers_runtime = true;
     Client::connect(config).map_err(|e| {
         let code = if matches!(e, ConnectError::Config(_)) { exit::USAGE } else { exit::OS };
-        Failure::new(code, e.to_string())
+        Failure::new(code, e)
     })
 }
 
@@ -175,7 +175,7 @@ pub(crate) async fn until_usable(
             // A node judges the read only when the leader has confirmed it.
             Err(e) if e.is_not_allowed() => return Ok(()),
             Err(e) if e.is_final() => return Err(failure(&e)),
-            Err(e) => stdio::say(format_args!("{name}: the cluster is not usable yet: {e}")),
+            Err(e) => stdio::say(e.context(format!("{name}: the cluster is not usable yet"))),
         }
     }
 }
@@ -197,7 +197,7 @@ impl From<CallError> for Failure {
 }
 
 /// The same as [`failure`] in other words.
-pub(crate) fn failure_saying(error: &CallError, message: String) -> Failure {
+pub(crate) fn failure_saying(error: &CallError, message: impl Explain) -> Failure {
     let failure = Failure::new(code(error), message);
     match advice::outage(error) {
         Some(last) => failure.in_outage(last),
@@ -209,10 +209,10 @@ pub(crate) fn failure_saying(error: &CallError, message: String) -> Failure {
 pub(crate) fn change_failure(error: &CallError, prefix: &str, retry: &str) -> Failure {
     match error {
         CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
-            Failure::new(exit::REFUSED, format!("{prefix}{reason}"))
+            Failure::new(exit::REFUSED, prefix.append(reason))
         }
         _ if error.is_final() => failure(error),
-        _ => failure_saying(error, format!("{}; hint: {retry}", advice::text(error))),
+        _ => failure_saying(error, advice::text(error).hint(retry)),
     }
 }
 
@@ -264,7 +264,7 @@ mod tests {
         let what = String::new();
         let refusals = [
             (Refusal::ClassMismatch { has: Class::Advisory }, exit::USAGE),
-            (Refusal::BadRequest { reason: what.clone() }, exit::USAGE),
+            (Refusal::BadRequest { reason: "".into() }, exit::USAGE),
             (Refusal::NotHeld { asked, last }, exit::REFUSED),
             (Refusal::NotAtEpoch { asked, last }, exit::REFUSED),
             (Refusal::not_allowed("no"), exit::NOT_ALLOWED),
@@ -285,7 +285,7 @@ mod tests {
             let error = CallError::Refused(refusal);
             assert_eq!(code(&error), code_of_it, "{error}");
         }
-        let last = String::new();
+        let last = "".into();
         assert_eq!(code(&CallError::Unavailable { waited: Duration::ZERO, last }), exit::UNAVAILABLE);
         assert_eq!(code(&CallError::Stopped), exit::SOFTWARE);
         assert_eq!(code(&CallError::Beyond { asked: LogIndex(2), end: LogIndex(1) }), exit::USAGE);

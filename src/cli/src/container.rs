@@ -5,8 +5,7 @@ use std::io::ErrorKind;
 use palisade_datadir::config::environment;
 use palisade_datadir::directory::DirectoryError;
 use palisade_datadir::swap::is_of_swap;
-
-use crate::exit::with_hint;
+use palisade_types::{Diagnostic, Explain};
 
 /// The image sets this variable.
 const VARIABLE: &str = "PALISADE_CONTAINER";
@@ -17,7 +16,7 @@ pub(crate) fn is_inside() -> bool {
 }
 
 /// The message for an unusable data directory.
-pub(crate) fn advised(error: &DirectoryError) -> String {
+pub(crate) fn advised(error: &DirectoryError) -> Diagnostic {
     let user = rustix::process::geteuid().as_raw();
     let of_owner = format!(
         "the container runs as user {user}. Use a named volume, or run `sudo chown -R {user} DIRECTORY` on \
@@ -25,24 +24,24 @@ pub(crate) fn advised(error: &DirectoryError) -> String {
     );
     match error {
         DirectoryError::Foreign { dir, entry } if is_of_swap(entry) => {
-            format!(
-                "{} has no node, but has old data in `{entry}`; hint: if a restore was interrupted, run the \
-                 same restore again. Otherwise move that directory away",
-                dir.display()
+            format!("{} has no node, but has old data in `{entry}`", dir.display()).hint(
+                "if a restore was interrupted, run the same restore again. Otherwise move \
+                             that directory away",
             )
         }
-        _ if !is_inside() => error.to_string(),
-        DirectoryError::Missing { .. } | DirectoryError::Unformatted { .. } => with_hint(
-            error,
+        _ if !is_inside() => error.explain(),
+        DirectoryError::Missing { .. } | DirectoryError::Unformatted { .. } => error.hint_instead(
             "to start a cluster for development, add `dev --expose` after the image's name. To start a node \
              of a real cluster, set PALISADE_CLUSTER_NAME and PALISADE_PEERS",
         ),
-        DirectoryError::Forbidden { .. } => with_hint(error, of_owner),
+        DirectoryError::Forbidden { .. } => error.hint_instead(of_owner),
         DirectoryError::Io { error: cause, .. } => match cause.kind() {
-            ErrorKind::PermissionDenied => with_hint(error, of_owner),
-            ErrorKind::ReadOnlyFilesystem => with_hint(error, "mount a writable volume at /var/lib/palisade"),
-            _ => error.to_string(),
+            ErrorKind::PermissionDenied => error.hint_instead(of_owner),
+            ErrorKind::ReadOnlyFilesystem => {
+                error.hint_instead("mount a writable volume at /var/lib/palisade")
+            }
+            _ => error.explain(),
         },
-        _ => error.to_string(),
+        _ => error.explain(),
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use palisade_client::CredentialFiles;
 use palisade_os::{clock, stdio};
+use palisade_types::Explain;
 
 use self::layout::Layout;
 use self::node_log::Logs;
@@ -72,7 +73,7 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
         });
     } else if !args.expose && container::is_inside() {
         stdio::say(
-            "palisade dev: only this container can connect; hint: add --expose, and publish port 7701",
+            "palisade dev: only this container can connect".hint("add --expose, and publish port 7701"),
         );
     }
     let mut nodes = Nodes::start("palisade dev", &layout, &logs, &http, settings);
@@ -91,11 +92,9 @@ async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
     for address in layout.addresses() {
         while let Err(error) = TcpListener::bind(address) {
             if clock::now() >= patience {
-                let data = layout::made_with(layout).map_or(String::new(), |made| format!("; hint: {made}"));
-                let message = format!(
-                    "cannot listen on {address}: {error}; hint: stop the cluster that uses this port, or \
-                     choose another --port{data}"
-                );
+                let message = format!("cannot listen on {address}: {error}")
+                    .hint("stop the cluster that uses this port, or choose another --port")
+                    .with_hints(layout::made_with(layout));
                 return Err(Failure::new(exit::OS, message));
             }
             tokio::time::sleep(LOOK_AGAIN).await;

@@ -16,11 +16,13 @@ mod forming;
 mod output;
 mod sys;
 
+use std::error::Error;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use palisade_os::stdio;
+use palisade_types::{Diagnostic, Explain};
 
 use args::{Cli, Verb};
 use commands::{
@@ -40,7 +42,7 @@ pub fn main(version: &'static str) -> ExitCode {
     let code = match args::read() {
         Ok(cli) => run(cli).unwrap_or_else(|failure| {
             if failure.has_message() {
-                stdio::say(format_args!("palisade: {failure}"));
+                stdio::say(failure.context("palisade"));
             }
             failure.code
         }),
@@ -56,13 +58,16 @@ fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -
     if error.kind() == ErrorKind::DisplayHelp && arguments.any(|argument| argument == "--") {
         // Then a command is to run, and 0 would say that it has.
         stdio::say(
-            "palisade: the command was not run, because --help was given before it; hint: if the key itself \
-             is named --help, write --key=KEY",
+            "palisade: the command was not run, because --help was given before it"
+                .hint("if the key itself is named --help, write --key=KEY"),
         );
         return exit::USAGE;
     }
     if error.use_stderr() {
-        stdio::say(error.render().to_string().trim_end());
+        // clap prints the error of a value's parser on one line.
+        let cause: Diagnostic = error.source().and_then(|it| it.downcast_ref()).cloned().unwrap_or_default();
+        let text = error.render().to_string().replace(&cause.to_string(), cause.message());
+        stdio::say(text.trim_end().with_hints(cause.hints()));
         return exit::USAGE;
     }
     // Where not even the help can be printed there is nobody to tell.

@@ -19,6 +19,7 @@ use palisade_client::{
     ReadMark, ResourceRow, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
 };
 use palisade_os::stdio::{self, Stdout};
+use palisade_types::Explain;
 use palisade_types::time::Span;
 use serde::Serialize;
 
@@ -108,16 +109,17 @@ fn write_failure(e: &io::Error) -> Failure {
 }
 
 /// Says something on stderr beside what is printed, and before what is done next. Not for who keeps something.
-pub(crate) fn remark(text: &str) {
-    stdio::say(format_args!("palisade: {text}"));
+pub(crate) fn remark(text: impl Explain) {
+    stdio::say(text.context("palisade"));
     stdio::flush();
 }
 
 /// Prints a warning before the log has started, in a format that the log's reader can parse.
-pub(crate) fn warn(global: &Global, text: &str) {
+pub(crate) fn warn(global: &Global, text: impl Explain) {
     match global.log_format {
-        LogFormat::Text => remark(&format!("warning: {text}")),
+        LogFormat::Text => remark(text.context("warning")),
         LogFormat::Json => {
+            let text = &text.explain().to_string();
             let line =
                 row::json(Brief::Log { timestamp: TimeOfDay::ago(0).utc(), level: "WARN", message: text });
             let _ = stdio::Stderr.write_all(format!("{line}\n").as_bytes());

@@ -28,7 +28,7 @@ pub use self::history::HistoryLimits;
 pub use self::http::{HttpAddress, HttpLimits};
 pub use palisade_tuning::Io;
 pub use palisade_types::address::ADMIN_PORT_OFFSET;
-use palisade_types::{ClusterVersion, NodeId, address};
+use palisade_types::{Diagnostic, Explain, explain, ClusterVersion, NodeId, address};
 
 use self::keys::Refusal;
 pub use self::keys::{environment, flag, peers};
@@ -51,32 +51,23 @@ pub const FILE: &str = "palisade.toml";
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
-    #[error("cannot read {file}: {error}")]
     Read { file: PathBuf, error: std::io::Error },
     /// The file is no TOML, or a value has the wrong type.
-    #[error("{file}: {message}")]
     Syntax {
         file: PathBuf,
         /// What, where.
-        message: String,
+        message: Diagnostic,
     },
     /// A key nobody knows.
-    #[error("{file}: unknown key `{key}`{}", Suggest(key))]
     UnknownKey { file: PathBuf, key: String },
     /// A value makes no sense.
-    #[error("{file}: `{key}` {why}")]
     Value {
         file: PathBuf,
         key: &'static str,
         /// What is wrong with it.
-        why: String,
+        why: Diagnostic,
     },
     /// The node would be reachable from elsewhere, and nothing says that this is wanted.
-    #[error(
-        "{file}: `listen` is {listen}, which other hosts can reach, but connections without TLS are not \
-         authenticated; hint: set `tls = \"require\"` and a certificate (`palisade certs node` creates \
-         one and prints the settings), or set `insecure = true` if you trust the network"
-    )]
     Exposed {
         file: PathBuf,
         /// The address.
@@ -84,14 +75,22 @@ pub enum ConfigError {
     },
 }
 
-struct Suggest<'a>(&'a str);
+explain!(ConfigError {
+    Self::Read { file, error } => format!("cannot read {}: {error}", file.display()),
+    Self::Syntax { file, message } => message.context(file.display()),
+    Self::UnknownKey { file, key } => format!("{}: unknown key `{key}`", file.display()).hint(suggestion(key)),
+    Self::Value { file, key, why } => format!("{}: `{key}` ", file.display()).append(why),
+    Self::Exposed { file, listen } =>
+        format!("{}: `listen` is {listen}, which other hosts can reach, but connections without TLS are not \
+         authenticated", file.display())
+        .hint("set `tls = \"require\"` and a certificate (`palisade certs node` creates one and prints the \
+         settings), or set `insecure = true` if you trust the network"),
+});
 
-impl std::fmt::Display for Suggest<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match crate::spelling::nearest(self.0, key_names()) {
-            Some(near) => write!(f, "; hint: did you mean `{near}`?"),
-            None => write!(f, "; hint: the known keys are {}", key_names().collect::<Vec<_>>().join(", ")),
-        }
+fn suggestion(key: &str) -> String {
+    match crate::spelling::nearest(key, key_names()) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => format!("the known keys are {}", key_names().collect::<Vec<_>>().join(", ")),
     }
 }
 
@@ -183,7 +182,7 @@ impl Config {
         let (held, newest) = (settings.hold_version, ClusterVersion::NEWEST);
         if held > newest.0.into() {
             let why = format!("is {held}, but this build supports only up to version {newest}");
-            return Err(("hold_version", why));
+            return Err(("hold_version", why.into()));
         }
         check_times(settings)?;
         Ok(Config {
@@ -237,7 +236,7 @@ pub struct NodeConfig {
     /// The limits of that API.
     pub http_limits: HttpLimits,
     /// What is set and has no effect, for the log.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Diagnostic>,
     /// Whether all variables count.
     pub has_all_variables: bool,
     /// The keys that are set, as TOML, for a node that joins or is restored.
@@ -292,7 +291,7 @@ impl NodeConfig {
     fn of(sources: &Sources) -> Result<NodeConfig, ConfigError> {
         let settings = &sources.settings()?;
         let blame = |refusal| sources.blame(refusal);
-        let io = settings.io.parse().map_err(|why| blame(("io", why)))?;
+        let io = settings.io.parse().map_err(|why: String| blame(("io", why.into())))?;
         let security = Security::of(settings).map_err(blame)?;
         let listen = listen_address(&settings.listen).map_err(|why| blame(("listen", why)))?;
         let may_expose = settings.insecure || security.tls == TlsMode::Require;
@@ -317,24 +316,23 @@ impl NodeConfig {
     }
 }
 
-fn listen_address(text: &str) -> Result<SocketAddr, String> {
+fn listen_address(text: &str) -> Result<SocketAddr, Diagnostic> {
     if text.is_empty() {
-        return Err("is missing; hint: set it to an IP address and a port, such as \"127.0.0.1:7401\"".into());
+        return Err("is missing".hint("set it to an IP address and a port, such as \"127.0.0.1:7401\""));
     }
     let listen: SocketAddr =
         text.trim().parse().map_err(|_| format!("is \"{text}\", but must be an IP address and a port"))?;
     let port = listen.port();
     if port == 0 || port.checked_add(ADMIN_PORT_OFFSET).is_none() {
         return Err(format!(
-            "has port {port}, but the port must be from 1 to 65435, because the admin port is 100 higher"
-        ));
+            "has port {port}, but the port must be from 1 to 65435, because the admin port is 100 higher").into());
     }
     Ok(listen)
 }
 
-fn peer_addresses(table: &BTreeMap<String, String>) -> Result<BTreeMap<NodeId, String>, String> {
+fn peer_addresses(table: &BTreeMap<String, String>) -> Result<BTreeMap<NodeId, String>, Diagnostic> {
     if table.is_empty() {
-        return Err("is missing; hint: list the address of every member under `[peers]`".into());
+        return Err("is missing".hint("list the address of every member under `[peers]`"));
     }
     let mut peers = BTreeMap::new();
     for (id, address) in table {
@@ -343,7 +341,7 @@ fn peer_addresses(table: &BTreeMap<String, String>) -> Result<BTreeMap<NodeId, S
             number.ok_or_else(|| format!("has the key `{id}`, but node IDs must be numbers from 1"))?;
         let address = address.trim();
         check_address(address)
-            .map_err(|why| format!("has the invalid address \"{address}\" for node {id}: {why}"))?;
+            .map_err(|why| why.context(format!("has the invalid address \"{address}\" for node {id}")))?;
         peers.insert(NodeId(node), address.to_owned());
     }
     Ok(peers)
@@ -365,7 +363,7 @@ fn check_times(settings: &Settings) -> Result<(), Refusal> {
         let why = format!(
             "must be from {least} (twice `heartbeat_ms`) to {most} (`election_max_ms`), or 0 for the default"
         );
-        return Err(("suspect_after_ms", why));
+        return Err(("suspect_after_ms", why.into()));
     }
     Ok(())
 }
@@ -374,8 +372,8 @@ fn check_times(settings: &Settings) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// Says what is wrong.
-pub fn check_address(address: &str) -> Result<(), String> {
-    address::check(address).map_err(|e| e.to_string())
+pub fn check_address(address: &str) -> Result<(), Diagnostic> {
+address::check(address).map_err(|e| e.explain())
 }
 
 #[cfg(test)]

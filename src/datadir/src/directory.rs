@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use palisade_shard::StateError;
 use palisade_types::shards::all_shards;
-use palisade_types::{ClusterVersion, Mutants, SHARDS_MAX, StartNonce};
+use palisade_types::{Diagnostic, explain, ClusterVersion, Mutants, SHARDS_MAX, StartNonce};
 use palisade_wal::{
     BOOT_FILE, Boot, BootRecord, BootWrites, IDENTITY_FILE, Identity, IdentityRead, PAGE, RecoverError,
     Slots, Source, SourceError, begin_start, identity_file_of, read_boot, read_identity, shard_dir,
@@ -37,36 +37,20 @@ pub const PRIVATE: u32 = 0o600;
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// There is no such directory.
-    #[error("the data directory {} does not exist; hint: check the path, or create the directory with \
-        `palisade format`", dir.display())]
     Missing { dir: PathBuf },
     /// It is empty, or a format of it was never finished.
-    #[error("the data directory {} is not formatted; hint: run `palisade format`, or, for a member that \
-        lost its data, run `palisade member add` with a new node ID", dir.display())]
     Unformatted { dir: PathBuf },
     /// It holds other things.
-    #[error("{} is not a Palisade data directory (it contains `{entry}` but no {IDENTITY_FILE} file); hint: \
-        check the path, or run `palisade format` on an empty directory", dir.display())]
     Foreign {
         dir: PathBuf,
         /// One of the things in it.
         entry: String,
     },
     /// Another process uses it.
-    #[error(
-        "the data directory {} is in use by another process; hint: check whether a node is running there",
-        dir.display()
-    )]
     InUse { dir: PathBuf },
     /// What it holds cannot be used.
-    #[error("{}: {error}", dir.display())]
     Recover { dir: PathBuf, error: RecoverError },
     /// The cluster was at a later version than this node supports.
-    #[error(
-        "the data directory {} has cluster version {version}, but this node supports only up to version \
-         {supports}, so nothing was changed; hint: start the node with a build that supports version \
-         {version}, and without a lower `hold_version`", dir.display()
-    )]
     Ahead {
         dir: PathBuf,
         /// That of the cluster.
@@ -75,15 +59,8 @@ pub enum DirectoryError {
         supports: ClusterVersion,
     },
     /// The state in its snapshot cannot be used.
-    #[error("{}: {error}", dir.display())]
     State { dir: PathBuf, error: StateError },
     /// It is another user's.
-    #[error(
-        "cannot open {}: permission denied (it belongs to user {owner}, but this process runs as user \
-         {user}); hint: run the command as the owner, or change the owner with chown -R {user} '{}'",
-        path.display(),
-        dir.display()
-    )]
     Forbidden {
         /// The directory.
         dir: PathBuf,
@@ -94,7 +71,6 @@ pub enum DirectoryError {
         user: u32,
     },
     /// The system refused.
-    #[error("cannot {op} {}: {error}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -103,6 +79,35 @@ pub enum DirectoryError {
         error: io::Error,
     },
 }
+
+explain!(DirectoryError {
+    Self::Missing { dir } => format!("the data directory {} does not exist", dir.display())
+        .hint("check the path, or create the directory with `palisade format`"),
+    Self::Unformatted { dir } => format!("the data directory {} is not formatted", dir.display())
+        .hint("run `palisade format`, or, for a member that lost its data, run `palisade member add` with a new \
+         node ID"),
+    Self::Foreign { dir, entry } =>
+        format!("{} is not a Palisade data directory (it contains `{entry}` but no {IDENTITY_FILE} file)",
+            dir.display())
+        .hint("check the path, or run `palisade format` on an empty directory"),
+    Self::InUse { dir } => format!("the data directory {} is in use by another process", dir.display())
+        .hint("check whether a node is running there"),
+    Self::Recover { dir, error } => error.context(dir.display()),
+    Self::Ahead { dir, version, supports } =>
+        format!("the data directory {} has cluster version {version}, but this node supports only up to version \
+         {supports}, so nothing was changed", dir.display())
+        .hint(format!("start the node with a build that supports version {version}, and without a lower \
+         `hold_version`")),
+    Self::State { dir, error } => error.context(dir.display()),
+    Self::Forbidden { dir, path, owner, user } =>
+        format!("cannot open {}: permission denied (it belongs to user {owner}, but this process runs as user \
+         {user})", path.display())
+        .hint(format!("run the command as the owner, or change the owner with chown -R {user} '{}'", dir.display())),
+    Self::Io { path, op, error } => match error.get_ref().and_then(|it| it.downcast_ref::<Diagnostic>()) {
+        Some(why) => why.clone(),
+        None => error.to_string().into(),
+    }.context(format!("cannot {op} {}", path.display())),
+});
 
 /// Makes an error of a failed call on a path.
 pub fn failed<'a>(path: &'a Path, op: &'static str) -> impl FnOnce(io::Error) -> DirectoryError + 'a {

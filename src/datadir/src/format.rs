@@ -12,7 +12,7 @@ use palisade_types::codec::Writer;
 use palisade_types::hash::hash128;
 use palisade_types::members::check_new_id;
 use palisade_types::shards::all_shards;
-use palisade_types::{ClusterId, ClusterLimits, Incarnation, Name, NodeId, SHARDS_MAX, ShardId};
+use palisade_types::{Diagnostic, Explain, explain, ClusterId, ClusterLimits, Incarnation, Name, NodeId, SHARDS_MAX, ShardId};
 use palisade_wal::{
     BOOT_FILE, IDENTITY_FILE, Identity, boot_file, hard_state_file, identity_file, identity_file_of,
     initial_hard_state, shard_dir,
@@ -91,7 +91,7 @@ impl FormatSpec {
     }
 
     fn check(&self) -> Result<(), FormatError> {
-        let bad = |why: String| Err(FormatError::Spec(why));
+        let bad = |why: String| Err(FormatError::Spec(why.into()));
         if self.peers.is_empty() || self.peers.len() > INITIAL_MEMBERS_MAX {
             return bad(format!(
                 "a cluster must have 1 to {INITIAL_MEMBERS_MAX} initial members, not {}",
@@ -109,7 +109,7 @@ impl FormatSpec {
         }
         for (node, address) in &self.peers {
             if let Err(why) = config::check_address(address) {
-                return bad(format!("invalid address \"{address}\" for node {node}: {why}"));
+                return Err(FormatError::Spec(why.context(format!("invalid address \"{address}\" for node {node}"))));
             }
             if self.peers.iter().any(|(other, a)| other != node && a == address) {
                 return bad(format!("two members have the same address \"{address}\""));
@@ -131,7 +131,7 @@ pub(crate) fn listen_at(own: &str, insecure: bool) -> Result<SocketAddr, FormatE
     let (host, port) = own
         .rsplit_once(':')
         .and_then(|(host, port)| Some((host, port.parse().ok()?)))
-        .ok_or_else(|| FormatError::Spec(format!("the address \"{own}\" has no port")))?;
+        .ok_or_else(|| FormatError::Spec(format!("the address \"{own}\" has no port").into()))?;
     // Which interfaces another name means is not ours to guess, nor whether by IPv6 or IPv4.
     let ip = loopback(host).filter(|_| !insecure).unwrap_or(Ipv6Addr::UNSPECIFIED.into());
     Ok(SocketAddr::new(ip, port))
@@ -150,16 +150,10 @@ fn loopback(host: &str) -> Option<IpAddr> {
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
     /// The node or cluster asked for makes no sense.
-    #[error("{0}")]
-    Spec(String),
+    Spec(Diagnostic),
     /// The directory already is a node's.
-    #[error("the data directory {0} is already formatted, so nothing was changed")]
     AlreadyFormatted(String),
     /// There are other things in the directory.
-    #[error(
-        "the directory {dir} is not empty (it contains `{entry}`), so nothing was changed; hint: choose a \
-         new directory, which can be a subdirectory of this one"
-    )]
     NotEmpty {
         /// The directory.
         dir: String,
@@ -167,12 +161,20 @@ pub enum FormatError {
         entry: String,
     },
     /// The configuration that would be written is none.
-    #[error(transparent)]
     Config(#[from] config::ConfigError),
     /// The directory cannot be used.
-    #[error(transparent)]
     Directory(#[from] DirectoryError),
 }
+
+explain!(FormatError {
+    Self::Spec(why) => why,
+    Self::AlreadyFormatted(dir) => format!("the data directory {dir} is already formatted, so nothing was changed"),
+    Self::NotEmpty { dir, entry } =>
+        format!("the directory {dir} is not empty (it contains `{entry}`), so nothing was changed")
+        .hint("choose a new directory, which can be a subdirectory of this one"),
+    Self::Config(error) => error,
+    Self::Directory(error) => error,
+});
 
 /// Formats a directory, making it if it does not exist, and returns the identity written. When this
 /// returns, everything is durable; the identity is written last, so that an interrupted format leaves
@@ -208,7 +210,7 @@ pub fn make(
     state: impl FnMut(&ShardDir) -> Result<(), DirectoryError>,
 ) -> Result<Identity, FormatError> {
     if let Some(highest) = spec.peers.keys().last().filter(|_| cluster.founders.is_empty()) {
-        check_new_id(*highest, NodeId(0)).map_err(|why| FormatError::Spec(why.to_string()))?;
+        check_new_id(*highest, NodeId(0)).map_err(|why| FormatError::Spec(why.explain()))?;
     }
     make_with(dir, spec, cluster, all_shards(spec.shards), state)
 }

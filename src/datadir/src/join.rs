@@ -43,7 +43,7 @@ pub fn join(
     if charter.shards > 1 {
         let why =
             format!("the cluster has {} shards, and each shard must be joined separately", charter.shards);
-        return Err(FormatError::Spec(why));
+        return Err(FormatError::Spec(why.into()));
     }
     join_shard(dir, ShardId(0), charter, voters, newcomer).map(|joined| joined.identity)
 }
@@ -65,7 +65,7 @@ pub fn join_shard(
         return Err(FormatError::Spec(format!(
             "the cluster has only shards 0 to {}, so there is no shard {shard}",
             charter.shards - 1
-        )));
+        ).into()));
     }
     let first_port = |at: &String| node_address(at, shard).unwrap_or_else(|| at.clone());
     let known = voters.iter().take(INITIAL_MEMBERS_MAX - 1).map(|(node, at)| (*node, first_port(at)));

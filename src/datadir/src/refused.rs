@@ -3,6 +3,8 @@
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use palisade_types::{Diagnostic, Explain};
+
 use crate::directory::{DirectoryError, create_private, failed, remove, sync_dir};
 
 const FILE: &str = "REFUSED";
@@ -29,14 +31,10 @@ pub(crate) fn mark(dir: &Path, name: &str, why: &str) -> Result<(), DirectoryErr
 ///
 /// # Errors
 /// When it is unknown whether the file exists.
-pub fn verdict(dir: &Path) -> Result<Option<String>, DirectoryError> {
+pub fn verdict(dir: &Path) -> Result<Option<Diagnostic>, DirectoryError> {
     Ok(find_mark(dir, FILE)?.map(|path| {
-        format!(
-            "at an earlier start, a peer refused this directory as an old copy (see {}); hint: put the \
-             original back, or replace the node, using a new node ID. Only if this is the original, run \
-             `palisade log vouch` on the node's data directory",
-            path.display()
-        )
+        format!("at an earlier start, a peer refused this directory as an old copy (see {})", path.display()).hint("put the original back, or replace the node, using a new node ID. Only if this is \
+                         the original, run `palisade log vouch` on the node's data directory")
     }))
 }
 

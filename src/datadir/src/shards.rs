@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use palisade_types::shards::all_shards;
-use palisade_types::{NodeId, SHARDS_MAX, ShardId};
+use palisade_types::{Diagnostic, Explain, NodeId, SHARDS_MAX, ShardId};
 use palisade_wal::{IDENTITY_FILE, Identity, IdentityRead, RecoverError};
 
 use crate::config::{self, ConfigError};
@@ -39,7 +39,7 @@ impl ShardDir {
         let file = self.dir.join(PEERS_FILE);
         match std::fs::read_to_string(&file) {
             Ok(text) => {
-                config::peers(&text).map(Some).map_err(|message| ConfigError::Syntax { file, message })
+                config::peers(&text).map(Some).map_err(|why| ConfigError::Syntax { file, message: why.into() })
             }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(ConfigError::Read { file, error }),
@@ -74,7 +74,7 @@ pub fn shard_dirs(dir: &Path) -> Result<Vec<ShardDir>, DirectoryError> {
 
 /// A founder had all shards. This warns of those that are gone: moved away, or on a volume that is not mounted.
 /// The directory of one shard lacks none.
-pub fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<String> {
+pub fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<Diagnostic> {
     if shards.iter().any(|own| own.dir == dir) {
         return None;
     }
@@ -82,11 +82,7 @@ pub fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<S
     let lacking: Vec<String> =
         lacking.map(|shard| dir.join(shard.to_string()).display().to_string()).collect();
     (identity.is_founder() && !lacking.is_empty()).then(|| {
-        format!(
-            "this node is missing the shard directories {}; hint: unless those shards were moved to other \
-             nodes, put the directories back",
-            lacking.join(", ")
-        )
+        format!("this node is missing the shard directories {}", lacking.join(", ")).hint("unless those shards were moved to other nodes, put the directories back")
     })
 }
 
@@ -132,10 +128,7 @@ pub fn refuse_one_of_several(dir: &Path) -> Result<(), ConfigError> {
     let Some(shard) = directory::identity_as_read(dir).ok().and_then(|read| read.shard) else {
         return Ok(());
     };
-    let message = format!(
-        "this directory contains only shard {shard} of a node; hint: give the node's data directory, which \
-         is the parent directory"
-    );
+    let message = format!("this directory contains only shard {shard} of a node").hint("give the node's data directory, which is the parent directory");
     Err(ConfigError::Syntax { file: dir.to_owned(), message })
 }
 

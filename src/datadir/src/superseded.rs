@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use palisade_types::ClusterIdentity;
+use palisade_types::{Diagnostic, Explain, ClusterIdentity};
 
 use crate::directory::{DirectoryError, failed, sync_dir};
 use crate::refused::{find_mark, mark};
@@ -13,7 +13,7 @@ const FILE: &str = "SUPERSEDED";
 const LIFTED_FILE: &str = "REINSTATED";
 
 /// The next step for a node that is marked.
-pub const HINT: &str = "hint: if the restored cluster has taken over, keep this node stopped, and empty its \
+pub const HINT: &str = "if the restored cluster has taken over, keep this node stopped, and empty its \
     directory before you use the host again. If the restore was only a drill or a mistake, stop the restored cluster, \
     run `palisade log reinstate` on this node's data directory, and start the node";
 
@@ -29,12 +29,10 @@ pub fn record(dir: &Path, successor: ClusterIdentity, why: &str) -> Result<(), D
 ///
 /// # Errors
 /// When it is unknown whether the file exists.
-pub fn verdict(dir: &Path) -> Result<Option<String>, DirectoryError> {
+pub fn verdict(dir: &Path) -> Result<Option<Diagnostic>, DirectoryError> {
     Ok(find_mark(dir, FILE)?.map(|path| {
         format!(
-            "at an earlier start, this node found that a restore has replaced its cluster (see {}); {HINT}",
-            path.display()
-        )
+            "at an earlier start, this node found that a restore has replaced its cluster (see {})", path.display()).hint(HINT)
     }))
 }
 

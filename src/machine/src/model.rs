@@ -418,8 +418,8 @@ fn keep(lock: &mut Lock, tenure: Tenure) {
 }
 
 fn bad_ticket() -> Reply {
-    let reason = "a ticket must be at least 1 and below 2^60".to_string();
-    Reply::Refused(Refusal::BadRequest { reason })
+    let reason = "a ticket must be at least 1 and below 2^60";
+    Reply::Refused(Refusal::bad_request(reason))
 }
 
 fn tickets_full() -> Reply {

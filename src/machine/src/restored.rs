@@ -7,11 +7,12 @@
 //!
 //! A restore is also how a cluster gets more shards: each new one starts from an old one, and keeps its [`Share`].
 
+use alloc::format;
 use alloc::vec::Vec;
 
 use palisade_types::limits::RELEASES_PER_ENTRY;
 use palisade_types::shards::shard_of;
-use palisade_types::{Cause, Epoch, Mutant, Name, OperatorAct, ShardId, TransitionKind};
+use palisade_types::{explain, Cause, Epoch, Mutant, Name, OperatorAct, ShardId, TransitionKind};
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Machine};
@@ -23,12 +24,13 @@ use crate::records::roll::Roll;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FloorError {
     /// So high a floor leaves too few epochs.
-    #[error(
-        "the epochs would start above {0}, which leaves too few epochs below 2^63; hint: check this host's \
-         clock and the epoch floor"
-    )]
     TooHigh(Epoch),
 }
+
+explain!(FloorError {
+    Self::TooHigh(epoch) => format!("the epochs would start above {epoch}, which leaves too few epochs below 2^63")
+        .hint("check this host's clock and the epoch floor"),
+});
 
 /// What a restore made of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -106,11 +106,8 @@ fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed)
             let record = dir.join(passed::FILE);
             return Err(refusal(
                 guard,
-                &format!(
-                    "{flaw}; hint: the previous start passed this check, so if the change is intended, \
-                     delete {}",
-                    record.display()
-                ),
+                format!("{flaw}").hint(format!("the previous start passed this check, so if the change is intended, \
+                                 delete {}", record.display())),
             ));
         }
     }

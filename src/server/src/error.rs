@@ -14,13 +14,10 @@ use crate::signing::SigningKeyError;
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The directory cannot be used.
-    #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The configuration is refused.
-    #[error(transparent)]
     Config(#[from] ConfigError),
     /// The configuration does not fit the identity.
-    #[error("{file}: `peers` lists nodes {found:?}, but the cluster was formatted with nodes {expected:?}")]
     Members {
         file: String,
         /// The nodes it names.
@@ -29,13 +26,8 @@ pub enum ServeError {
         expected: Vec<NodeId>,
     },
     /// The key that fences are signed with cannot be used.
-    #[error(transparent)]
     SigningKey(#[from] SigningKeyError),
     /// The configuration listens where another member is reached.
-    #[error(
-        "{file}: `listen` is {address}, the address of node {other}, but this is the data directory of node \
-         {node}; hint: check whether two data directories were swapped"
-    )]
     AnothersAddress {
         file: String,
         /// Where it listens.
@@ -46,17 +38,8 @@ pub enum ServeError {
         other: NodeId,
     },
     /// The kernel refuses io_uring.
-    #[error(
-        "io_uring is not available: {0}; hint: set `io = \"auto\"` to run without io_uring, or use Linux 5.8 \
-         or later with kernel.io_uring_disabled = 0 and a seccomp filter that allows io_uring_setup, \
-         io_uring_enter and io_uring_register"
-    )]
     IoUring(io::Error),
     /// Never returned: a node that lacks the locked memory for glommio runs without glommio.
-    #[error(
-        "io_uring needs {needed} bytes of locked memory, but the limit is {bytes}; hint: raise the limit \
-         (ulimit -l, LimitMEMLOCK=64M)"
-    )]
     LockedMemory {
         /// The limit.
         bytes: u64,
@@ -64,40 +47,58 @@ pub enum ServeError {
         needed: u64,
     },
     /// The kernel has no memory for io_uring that may be locked.
-    #[error(
-        "cannot allocate locked memory for io_uring: too little is left of this user's limit of {bytes} \
-         bytes; hint: raise the limit (ulimit -l, LimitMEMLOCK=64M)"
-    )]
     MemoryLocked {
         /// The limit.
         bytes: u64,
     },
     /// Too few files may be open.
-    #[error("the limit of {limit} open files is too low; hint: raise the limit (ulimit -n, LimitNOFILE=)")]
     Files { limit: u64 },
     /// A port is taken.
-    #[error(
-        "cannot listen on {address}: the port is taken by another process; hint: stop that process, or use \
-         another port. By default, a node also listens on its own port plus 100"
-    )]
     PortTaken { address: SocketAddr },
     /// An address cannot be listened on.
-    #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: io::Error },
     /// The system refused something else.
-    #[error("{what}: {error}{}", limits_hint(error))]
     Host {
         /// What was tried.
         what: &'static str,
         error: io::Error,
     },
     /// A core's thread failed.
-    #[error("a core failed: {0}")]
     Executor(String),
     /// A core ended by an error.
-    #[error(transparent)]
     Core(#[from] CoreError),
 }
+
+explain!(ServeError {
+    Self::Directory(error) => error,
+    Self::Config(error) => error,
+    Self::Members { file, found, expected } =>
+        format!("{file}: `peers` lists nodes {found:?}, but the cluster was formatted with nodes {expected:?}"),
+    Self::SigningKey(error) => error,
+    Self::AnothersAddress { file, address, node, other } =>
+        format!("{file}: `listen` is {address}, the address of node {other}, but this is the data directory of \
+         node {node}")
+        .hint("check whether two data directories were swapped"),
+    Self::IoUring(error) => format!("io_uring is not available: {error}")
+        .hint("set `io = \"auto\"` to run without io_uring, or use Linux 5.8 or later with \
+         kernel.io_uring_disabled = 0 and a seccomp filter that allows io_uring_setup, io_uring_enter and \
+         io_uring_register"),
+    Self::LockedMemory { bytes, needed } =>
+        format!("io_uring needs {needed} bytes of locked memory, but the limit is {bytes}")
+        .hint("raise the limit (ulimit -l, LimitMEMLOCK=64M)"),
+    Self::MemoryLocked { bytes } =>
+        format!("cannot allocate locked memory for io_uring: too little is left of this user's limit of {bytes} \
+         bytes")
+        .hint("raise the limit (ulimit -l, LimitMEMLOCK=64M)"),
+    Self::Files { limit } => format!("the limit of {limit} open files is too low")
+        .hint("raise the limit (ulimit -n, LimitNOFILE=)"),
+    Self::PortTaken { address } => format!("cannot listen on {address}: the port is taken by another process")
+        .hint("stop that process, or use another port. By default, a node also listens on its own port plus 100"),
+    Self::Listen { address, error } => format!("cannot listen on {address}: {error}"),
+    Self::Host { what, error } => format!("{what}: {error}{}", limits_hint(error)),
+    Self::Executor(text) => format!("a core failed: {text}"),
+    Self::Core(error) => error,
+});
 
 impl ServeError {
     /// The exit status after sysexits(3): 78 for what is configured wrong, 71 for what the system
@@ -163,7 +164,7 @@ pub(crate) fn disk_failure(fault: &DiskFault) -> String {
         libc::ENOMEM => "raise the node's memory limit",
         _ => "check the kernel log (dmesg), and repair or replace the disk",
     };
-    format!("the disk failed: {fault}{words}; hint: {step}, then start the node again")
+    format!("the disk failed: {fault}{words}").hint(format!("{step}, then start the node again"))
 }
 
 #[cfg(test)]

@@ -50,8 +50,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// The same while the cluster is not healthy, because somebody probably waits for that to change.
 const REPORT_SOON: Duration = Duration::from_millis(100);
 /// Why a peer is none that answers as a web server does.
-const IN_HTTP: &str = "the address answers in HTTP, so it is probably an admin port; hint: in `peers`, use \
-                       the port of `listen`, which is the admin port minus 100";
+const IN_HTTP: &str = "the address answers in HTTP, so it is probably an admin port".hint("in `peers`, use the port of `listen`, which is the admin port minus 100");
 
 /// What a node is told at its start, and shares with the other threads.
 pub(crate) struct Context {

@@ -79,15 +79,11 @@ impl Scrubbed {
                 tracing::error!(
                     %fault,
                     alone,
-                    "the scrub has found damage that will not be repaired from another node; hint: take a \
-                     backup now, and check the disk"
+                    "the scrub has found damage that will not be repaired from another node".hint("take a backup now, and check the disk")
                 );
                 continue;
             }
-            start_again(&format!(
-                "the scrub has found damage: {fault}; hint: restart the node, which will then repair itself \
-                 from the other nodes"
-            ));
+            start_again(format!("the scrub has found damage: {fault}").hint("restart the node, which will then repair itself from the other nodes"));
         }
     }
 }

@@ -166,10 +166,7 @@ impl ShardThreads {
         }
         // The peer's hint is meant for a node that has no other shard.
         let cause = why.split_once("; hint: ").map_or(&*why, |(cause, _)| cause);
-        let text = format!(
-            "stopped on this node: {cause}; hint: if this node was meant to leave the shard, delete {}",
-            dir.display()
-        );
+        let text = format!("stopped on this node: {cause}").hint(format!("if this node was meant to leave the shard, delete {}", dir.display()));
         view.set_fate(Fate::Rejected(text));
         view.guard().forget_rights(view.shard);
     }

@@ -18,27 +18,29 @@ const KEY_BYTES_MAX: u64 = 16 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum SigningKeyError {
     /// The file cannot be read.
-    #[error("cannot read the `fence_signing_key` file {file}: {error}")]
     Read { file: PathBuf, error: io::Error },
     /// It is a directory, a pipe or the like.
-    #[error("{file}: `fence_signing_key` must be a regular file")]
     NoFile { file: PathBuf },
     /// Others than its owner may read or write it.
-    #[error(
-        "{file}: other users can access the `fence_signing_key` file, which has mode {mode:04o} and belongs \
-         to user {owner} (only a file owned by root may be group-readable); hint: run `chmod 600` on the \
-         file, and replace the key if others may have read it; if your platform sets this mode, set \
-         {OPEN_SECRETS}=yes"
-    )]
     Exposed { file: PathBuf, mode: u32, owner: u32 },
     /// It is no key.
-    #[error("cannot use the `fence_signing_key` file {file}: {why}")]
     Key {
         file: PathBuf,
         /// What is wrong with it.
         why: KeyError,
     },
 }
+
+explain!(SigningKeyError {
+    Self::Read { file, error } => format!("cannot read the `fence_signing_key` file {file}: {error}"),
+    Self::NoFile { file } => format!("{file}: `fence_signing_key` must be a regular file"),
+    Self::Exposed { file, mode, owner } =>
+        format!("{file}: other users can access the `fence_signing_key` file, which has mode {mode:04o} and \
+         belongs to user {owner} (only a file owned by root may be group-readable)")
+        .hint(format!("run `chmod 600` on the file, and replace the key if others may have read it; if your platform \
+         sets this mode, set {OPEN_SECRETS}=yes")),
+    Self::Key { file, why } => format!("cannot use the `fence_signing_key` file {file}: {why}"),
+});
 
 /// Reads the key. A relative path starts at the node's directory.
 ///

@@ -57,10 +57,7 @@ pub fn problems(problems: &[Problem]) -> Value {
 
 /// The warning for a certificate that has `seconds` left.
 pub fn expiry_warning(which: &str, seconds: i64) -> String {
-    format!(
-        "the {which} {}; hint: replace the certificate in its file. No restart is needed",
-        palisade_tls::expiry(seconds)
-    )
+    format!("the {which} {}", palisade_tls::expiry(seconds)).hint("replace the certificate in its file. No restart is needed")
 }
 
 /// The fields that both show.

@@ -1,12 +1,13 @@
 //! All that a shard asks of its driver.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
 use palisade_raft::{Contradiction, Message};
-use palisade_types::{
+use palisade_types::{Diagnostic, explain, 
     Cause, ClusterVersion, ConnId, Key, LogIndex, Members, Name, NodeId, Reply, RequestId, SessionId,
     SnapshotId, Term,
 };
@@ -122,7 +123,7 @@ pub enum Note {
     SnapshotGivenUp {
         /// Of the state after this index.
         last: LogIndex,
-        why: String,
+        why: Diagnostic,
     },
     /// A leader's snapshot took the place of this node's state and log.
     SnapshotInstalled(SnapshotId),
@@ -149,13 +150,8 @@ pub enum Note {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
     /// A write or sync failed: what the disk holds is no longer known.
-    #[error("the disk failed: {0}")]
     Disk(palisade_wal::DiskFault),
     /// The cluster has risen to a version that this node does not support.
-    #[error(
-        "the cluster is at version {version}, but this node supports up to {supports} (its data directory is \
-         intact); hint: run a build that supports version {version}, and remove any lower `hold_version`"
-    )]
     Version {
         /// That of the cluster.
         version: ClusterVersion,
@@ -164,10 +160,6 @@ pub enum Stop {
     },
     /// This replica has come to another state than a quorum of the voters. Its driver gives all of its state up
     /// (`palisade_wal::reseed_steps`), so that the others make it whole at its next start.
-    #[error(
-        "this node's state at index {index} differs from the quorum's (hash {own:032x} instead of \
-         {agreed:032x}), which indicates faulty memory or a build that behaves differently"
-    )]
     Differs {
         /// Up to there.
         index: LogIndex,
@@ -177,12 +169,6 @@ pub enum Stop {
         agreed: u128,
     },
     /// So many replicas differ that none of them can be right by the word of a quorum.
-    #[error(
-        "the nodes have different states at index {index}, and no quorum agrees on one state ({}); hint: \
-         restart the nodes to rebuild their states from their logs, and if the error recurs, check for \
-         faulty memory and for nodes that run different builds",
-        Told(told)
-    )]
     Split {
         /// Up to there.
         index: LogIndex,
@@ -190,12 +176,28 @@ pub enum Stop {
         told: Vec<(NodeId, u128)>,
     },
     /// The cluster has lost what was committed here: this node may be the only one that holds it. Its log is as it was.
-    #[error("this node holds acknowledged data that the cluster lacks: {0}")]
     Lacking(Contradiction),
     /// A committed entry cannot be applied.
-    #[error("cannot apply a committed entry: {0}")]
     Apply(String),
 }
+
+explain!(Stop {
+    Self::Disk(fault) => format!("the disk failed: {fault}"),
+    Self::Version { version, supports } =>
+        format!("the cluster is at version {version}, but this node supports up to {supports} (its data directory \
+         is intact)")
+        .hint(format!("run a build that supports version {version}, and remove any lower `hold_version`")),
+    Self::Differs { index, own, agreed } =>
+        format!("this node's state at index {index} differs from the quorum's (hash {own:032x} instead of \
+         {agreed:032x}), which indicates faulty memory or a build that behaves differently"),
+    Self::Split { index, told } =>
+        format!("the nodes have different states at index {index}, and no quorum agrees on one state ({})", Told(told))
+        .hint("restart the nodes to rebuild their states from their logs, and if the error recurs, check for \
+         faulty memory and for nodes that run different builds"),
+    Self::Lacking(contradiction) =>
+        format!("this node holds acknowledged data that the cluster lacks: {contradiction}"),
+    Self::Apply(text) => format!("cannot apply a committed entry: {text}"),
+});
 
 struct Told<'a>(&'a [(NodeId, u128)]);
 

@@ -4,6 +4,7 @@
 //! members are ready, the one with the lowest ID raises the floors of its own state to the current time, and stores the
 //! result as a newer snapshot. That node is then the only one that can lead, and Raft sends its snapshot to the others.
 
+use alloc::format;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -11,7 +12,7 @@ use core::time::Duration;
 use palisade_machine::{FloorError, Machine};
 use palisade_types::health::Reason;
 use palisade_types::time::millis;
-use palisade_types::{Edge, Epoch, LogIndex, NodeId, SnapshotId, Time};
+use palisade_types::{explain, Edge, Epoch, LogIndex, NodeId, SnapshotId, Time};
 use palisade_wal::snapshot_of;
 
 use crate::floors::rise_in;
@@ -40,14 +41,15 @@ struct Other {
 /// Why the floors cannot be chosen yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Delay {
-    #[error("node {0} is not ready yet; hint: if this persists, see the log of that node")]
     Awaited(NodeId),
-    #[error(
-        "the clocks of this node and node {0} differ by more than a day; hint: correct the clock that is wrong, \
-         because the clocks determine the new fences"
-    )]
     Clocks(NodeId),
 }
+
+explain!(Delay {
+    Self::Awaited(node) => format!("node {node} is not ready yet").hint("if this persists, see the log of that node"),
+    Self::Clocks(node) => format!("the clocks of this node and node {node} differ by more than a day")
+        .hint("correct the clock that is wrong, because the clocks determine the new fences"),
+});
 
 /// The first snapshot of a restored shard, with its final floors.
 pub struct Settled {

@@ -2,7 +2,6 @@
 //! its clients.
 
 use alloc::format;
-use alloc::string::ToString;
 
 use palisade_types::{Mutant, Refusal, ShardId, shard_of};
 use palisade_wire::{Keys, Request};
@@ -20,14 +19,14 @@ pub(crate) fn refusal(config: &ShardConfig, request: &Request) -> Option<Refusal
         && home != own
         && !config.mutants.has(Mutant::OtherShardsKeyTaken)
     {
-        return Some(bad(&format!("the key or resource {}", elsewhere(home))));
+        return Some(bad(format!("the key or resource {}", elsewhere(home))));
     }
     if let Keys::Written(write) = request.keys()
         && let Err(stray) = write.check_shard(shards)
     {
-        return Some(bad(&stray.to_string()));
+        return Some(bad(stray));
     }
     // This shard would call it forgotten, while it may live. One of no shard at all is just unknown.
     let session = request.find_session(|session| session.shard != own && session.shard.0 < shards)?;
-    Some(bad(&format!("session {session} {}", elsewhere(session.shard))))
+    Some(bad(format!("session {session} {}", elsewhere(session.shard))))
 }

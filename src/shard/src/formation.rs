@@ -5,12 +5,13 @@
 //! A node that is behind does not know the newest members yet, and they may lead: numbers rise and are
 //! never given twice, so one above all it has heard of is let in until the log says more.
 
+use alloc::format;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use palisade_types::older::hello::HAS_LEFT;
-use palisade_types::{Incarnation, Members, NodeId};
+use palisade_types::{Diagnostic, Explain, explain, Incarnation, Members, NodeId};
 use palisade_wire::RefusedReason;
 
 /// What a node knows of the incarnations of its cluster's members.
@@ -52,23 +53,12 @@ pub enum PeerDecision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stranger {
     /// No member has this number.
-    #[error("node {0} is not a member of this cluster")]
     NotAMember(NodeId),
     /// It was one.
-    #[error(
-        "node {0} {HAS_LEFT}, so its node ID and data directory cannot be used again; hint: add \
-         the host as a new member with `palisade member add`"
-    )]
     Left(NodeId),
     /// It says it is this node.
-    #[error("a peer claims to be node {0}, which is this node's own ID")]
     Myself(NodeId),
     /// Its directory is not the one this cluster was formed with.
-    #[error(
-        "the data directory of node {node} was reformatted (its incarnation is {shown}, but the cluster has \
-         recorded {known}); hint: start the node with its original directory, or replace the node, using a \
-         new node ID"
-    )]
     OtherIncarnation {
         node: NodeId,
         /// What it showed.
@@ -77,15 +67,26 @@ pub enum Stranger {
     },
 }
 
+explain!(Stranger {
+    Self::NotAMember(node) => format!("node {node} is not a member of this cluster"),
+    Self::Left(node) => format!("node {node} {HAS_LEFT}, so its node ID and data directory cannot be used again")
+        .hint("add the host as a new member with `palisade member add`"),
+    Self::Myself(node) => format!("a peer claims to be node {node}, which is this node's own ID"),
+    Self::OtherIncarnation { node, shown, known } =>
+        format!("the data directory of node {node} was reformatted (its incarnation is {shown}, but the cluster \
+         has recorded {known})")
+        .hint("start the node with its original directory, or replace the node, using a new node ID"),
+});
+
 impl Stranger {
     /// The reason and the text that the peer is sent.
-    pub fn refusal(self) -> (RefusedReason, String) {
+    pub fn refusal(self) -> (RefusedReason, Diagnostic) {
         let reason = match self {
             Stranger::NotAMember(_) | Stranger::Myself(_) => RefusedReason::Stranger,
             Stranger::Left(_) => RefusedReason::Removed,
             Stranger::OtherIncarnation { .. } => RefusedReason::Outdated,
         };
-        (reason, self.to_string())
+        (reason, self.explain())
     }
 }
 

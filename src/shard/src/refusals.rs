@@ -1,6 +1,6 @@
 //! Refusals that several parts of the shard give.
 
-use palisade_types::{ConnId, Refusal, Reply, RequestId};
+use palisade_types::{Explain, ConnId, Refusal, Reply, RequestId};
 
 use crate::action::Actions;
 use crate::replica::Replica;
@@ -9,8 +9,8 @@ use crate::replica::Replica;
 pub(crate) const BUSY: Refusal = Refusal::Busy { retry_after_ms: 20 };
 
 /// The request can never succeed.
-pub(crate) fn bad(reason: &str) -> Refusal {
-    Refusal::BadRequest { reason: reason.into() }
+pub(crate) fn bad(reason: impl Explain) -> Refusal {
+    Refusal::bad_request(reason)
 }
 
 impl Replica {

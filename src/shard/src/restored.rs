@@ -1,6 +1,7 @@
 //! The first state of a new cluster, made of the parts of another's backup: the snapshot's chunks, then the
 //! blocks behind it, applied as a running shard applies them but with nobody to be answered.
 
+use alloc::format;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -11,7 +12,7 @@ use palisade_types::access::Document;
 use palisade_types::hash::hash128;
 use palisade_types::limits::TTL_DEFAULT;
 use palisade_types::shards::{SHARDS_MAX, all_shards};
-use palisade_types::{
+use palisade_types::{Diagnostic, Explain, explain, 
     Block, ClusterId, ClusterIdentity, ClusterLimits, Edge, Epoch, LogIndex, Mutants, Name, ShardId,
     SnapshotId, Writer,
 };
@@ -28,21 +29,24 @@ const BY: &str = "palisade restore";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// The file.
-    #[error(transparent)]
     Backup(#[from] BackupError),
     /// The snapshot in it.
-    #[error("cannot use the snapshot in the backup: {0}")]
     State(#[from] SnapshotFault),
     /// A block in it.
-    #[error("cannot apply the command at index {index} of the backup: {why}")]
-    Apply { index: LogIndex, why: String },
+    Apply { index: LogIndex, why: Diagnostic },
     /// The epochs.
-    #[error(transparent)]
     Floor(#[from] FloorError),
     /// It holds something else than this version restores.
-    #[error("{0}")]
-    Unfit(String),
+    Unfit(Diagnostic),
 }
+
+explain!(RestoreError {
+    Self::Backup(error) => error,
+    Self::State(fault) => fault.context("cannot use the snapshot in the backup"),
+    Self::Apply { index, why } => why.context(format!("cannot apply the command at index {index} of the backup")),
+    Self::Floor(error) => error,
+    Self::Unfit(why) => why,
+});
 
 /// The first snapshot of one shard of a new cluster.
 pub struct FirstState {
@@ -171,11 +175,8 @@ impl Restoration {
         if let Some((first, this)) =
             self.identity.zip(reader.identity()).filter(|(first, this)| first != this)
         {
-            return Err(RestoreError::Unfit(alloc::format!(
-                "the backup of shard {} is from cluster {this}, but an earlier shard's is from cluster {first}; \
-                 hint: take all files from a backup of one cluster",
-                header.shard
-            )));
+            return Err(RestoreError::Unfit(format!("the backup of shard {} is from cluster {this}, but an earlier shard's is \
+                             from cluster {first}", header.shard).hint("take all files from a backup of one cluster")));
         }
         self.identity = self.identity.or(reader.identity());
         self.settings = self.settings.take().or_else(|| reader.settings().map(String::from));
@@ -210,25 +211,16 @@ impl Restoration {
         Ok(())
     }
 
-    fn check(&self, header: &BackupHeader) -> Result<(), String> {
+    fn check(&self, header: &BackupHeader) -> Result<(), Diagnostic> {
         let first = self.old.first().map_or(header, |old| &old.header);
         if (header.cluster, header.shards, header.limits) != (first.cluster, first.shards, first.limits) {
-            return Err(alloc::format!(
-                "the file is a backup of {} (format ID {}), but the file of shard 0 is a backup of {} (format ID \
-                 {}); hint: take all files from a backup of one cluster",
-                header.name,
-                header.cluster,
-                first.name,
-                first.cluster
-            ));
+            return Err(format!("the file is a backup of {} (format ID {}), but the file of shard 0 is a \
+                             backup of {} (format ID {})", header.name, header.cluster, first.name, first.cluster).hint("take all files from a backup of one cluster"));
         }
         let next = self.old.len();
         if header.shard.0 as usize != next || header.shard.0 >= header.shards {
             let BackupHeader { shard, shards, .. } = header;
-            return Err(alloc::format!(
-                "the file contains shard {shard} of {shards}, not shard {next}; hint: keep the file names \
-                 that `palisade backup` chose"
-            ));
+            return Err(format!("the file contains shard {shard} of {shards}, not shard {next}").hint("keep the file names that `palisade backup` chose"));
         }
         check_growth(header.shards, self.shards)
     }
@@ -242,9 +234,8 @@ impl Restoration {
     pub fn finish(self, formatted: ClusterId) -> Result<FirstStates, RestoreError> {
         let Some(first) = self.old.first().filter(|first| first.header.shards as usize == self.old.len())
         else {
-            let why = "the backup does not contain all of the cluster's shards; hint: name the directory \
-                       that contains the files of all shards";
-            return Err(RestoreError::Unfit(why.to_string()));
+            let why = "the backup does not contain all of the cluster's shards".hint("name the directory that contains the files of all shards");
+            return Err(RestoreError::Unfit(why));
         };
         let unlike =
             self.old.iter().filter(|old| old.rules != first.rules).map(|old| old.header.shard).collect();
@@ -285,13 +276,13 @@ impl OldShard {
     /// Makes a new shard of this one's state: of all of it, or of a share.
     fn bequeath(&mut self, mut machine: Machine, share: Option<Share>) -> Result<(), RestoreError> {
         let BackupHeader { cluster, end, .. } = &self.header;
-        let reason = alloc::format!(
+        let reason = format!(
             "from a backup of cluster {cluster} up to index {} of term {}",
             end.index,
             end.term
         );
         let (Ok(by), Ok(reason)) = (Name::new(BY), Name::new(&reason)) else {
-            return Err(RestoreError::Unfit("cannot create the audit record of the restore".to_string()));
+            return Err(RestoreError::Unfit("cannot create the audit record of the restore".into()));
         };
         let at = Applied { index: self.floors.revision(end.index), clock_ms: end.clock_ms };
         let floor = self.floors.epoch(machine.highest_epoch());
@@ -308,19 +299,16 @@ impl OldShard {
 ///
 /// # Errors
 /// Why not, and what can.
-pub fn check_growth(old: u32, new: u32) -> Result<(), String> {
+pub fn check_growth(old: u32, new: u32) -> Result<(), Diagnostic> {
     if new >= old && new.is_multiple_of(old) {
         return Ok(());
     }
     let why = if new < old { "shards cannot be merged" } else { "each shard can only be split evenly" };
     let more = match old.checked_mul(2).filter(|twice| *twice <= SHARDS_MAX) {
-        Some(twice) => alloc::format!(", or use a multiple of {old}, such as {twice}"),
+        Some(twice) => format!(", or use a multiple of {old}, such as {twice}"),
         None => String::new(),
     };
-    Err(alloc::format!(
-        "cannot restore with --shards {new}: the backup has {old} shards, and {why}; hint: omit \
-         --shards and PALISADE_SHARDS{more}"
-    ))
+    Err(format!("cannot restore with --shards {new}: the backup has {old} shards, and {why}").hint(format!("omit --shards and PALISADE_SHARDS{more}")))
 }
 
 /// The first state of a cluster of one shard, from the backup of such a cluster: see [`Restoration`].
@@ -355,7 +343,7 @@ fn replay(
             (BackupPart::Chunk(chunk), Some(restore)) => restore.push(&chunk)?,
             (BackupPart::Chunk(_), None) => {
                 return Err(RestoreError::Unfit(
-                    "the backup contains snapshot chunks, but its header lists no snapshot".to_string(),
+                    "the backup contains snapshot chunks, but its header lists no snapshot".into(),
                 ));
             }
             (BackupPart::Block(block), _) => {
@@ -378,7 +366,7 @@ fn finished(restore: Restore, header: &BackupHeader) -> Result<Machine, RestoreE
     match header.snapshot {
         Some(id) if id.last == machine.applied() => Ok(machine),
         _ => Err(RestoreError::Unfit(
-            "the index of the snapshot in the backup does not match the backup's header".to_string(),
+            "the index of the snapshot in the backup does not match the backup's header".into(),
         )),
     }
 }
@@ -395,14 +383,12 @@ fn apply(machine: &mut Machine, block: &Block) -> Result<(), RestoreError> {
     Ok(())
 }
 
-fn why(error: ApplyError) -> String {
+fn why(error: ApplyError) -> Diagnostic {
     match error {
-        ApplyError::Malformed { error, .. } => error.to_string(),
+        ApplyError::Malformed { error, .. } => error.to_string().into(),
         ApplyError::Newer { version, .. } => {
-            alloc::format!(
-                "the command upgrades the cluster to version {version}, which this build does not support; \
-                 hint: restore with a newer build"
-            )
+            format!("the command upgrades the cluster to version {version}, which this build does \
+                             not support").hint("restore with a newer build")
         }
     }
 }

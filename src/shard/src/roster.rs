@@ -1,16 +1,17 @@
 //! The cluster's members as this node sees them: how it introduces itself, which peers it admits, and how the
 //! cluster forms. The result of the formation is stored in BOOT before the node votes.
 
+use alloc::format;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use alloc::{format, vec};
+use alloc::vec;
 use core::time::Duration;
 
 use palisade_types::older::hello::OLD_COPY;
-use palisade_types::{
+use palisade_types::{Diagnostic, Explain, 
     Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, CompactSort, Holding, Incarnation,
     LogIndex, MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
 };
@@ -75,7 +76,7 @@ struct Storing {
 }
 
 /// Why a peer is not let in: the code and the text it is told.
-pub type Refusal = (RefusedReason, String);
+pub type Refusal = (RefusedReason, Diagnostic);
 
 /// What an introduction came to.
 #[derive(Debug, PartialEq, Eq)]
@@ -228,13 +229,9 @@ impl Roster {
     }
 
     /// Why a peer of this cluster is none of this shard. What it has on record of this node is then of another directory.
-    fn other_shard(&self, hello: &PeerHello) -> Option<String> {
+    fn other_shard(&self, hello: &PeerHello) -> Option<Diagnostic> {
         (hello.cluster == self.identity.cluster && hello.shard != self.shard).then(|| {
-            format!(
-                "shard {} of node {} is connected to shard {} of node {}; hint: `peers` must list the first \
-                 port of each node, which is the port of shard 0",
-                self.shard, self.identity.node, hello.shard, hello.node
-            )
+            format!("shard {} of node {} is connected to shard {} of node {}", self.shard, self.identity.node, hello.shard, hello.node).hint("`peers` must list the first port of each node, which is the port of shard 0")
         })
     }
 
@@ -250,17 +247,14 @@ impl Roster {
         let why =
             starts::judge(None, &records, own, &self.answers_to(hello)).err().filter(Astray::is_final)?;
         if hello.expects.is_some_and(|e| e != self.identity.incarnation) {
-            let text = "this data directory was reformatted; hint: start the node with its original \
-                        directory, or replace the node, using a new node ID";
+            let text = "this data directory was reformatted".hint("start the node with its original directory, or replace the node, using a new \
+                         node ID");
             return Some((
                 RefusedReason::Outdated,
-                format!(
-                    "node {} has recorded another incarnation of node {}: {text}",
-                    hello.node, self.identity.node
-                ),
+                text.context(format!("node {} has recorded another incarnation of node {}", hello.node, self.identity.node)),
             ));
         }
-        let text = format!("node {} reports that node {} {why}", hello.node, self.identity.node);
+        let text = format!("node {} reports that node {} ", hello.node, self.identity.node).append(why);
         Some((RefusedReason::OldCopy, text))
     }
 
@@ -282,11 +276,8 @@ impl Roster {
     ) -> Result<Met, Refusal> {
         let present = shard.map_or(ClusterVersion::FIRST, |shard| shard.machine().version());
         if hello.supports < present {
-            let text = format!(
-                "the cluster is at version {present}, but node {} supports up to {}; hint: run a build that \
-                 supports version {present}, and remove any lower `hold_version`",
-                hello.node, hello.supports
-            );
+            let text = format!("the cluster is at version {present}, but node {} supports up to {}", hello.node, hello.supports).hint(format!("run a build that supports version {present}, and remove any lower \
+                             `hold_version`"));
             return Err((RefusedReason::Version, text));
         }
         let high_water = shard.map_or_else(Holding::default, |shard| shard.high_water_of(hello.node));
@@ -368,14 +359,12 @@ impl Roster {
             Ok(Showing::Unasked) => return Ok(Met::Ask),
             Err(why) => {
                 let reason = if why.is_final() { RefusedReason::OldCopy } else { RefusedReason::Stranger };
-                return Err((reason, format!("node {node} {why}")));
+                return Err((reason, format!("node {node} ").append(why)));
             }
             Ok(Showing::Later(_)) if connected => {
-                let text = format!(
-                    "node {node} has another process that is still connected: either two processes use the \
-                     same data directory or copies of it, or the old process's exit has not been detected \
-                     yet; hint: if this persists, stop one of the processes"
-                );
+                let text = format!("node {node} has another process that is still connected: either two \
+                                 processes use the same data directory or copies of it, or the old \
+                                 process's exit has not been detected yet").hint("if this persists, stop one of the processes");
                 return Err((RefusedReason::Twice, text));
             }
             Ok(Showing::Later(_)) if hello.holds.is_some_and(|holds| !holds.reaches(high_water)) => {
@@ -417,15 +406,11 @@ impl Roster {
                 "node {} speaks protocol versions {VERSION_MIN} to {VERSION_MAX}, not {} to {}",
                 own.node, hello.version_min, hello.version_max
             );
-            return Err((RefusedReason::Version, text));
+            return Err((RefusedReason::Version, text.into()));
         }
         if hello.shards != own.shards {
-            let text = format!(
-                "node {} has {} shards, but node {} has {}; hint: format or restore all nodes with the same \
-                 --shards or PALISADE_SHARDS; if you did, check `peers`, and which data directory each node \
-                 was started with",
-                own.node, own.shards, hello.node, hello.shards
-            );
+            let text = format!("node {} has {} shards, but node {} has {}", own.node, own.shards, hello.node, hello.shards).hint("format or restore all nodes with the same --shards or PALISADE_SHARDS; if \
+                             you did, check `peers`, and which data directory each node was started with");
             return Err((RefusedReason::Cluster, text));
         }
         if hello.cluster != own.cluster {
@@ -433,12 +418,10 @@ impl Roster {
                 true => format!("cluster {}", self.cluster_identity()),
                 false => "a cluster that is still forming".to_owned(),
             };
-            let text = format!(
-                "node {} belongs to {cluster} ({}), but node {} was formatted for another cluster; hint: check \
-                 `peers`, and which data directory each node was started with; nodes restored from a backup \
-                 form one cluster only if they all used the same backup, shard count, --epoch-floor and --peers",
-                own.node, own.cluster_name, hello.node
-            );
+            let text = format!("node {} belongs to {cluster} ({}), but node {} was formatted for another \
+                             cluster", own.node, own.cluster_name, hello.node).hint("check `peers`, and which data directory each node was started with; nodes \
+                             restored from a backup form one cluster only if they all used the same \
+                             backup, shard count, --epoch-floor and --peers");
             return Err((RefusedReason::Cluster, text));
         }
         if let Some(text) = self.other_shard(hello) {
@@ -452,11 +435,9 @@ impl Roster {
                 }
                 false => "the data directory was reformatted",
             };
-            let text = format!(
-                "node {} dialed this address for another node or data directory, but reached node {}; hint: \
-                 check the addresses in `peers` and `palisade member list`; if they are correct, {otherwise}",
-                hello.node, own.node
-            );
+            let text = format!("node {} dialed this address for another node or data directory, but reached \
+                             node {}", hello.node, own.node).hint(format!("check the addresses in `peers` and `palisade member list`; if they are \
+                             correct, {otherwise}"));
             return Err((RefusedReason::Stranger, text));
         }
         // A member that dials a newer member at this address may not know its incarnation yet. If that counted as a
@@ -468,7 +449,7 @@ impl Roster {
                 "node {} has already formed a cluster that does not include this data directory of node {}",
                 hello.node, own.node
             );
-            return Err((RefusedReason::Stranger, text));
+            return Err((RefusedReason::Stranger, text.into()));
         }
         Ok(())
     }
@@ -552,15 +533,11 @@ pub fn to_follow(record: &Members, own: NodeId) -> Option<Vec<Member>> {
 }
 
 /// What is said of a start that holds less than the node has shown before.
-fn lost(hello: &PeerHello, high_water: Holding) -> String {
+fn lost(hello: &PeerHello, high_water: Holding) -> Diagnostic {
     let Holding { term, last } = hello.holds.unwrap_or_default();
-    format!(
-        "node {} {OLD_COPY} of its data directory (a backup or a disk snapshot), or its disk has \
-         lost writes: it is in term {term} with a log up to index {last}, but had reached term {} and \
-         acknowledged index {}; hint: start the node with its original directory, or replace the node, \
-         using a new node ID",
-        hello.node, high_water.term, high_water.last
-    )
+    format!("node {} {OLD_COPY} of its data directory (a backup or a disk snapshot), or its disk \
+                     has lost writes: it is in term {term} with a log up to index {last}, but had reached \
+                     term {} and acknowledged index {}", hello.node, high_water.term, high_water.last).hint("start the node with its original directory, or replace the node, using a new node ID")
 }
 
 /// The write of one copy; each has a sync of its own.

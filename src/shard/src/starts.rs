@@ -23,8 +23,10 @@
 //! And a copy taken during a start, brought back before the next one, is the next one: nothing here tells
 //! it from a node that was killed. What it holds does: see `high_water.rs`.
 
+use alloc::format;
+
 use palisade_types::older::hello::OLD_COPY;
-use palisade_types::{CompactSort, Start, Starts};
+use palisade_types::{explain, CompactSort, Start, Starts};
 
 /// What to do about the start that a peer shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,11 +45,6 @@ pub enum Showing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Astray {
     /// What is shown cannot have followed what is on record.
-    #[error(
-        "{OLD_COPY} of its data directory (a backup or a disk snapshot), or from one of two \
-         copies: its start number {shown} does not follow the recorded start {known}; hint: start the node \
-         with its original directory, or replace the node, using a new node ID"
-    )]
     Outdated {
         /// The number of the start that is shown.
         shown: u64,
@@ -55,12 +52,6 @@ pub enum Astray {
         known: u64,
     },
     /// The record is older than all starts that the node remembers.
-    #[error(
-        "cannot prove that its start number {shown} follows the recorded start {known}; hint: if the node's \
-         data directory was never copied or rolled back, stop the node, upgrade it if it runs 0.1.2 or \
-         earlier, run `palisade log vouch DIR`, and start it again. Otherwise replace the node, using a new \
-         node ID"
-    )]
     Unproven {
         /// The number of the start that is shown.
         shown: u64,
@@ -68,6 +59,18 @@ pub enum Astray {
         known: u64,
     },
 }
+
+explain!(Astray {
+    Self::Outdated { shown, known } =>
+        format!("{OLD_COPY} of its data directory (a backup or a disk snapshot), or from one of two copies: its \
+         start number {shown} does not follow the recorded start {known}")
+        .hint("start the node with its original directory, or replace the node, using a new node ID"),
+    Self::Unproven { shown, known } =>
+        format!("cannot prove that its start number {shown} follows the recorded start {known}")
+        .hint("if the node's data directory was never copied or rolled back, stop the node, upgrade it if it \
+         runs 0.1.2 or earlier, run `palisade log vouch DIR`, and start it again. Otherwise replace the \
+         node, using a new node ID"),
+});
 
 impl Astray {
     /// Whether it is certain, and will be so at any later time.

@@ -26,7 +26,7 @@ const LABEL: &str = "hint:";
 /// assert_eq!(error.message(), "cannot read a.pem: no such file");
 /// assert_eq!(error.hints(), ["check the path"]);
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Diagnostic {
     message: String,
     hints: Vec<String>,
@@ -45,8 +45,9 @@ impl Diagnostic {
 
     /// The message, and then each hint on a line of its own.
     pub fn lines(&self) -> String {
-        let hints = self.hints.iter().map(|hint| format!("\n{LABEL} {}", without_hint_lines(hint)));
-        [without_hint_lines(&self.message)].into_iter().chain(hints).collect()
+        let hints = self.hints.iter().map(|hint| format!("{LABEL} {}", without_hint_lines(hint)));
+        let message = (!self.message.is_empty()).then(|| without_hint_lines(&self.message));
+        message.into_iter().chain(hints).collect::<Vec<_>>().join("\n")
     }
 
     /// Reads the line that [`Display`] has written in another process. Any other text could contain a forged hint.

@@ -70,7 +70,7 @@ impl Cluster {
             Some(shards) => format!("there is no shard {shard}: the cluster has shards 0 to {}", shards - 1),
             None => format!("there is no shard {shard}: the number is too high for any cluster"),
         };
-        Err(Refusal::BadRequest { reason })
+        Err(Refusal::BadRequest { reason: reason.into() })
     }
 
     /// The layout, with the members at their ports in the home shard.

@@ -4,9 +4,7 @@ use ::core::time::Duration;
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{
-    ClusterId, ClusterIdentity, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time,
-};
+use palisade_types::{ClusterId, ClusterIdentity, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time, Diagnostic, Explain};
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
     RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MIN,
@@ -120,19 +118,19 @@ impl Peer {
 
 /// A node must show the identity that is meant. For a released node, which shows none, the id of its format has to do.
 fn check_identity(hello: &ServerHello, config: &CoreConfig) -> Result<(), LinkError> {
-    let refused = |reason, text: &str| Err(LinkError::Refused { reason, text: text.to_string() });
+    let refused = |reason, text: Diagnostic| Err(LinkError::Refused { reason, text });
     match (config.identity, hello.identity) {
         (None, _) => Ok(()),
         (meant, Some(shown)) => (meant == Some(shown)).then_some(()).ok_or(LinkError::OtherCluster),
         // It may be about to form another one, and the link would outlast that.
         _ if hello.version >= VERSION_STANDBYS => {
-            refused(RefusedReason::Stopping, "the node's cluster is not formed yet")
+            refused(RefusedReason::Stopping, "the node's cluster is not formed yet".into())
         }
         _ if config.cluster.is_some() => Ok(()),
         _ => refused(
             RefusedReason::Version,
-            "the node runs an earlier release, which does not report its cluster ID; hint: until the node \
-             is upgraded, identify the cluster by the `cluster_id` from `palisade --json status`",
+            "the node runs an earlier release, which does not report its cluster ID".hint("until the node is upgraded, identify the cluster by the `cluster_id` from \
+                         `palisade --json status`"),
         ),
     }
 }

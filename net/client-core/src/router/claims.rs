@@ -3,7 +3,6 @@
 use ::core::num::NonZeroU16;
 use ::core::time::Duration;
 use alloc::boxed::Box;
-use alloc::string::ToString;
 use palisade_types::time::millis;
 use palisade_types::{
     Class, Fence, Mode, Name, Note, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, ShardId,
@@ -258,7 +257,7 @@ impl Claims {
     pub(super) fn downgrade(&mut self, out: &mut Outbox, id: ClaimId) {
         let Some(claim) = self.all.get_mut(&id) else { return };
         let Some((_, holds)) = claim.held().filter(|_| claim.spec.mode != Mode::Shared) else {
-            let reason = "only an exclusive lock that is held can be downgraded".to_string();
+            let reason = "only an exclusive lock that is held can be downgraded".into();
             return out.emit(Event::ClaimKept { claim: id, refusal: Refusal::BadRequest { reason } });
         };
         claim.ticket = None;

@@ -2,7 +2,6 @@
 
 use ::core::time::Duration;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{Refusal, Reply, RequestId, SessionId, ShardId, Time};
 use palisade_wire::{RENEW_SESSIONS_MAX, Request};
@@ -134,7 +133,7 @@ impl Parts {
             && self.get(name).is_some()
         {
             if self.by_id(name.shard, session).is_some() {
-                let reason = String::from("the token belongs to another session of this client");
+                let reason = "the token belongs to another session of this client".into();
                 return Ok(Some(Change::Ended(LostReason::Refused(Refusal::BadRequest { reason }))));
             }
             of_shard(&mut self.0, name.shard).by_id.insert(session, name.session);

@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::{Actor, Cursor, Event, NoteEvent, Refusal};
+use palisade_types::{Actor, Cursor, Event, NoteEvent, Refusal, explain};
 
 use crate::io::{LinkError, LinkId};
 
@@ -98,14 +98,16 @@ pub struct NoteItem {
 pub enum WatchError {
     /// The cursor belongs to another cluster, or to this one before it was restored from a backup:
     /// what was known may not hold there. Watch anew from the present state.
-    #[error(
-        "the cluster was replaced or restored from a backup; hint: start the watch again from the current state"
-    )]
     ClusterReset,
     /// The cluster refuses for good.
-    #[error(transparent)]
     Refused(Refusal),
 }
+
+explain!(WatchError {
+    Self::ClusterReset => "the cluster was replaced or restored from a backup"
+        .hint("start the watch again from the current state"),
+    Self::Refused(refusal) => refusal,
+});
 
 /// [`crate::Output`] in the released form of [`super::Watch`].
 #[derive(Clone, Debug, PartialEq)]

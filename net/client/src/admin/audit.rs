@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use palisade_types::shards::all_shards;
-use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, ShardId};
+use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, ShardId, explain};
 use tokio::task::JoinSet;
 
 use crate::cluster::client::Client;
@@ -25,10 +25,6 @@ const POLL: Duration = Duration::from_millis(200);
 #[allow(clippy::large_enum_variant, reason = "`resume` is released without a box")]
 pub enum AuditError {
     /// Some rows are no longer available. The revisions refer to the first shard in [`Audit::shards_with_gap`].
-    #[error(
-        "cannot read the audit log after revision {after}: the reachable nodes keep only the changes after \
-         revision {oldest}"
-    )]
     Gap {
         /// The stream is complete up to this revision.
         after: LogIndex,
@@ -38,15 +34,19 @@ pub enum AuditError {
         resume: AuditCursor,
     },
     /// The cursor belongs to another cluster, or to this cluster before a restore.
-    #[error(
-        "the cursor belongs to another cluster, or to this cluster before it was restored; \
-         hint: start without the cursor"
-    )]
     ClusterReset,
     /// The request for the next page failed.
-    #[error(transparent)]
     Call(CallError),
 }
+
+explain!(AuditError {
+    Self::Gap { after, oldest, .. } =>
+        format!("cannot read the audit log after revision {after}: the reachable nodes keep only the changes \
+         after revision {oldest}"),
+    Self::ClusterReset => "the cursor belongs to another cluster, or to this cluster before it was restored"
+        .hint("start without the cursor"),
+    Self::Call(error) => error,
+});
 
 impl AuditError {
     /// Returns `true` if a retry cannot succeed.

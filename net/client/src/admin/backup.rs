@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use palisade_client_core::{CallRequest, Query, ReadFrom};
-use palisade_types::{BackupPlan, Block, LogIndex, Refusal, Reply};
+use palisade_types::{BackupPlan, Block, LogIndex, Refusal, Reply, Explain};
 use tokio::task::JoinHandle;
 
 use crate::cluster::client::{Client, unexpected};
@@ -72,11 +72,7 @@ impl Client {
     pub async fn backup(&self) -> Result<Backup, CallError> {
         match self.call(CallRequest::Read { query: Query::PlanBackup, from: ReadFrom::Any }).await? {
             Reply::BackupPlanned { plan, .. } if plan.shards > 1 && self.named_shard().is_none() => {
-                let reason = format!(
-                    "a backup covers one shard, but the cluster has {} shards; \
-                     hint: back up each shard with `Client::shard`",
-                    plan.shards
-                );
+                let reason = format!("a backup covers one shard, but the cluster has {} shards", plan.shards).hint("back up each shard with `Client::shard`");
                 Err(CallError::Refused(Refusal::BadRequest { reason }))
             }
             Reply::BackupPlanned { plan, .. } => Ok(Backup::new(self.clone(), *plan)),
@@ -145,7 +141,7 @@ impl Backup {
         // Linearizable, so that a node which is behind catches up first.
         let reply = self.client.call(CallRequest::Read { query, from: ReadFrom::Any }).await?;
         let Reply::Blocks { blocks, .. } = reply else { return Err(unexpected(&reply)) };
-        let damaged = |what: String| CallError::Refused(Refusal::BadRequest { reason: what });
+        let damaged = |what: String| CallError::Refused(Refusal::BadRequest { reason: what.into() });
         for bytes in blocks {
             let block = Block::decode(bytes)
                 .map_err(|e| damaged(format!("the node sent an invalid log block: {e}")))?;

@@ -49,7 +49,7 @@ async fn copy(first: Client, other: Client) -> Result<bool, CallError> {
     let newest = first.limits().await?.value;
     let differing = newest.rows.iter().zip(&present.rows).filter(|(new, old)| new.value != old.value);
     let changes = LimitChanges::new(differing.map(|(new, _)| (new.limit, new.value)));
-    let changes = changes.map_err(|error| bad(error.to_string()))?;
+    let changes = changes.map_err(bad)?;
     if changes.iter().next().is_none() {
         return Ok(true);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_types::LogIndex;
+use palisade_types::{LogIndex, Explain};
 use palisade_types::schedules::JobChange;
 
 use super::operator::Operator;
@@ -26,10 +26,10 @@ impl Operator {
         schedule: &Schedule,
         grace: Option<Duration>,
     ) -> Result<LogIndex, CallError> {
-        schedule.slot().map_err(|error| bad(error.to_string()))?;
-        let schedule = schedule.stored(grace).ok_or_else(|| bad("the schedule is too long".to_owned()))?;
+        schedule.slot().map_err(bad)?;
+        let schedule = schedule.stored(grace).ok_or_else(|| bad("the schedule is too long"))?;
         if schedule.zone.is_none() {
-            return Err(bad("the time zone has no name; hint: give a zone such as Europe/Berlin".to_owned()));
+            return Err(bad("the time zone has no name".hint("give a zone such as Europe/Berlin")));
         }
         self.client.update_job(job, JobChange::Declare { schedule: Some(schedule) }).await
     }

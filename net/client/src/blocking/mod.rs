@@ -48,7 +48,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use palisade_types::Fence;
+use palisade_types::{Fence, explain};
 use tokio::task::AbortHandle;
 
 pub use streams::{ObserveRequest, Observer, Watch, WatchRequest};
@@ -459,7 +459,6 @@ impl Guard {
 
 /// The error returned by [`Guard::downgrade`]. Take the guard out of the error to keep the lock.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot downgrade the lock: {error}")]
 pub struct NotDowngraded {
     /// The guard, if the lock is still held in its previous mode.
     pub guard: Option<Box<Guard>>,
@@ -467,6 +466,10 @@ pub struct NotDowngraded {
     #[source]
     pub error: CallError,
 }
+
+explain!(NotDowngraded {
+    Self { error, .. } => error.context("cannot downgrade the lock"),
+});
 
 impl NotDowngraded {
     /// Returns `true` if a retry cannot succeed, because the guard is gone or the error is final.

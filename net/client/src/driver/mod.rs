@@ -20,7 +20,7 @@ use foldhash::fast::FixedState;
 use palisade_client_core::{
     CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId, WriteSpec,
 };
-use palisade_types::{Refusal, Reply, Time};
+use palisade_types::{Refusal, Reply, Time, Explain};
 use tokio::sync::mpsc;
 
 use crate::errors::error::{CallError, ConnectError, LostReason};
@@ -316,7 +316,7 @@ impl Driver {
                 self.notices.check_endpoints(&self.router, &self.links.diagnosis);
             }
             Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),
-            Event::SessionDelayed { refusal, .. } => self.links.diagnosis.note(None, refusal.to_string()),
+            Event::SessionDelayed { refusal, .. } => self.links.diagnosis.note(None, refusal.explain()),
             Event::ClaimDelayed { claim, refusal } => self.claim_delayed(now, claim, refusal),
             Event::SessionFailed { handle, reason } => self.session_over(handle, LostReason::of_core(reason)),
             Event::SessionLost { handle, reason } => self.session_lost(handle, LostReason::of_core(reason)),

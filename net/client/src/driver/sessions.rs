@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::{SessionHandle, SessionSpec, margin};
-use palisade_types::{SessionId, SessionToken, Time};
+use palisade_types::{SessionId, SessionToken, Time, Explain};
 
 use super::Driver;
 use crate::errors::error::{CallError, LostReason};
@@ -150,7 +150,7 @@ impl Driver {
                 && !lease.is_given_up()
             {
                 let (left, last_problem) =
-                    (lease.remaining(), self.links.diagnosis.text_since(entry.renewed()));
+                    (lease.remaining(), self.links.diagnosis.text_since(entry.renewed()).to_string());
                 tracing::warn!(%session, ?left, last_problem, "cannot renew a session; retrying");
             }
         }
@@ -166,7 +166,7 @@ impl Driver {
             }
             // If the warning is still to come, this task has not run for a third of the TTL.
             last_problem = Some(match self.renewal_warnings.contains(&(entry.warn_at, handle)) {
-                true => "this process was paused; hint: use a longer TTL".to_owned(),
+                true => "this process was paused".hint("use a longer TTL"),
                 false => self.links.diagnosis.text_since(entry.renewed()),
             });
         }
@@ -175,7 +175,8 @@ impl Driver {
         }
         self.session_over(handle, reason.clone());
         if let Some(session) = id {
-            tracing::warn!(%session, %reason, last_problem, "lost a session and all its locks");
+let last_problem = last_problem.map(|it| it.to_string());
+tracing::warn!(%session, %reason, last_problem, "lost a session and all its locks");
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::Leader;
-use palisade_types::Time;
+use palisade_types::{Time, explain};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -37,15 +37,18 @@ type Ending = watch::Sender<Option<Result<(), ObserveError>>>;
 #[non_exhaustive]
 pub enum LeadError<E> {
     /// The campaign can never succeed, for example because it is not allowed or the key is a lock.
-    #[error(transparent)]
     Campaign(CallError),
     /// The election cannot be observed for [`Candidate::on_leader`].
-    #[error(transparent)]
     Observe(ObserveError),
     /// The leader's work returned this error. To keep its sources, use [`LeadError::boxed`].
-    #[error("{0:#}")]
     Failed(E),
 }
+
+explain!(LeadError<E: std::fmt::Display> {
+    Self::Campaign(error) => error,
+    Self::Observe(error) => error,
+    Self::Failed(error) => format!("{error:#}"),
+});
 
 boxed_method!(LeadError: Campaign, Observe);
 

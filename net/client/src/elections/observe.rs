@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FusedStream, Stream};
 use palisade_client_core as core;
 pub use palisade_client_core::{NotAnElection, Observed};
-use palisade_types::{Cursor, NameError, Selector};
+use palisade_types::{Cursor, NameError, Selector, Diagnostic, Explain};
 
 use crate::cluster::client::Client;
 use crate::watch::{Watch, WatchError, WatchRequest};
@@ -24,6 +24,15 @@ pub enum ObserveError {
     /// The key is held as a lock, so it is not an election.
     #[error(transparent)]
     NotAnElection(#[from] NotAnElection),
+}
+
+impl Explain for ObserveError {
+    fn explain(&self) -> Diagnostic {
+        match self {
+            Self::Watch(error) => error.explain(),
+            Self::NotAnElection(error) => error.to_string().into(),
+        }
+    }
 }
 
 impl ObserveError {

@@ -7,10 +7,7 @@ use palisade_client_core as core;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::older::unavailable::{ANSWERS_IN_HTTP, IS_FULL, has_label};
 use palisade_types::time::Span;
-use palisade_types::{
-    Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
-    Value,
-};
+use palisade_types::{Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing, Value, Diagnostic, Explain, explain};
 
 use crate::errors::rejections::AuthenticationError;
 
@@ -22,43 +19,45 @@ use crate::errors::rejections::AuthenticationError;
 #[non_exhaustive]
 pub enum LostReason {
     /// The cluster reported that the session has ended. Other clients may already hold its locks.
-    #[error("the session has ended: {0}")]
     Ended(Cause),
     /// No renewal was acknowledged in time. The client reports this shortly before the lease can expire. If the process
     /// was paused, the lease may have expired already.
-    #[error("no renewal was acknowledged before the deadline")]
     DeadlinePassed,
     /// This program has closed the session or the client, or is closing it. Stop the work.
-    #[error("the session was closed by this program")]
     Closed,
     /// This program is shutting the session down. Stop the work and drop the guard. No other client gets the lock until
     /// the guard is dropped or the lease ends ([`crate::Guard::grace`]).
-    #[error("the session is being shut down by this program")]
     ShuttingDown,
     /// The cluster was restored from a backup or replaced. Other clients may already hold the locks, with fences higher
     /// than all earlier ones. Open a new session; the same client works with the new cluster.
-    #[error(
-        "the cluster was restored from a backup or replaced, so its earlier sessions and locks are gone; \
-         hint: open a new session"
-    )]
     ClusterReset,
     /// The cluster has permanently rejected the session.
-    #[error(transparent)]
     Refused(Refusal),
     /// The cluster ended this lock but not its session.
-    #[error("the cluster ended the lock: {0}")]
     Finished(Outcome),
     /// The client's background task has stopped, so the session is no longer renewed.
-    #[error("the client has stopped")]
     Stopped,
     /// The lock was held for its [`max_hold`](crate::FencedRequest::max_hold) time, so the client releases it. The
     /// session is not affected.
-    #[error("the lock reached its maximum hold time (max_hold)")]
     MaxHold,
     /// This program released the lock, or dropped its guard.
-    #[error("the lock was released by this program")]
     Released,
 }
+
+explain!(LostReason {
+    Self::Ended(cause) => format!("the session has ended: {cause}"),
+    Self::DeadlinePassed => "no renewal was acknowledged before the deadline",
+    Self::Closed => "the session was closed by this program",
+    Self::ShuttingDown => "the session is being shut down by this program",
+    Self::ClusterReset =>
+        "the cluster was restored from a backup or replaced, so its earlier sessions and locks are gone"
+        .hint("open a new session"),
+    Self::Refused(refusal) => refusal,
+    Self::Finished(outcome) => format!("the cluster ended the lock: {outcome}"),
+    Self::Stopped => "the client has stopped",
+    Self::MaxHold => "the lock reached its maximum hold time (max_hold)",
+    Self::Released => "the lock was released by this program",
+});
 
 impl LostReason {
     /// Whether the application has asked for this loss.
@@ -101,12 +100,15 @@ impl LostReason {
 #[non_exhaustive]
 pub enum ConnectError {
     /// The configuration is invalid. The text says what to fix.
-    #[error("invalid configuration: {0}")]
-    Config(String),
+    Config(Diagnostic),
     /// The operating system could not provide a resource, such as a `CLOCK_BOOTTIME` timer or random numbers.
-    #[error("cannot start the client: {0}")]
     System(#[from] io::Error),
 }
+
+explain!(ConnectError {
+    Self::Config(why) => why.context("invalid configuration"),
+    Self::System(error) => format!("cannot start the client: {error}"),
+});
 
 impl ConnectError {
     /// Returns `true` if a retry cannot succeed. An invalid configuration is final, and a system error is not.
@@ -124,21 +126,17 @@ impl ConnectError {
 pub enum CallError {
     /// The cluster was not usable within the timeout, because no node answered or there was no quorum. This does not
     /// mean that the session is lost. A retry may succeed.
-    #[error("{} within {}: {last}", what_failed(last), Span::from(*waited))]
     Unavailable {
         /// How long the client waited.
         waited: Duration,
         /// The last connection problem, as text for logs. To act on the cause, use [`CallError::unavailable_cause`].
-        last: String,
+        last: Diagnostic,
     },
     /// The session or the lock was lost. This error is final.
-    #[error("the {what} is lost: {0}", what = if .0.spares_session() { "lock" } else { "session" })]
     SessionLost(LostReason),
     /// The cluster rejected the request. [`Refusal::is_final`] says whether the same call can succeed later.
-    #[error(transparent)]
     Refused(Refusal),
     /// A key, resource or tag is not a valid name. This error is final.
-    #[error("invalid {what}: {error}")]
     Name {
         /// The name of the invalid argument.
         what: &'static str,
@@ -147,7 +145,6 @@ pub enum CallError {
     },
     /// The given revision is beyond the end of the log. The revision is wrong, or comes from another cluster. This
     /// error is final.
-    #[error("revision {asked} is beyond the end of the log, which is at {end}")]
     Beyond {
         /// The revision that was given.
         asked: LogIndex,
@@ -155,20 +152,30 @@ pub enum CallError {
         end: LogIndex,
     },
     /// The client's background task is not running, for example in a forked child. This error is final.
-    #[error("the client has stopped")]
     Stopped,
     /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates. This error is
     /// final. It does not end any session, and a request that was sent earlier may have taken effect.
-    #[error("authentication failed: {0}")]
     Authentication(AuthenticationError),
     /// Closing gave up on work that did not stop in time. Nothing was released, and nothing is renewed any more. The
     /// client completes the close when the work ends.
-    #[error("cannot close, because work is still running under {}", keys.join(", "))]
     StillRunning {
         /// The keys of that work.
         keys: Vec<String>,
     },
 }
+
+explain!(CallError {
+    Self::Unavailable { waited, last } =>
+        last.context(format!("{} within {}", what_failed(last.message()), Span::from(*waited))),
+    Self::SessionLost(reason) if reason.spares_session() => reason.context("the lock is lost"),
+    Self::SessionLost(reason) => reason.context("the session is lost"),
+    Self::Refused(refusal) => refusal,
+    Self::Name { what, error } => format!("invalid {what}: {error}"),
+    Self::Beyond { asked, end } => format!("revision {asked} is beyond the end of the log, which is at {end}"),
+    Self::Stopped => "the client has stopped",
+    Self::Authentication(error) => error.context("authentication failed"),
+    Self::StillRunning { keys } => format!("cannot close, because work is still running under {}", keys.join(", ")),
+});
 
 /// The kind of the last connection problem before a call failed with [`CallError::Unavailable`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,8 +211,8 @@ pub(crate) fn value(bytes: &[u8]) -> Result<Value, CallError> {
     }
 }
 
-pub(crate) fn bad(reason: String) -> CallError {
-    CallError::Refused(Refusal::BadRequest { reason })
+pub(crate) fn bad(reason: impl Explain) -> CallError {
+ CallError::Refused(Refusal::BadRequest { reason: reason.explain() })
 }
 
 impl CallError {
@@ -228,8 +235,8 @@ impl CallError {
     /// Returns the kind of the last connection problem, if this error is [`CallError::Unavailable`].
     pub fn unavailable_cause(&self) -> Option<UnavailableCause> {
         let CallError::Unavailable { last, .. } = self else { return None };
-        Some(match last {
-            _ if last.starts_with(OVER_RATE) => UnavailableCause::OverRate,
+        let last = last.message();
+Some(match last { _ if last.starts_with(OVER_RATE) => UnavailableCause::OverRate,
             _ if has_label(last, IS_FULL) => UnavailableCause::Full,
             _ if has_label(last, ANSWERS_IN_HTTP) => UnavailableCause::Http,
             _ => UnavailableCause::Other,
@@ -256,10 +263,6 @@ impl CallError {
 pub enum ShutDownError {
     /// Some guards were not dropped in time. The session is no longer renewed. Each remaining lock is released when its
     /// guard is dropped or the session expires. Call [`crate::Session::shut_down`] again to keep waiting.
-    #[error(
-        "cannot close the session: {left} guards are still in use; hint: drop the guards, or wait for their \
-         locks to expire, at most {gone_within:?} after the last renewal"
-    )]
     GuardsRemain {
         /// The number of guards not yet dropped.
         left: usize,
@@ -271,6 +274,14 @@ pub enum ShutDownError {
     #[error(transparent)]
     Call(#[from] CallError),
 }
+
+explain!(ShutDownError {
+    Self::GuardsRemain { left, gone_within } => format!("cannot close the session: {left} guards are still in use")
+        .hint(format!(
+            "drop the guards, or wait for their locks to expire, at most {gone_within:?} after the last renewal"
+        )),
+    Self::Call(error) => error,
+});
 
 impl ShutDownError {
     /// Returns `true` if calling `shut_down` again cannot succeed.
@@ -285,7 +296,6 @@ impl ShutDownError {
 /// The error returned when [`crate::Guard::protect`] does not start the work, because too little of the lease is left.
 /// Retry after the next renewal, unless [`TooLate::is_final`] returns `true`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot start work that needs {needs:?} with {left:?} of the lease left{}", why_too_late(lost))]
 pub struct TooLate {
     /// The time that the work needs. If it is close to the TTL, split the work or raise the TTL.
     pub needs: Duration,
@@ -295,10 +305,15 @@ pub struct TooLate {
     pub lost: Option<LostReason>,
 }
 
-fn why_too_late(lost: &Option<LostReason>) -> String {
+explain!(TooLate {
+    Self { needs, left, lost } =>
+        format!("cannot start work that needs {needs:?} with {left:?} of the lease left").append(why_too_late(lost)),
+});
+
+fn why_too_late(lost: &Option<LostReason>) -> Diagnostic {
     match lost {
-        Some(reason) => format!(", because the lock is lost: {reason}"),
-        None => "; hint: retry after the next renewal, or use a longer TTL".to_owned(),
+        Some(reason) => reason.context(", because the lock is lost"),
+        None => "".hint("retry after the next renewal, or use a longer TTL"),
     }
 }
 
@@ -311,7 +326,6 @@ impl TooLate {
 
 /// The error returned by [`crate::Operator::report_owner_dead`], with the information that you need to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the death report as of revision {as_of} failed after it ended {} sessions: {error}", ended.len())]
 pub struct ReportError {
     /// The cutoff: the report covers only sessions opened up to this revision. Pass the same value when you retry.
     pub as_of: LogIndex,
@@ -322,6 +336,11 @@ pub struct ReportError {
     #[source]
     pub error: CallError,
 }
+
+explain!(ReportError {
+    Self { as_of, ended, error } => error
+        .context(format!("the death report as of revision {as_of} failed after it ended {} sessions", ended.len())),
+});
 
 impl ReportError {
     /// Returns `true` if the same report can never succeed. Otherwise, retry with the same `as_of`.
@@ -348,7 +367,6 @@ impl ReportError {
 #[non_exhaustive]
 pub enum AcquireError {
     /// The key is held, and the request was set not to wait. A retry may succeed.
-    #[error("held{}", Holder(holder.as_deref()))]
     Held {
         /// The current holder. This is `None` if the first reply was lost and the request was retried.
         holder: Option<Box<HolderInfo>>,
@@ -357,16 +375,21 @@ pub enum AcquireError {
     },
     /// The wait timed out. This is reported only after the request is withdrawn, so no grant can follow. A retry may
     /// succeed. To learn who held the key, use [`on_queued`](crate::FencedRequest::on_queued).
-    #[error("timed out waiting for the lock")]
     TimedOut,
     /// An operator revoked the grant before it reached this client. The grant used up an epoch, but nothing is held. A
     /// retry may succeed.
-    #[error("an operator revoked the lock before the grant arrived; hint: run `palisade acts` to see why")]
     Taken,
     /// The call to the cluster failed.
     #[error(transparent)]
     Call(#[from] CallError),
 }
+
+explain!(AcquireError {
+    Self::Held { holder, .. } => format!("held{}", Holder(holder.as_deref())),
+    Self::TimedOut => "timed out waiting for the lock",
+    Self::Taken => "an operator revoked the lock before the grant arrived".hint("run `palisade acts` to see why"),
+    Self::Call(error) => error,
+});
 
 impl AcquireError {
     /// Returns `true` if the client lacks a permission. See [`CallError::is_not_allowed`].

@@ -5,7 +5,7 @@ use std::io;
 
 use palisade_client_core::LinkError;
 use palisade_tls::{Cause, Side, explain_io};
-use palisade_types::ShardId;
+use palisade_types::{ShardId, Diagnostic, Explain, explain};
 use palisade_types::shards::shard_address;
 use palisade_wire::RefusedReason;
 
@@ -27,7 +27,6 @@ pub enum AuthenticationCause {
 /// An authentication failure at every endpoint that answers. A retry fails too, until the credential files or settings
 /// change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{endpoint}: {text}")]
 #[non_exhaustive]
 pub struct AuthenticationError {
     /// The kind of failure.
@@ -35,14 +34,18 @@ pub struct AuthenticationError {
     /// The endpoint of the most recent failure.
     pub endpoint: String,
     /// A human-readable description of the cause and the remedy.
-    pub text: String,
+    pub text: Diagnostic,
     /// The nodes require TLS, and the client connected without it.
     pub(crate) needs_tls: bool,
 }
 
+explain!(AuthenticationError {
+    Self { endpoint, text, .. } => text.context(endpoint),
+});
+
 impl AuthenticationError {
-    pub(crate) fn new(cause: AuthenticationCause, endpoint: &str, text: &str) -> AuthenticationError {
-        AuthenticationError { cause, endpoint: endpoint.to_owned(), text: text.to_owned(), needs_tls: false }
+    pub(crate) fn new(cause: AuthenticationCause, endpoint: &str, text: impl Explain) -> AuthenticationError {
+        AuthenticationError { cause, endpoint: endpoint.to_owned(), text: text.explain(), needs_tls: false }
     }
 
     /// The failure of authentication that has ended a connection, if it was one.
@@ -152,7 +155,7 @@ mod tests {
     /// Whether attempts at the nodes a, b and c end in the error: `+` admits, `-` rejects, `?` is silent, `f` is full.
     fn is_final(attempts: &str) -> bool {
         let mut seen = Rejections::new(&["a", "b", "c"].map(str::to_owned), ShardId(0));
-        let refused = |reason| LinkError::Refused { reason, text: String::new() };
+        let refused = |reason| LinkError::Refused { reason, text: "".into() };
         attempts.split(' ').any(|attempt| match attempt.split_at(1) {
             (node, "-") => seen.left(node, &refused(RefusedReason::Credentials)).is_some(),
             (node, "f") => seen.left(node, &refused(RefusedReason::Full)).is_some(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{slice, thread};
 
 use palisade_client_core::OnceSpec;
-use palisade_types::{Class, Refusal, RunState, SlotRun};
+use palisade_types::{Class, Refusal, RunState, SlotRun, explain};
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
 
@@ -411,19 +411,24 @@ pub enum OnceError<E> {
     #[error(transparent)]
     NotStarted(#[from] AcquireError),
     /// The work did not run, because the slot has no attempt left for this caller. Contains the slot's last run.
-    #[error("gave up on slot {}: attempt {} {}", .0.slot, .0.tries, .0.state)]
     GivenUp(SlotRun),
     /// The work ran, and returned this error. To keep its sources, use [`OnceError::boxed`].
-    #[error("{0:#}")]
     Failed(E),
     /// The lock was lost while the work ran, so the work was dropped. Also reports blocking work that exceeded
     /// [`JobRequest::max_hold`], or that returned after it had seen its session close.
-    #[error("the job lost its lock: {0}")]
     Lost(LostReason),
     /// The work succeeded, but the cluster did not confirm the result. The slot may run again.
-    #[error("the job succeeded, but its result could not be recorded, so the slot may run again: {0}")]
     NotRecorded(CallError),
 }
+
+explain!(OnceError<E: std::fmt::Display> {
+    Self::NotStarted(error) => error,
+    Self::GivenUp(run) => format!("gave up on slot {}: attempt {} {}", run.slot, run.tries, run.state),
+    Self::Failed(error) => format!("{error:#}"),
+    Self::Lost(reason) => reason.context("the job lost its lock"),
+    Self::NotRecorded(error) =>
+        error.context("the job succeeded, but its result could not be recorded, so the slot may run again"),
+});
 
 boxed_method!(OnceError: NotStarted, GivenUp, Lost, NotRecorded);
 

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use jiff::Timestamp;
 use palisade_types::schedules::{JobRecord, JobSchedule, RemarkKind, RunTimes};
-use palisade_types::{CompactSort, Key, Name, RunState};
+use palisade_types::{CompactSort, Key, Name, RunState, Diagnostic};
 
 use super::schedule::{slot_name, slot_time};
 use super::timetable;
@@ -35,7 +35,7 @@ pub struct JobReport {
     /// Whether an operator has set or removed the schedule, so that the job's hosts cannot change it.
     pub is_declared: bool,
     /// Why the schedule cannot be monitored, such as a time zone that this host lacks.
-    pub not_monitored: Option<String>,
+    pub not_monitored: Option<Diagnostic>,
     /// When the next run is due. `None` if the job is paused or is not monitored.
     pub next_due_ms: Option<u64>,
     /// The latest slot that did not run, until that slot or a newer slot starts. `None` while the job is paused.
@@ -174,7 +174,7 @@ struct Start {
     began: u64,
 }
 
-fn check(record: &JobRecord, schedule: &JobSchedule) -> Result<Verdict, String> {
+fn check(record: &JobRecord, schedule: &JobSchedule) -> Result<Verdict, Diagnostic> {
     let now = record.now_ms.ok_or("the cluster does not know the date yet")?;
     let next_due = timetable::around(schedule, now, 0)?.last().copied().unwrap_or(now);
     // A declared grace can be longer than many intervals.

@@ -6,7 +6,7 @@ use croner::parser::{CronParser, FixedTimeRule};
 use croner::{Cron, CronError, JobType, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
-use palisade_types::Name;
+use palisade_types::{Name, explain};
 use palisade_types::schedules::JobSchedule;
 
 use crate::system::clock;
@@ -45,20 +45,20 @@ pub struct Schedule {
 #[non_exhaustive]
 pub enum ScheduleError {
     /// The cron expression is invalid. Contains the reason.
-    #[error(
-        "{0}; hint: write minute, hour, day of the month, month and day of the week, such as '0 4 * * 1-5'"
-    )]
     Expression(String),
     /// The time zone cannot be loaded. Contains the zone's name.
-    #[error(
-        "the time zone {0:?} cannot be loaded; \
-         hint: use a name such as Europe/Berlin or UTC, and install the tzdata package"
-    )]
     Zone(String),
     /// The time is outside the supported range of dates.
-    #[error("the time is outside the supported range of dates; hint: check the system clock")]
     Clock,
 }
+
+explain!(ScheduleError {
+    Self::Expression(why) => why
+        .hint("write minute, hour, day of the month, month and day of the week, such as '0 4 * * 1-5'"),
+    Self::Zone(zone) => format!("the time zone {zone:?} cannot be loaded")
+        .hint("use a name such as Europe/Berlin or UTC, and install the tzdata package"),
+    Self::Clock => "the time is outside the supported range of dates".hint("check the system clock"),
+});
 
 impl Schedule {
     /// Parses a cron expression in the local time zone: the zone in `TZ` if set, and otherwise the host's zone. Use it

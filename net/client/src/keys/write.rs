@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_types::write::{self, Change, InvalidWrite, Write};
-use palisade_types::{Fence, LogIndex, Refusal, Value};
+use palisade_types::{Fence, LogIndex, Refusal, Value, Diagnostic, Explain, explain};
 
 use crate::cluster::client::Client;
 use crate::errors::error::{CallError, LostReason};
@@ -21,7 +21,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 #[non_exhaustive]
 pub enum WriteError {
     /// A key does not have the expected revision. Nothing was changed.
-    #[error("nothing was written, because {key} {}; hint: read the key again", has_revision(*modified))]
     Conflict {
         /// The key whose revision did not match.
         key: String,
@@ -29,19 +28,25 @@ pub enum WriteError {
         modified: LogIndex,
     },
     /// The grant with this fence has ended. Nothing was changed.
-    #[error("nothing was written, because the lock {0} is no longer held")]
     NotHeld(Fence),
     /// The write is invalid, and was not sent.
     #[error(transparent)]
     Invalid(#[from] InvalidWrite),
     /// The reply was lost, and the cluster no longer remembers the result because the session has made too many writes
     /// since. The write may have been applied.
-    #[error("the write may have been applied, but its answer was lost; hint: read the keys to find out")]
     Forgotten,
     /// The cluster rejected the write, or did not answer.
-    #[error("{}", with_doubt(.0))]
     Call(CallError),
 }
+
+explain!(WriteError {
+    Self::Conflict { key, modified } => format!("nothing was written, because {key} {}", has_revision(*modified))
+        .hint("read the key again"),
+    Self::NotHeld(fence) => format!("nothing was written, because the lock {fence} is no longer held"),
+    Self::Invalid(error) => error,
+    Self::Forgotten => "the write may have been applied, but its answer was lost".hint("read the keys to find out"),
+    Self::Call(error) => with_doubt(error),
+});
 
 // `#[from]` would also make the error a source, and reports would then print it twice.
 impl From<CallError> for WriteError {
@@ -57,8 +62,8 @@ impl CallError {
     }
 }
 
-fn with_doubt(error: &CallError) -> String {
-    if error.is_in_doubt() { format!("the write may have been applied: {error}") } else { error.to_string() }
+fn with_doubt(error: &CallError) -> Diagnostic {
+    if error.is_in_doubt() { error.context("the write may have been applied") } else { error.explain() }
 }
 
 fn has_revision(modified: LogIndex) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client_core::Conflict;
 use palisade_types::pool::place_of;
-use palisade_types::{Class, Fence, Mode, Note, OnDeath, SessionId, Signature, SignedFence, Time};
+use palisade_types::{Class, Fence, Mode, Note, OnDeath, SessionId, Signature, SignedFence, Time, explain};
 use tokio::sync::oneshot;
 
 use crate::errors::error::{CallError, LostReason, TooLate};
@@ -375,7 +375,6 @@ impl std::fmt::Debug for Guard {
 
 /// The error returned by [`Guard::downgrade`]. Take the guard out of the error to keep the lock.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot downgrade the lock: {error}")]
 pub struct NotDowngraded {
     /// The guard, if the lock is still held in its previous mode.
     pub guard: Option<Box<Guard>>,
@@ -383,6 +382,10 @@ pub struct NotDowngraded {
     #[source]
     pub error: CallError,
 }
+
+explain!(NotDowngraded {
+    Self { error, .. } => error.context("cannot downgrade the lock"),
+});
 
 impl NotDowngraded {
     /// Returns `true` if a retry cannot succeed, because the guard is gone or the error is final.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::AcquireSpec;
-use palisade_types::{Class, HolderInfo, Mode, OnDeath, SlotRun};
+use palisade_types::{Class, HolderInfo, Mode, OnDeath, SlotRun, Explain};
 use palisade_wire::Wait;
 
 use crate::errors::error::{AcquireError, CallError, LostReason, bad, name, value};
@@ -242,7 +242,7 @@ pub(crate) enum Claimed {
 /// Refuses a maximum hold time in which no work could be done.
 pub(crate) fn check_max_hold(max_hold: Option<Duration>) -> Result<(), CallError> {
     if max_hold == Some(Duration::ZERO) {
-        return Err(bad("max_hold is zero; hint: give a longer time, or leave it out".to_owned()));
+        return Err(bad("max_hold is zero".hint("give a longer time, or leave it out")));
     }
     Ok(())
 }

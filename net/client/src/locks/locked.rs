@@ -2,6 +2,7 @@
 
 use std::slice;
 
+use palisade_types::{explain};
 use futures_util::future::join_all;
 
 use crate::cluster::client::Client;
@@ -23,12 +24,17 @@ pub enum LockedError<E> {
     #[error(transparent)]
     SetNotAcquired(#[from] SetError),
     /// The work ran, and returned this error. To keep its sources, use [`LockedError::boxed`].
-    #[error("{0:#}")]
     Failed(E),
     /// The lock was lost before it was released. Some or all of the work may have run without it.
-    #[error("the lock was lost during the work: {0}")]
     Lost(LostReason),
 }
+
+explain!(LockedError<E: std::fmt::Display> {
+    Self::NotStarted(error) => error,
+    Self::SetNotAcquired(error) => error,
+    Self::Failed(error) => format!("{error:#}"),
+    Self::Lost(reason) => reason.context("the lock was lost during the work"),
+});
 
 impl<E> From<CallError> for LockedError<E> {
     fn from(error: CallError) -> LockedError<E> {

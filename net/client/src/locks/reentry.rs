@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use palisade_types::{Mode, OnDeath};
+use palisade_types::{Mode, OnDeath, Explain};
 
 use crate::errors::error::{AcquireError, CallError, bad};
 use crate::locks::guard::Guard;
@@ -159,7 +159,7 @@ fn check_reentry(held: &Guard, request: &Request) -> Result<(), CallError> {
     } else {
         return Ok(());
     };
-    Err(bad(format!("this holder already holds {} {how}; hint: release that lock first", request.key)))
+    Err(bad(format!("this holder already holds {} {how}", request.key).hint("release that lock first")))
 }
 
 macro_rules! reentrant_methods {

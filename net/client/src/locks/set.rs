@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use palisade_types::waits::HOLDING_MAX;
-use palisade_types::{Class, Fence, Mode, Time};
+use palisade_types::{Class, Fence, Mode, Time, Explain, explain};
 use palisade_wire::Wait;
 
 use crate::errors::error::{AcquireError, CallError, LostReason};
@@ -34,22 +34,18 @@ const LOCK_ALL_MAX: usize = 64;
 #[non_exhaustive]
 pub enum SetError {
     /// The set contains no keys. This error is final.
-    #[error("a set needs at least one key")]
     Empty,
     /// The set contains the same key twice, so it would wait for itself. This error is final.
-    #[error("the set contains key {key} twice")]
     Duplicate {
         /// The repeated key.
         key: String,
     },
     /// [`Session::lock_all`] was given more than 64 keys. This error is final.
-    #[error("lock_all takes at most {LOCK_ALL_MAX} keys, not {keys}; hint: use one lock for a group of keys")]
     TooMany {
         /// The number of distinct keys.
         keys: usize,
     },
     /// One of the keys could not be acquired.
-    #[error("cannot acquire key {key} of the set: {error}")]
     Acquire {
         /// The first key that failed, in byte order.
         key: String,
@@ -58,7 +54,6 @@ pub enum SetError {
         error: AcquireError,
     },
     /// One lock of the set was lost while the request waited for another.
-    #[error("lost key {key} of the set while waiting for the other keys: {reason}")]
     Lost {
         /// The key that was lost.
         key: String,
@@ -66,6 +61,16 @@ pub enum SetError {
         reason: LostReason,
     },
 }
+
+explain!(SetError {
+    Self::Empty => "a set needs at least one key",
+    Self::Duplicate { key } => format!("the set contains key {key} twice"),
+    Self::TooMany { keys } => format!("lock_all takes at most {LOCK_ALL_MAX} keys, not {keys}")
+        .hint("use one lock for a group of keys"),
+    Self::Acquire { key, error } => error.context(format!("cannot acquire key {key} of the set")),
+    Self::Lost { key, reason } =>
+        reason.context(format!("lost key {key} of the set while waiting for the other keys")),
+});
 
 impl SetError {
     /// Returns `true` if the client lacks a permission. See [`crate::CallError::is_not_allowed`].
@@ -268,10 +273,8 @@ impl SetRequest {
         let mut resources = self.requests.iter().filter_map(|request| request.resource.as_deref());
         if let Some(resource) = resources.find(|resource| !seen.insert(*resource)) {
             WARNING.call_once(|| {
-                tracing::warn!(
-                    resource,
-                    "two keys of a set protect one resource; hint: give each key its own resource"
-                );
+                let why = "two keys of a set protect one resource".hint("give each key its own resource");
+tracing::warn!(resource, "{why}");
             });
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{CoreConfig, NoEndpoints, SideLinks};
-use palisade_types::{ClusterId, ClusterIdentity, address};
+use palisade_types::{ClusterId, ClusterIdentity, address, Diagnostic, Explain};
 
 use crate::errors::error::ConnectError;
 use crate::settings::addresses::AddressBook;
@@ -190,38 +190,38 @@ impl ClientConfig {
     }
 
     /// The first fault of the configuration, if there is one.
-    pub(crate) fn fault(&self) -> Option<String> {
+    pub(crate) fn fault(&self) -> Option<Diagnostic> {
         if let Some(id) = self.inherited_id().filter(|id| ClusterPin::parse(id).is_none()) {
-            return Some(format!("{CLUSTER_VARIABLE}: {}", malformed(&id)));
+            return Some(malformed(&id).context(CLUSTER_VARIABLE));
         }
         if self.endpoints.is_empty() {
-            return Some("no endpoints; hint: give the HOST:PORT address of at least one node".to_owned());
+            return Some("no endpoints".hint("give the HOST:PORT address of at least one node"));
         }
         for endpoint in &self.endpoints {
             if let Err(why) = address::check(endpoint) {
-                return Some(format!("{endpoint:?} is not a HOST:PORT address: {why}"));
+                return Some(why.context(format!("{endpoint:?} is not a HOST:PORT address")));
             }
         }
         if self.backoff_min.is_zero() || self.backoff_min > self.backoff_max {
             return Some(
-                "`backoff_min` must be greater than zero and no greater than `backoff_max`".to_owned(),
+                "`backoff_min` must be greater than zero and no greater than `backoff_max`".into(),
             );
         }
         let zero = [self.call_timeout, self.dial_timeout, self.silence_timeout].iter().any(Duration::is_zero);
         zero.then(|| {
-            "`call_timeout`, `dial_timeout` and `silence_timeout` must be greater than zero".to_owned()
+            "`call_timeout`, `dial_timeout` and `silence_timeout` must be greater than zero".into()
         })
     }
 }
 
 impl From<NoEndpoints> for ConnectError {
     fn from(error: NoEndpoints) -> ConnectError {
-        ConnectError::Config(error.to_string())
+        ConnectError::Config(error.to_string().into())
     }
 }
 
-fn malformed(id: &str) -> String {
-    format!("{id:?} is not a cluster ID; hint: use the 16 hexadecimal digits that `palisade status` prints")
+fn malformed(id: &str) -> Diagnostic {
+    format!("{id:?} is not a cluster ID").hint("use the 16 hexadecimal digits that `palisade status` prints")
 }
 
 #[cfg(test)]

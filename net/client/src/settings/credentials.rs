@@ -11,7 +11,7 @@ use palisade_tls::{
     AUTHORITIES_FILE, Authorities, CERTIFICATE_FILE, Certificate, FileError, Files, KEY_FILE, Problem,
     Reloading, Token, client_config, rustls, unix_now,
 };
-use palisade_types::Time;
+use palisade_types::{Time, Diagnostic, Explain};
 use tokio::sync::Mutex;
 
 use crate::errors::error::ConnectError;
@@ -183,13 +183,13 @@ impl Credentials {
     /// Returns [`ConnectError::Config`] if a file is missing or invalid, if other users can read a secret, or if the
     /// files do not match each other.
     pub fn read(mut files: CredentialFiles) -> Result<Credentials, ConnectError> {
-        let lacks = |what: &str| Err(ConnectError::Config(what.to_owned()));
+        let lacks = |what| Err(ConnectError::Config(what));
         if files.key.is_some() && files.certificate.is_none() {
-            return lacks("a private key was given without a certificate; hint: give the certificate too");
+            return lacks("a private key was given without a certificate".hint("give the certificate too"));
         }
         if files.certificate.is_some() && files.authorities.is_none() {
             return lacks(
-                "a certificate was given without a CA file; hint: give the CA file of the nodes too",
+                "a certificate was given without a CA file".hint("give the CA file of the nodes too"),
             );
         }
         // The program may change its directory later.
@@ -203,7 +203,7 @@ impl Credentials {
         }
         let certificate = files.certificate.clone().unwrap_or_default();
         let loaded = Reloading::new(move |reader| files.load(reader))
-            .map_err(|e| ConnectError::Config(e.to_string()))?;
+            .map_err(|e| ConnectError::Config(e.explain()))?;
         let due = Arc::new(Mutex::new(clock::now() + FRESH));
         let files = Source::Files(Arc::new(Watched { loaded, certificate, due }));
         Ok(Credentials(Arc::new(AssertUnwindSafe(files))))
@@ -246,7 +246,7 @@ impl Credentials {
     }
 
     /// Why a node might refuse the certificate. Its alert does not say.
-    pub(crate) fn doubt(&self) -> Option<String> {
+    pub(crate) fn doubt(&self) -> Option<Diagnostic> {
         let loaded = self.current();
         loaded.authorities.as_ref()?.doubt(&loaded.chain, unix_now())
     }
@@ -282,8 +282,8 @@ impl Watched {
             if new.is_in_date() || !old.is_in_date() {
                 return Ok(());
             }
-            let why = "the certificate has expired or is not valid yet; hint: renew it, or correct this host's clock";
-            Err(Problem::Unfit(why.to_owned()).of(&self.certificate))
+            let why = "the certificate has expired or is not valid yet".hint("renew it, or correct this host's clock");
+            Err(Problem::Unfit(why).of(&self.certificate))
         };
         match self.loaded.reload_checked(check) {
             Ok(true) => tracing::info!("reloaded the changed credentials"),

@@ -5,10 +5,11 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use palisade_tls::{diagnostic_of};
 use palisade_client_core::{ExceededRate, Layout, LinkError};
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::older::unavailable::{ANSWERS_IN_HTTP, IS_FULL, at_endpoint, in_shard};
-use palisade_types::{ClusterId, Refusal, ShardId, Time};
+use palisade_types::{ClusterId, Refusal, ShardId, Time, Diagnostic, Explain, explain};
 use palisade_wire::RefusedReason;
 use tokio::sync::Notify;
 
@@ -45,7 +46,7 @@ struct Inner {
 #[derive(Default)]
 struct Notes {
     /// The last problem of each shard, and the last one that is not about a shard.
-    problems: BTreeMap<Option<ShardId>, String>,
+    problems: BTreeMap<Option<ShardId>, Diagnostic>,
     /// Which of those is the newest.
     newest: Option<ShardId>,
     noted: Time,
@@ -80,14 +81,14 @@ impl Diagnosis {
         self.0.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn note(&self, shard: Option<ShardId>, problem: String) {
+    pub(crate) fn note(&self, shard: Option<ShardId>, problem: Diagnostic) {
         let mut notes = self.lock();
         notes.problems.insert(shard, problem);
         (notes.newest, notes.noted, notes.is_full) = (shard, clock::now(), false);
     }
 
     pub(crate) fn note_delay(&self, refusal: &Refusal) {
-        self.note(None, refusal.to_string());
+        self.note(None, refusal.explain());
         self.lock().delay = Some(refusal.clone());
     }
 
@@ -116,7 +117,7 @@ impl Diagnosis {
     pub(crate) fn limited(&self, waited: Duration) -> Option<CallError> {
         let hint =
             "send fewer requests, or ask an operator to raise `requests_per_second` in the access policy";
-        let rate = self.exceeded_rate().map(|rate| format!("{rate}; hint: {hint}"));
+        let rate = self.exceeded_rate().map(|rate| rate.hint(hint));
         let last = rate.or_else(|| self.was_just_full().then(|| self.text()))?;
         Some(CallError::Unavailable { waited, last })
     }
@@ -182,11 +183,9 @@ impl Diagnosis {
     /// Warns of a node of another cluster, once.
     pub(crate) fn note_stranger(&self, endpoint: &str) {
         if self.lock().strangers.insert(endpoint.to_owned()) {
-            tracing::warn!(
-                endpoint,
-                "this node belongs to another cluster: either the cluster was restored or formed again, or the \
-                 endpoints mix clusters whose locks do not exclude each other; hint: check the list of endpoints"
-            );
+            let why = "this node belongs to another cluster: either the cluster was restored or formed again, or the \
+                       endpoints mix clusters whose locks do not exclude each other";
+            tracing::warn!(endpoint, "{}", why.hint("check the list of endpoints"));
         }
     }
 
@@ -198,28 +197,25 @@ impl Diagnosis {
         let text = match error {
             LinkError::Closed => return,
             LinkError::Timeout => {
-                palisade_dial::dns_trouble(endpoint).unwrap_or_else(|| "does not answer".to_owned())
+                palisade_dial::dns_trouble(endpoint).unwrap_or_else(|| "does not answer".to_owned()).into()
             }
-            LinkError::Silent => "stopped responding".to_owned(),
-            LinkError::Protocol(what) => format!("does not speak the Palisade protocol: {what}"),
+            LinkError::Silent => "stopped responding".into(),
+            LinkError::Protocol(what) => what.context("does not speak the Palisade protocol"),
             LinkError::Refused { reason: RefusedReason::Full, text } => {
-                self.note(Some(shard), at_endpoint(endpoint, &format!("{IS_FULL}: {text}")));
+                self.note(Some(shard), text.context(IS_FULL).map_message(|it| at_endpoint(endpoint, it)));
                 self.lock().is_full = true;
                 return;
             }
-            LinkError::Refused { text, .. } => format!("rejected this client: {text}"),
-            LinkError::OtherCluster => "belongs to another cluster".to_owned(),
-            LinkError::OtherShard { meant, found } => format!(
-                "is the port of shard {found}, not of shard {meant}; \
-                 hint: list each node by its first port, which is the port of shard 0"
-            ),
+            LinkError::Refused { text, .. } => text.context("rejected this client"),
+            LinkError::OtherCluster => "belongs to another cluster".into(),
+            LinkError::OtherShard { meant, found } => format!("is the port of shard {found}, not of shard {meant}").hint("list each node by its first port, which is the port of shard 0"),
             LinkError::NotLeader { leader: Some(_) } if self.lock().is_full => return,
-            LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads"),
-            LinkError::NotLeader { leader: None } => "knows no leader".to_owned(),
-            LinkError::Compacted => "no longer has the history that the watch needs".to_owned(),
-            LinkError::Refusing(refusal) => refusal.to_string(),
+            LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads").into(),
+            LinkError::NotLeader { leader: None } => "knows no leader".into(),
+            LinkError::Compacted => "no longer has the history that the watch needs".into(),
+            LinkError::Refusing(refusal) => refusal.explain(),
         };
-        self.note(Some(shard), at_endpoint(endpoint, &text));
+        self.note(Some(shard), text.map_message(|it| at_endpoint(endpoint, it)));
     }
 
     /// The error for a call that the cluster has not answered in time.
@@ -235,7 +231,7 @@ impl Diagnosis {
             drop(notes);
             tracing::warn!(
                 endpoints = self.0.endpoints.join(","),
-                last_problem = last,
+                last_problem = last.to_string(),
                 "cannot reach the cluster"
             );
         }
@@ -251,23 +247,23 @@ impl Diagnosis {
     }
 
     /// The last problem of a shard.
-    pub(crate) fn problem_of(&self, shard: Option<ShardId>) -> String {
-        self.lock().problems.get(&shard).map_or("no answer", String::as_str).to_owned()
+    pub(crate) fn problem_of(&self, shard: Option<ShardId>) -> Diagnostic {
+        self.lock().problems.get(&shard).cloned().unwrap_or_else(|| "no answer".into())
     }
 
     /// The last problem of all, unless it is older than the attempt that it should explain.
-    pub(crate) fn text_since(&self, began: Time) -> String {
+    pub(crate) fn text_since(&self, began: Time) -> Diagnostic {
         let is_recent = self.lock().noted >= began;
-        if is_recent { self.text() } else { "no answer".to_owned() }
+        if is_recent { self.text() } else { "no answer".into() }
     }
 
     /// The last problem of all, with its shard if there are several.
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> Diagnostic {
         let notes = self.lock();
         let (newest, shards) = (notes.newest, notes.layout.as_ref().map_or(1, |layout| layout.shards));
         drop(notes);
         match (newest.filter(|shard| shard.0 > 0 || shards > 1), self.problem_of(newest)) {
-            (Some(shard), problem) => in_shard(shard, &problem),
+            (Some(shard), problem) => problem.map_message(|it| in_shard(shard, it)),
             (None, problem) => problem,
         }
     }
@@ -275,27 +271,32 @@ impl Diagnosis {
 
 /// A web server has answered. Holds a hint at the port that is probably meant.
 #[derive(Debug, thiserror::Error)]
-#[error("{ANSWERS_IN_HTTP}, so it is probably an admin port or an HTTP API port{0}")]
-pub(crate) struct Http(String);
+pub(crate) struct Http(Option<String>);
+
+explain!(Http {
+    Self(hint) => format!("{ANSWERS_IN_HTTP}, so it is probably an admin port or an HTTP API port").with_hints(hint),
+});
 
 impl Http {
     pub(crate) fn at(endpoint: &str) -> Http {
         let hint = endpoint.rsplit_once(':').and_then(|(host, port)| {
             let port = port.parse::<u16>().ok()?.checked_sub(ADMIN_PORT_OFFSET).filter(|port| *port > 0)?;
             Some(format!(
-                "; hint: use the node's `listen` port, which is {host}:{port} if this is the admin port"
+                 "use the node's `listen` port, which is {host}:{port} if this is the admin port"
             ))
         });
-        Http(hint.unwrap_or_default())
+        Http(hint)
     }
 }
 
 /// Says why the link to an endpoint has ended.
-pub(crate) fn describe(endpoint: &str, end: &io::Error) -> String {
-    match AuthenticationError::of_end(endpoint, end) {
-        Some(error) => error.to_string(),
+pub(crate) fn describe(endpoint: &str, end: &io::Error) -> Diagnostic {
+    
+match AuthenticationError::of_end(endpoint, end) {
+        Some(error) => error.explain(),
+        None if let Some(http) = end.get_ref().and_then(|it| it.downcast_ref::<Http>()) => http.context(endpoint),
         // The words of rustls for this point to its manual.
-        None if end.kind() == io::ErrorKind::UnexpectedEof => format!("{endpoint}: {}", end.kind()),
-        None => format!("{endpoint}: {end}"),
+        None if end.kind() == io::ErrorKind::UnexpectedEof => format!("{endpoint}: {}", end.kind()).into(),
+        None => diagnostic_of(end).context(endpoint),
     }
 }

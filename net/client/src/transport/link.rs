@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use palisade_client_core::{LinkId, Relay};
 use palisade_tls::{Cause, STANDBY_PROTOCOL, Side, explain_io};
-use palisade_types::ClusterId;
+use palisade_types::{ClusterId, Explain};
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -105,11 +105,10 @@ impl Dialer {
         let Some((refusal, doubt)) = refusal.and_then(|refusal| Some((refusal, doubt()?))) else {
             return end;
         };
-        let said = refusal.text.split([':', ';']).next().unwrap_or_default();
-        io::Error::other(AuthenticationError::new(
+                io::Error::other(AuthenticationError::new(
             AuthenticationCause::Refused,
             endpoint,
-            &format!("{said}: the certificate {doubt}"),
+            "the certificate ".append(doubt).context(refusal.text.message()),
         ))
     }
 
@@ -129,7 +128,7 @@ impl Dialer {
         stream.set_nodelay(true)?;
         if shown.exposes_token(stream.peer_addr()?.ip()) {
             let text =
-                "a token is sent only over TLS or loopback; hint: give this client the CA file of the nodes";
+                "a token is sent only over TLS or loopback".hint("give this client the CA file of the nodes");
             return Err(io::Error::other(AuthenticationError::new(
                 AuthenticationCause::NoTls,
                 endpoint,

@@ -13,7 +13,7 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 
 use palisade_client_core::{self as core, SideLinks, WatchEvent, WatchFrom, WatchId, WatchNews};
-use palisade_types::{Cursor, Selector, ShardId, Time};
+use palisade_types::{Cursor, Selector, ShardId, Time, Explain};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, WeakUnboundedSender};
 
 use crate::settings::config::ClientConfig;
@@ -178,7 +178,7 @@ impl Connected<'_> {
         }
         let Task { purpose, config, diagnosis, .. } = self.task;
         if let Some((shard, refusal)) = self.watches.take_delay() {
-            diagnosis.note(Some(shard), refusal.to_string());
+            diagnosis.note(Some(shard), refusal.explain());
         }
         let gives_up = *purpose == Purpose::List && self.links.limits_met > config.endpoints.len();
         if gives_up { Err(WatchError::Stopped) } else { Ok(()) }

@@ -1,8 +1,7 @@
 //! The errors of a proxy's calls to the cluster.
 
-use palisade_types::Refusal;
+use palisade_types::{Refusal, Diagnostic, Explain};
 use palisade_types::older::unavailable;
-pub use palisade_types::older::unavailable::NEEDS_TLS;
 
 use crate::errors::rejections::{AuthenticationCause, AuthenticationError};
 use crate::transport::diagnosis::Diagnosis;
@@ -13,9 +12,9 @@ pub enum Failure {
     /// The cluster rejected the request.
     Refused(Refusal),
     /// No leader answered in time. Contains the last connection problem. The request may have taken effect.
-    Unavailable(String),
+    Unavailable(Diagnostic),
     /// The nodes rejected the caller's identity.
-    Unauthenticated(String),
+    Unauthenticated(Diagnostic),
     /// Too many calls are waiting to be sent.
     Overloaded,
     /// A node has answered `Busy` because of a rate in the access policy.
@@ -40,17 +39,24 @@ impl Failure {
 
     /// Whether the nodes rejected the connection because it does not use TLS.
     pub fn needs_tls(&self) -> bool {
-        matches!(self, Failure::Unavailable(why) if unavailable::needs_tls(why))
+        matches!(self, Failure::Unavailable(why) if unavailable::needs_tls(why.message()))
     }
+}
+
+/// Explains that the nodes have rejected a connection because it does not use TLS.
+pub fn needs_tls() -> Diagnostic {
+    unavailable::NEEDS_TLS.hint(
+        "start the proxy with --ca-file, or if it already has a CA file, call the proxy with https:// and a token",
+    )
 }
 
 /// Only a rejected identity is the caller's fault. Other authentication failures count as an outage.
 impl From<AuthenticationError> for Failure {
     fn from(error: AuthenticationError) -> Failure {
         match error.cause {
-            AuthenticationCause::Refused if error.needs_tls => Failure::Unavailable(NEEDS_TLS.to_owned()),
+            AuthenticationCause::Refused if error.needs_tls => Failure::Unavailable(needs_tls()),
             AuthenticationCause::Refused => Failure::Unauthenticated(error.text),
-            _ => Failure::Unavailable(error.to_string()),
+            _ => Failure::Unavailable(error.explain()),
         }
     }
 }

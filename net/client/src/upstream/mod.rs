@@ -18,7 +18,7 @@ use palisade_client_core::Conflict;
 use palisade_client_core::upstream::{self as core, Action, CallId, Route};
 pub use palisade_client_core::upstream::{Answer, Awaited, CallerId, PATIENCE, Renewal};
 pub use palisade_client_core::{scatter, watched_shards};
-use palisade_types::{Refusal, Reply, SessionId, SessionToken, ShardId, Ticket};
+use palisade_types::{Refusal, Reply, SessionId, SessionToken, ShardId, Ticket, Explain};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
@@ -31,7 +31,7 @@ pub use crate::settings::credentials::Identity;
 pub use crate::settings::pin::ClusterPin;
 use crate::system::clock;
 use crate::transport::diagnosis::Diagnosis;
-pub use failure::{Failure, NEEDS_TLS};
+pub use failure::{Failure, needs_tls};
 pub use known::KnownLayout;
 use registry::Registrations;
 pub use registry::Registry;
@@ -134,7 +134,7 @@ impl Upstream {
         if known.identity().is_none() {
             // The connection may be older than the cluster, and only a new one gets a new hello.
             let new = Upstream::start(config, identity.clone(), known, registry.clone());
-            new.map_err(|error| Failure::Unavailable(error.to_string()))?.greet().await?;
+            new.map_err(|error| Failure::Unavailable(error.to_string().into()))?.greet().await?;
         }
         Ok(())
     }
@@ -165,7 +165,7 @@ impl Upstream {
     ) -> impl Future<Output = Result<Answer, Failure>> {
         self.ask(shard, Work::Call(caller, request, wait)).map(move |ended| match ended? {
             Action::Answered { result, .. } => result.map_err(|failure| self.explain(shard, failure)),
-            _ => Err(Failure::Unavailable("an await is not an ordinary call".to_owned())),
+            _ => Err(Failure::Unavailable("an await is not an ordinary call".into())),
         })
     }
 
@@ -254,7 +254,7 @@ impl Upstream {
         async move {
             let result = answer.await;
             std::mem::forget(withdrawal);
-            result.unwrap_or_else(|_| Err(Failure::Unavailable("the proxy is stopping".to_owned())))
+            result.unwrap_or_else(|_| Err(Failure::Unavailable("the proxy is stopping".into())))
         }
     }
 
@@ -263,11 +263,11 @@ impl Upstream {
         Failure::Unavailable(match failure {
             core::Failure::Overloaded => return Failure::Overloaded,
             core::Failure::Refused(Refusal::ClusterReset) if !config.names_cluster() => {
-                "the number of shards in the cluster has changed".to_owned()
+                "the number of shards in the cluster has changed".into()
             }
             core::Failure::Refused(refusal) => return Failure::of_refusal(refusal, diagnosis),
             core::Failure::Unavailable if known.shards() > Some(1) => {
-                format!("shard {shard}: {}", diagnosis.problem_of(Some(shard)))
+                diagnosis.problem_of(Some(shard)).context(format!("shard {shard}"))
             }
             core::Failure::Unavailable => diagnosis.problem_of(Some(shard)),
         })

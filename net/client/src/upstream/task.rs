@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use palisade_client_core::upstream::{Action, CallId, CallerId, Route, Upstream};
 use palisade_client_core::{CoreConfig, Driven, NoEndpoints};
-use palisade_types::{ClusterId, SessionId, SessionToken, ShardId, Time, shard_of};
+use palisade_types::{ClusterId, SessionId, SessionToken, ShardId, Time, shard_of, Explain};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
@@ -214,16 +214,14 @@ impl Task {
                 self.counters.links += 1;
                 // A follower's hello must not hide why the leader has rejected the proxy.
                 if !self.links.diagnosis.was_just_full() {
-                    self.links.diagnosis.note(Some(shard), format!("{endpoint}: no answer"));
+                    self.links.diagnosis.note(Some(shard), "no answer".context(endpoint));
                 }
                 self.share_layout(now, true);
             }
             Notice::Rejected(rejecting, error) => {
                 for (call, (_, reply)) in self.replies.extract_if(|_, (shard, _)| *shard == rejecting) {
                     let failure = match self.upstream.may_have_written(call) {
-                        true => Failure::Unavailable(format!(
-                            "the answer was lost, and the retry failed: {error}"
-                        )),
+                        true => Failure::Unavailable(error.context("the answer was lost, and the retry failed")),
                         false => error.clone().into(),
                     };
                     self.upstream.withdraw(call);

@@ -2,7 +2,7 @@
 
 use palisade_client_core::{self as core, WatchError, WatchEvent, WatchNews};
 pub use palisade_client_core::{WatchFrom, WatchId};
-use palisade_types::{Cursor, Refusal, Selector, Time};
+use palisade_types::{Cursor, Refusal, Selector, Time, Diagnostic};
 use tokio::sync::mpsc;
 
 use super::Identity;
@@ -58,7 +58,7 @@ impl Watches {
     }
 
     /// Returns the words of a node that has just rejected a connection for lack of room, or because of a quota.
-    pub fn rejection_at_limit(&self) -> Option<String> {
+    pub fn rejection_at_limit(&self) -> Option<Diagnostic> {
         self.1.was_just_full().then(|| self.1.text())
     }
 

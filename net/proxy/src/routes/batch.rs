@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use palisade_types::{Explain};
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::future::join_all;
@@ -114,14 +115,14 @@ impl Running {
         let no_path = || {
             Problem::new(
                 Code::NoPath,
-                "the Palisade HTTP API has no such path; hint: GET /openapi.json lists the paths",
+                "the Palisade HTTP API has no such path".hint("GET /openapi.json lists the paths"),
             )
         };
         let operation = operation.ok_or_else(no_path)?;
         let alone = || {
             Problem::bad_field(
                 "path",
-                format!("{} cannot be in a batch; hint: send it as a separate request", operation.path),
+                format!("{} cannot be in a batch", operation.path).hint("send it as a separate request"),
             )
         };
         let handler = operation.batched().ok_or_else(alone)?;
@@ -131,9 +132,7 @@ impl Running {
         if operation.read.is_some()
             && self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX
         {
-            let why = format!(
-                "the reads of a batch can return at most {READ_BYTES_MAX} bytes; hint: send this call again"
-            );
+            let why = format!("the reads of a batch can return at most {READ_BYTES_MAX} bytes").hint("send this call again");
             return Err(Problem::new(Code::TooLarge, why).because("batch_reads"));
         }
         Ok(part)

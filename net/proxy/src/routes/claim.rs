@@ -9,7 +9,7 @@ use std::time::Duration;
 use palisade_client::upstream::Answer;
 use palisade_types::pool::place_of;
 use palisade_types::reply::Consistency;
-use palisade_types::{Class, Key, Mode, OnDeath, PoolSize, Reply, SessionId, SessionToken, Ticket, Value};
+use palisade_types::{Class, Key, Mode, OnDeath, PoolSize, Reply, SessionId, SessionToken, Ticket, Value, Explain};
 use palisade_wire::{Query, Request, Wait};
 
 use super::claimed::{Claimed, State};
@@ -47,11 +47,11 @@ impl Owner {
             }
             (Some(_), None, None) => Err(Problem::bad_field(
                 "ticket",
-                "this field is missing; hint: number the claims of a session 1, 2, 3 and so on",
+                "this field is missing".hint("number the claims of a session 1, 2, 3 and so on"),
             )),
             (None, Some(_), None) => Err(Problem::bad_field(
                 "session",
-                "this field is missing; hint: add `session`, or remove `ticket`",
+                "this field is missing".hint("add `session`, or remove `ticket`"),
             )),
         }
     }
@@ -105,7 +105,7 @@ impl Claim {
         if wants_offer && !self.wanted.can_be_offered() {
             return Err(Problem::bad_field(
                 "offer",
-                "only a lock with quarantine can be offered; hint: remove `offer`, or add `quarantine`",
+                "only a lock with quarantine can be offered".hint("remove `offer`, or add `quarantine`"),
             ));
         }
         Ok(Claim { wants_offer, ..self })
@@ -131,7 +131,7 @@ impl Claim {
     fn name_quarantine(&self, mut problem: Problem) -> Problem {
         if problem.code == Code::NotYet && self.wanted.has_quarantine() {
             problem.detail =
-                format!("cannot use `quarantine` before all nodes are upgraded: {}", problem.detail);
+                problem.detail.context("cannot use `quarantine` before all nodes are upgraded");
         }
         problem
     }
@@ -246,8 +246,7 @@ impl Claim {
         let answer = self.ask(call, session, ticket, Duration::ZERO).await?;
         let Reply::Queued { session: part, .. } = answer.reply else { return Ok(answer) };
         if matches!(&self.owner, Owner::New(open) if open.secret.is_none()) {
-            let why = "cannot wait for the key on a half-closed connection; hint: keep the connection open in both \
-                       directions, or set `open.secret`";
+            let why = "cannot wait for the key on a half-closed connection".hint("keep the connection open in both directions, or set `open.secret`");
             return Err(Problem::new(Code::BadRequest, why));
         }
         if self.wanted.can_be_offered() {

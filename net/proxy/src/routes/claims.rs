@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 
-use palisade_types::{Class, Mode, OnDeath, PoolSize};
+use palisade_types::{Class, Mode, OnDeath, PoolSize, Explain};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -134,7 +134,7 @@ fn acquire(
         (None, false) => {
             return Err(Problem::bad_field(
                 "resource",
-                r#"this field is missing; hint: name the resource that the lock protects, or set "advisory": true"#,
+                "this field is missing".hint(r#"name the resource that the lock protects, or set "advisory": true"#),
             ));
         }
     };
@@ -143,7 +143,7 @@ fn acquire(
     if size.is_some() && mode == Mode::Shared {
         return Err(Problem::bad_field(
             "shared",
-            "a place in a pool cannot be shared; hint: remove `shared` or `of`",
+            "a place in a pool cannot be shared".hint("remove `shared` or `of`"),
         ));
     }
     let on_death = if request.quarantine == Some(true) { OnDeath::Quarantine } else { OnDeath::Release };

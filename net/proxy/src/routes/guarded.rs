@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use palisade_types::limits::{WRITE_CHANGES_MAX, WRITE_GUARDS_MAX};
 use palisade_types::write::{self, InvalidWrite, Write};
-use palisade_types::{LogIndex, Reply, Value};
+use palisade_types::{LogIndex, Reply, Value, Explain, Diagnostic};
 use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ struct Guard {
 }
 
 impl Guard {
-    fn parse(&self) -> Result<write::Guard<'_>, &'static str> {
+    fn parse(&self) -> Result<write::Guard<'_>, Diagnostic> {
         match self {
             Guard { key: Some(Name(key)), modified: Some(Digits(modified)), fence: None } => {
                 Ok(write::Guard::Revision { key, modified: LogIndex(*modified) })
@@ -70,7 +70,7 @@ impl Guard {
             Guard { key: None, modified: None, fence: Some(Fence(fence)) } => {
                 Ok(write::Guard::Held { key: fence.key(), epoch: fence.epoch() })
             }
-            _ => Err("invalid guard; hint: send either `key` and `modified`, or only `fence`"),
+            _ => Err("invalid guard".hint("send either `key` and `modified`, or only `fence`")),
         }
     }
 }
@@ -93,10 +93,10 @@ struct Change {
 }
 
 impl Change {
-    fn parse(&self) -> Result<write::Change<'_>, &'static str> {
+    fn parse(&self) -> Result<write::Change<'_>, Diagnostic> {
         let value: Option<&Value> = match (&self.value, &self.value_hex) {
             (Some(_), Some(_)) => {
-                return Err("the change has both `value` and `value_hex`; hint: remove one of them");
+                return Err("the change has both `value` and `value_hex`".hint("remove one of them"));
             }
             (Some(Text(value)), None) | (None, Some(Hex(value))) => Some(value),
             (None, None) => None,
@@ -106,9 +106,9 @@ impl Change {
             (Some(value), false, false) => Ok(write::Change::Lasting { key, value }),
             (Some(value), true, false) => Ok(write::Change::Ephemeral { key, value }),
             (None, false, true) => Ok(write::Change::Delete { key }),
-            (None, _, false) => Err("the change has no value; hint: set `value`, or set `\"delete\": true`"),
+            (None, _, false) => Err("the change has no value".hint("set `value`, or set `\"delete\": true`")),
             (.., true) => Err(
-                "`delete` cannot be combined with a value or `ephemeral`; hint: send only `key` and `delete`",
+                "`delete` cannot be combined with a value or `ephemeral`".hint("send only `key` and `delete`"),
             ),
         }
     }
@@ -117,7 +117,7 @@ impl Change {
 fn parse_all<'a, T, U>(
     field: &str,
     all: &'a [Object<T>],
-    parse: impl Fn(&'a T) -> Result<U, &'static str>,
+    parse: impl Fn(&'a T) -> Result<U, Diagnostic>,
 ) -> Result<Vec<U>, Problem> {
     let bad = |at, why| Problem::bad_field(&format!("{field}[{at}]"), why);
     all.iter().enumerate().map(|(at, Object(one))| parse(one).map_err(|why| bad(at, why))).collect()

@@ -7,11 +7,11 @@ use std::time::Duration;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use futures_util::StreamExt;
-use palisade_client::upstream::NEEDS_TLS;
+use palisade_client::upstream::needs_tls;
 use palisade_listener::Peer;
 use palisade_types::problem::Severity;
 use palisade_types::reply::{Consistency, NodeStatus};
-use palisade_types::{Reply, ShardId};
+use palisade_types::{Reply, ShardId, Explain, Diagnostic};
 use palisade_wire::{Query, Request};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
@@ -38,10 +38,9 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4";
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// How long a scrape waits for the nodes if it can be answered without them.
 const SCRAPE_WAIT: Duration = Duration::from_millis(100);
-const FULL: &str = "the leader is at its connection limit; hint: raise `connections_max` on the nodes";
+const FULL: &str = "the leader is at its connection limit";
 const PORT_FULL: &str = "this HTTP port is at its connection limit, and refuses some requests";
-const REFUSED: &str = "the nodes reject the proxy's identity, and no client has authenticated yet; hint: \
-                       start the proxy with --credentials that the nodes accept";
+const REFUSED: &str = "the nodes reject the proxy's identity, and no client has authenticated yet";
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -61,7 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-struct Probe(Result<String, String>);
+struct Probe(Result<String, Diagnostic>);
 
 impl Answer for Probe {
     fn respond(self) -> Response {
@@ -94,7 +93,7 @@ async fn verdict(entry: &Asker, shard: ShardId) -> Result<Outlook, Problem> {
                 let refusing = health.problems.into_iter().filter(|it| it.severity == Severity::Refusing);
                 Ok(match health.cluster {
                     Some(trouble) => Outlook::Troubled(trouble.text),
-                    None => Outlook::Serves(refusing.map(|it| it.text).collect()),
+                    None => Outlook::Serves(refusing.map(|it| it.text.to_string()).collect()),
                 })
             }
             _ => Err(Problem::unexpected()),
@@ -109,11 +108,11 @@ enum Outlook {
     /// Has a warning for each reason why some clients are refused.
     Serves(BTreeSet<String>),
     /// A leader answers, so sessions are renewed. But some keys, or all, cannot be locked.
-    Troubled(String),
+    Troubled(Diagnostic),
     /// A node answers, and admits nobody in whose name the proxy could ask.
     Refused,
     /// The proxy serves nobody until its settings or its certificate are corrected.
-    Unfit(String),
+    Unfit(Diagnostic),
     Silent,
 }
 
@@ -132,9 +131,9 @@ impl Outlook {
             Ok(Ok(outlook)) => outlook,
             Ok(Err(Problem { code: Code::TooManyRequests, .. })) => Outlook::SERVES,
             Ok(Err(Problem { code: Code::Unauthenticated, .. })) => Outlook::Refused,
-            Ok(Err(problem)) if problem.facts.needs_tls => Outlook::Unfit(NEEDS_TLS.to_owned()),
+            Ok(Err(problem)) if problem.facts.needs_tls => Outlook::Unfit(needs_tls()),
             // The connections over which holders renew may still be open.
-            _ if entry.found_node_full() => Outlook::Troubled(FULL.to_owned()),
+            _ if entry.found_node_full() => Outlook::Troubled(FULL.hint("raise `connections_max` on the nodes")),
             _ => Outlook::Silent,
         }
     }
@@ -148,31 +147,31 @@ impl Outlook {
         let (mut troubles, mut warnings, mut silent) = (BTreeMap::new(), BTreeSet::new(), 0);
         let needs_all = shards > 1 && heard == Heard::All;
         while let Some((shard, verdict)) = asked.next().await {
-            let label = |text: &str| format!("shard {shard}: {text}");
+            let label = format!("shard {shard}");
             match Outlook::of(entry, verdict) {
                 Outlook::Silent => {
                     silent += 1;
-                    troubles.insert(shard, label(NO_LEADER));
+                    troubles.insert(shard, NO_LEADER.context(label));
                 }
-                Outlook::Serves(its) if needs_all => warnings.extend(its.iter().map(|text| label(text))),
-                Outlook::Troubled(why) if needs_all => drop(troubles.insert(shard, label(&why))),
+                Outlook::Serves(its) if needs_all => warnings.extend(its.iter().map(|text| format!("{label}: {text}"))),
+                Outlook::Troubled(why) if needs_all => drop(troubles.insert(shard, why.context(label))),
                 outlook => return outlook,
             }
         }
-        match troubles.into_values().collect::<Vec<_>>() {
+        match troubles.into_values().reduce(|all, next| all.append("; ").append(next)) {
             _ if silent == shards => Outlook::Silent,
-            troubles if troubles.is_empty() => Outlook::Serves(warnings),
-            troubles => Outlook::Troubled(troubles.join("; ")),
+            None => Outlook::Serves(warnings),
+            Some(troubles) => Outlook::Troubled(troubles),
         }
     }
 
     /// The warnings, or why the proxy is not ready. `silence` explains why no leader answers.
-    fn readiness(self, silence: Option<String>) -> Result<BTreeSet<String>, String> {
+    fn readiness(self, silence: Option<Diagnostic>) -> Result<BTreeSet<String>, Diagnostic> {
         match self {
             Outlook::Serves(warnings) => Ok(warnings),
             Outlook::Troubled(why) | Outlook::Unfit(why) => Err(why),
-            Outlook::Refused => Err(REFUSED.to_owned()),
-            Outlook::Silent => Err(silence.unwrap_or_else(|| NO_LEADER.to_owned())),
+            Outlook::Refused => Err(REFUSED.hint("start the proxy with --credentials that the nodes accept")),
+            Outlook::Silent => Err(silence.unwrap_or_else(|| NO_LEADER.into())),
         }
     }
 
@@ -228,7 +227,7 @@ async fn takes_traffic(arrival: Arrival) -> Result<Probe, Problem> {
 }
 
 /// Asks a node for its status, which also shows that the caller may see ours. In an outage the last word stands.
-async fn node_status(entry: Asker) -> Result<Result<Box<NodeStatus>, String>, Problem> {
+async fn node_status(entry: Asker) -> Result<Result<Box<NodeStatus>, Diagnostic>, Problem> {
     let silent = |_| Err(Problem::new(Code::Unavailable, "no node answers"));
     let sees_status = &entry.sees_status;
     let asked = entry.ask_any(ShardId(0), HEAD_START, |shard| entry.call_at(shard, Request::Status));
@@ -283,7 +282,7 @@ async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
     let call = arrival.admit().await?;
     let silence = call.shared.loss();
     let node = node_status(call.entry.clone()).await.map_err(|problem| match &silence {
-        Some(loss) if problem.code == Code::Unavailable => Problem::new(problem.code, &*loss.summary),
+        Some(loss) if problem.code == Code::Unavailable => Problem::new(problem.code, &loss.summary),
         _ => problem,
     })?;
     let silence = silence.map(|loss| loss.details);
@@ -297,8 +296,8 @@ async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
             .readiness(silence),
         Err(why) => Err(silence.unwrap_or(why)),
     };
-    let outage = call.shared.unusable_certificate().or(readiness.clone().err());
-    let of_files = call.shared.credential_report().await.warning();
+    let outage = call.shared.unusable_certificate().or(readiness.clone().err()).map(|why| why.to_string());
+    let of_files = call.shared.credential_report().await.warning().map(|it| it.to_string());
     let warning =
         readiness.into_iter().flatten().chain(of_files).reduce(|all, next| format!("{all}; {next}"));
     let (levels, metrics) = (call.shared.levels(), &call.shared.metrics);

@@ -136,7 +136,7 @@ impl Member {
             address: Name(member.address.clone()),
             votes: member.votes,
             leads: word.leader == Some(member.node),
-            trouble: member.trouble.clone(),
+            trouble: member.trouble.as_ref().map(ToString::to_string),
             may_restart: advice == RestartAdvice::Safe,
             restart: advice.word(),
             restart_why: advice.why().map(str::to_owned),
@@ -152,7 +152,7 @@ impl Glance {
             summary: word.summary(),
             sees_cluster: word.sees_cluster(),
             problems: word.problems.iter().map(|it| ProblemRow::new(None, it)).collect(),
-            trouble: word.trouble.clone(),
+            trouble: word.trouble.as_ref().map(ToString::to_string),
             node: word.node.0,
             members: word.members.iter().map(|member| Member::of(word, member)).collect(),
             clock_ms: word.load.clock_ms,
@@ -266,8 +266,8 @@ impl Words<'_> {
         let down =
             self.each.iter().filter(|(shard, word)| self.verdict(*shard, word) == Some(HealthStatus::Down));
         let line = |(shard, word): &(ShardId, Result<Box<Word>, Problem>)| match word {
-            Ok(word) => format!("shard {shard}: {}", word.trouble.clone().unwrap_or_else(|| word.summary())),
-            Err(problem) => problem.detail.clone(),
+            Ok(word) => format!("shard {shard}: {}", word.trouble.clone().unwrap_or_else(|| word.summary().into())),
+            Err(problem) => problem.detail.to_string(),
         };
         Some(down.map(line).collect::<Vec<_>>().join("; ")).filter(|lines| !lines.is_empty())
     }
@@ -333,7 +333,7 @@ impl Words<'_> {
         let of_shard = |(shard, word): (ShardId, Result<Box<Word>, Problem>)| OfShard {
             shard: shard.0,
             overview: word.as_deref().ok().map(Glance::of),
-            unknown: word.err().map(|problem| problem.detail),
+            unknown: word.err().map(|problem| problem.detail.to_string()),
         };
         Ok(Overview { whole, shards: Some(self.each.into_iter().map(of_shard).collect()) })
     }

@@ -69,7 +69,7 @@ async fn slot(call: Call, request: Scheduled) -> Result<Json<Slot>, Problem> {
             ScheduleError::Zone(_) => "zone",
             _ => "time",
         };
-        Problem::bad_field(field, error.to_string())
+        Problem::bad_field(field, error)
     })?;
     if let (Some(key), Some(change)) = (job_of(&call), announcement(&schedule, true)) {
         // The task keeps the call, so that it still counts against the caller's quota.

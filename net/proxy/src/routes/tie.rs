@@ -13,7 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http_body_util::channel::Channel;
-use palisade_types::ShardId;
+use palisade_types::{ShardId, Explain};
 use palisade_types::shards::all_shards;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Deserialize;
@@ -65,16 +65,15 @@ impl Answer for Tied {
 
 async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Problem> {
     let over_tcp = "cannot tie a session over TCP, because a closed connection does not prove that the \
-                    client is dead; hint: connect to a proxy's Unix socket";
+                 client is dead";
     let socket = call
         .serving
         .link
         .unix_socket()
-        .ok_or_else(|| Problem::new(Code::NotAllowed, over_tcp).because("needs_unix_socket"))?;
+        .ok_or_else(|| Problem::new(Code::NotAllowed, over_tcp.hint("connect to a proxy's Unix socket")).because("needs_unix_socket"))?;
     if is_relayed(&call.headers) {
-        let why = "cannot tie a session, because the request appears to come through a web server, which \
-                   can close the connection while the client is alive; hint: connect directly to the Unix \
-                   socket, without `Connection: close` or forwarding headers";
+        let why = "cannot tie a session, because the request appears to come through a web server, \
+                     which can close the connection while the client is alive".hint("connect directly to the Unix socket, without `Connection: close` or forwarding headers");
         return Err(Problem::new(Code::NotAllowed, why).because("relayed"));
     }
     let socket = socket

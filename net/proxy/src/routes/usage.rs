@@ -1,5 +1,6 @@
 //! Lists who uses how much of the resources that all clients share.
 
+use palisade_types::{Explain};
 use palisade_client::upstream::read_usage;
 use palisade_types::reply::Consistency::Stale;
 use palisade_types::usage::Usage;
@@ -83,7 +84,7 @@ async fn list(reader: Reader, request: ListUsage) -> Result<Json<Accounts>, Prob
     let shards = reader.shards().await?;
     let asked = match &request.shards {
         Some(only) if only.is_empty() => {
-            return Err(Problem::bad_field("shards", "the list is empty; hint: omit the field"));
+            return Err(Problem::bad_field("shards", "the list is empty".hint("omit the field")));
         }
         Some(only) => named(only, shards)?,
         None => reader.reachable(shards),

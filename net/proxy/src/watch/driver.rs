@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use palisade_client::upstream::{Failure, News, PATIENCE, WatchId, Watches};
 use palisade_listener::{PerThread, Threads};
-use palisade_types::Selector;
+use palisade_types::{Selector, Explain};
 use tokio::time::{Instant, timeout_at};
 
 use super::SIZES;
@@ -101,7 +101,7 @@ impl WatchDriver {
         };
         let watches =
             Watches::start(call.shared.pool.cluster(call.entry.key), call.entry.identity.clone(), tell)
-                .map_err(|error| Failure::Unavailable(error.to_string()))?;
+                .map_err(|error| Failure::Unavailable(error.explain()))?;
         Ok(call.entry.watches.local().0.get_or_init(|| Source(Arc::new(watches))).clone())
     }
 
@@ -156,7 +156,7 @@ impl Watcher {
                 continue;
             }
             if deadline.elapsed() < HELD_UP || graces == GRACES_MAX {
-                let silence = || format!("no node started this watch within {} s", PATIENCE.as_secs());
+                let silence = || format!("no node started this watch within {} s", PATIENCE.as_secs()).into();
                 let text = self.watches.rejection_at_limit().unwrap_or_else(silence);
                 return Err(End::Failed(Failure::Unavailable(text)));
             }

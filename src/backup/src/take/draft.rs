@@ -6,6 +6,7 @@ use std::io::{self, BufWriter, ErrorKind, IsTerminal, Seek, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use palisade_types::Explain;
 use palisade_datadir::directory::{self, PRIVATE, failed, is_named};
 use palisade_os::bulk::{PIECE, Pace};
 use palisade_os::stdio::Stdout;
@@ -68,7 +69,7 @@ impl Target {
         match self {
             Target::File(path) if !force && path.exists() => Err(TakeError::Exists(path.clone())),
             Target::File(path) if path.is_dir() => {
-                let why = "it is a directory, but the backup of one shard is a file; hint: give a file name";
+                let why = "it is a directory, but the backup of one shard is a file".hint("give a file name");
                 Err(failed(path, "replace")(io::Error::new(ErrorKind::IsADirectory, why)).into())
             }
             Target::File(path) => Ok(earlier::refuse_mount_point(path)?),

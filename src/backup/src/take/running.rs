@@ -2,7 +2,7 @@
 
 use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
 use palisade_os::clock;
-use palisade_types::ClusterIdentity;
+use palisade_types::{Diagnostic, Explain, ClusterIdentity};
 use palisade_wal::BackupHeader;
 
 use super::earlier::Extent;
@@ -10,9 +10,6 @@ use super::{Draft, Encoder, TakeError, Taken};
 
 /// How often a backup is begun anew because no node has the rest of it any more.
 const ATTEMPTS: u32 = 10;
-
-const NOT_ONE_MOMENT: &str = "the shards do not show the same moment, so the backup can lack a key that a program \
-    moved between shards; hint: upgrade all nodes, and run the backup close to them";
 
 /// Which shards to back up.
 #[derive(Clone, Copy)]
@@ -56,8 +53,10 @@ impl Attempts {
     }
 
     /// What the operator should know about the last attempt.
-    pub(super) fn warnings(&self) -> Vec<String> {
-        Vec::from_iter((!self.is_one_moment).then(|| NOT_ONE_MOMENT.to_owned()))
+    pub(super) fn warnings(&self) -> Vec<Diagnostic> {
+        let text = "the shards do not show the same moment, so the backup can lack a key that a program moved \
+                    between shards";
+        Vec::from_iter((!self.is_one_moment).then(|| text.hint("upgrade all nodes, and run the backup close to them")))
     }
 }
 

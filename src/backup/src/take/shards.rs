@@ -6,7 +6,7 @@ use std::slice;
 use palisade_client::Client;
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_types::ShardId;
+use palisade_types::{Diagnostic, Explain, explain, ShardId};
 use palisade_types::shards::all_shards;
 use palisade_wal::{BackupError, RecoverError};
 
@@ -22,50 +22,49 @@ use crate::files::{file_of, shards_in};
 #[non_exhaustive]
 pub enum ShardsError {
     /// As for one.
-    #[error(transparent)]
     Take(#[from] TakeError),
     /// The directory is in use for something else.
-    #[error("cannot write the backup to {}: the directory contains `{entry}`, which is not part of a \
-        backup; hint: choose a new directory", dir.display())]
     Foreign {
         dir: PathBuf,
         /// One of the things.
         entry: String,
     },
     /// Files would be mixed.
-    #[error(
-        "{} is not a backup of this node's cluster, so it was not changed; hint: choose a new directory",
-        .0.display()
-    )]
     OtherCluster(PathBuf),
     /// The node's files are damaged, or the node has not finished a repair.
-    #[error("{}: {}; hint: {}", dir.display(), error.cause(), match can_salvage {
-        true => "back up an intact node. If there is none, add --salvage to save everything before the damage",
-        false => "use another node or an earlier backup",
-    })]
     Damaged { dir: PathBuf, error: RecoverError, can_salvage: bool },
     /// The shards were read from different clusters.
-    #[error(
-        "cannot complete the backup {}, because the cluster was replaced meanwhile; hint: check that the endpoints \
-         belong to one cluster, and run the backup again",
-        .0.display()
-    )]
     Replaced(PathBuf),
     /// A file of the backup that was to be completed cannot be used.
-    #[error(
-        "cannot add to the backup, because {} is unusable ({error}); hint: copy the file again, or delete it \
-         and repeat this command for every stopped node",
-        file.display()
-    )]
     Unusable { file: PathBuf, error: BackupError },
     /// A stream cannot be completed later by other nodes.
-    #[error(
-        "cannot write a complete backup to a stream, because {} has only {has} of the {shards} shards; hint: \
-         write the backup to a directory, to which the other nodes can add their shards",
-        dir.display()
-    )]
     Partial { dir: PathBuf, has: usize, shards: u32 },
 }
+
+explain!(ShardsError {
+    Self::Take(error) => error,
+    Self::Foreign { dir, entry } =>
+        format!("cannot write the backup to {}: the directory contains `{entry}`, which is not part of a backup",
+            dir.display())
+        .hint("choose a new directory"),
+    Self::OtherCluster(path) =>
+        format!("{} is not a backup of this node's cluster, so it was not changed", path.display())
+        .hint("choose a new directory"),
+    Self::Damaged { dir, error, can_salvage } => error.context(dir.display()).hint_instead(match can_salvage {
+        true => "back up an intact node. If there is none, add --salvage to save everything before the damage",
+        false => "use another node or an earlier backup",
+    }),
+    Self::Replaced(path) =>
+        format!("cannot complete the backup {}, because the cluster was replaced meanwhile", path.display())
+        .hint("check that the endpoints belong to one cluster, and run the backup again"),
+    Self::Unusable { file, error } =>
+        error.map_message(|why| format!("cannot add to the backup, because {} is unusable ({why})", file.display()))
+        .hint("copy the file again, or delete it and repeat this command for every stopped node"),
+    Self::Partial { dir, has, shards } =>
+        format!("cannot write a complete backup to a stream, because {} has only {has} of the {shards} shards",
+            dir.display())
+        .hint("write the backup to a directory, to which the other nodes can add their shards"),
+});
 
 impl From<DirectoryError> for ShardsError {
     fn from(error: DirectoryError) -> ShardsError {
@@ -90,7 +89,7 @@ pub struct TakenShards {
     /// The earlier backup of the same name, if it was renamed.
     pub set_aside: Option<SetAside>,
     /// What the operator should know, such as why a stopped node lacks data.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Diagnostic>,
 }
 
 /// Takes a backup of all shards of a running cluster, into a directory that is there whole or not at all.
@@ -168,8 +167,7 @@ pub(super) fn merge(dir: &Path, backup: &Path, options: OfflineOptions) -> Resul
                 all.warnings.push(format!(
                     "{}: nothing of this shard can be salvaged ({})",
                     dir.display(),
-                    error.cause()
-                ));
+                    error.explain().message()).into());
                 failure = DirectoryError::Recover { dir, error }.into();
                 continue;
             }

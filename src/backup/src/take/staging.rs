@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use palisade_types::{Diagnostic, Explain};
 use palisade_datadir::directory::{DirectoryError, failed, is_named, sync_dir};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
@@ -50,7 +51,7 @@ impl Staging {
         Ok(())
     }
 
-    fn take_the_name(&mut self, warnings: &mut Vec<String>) -> Result<(), DirectoryError> {
+    fn take_the_name(&mut self, warnings: &mut Vec<Diagnostic>) -> Result<(), DirectoryError> {
         let (dir, target) = (&self.dir, &self.target);
         let rename = || fs::rename(dir, target).map_err(failed(target, "rename"));
         let earlier = if !self.force || !target.exists() {
@@ -66,9 +67,8 @@ impl Staging {
         self.dir.clear();
         sync_dir(parent(&self.target))?;
         if let Some(Err(error)) = earlier.map(|earlier| remove(&earlier)) {
-            warnings.push(format!(
-                "the earlier backup was replaced, but not deleted ({error}); hint: delete it by hand"
-            ));
+            let text = error.map_message(|why| format!("the earlier backup was replaced, but not deleted ({why})"));
+warnings.push(text.hint("delete it by hand"));
         }
         Ok(())
     }

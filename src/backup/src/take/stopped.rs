@@ -9,7 +9,7 @@ use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
 use palisade_datadir::refused;
 use palisade_datadir::shards::ShardDir;
 use palisade_os::clock;
-use palisade_types::ClusterIdentity;
+use palisade_types::{Diagnostic, Explain, ClusterIdentity};
 use palisade_wal::{
     BackupHeader, Intact, Note, RecoverError, Repair, SourceError, recover_shard, repair_file, salvage_shard,
 };
@@ -24,7 +24,7 @@ pub(super) struct Stopped<'a> {
     notes: Vec<Note>,
     pub(super) extent: Extent,
     /// The reasons why the node has less than its operator may expect.
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Diagnostic>,
 }
 
 impl Stopped<'_> {
@@ -41,31 +41,26 @@ impl Stopped<'_> {
             let reason = format!("the node has not finished a repair, which began because {repair}");
             Err(SourceError::Io { file: repair_file(*shard), reason }.into())
         });
-        let mut warnings = Vec::new();
+        let mut warnings: Vec<Diagnostic> = Vec::new();
         let (intact, notes) = match recovered {
             Ok(mut recovered) => {
-                warnings.extend(recovered.repair.as_ref().map(Repair::to_string));
+                warnings.extend(recovered.repair.as_ref().map(|repair| repair.to_string().into()));
                 let notes = std::mem::take(&mut recovered.notes);
                 (Intact::of(recovered), notes)
             }
             Err(damage) if salvage && is_damage(dir, &damage) => {
                 let intact = salvage_shard(&source, identity, *shard).map_err(unusable)?;
                 let end = intact.end().ok_or_else(|| unusable(damage.clone()))?;
-                warnings.push(damage.cause());
-                warnings.push(format!(
-                    "the node is damaged, so its backup lacks any changes after index {}; hint: if another node \
-                     or an earlier backup has more, restore that instead",
-                    end.index
-                ));
+                warnings.push(damage.explain().message().into());
+                warnings.push(format!("the node is damaged, so its backup lacks any changes after index {}", end.index).hint("if another node or an earlier backup has more, restore that instead"));
                 (intact, Vec::new())
             }
             Err(error) => return Err(unusable(error).into()),
         };
         if refused::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
             warnings.push(
-                "the cluster has refused this directory as an old copy, so the backup lacks later changes; hint: \
-                 back up the original directory or another node"
-                    .to_owned(),
+                "the cluster has refused this directory as an old copy, so the backup lacks \
+                             later changes".hint("back up the original directory or another node"),
             );
         }
         let end = intact.end().ok_or_else(|| TakeError::Empty(dir.clone()))?;
@@ -81,7 +76,7 @@ impl Stopped<'_> {
             snapshot: intact.snapshot,
             blocks: intact.blocks.len() as u64,
         };
-        let warnings = warnings.iter().map(|warning| format!("{}: {warning}", dir.display())).collect();
+        let warnings = warnings.iter().map(|warning| warning.context(dir.display())).collect();
         Ok(Stopped { of, intact, notes, extent: Extent { header, identity: cluster_identity(of) }, warnings })
     }
 

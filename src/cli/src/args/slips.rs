@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::Command;
 use palisade_datadir::{config, spelling};
+use palisade_types::Explain;
 
 use super::{PoolArgs, PoolVerb, Verb, variable};
 use crate::output::{last_argument, word};
@@ -36,7 +37,8 @@ pub(super) fn misspelled_variables(verb: &Verb, mut known: Vec<String>) -> Vec<S
             return None;
         }
         let meant = format!("{PREFIX}{}", spelling::nearest(typed, known.iter().map(String::as_str))?);
-        let warning = format!("the variable {PREFIX}{typed} is ignored; hint: did you mean {meant}?");
+        let warning =
+            format!("the variable {PREFIX}{typed} is ignored").hint(format!("did you mean {meant}?"));
         variable(&meant).is_none().then_some(warning)
     };
     std::env::vars_os().filter_map(warning).collect()
@@ -58,8 +60,8 @@ pub(super) fn odd_prefix(verb: &Verb) -> Option<String> {
         None if ["list", "ls"].contains(&prefix.as_str()) => ("subcommand", String::new()),
         None => return None,
     };
-    Some(format!(
-        "{} is read as a key prefix, not as a {mistaken_for}; hint: did you mean `palisade {command}{meant}`?",
-        word(prefix)
-    ))
+    Some(
+        format!("{} is read as a key prefix, not as a {mistaken_for}", word(prefix))
+            .hint(format!("did you mean `palisade {command}{meant}`?")),
+    )
 }

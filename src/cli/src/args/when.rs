@@ -8,6 +8,7 @@ use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan};
 use palisade_os::clock;
+use palisade_types::Explain;
 
 use self::words::{Clock, Words, unit_ms};
 
@@ -51,10 +52,8 @@ impl When {
             Some(first) if first.period != self.period && self.warning.is_none() => {
                 let [used, other] = [self, &first]
                     .map(|when| spelled(timestamp(*when.period.start()).unwrap_or_default(), *clock, zone));
-                let warning = format!(
-                    "--until is ambiguous without a date, and was read as {used}; hint: for the first such time \
-                     after --since, write {other}"
-                );
+                let warning = format!("--until is ambiguous without a date, and was read as {used}")
+                    .hint(format!("for the first such time after --since, write {other}"));
                 When { warning: Some(warning), ..self.clone() }
             }
             _ => self.clone(),
@@ -170,11 +169,11 @@ fn on_day(day: Date, clock: Clock, zone: &TimeZone) -> impl DoubleEndedIterator<
     let (found, typed) = (zone.to_ambiguous_timestamp(civil), civil.strftime("%F %R"));
     let repeated = |used, other| {
         let warning = format!(
-            "{typed} is ambiguous, because the clocks go back and show that time twice. It was read as {}; hint: \
-             for the other time, write {}",
-            spelled(used, clock, zone),
-            spelled(other, clock, zone)
-        );
+            "{typed} is ambiguous, because the clocks go back and show that time twice. It \
+                         was read as {}",
+            spelled(used, clock, zone)
+        )
+        .hint(format!("for the other time, write {}", spelled(other, clock, zone)));
         (used, Some(warning))
     };
     let starts = match (found.offset(), found.earlier(), found.later()) {

@@ -1,6 +1,7 @@
 //! `palisade audit`: prints who changed what, one JSON object a line.
 
 use palisade_client::{Audit, AuditCursor, AuditError, AuditRow};
+use palisade_types::Explain;
 
 use crate::args::{AuditArgs, Global};
 use crate::connect;
@@ -31,17 +32,17 @@ fn failure(error: &AuditError, audit: &Audit) -> Failure {
         AuditError::Gap { resume, .. } => {
             let shards: Vec<String> = audit.shards_with_gap().iter().map(ToString::to_string).collect();
             let text = match shards.as_slice() {
-                [] => error.to_string(),
-                [shard] => format!("shard {shard}: {error}"),
+                [] => error.explain(),
+                [shard] => error.context(format!("shard {shard}")),
                 [shard, others @ ..] => {
                     let others = format!("; entries are also missing in shard {}", others.join(", "));
-                    exit::before_hints(format!("shard {shard}: {error}"), others)
+                    error.context(format!("shard {shard}")).append(others)
                 }
             };
             let hint = format!("to skip the missing entries and continue, use --from {resume}");
-            Failure::new(exit::REFUSED, exit::with_hint(format!("GAP: {text}"), hint))
+            Failure::new(exit::REFUSED, text.context("GAP").hint_instead(hint))
         }
-        _ => Failure::new(exit::REFUSED, error.to_string()),
+        _ => Failure::new(exit::REFUSED, error),
     }
 }
 

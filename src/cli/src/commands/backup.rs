@@ -9,7 +9,7 @@ use palisade_backup::take::{
 use palisade_backup::tally::{READ, WRITTEN};
 use palisade_datadir::directory::DirectoryError;
 use palisade_os::stdio;
-use palisade_types::LogIndex;
+use palisade_types::{Explain, LogIndex};
 use palisade_wal::BackupHeader;
 
 use super::each_shard::named;
@@ -44,13 +44,12 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
         None => acknowledged_text,
     };
     let all = taken?;
-    all.warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    all.warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
     if let Some(SetAside { path, why, .. }) = &all.set_aside {
-        remark(&format!(
-            "warning: the earlier backup was renamed to {}, because {why}; hint: if you did not expect that, check \
-             both backups with `palisade backup --verify`",
-            path.display()
-        ));
+        remark(
+            format!("warning: the earlier backup was renamed to {}, because {why}", path.display())
+                .hint("if you did not expect that, check both backups with `palisade backup --verify`"),
+        );
     }
     if all.is_directory {
         return say_shards(global, &args.file, &all, text);
@@ -86,9 +85,9 @@ async fn take(global: &Global, args: &BackupArgs) -> Result<TakenShards, Failure
         }
     };
     taken.map_err(|error| match &error {
-        ShardsError::Damaged { .. } => Failure::new(exit::CONFIG, error.to_string()),
+        ShardsError::Damaged { .. } => Failure::new(exit::CONFIG, error),
         ShardsError::Take(error) => failure(error),
-        _ => Failure::new(exit::REFUSED, error.to_string()),
+        _ => Failure::new(exit::REFUSED, error),
     })
 }
 
@@ -121,11 +120,8 @@ fn say_shards(global: &Global, dir: &Path, taken: &TakenShards, text: Text) -> R
     if behind.is_empty() {
         return Ok(0);
     }
-    let why = format!(
-        "this node has newer data for {} than the backup in {dir}; hint: retry with --force, which replaces \
-         only the outdated files",
-        named(behind)
-    );
+    let why = format!("this node has newer data for {} than the backup in {dir}", named(behind))
+        .hint("retry with --force, which replaces only the outdated files");
     Err(Failure::new(exit::REFUSED, why))
 }
 
@@ -142,7 +138,7 @@ fn failure(error: &TakeError) -> Failure {
         | TakeError::Directory(DirectoryError::Io { .. } | DirectoryError::Forbidden { .. }) => exit::OS,
         TakeError::Directory(_) => exit::CONFIG,
     };
-    Failure::new(code, error.to_string())
+    Failure::new(code, error)
 }
 
 fn acknowledged_text(file: &str, taken: &Taken) -> String {

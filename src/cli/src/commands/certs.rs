@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, IssueError, Subject, Validity, create_token};
 use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Certificate, KEY_FILE, token_name, unix_now};
-use palisade_types::NodeId;
+use palisade_types::{Explain, NodeId};
 
 use crate::args::Global;
 use crate::connect::credentials::{absolute, assignment, quoted};
@@ -107,7 +107,7 @@ impl From<IssueError> for Failure {
             IssueError::Read(_) => exit::CONFIG,
             _ => exit::OS,
         };
-        Failure::new(code, error.to_string())
+        Failure::new(code, error)
     }
 }
 
@@ -167,10 +167,8 @@ impl Order {
         let unfit = |why| {
             Failure::new(
                 exit::CONFIG,
-                format!(
-                    "cannot use the CA in {}: {why}; hint: create a CA with `palisade certs init`",
-                    self.ca.display()
-                ),
+                format!("cannot use the CA in {}: {why}", self.ca.display())
+                    .hint("create a CA with `palisade certs init`"),
             )
         };
         if matches!(self.ca.join(AUTHORITY_KEY_FILE).try_exists(), Ok(false)) {
@@ -178,10 +176,10 @@ impl Order {
         }
         if self.out.join(AUTHORITY_KEY_FILE).exists() {
             let out = self.out.display();
-            return Err(Failure::usage(format!(
-                "{out} contains a CA's private key, which must not be distributed; hint: choose another \
-                 output directory"
-            )));
+            return Err(Failure::usage(
+                format!("{out} contains a CA's private key, which must not be distributed")
+                    .hint("choose another output directory"),
+            ));
         }
         let (authority, validity) = (Authority::open(&self.ca)?, Validity::days(self.days));
         if authority.certificate().not_after() <= unix_now() {
@@ -191,8 +189,8 @@ impl Order {
         let certificate = authority.issue(subject, validity, &self.out)?;
         if certificate.not_after() < validity.not_after {
             remark(
-                "the certificate expires earlier than requested, because its CA expires then; hint: create a \
-                 new CA with `palisade certs init`",
+                "the certificate expires earlier than requested, because its CA expires then"
+                    .hint("create a new CA with `palisade certs init`"),
             );
         }
         let renewed = "replace any copies of these files; running nodes and clients reload them in seconds";
@@ -212,7 +210,7 @@ fn report(global: &Global, dir: &Path, certificate: &Certificate, next: &str) ->
 fn token(global: &Global, name: &str, file: &Path) -> Result<(), Failure> {
     let name = name.strip_prefix("token:").unwrap_or(name);
     let known_as = token_name(name).ok_or_else(|| {
-        Failure::usage(format!("invalid token name {name:?}; hint: use a single word without #"))
+        Failure::usage(format!("invalid token name {name:?}").hint("use a single word without #"))
     })?;
     let line = format!("{name} {}", create_token(file)?.hash());
     let file = file.display().to_string();
@@ -222,7 +220,7 @@ fn token(global: &Global, name: &str, file: &Path) -> Result<(), Failure> {
     );
     if !global.json {
         // Only the line goes to stdout, so that it can be appended to the list.
-        remark(&format!("next: {next}"));
+        remark(format!("next: {next}"));
     }
     print(global, Brief::Token { file: &file, names: [known_as.as_str()], line: &line, next: &next }, &line)
 }

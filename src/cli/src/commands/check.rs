@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use palisade_client::{CallError, Client, Epoch, LogIndex, SessionId, Standing};
 use palisade_os::clock;
+use palisade_types::Explain;
 
 use crate::args::{CheckArgs, Global, variable};
 use crate::connect;
@@ -58,9 +59,9 @@ impl Given {
     fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Result<Given, Failure> {
         let given = |name: &str| {
             variable(name).ok_or_else(|| {
-                Failure::usage(format!(
-                    "{name} is not set; hint: run `palisade check` inside a command that `palisade lock`, \
-                     `elect` or `put` started"
+                Failure::usage(format!("{name} is not set").hint(
+                    "run `palisade check` inside a command that `palisade lock`, `elect` or \
+                                 `put` started",
                 ))
             })
         };
@@ -95,18 +96,16 @@ impl Given {
             Told::Elsewhere => Err(Failure::new(
                 exit::UNAVAILABLE,
                 format!(
-                    "cannot reach the `palisade` process that holds {}: it is in another network namespace; \
-                     hint: run `palisade check` in the network namespace of that process",
+                    "cannot reach the `palisade` process that holds {}: it is in another \
+                                 network namespace",
                     self.key
-                ),
+                )
+                .hint("run `palisade check` in the network namespace of that process"),
             )),
             Told::Silent => Err(Failure::new(
                 exit::UNAVAILABLE,
-                format!(
-                    "the `palisade` process that holds {} does not answer; hint: check whether that process \
-                     is stopped",
-                    self.key
-                ),
+                format!("the `palisade` process that holds {} does not answer", self.key)
+                    .hint("check whether that process is stopped"),
             )),
         }
     }

@@ -9,6 +9,7 @@ use clap::Args;
 use palisade_client::ClusterId;
 use palisade_fence::{ClusterIdentity, Epoch, Key, NotLowered, PublicKey, RedbLedger, Verifier};
 use palisade_gate::{Config, Gate, GateError, Route, Tls, Upstream};
+use palisade_types::Explain;
 use tokio::net::TcpListener;
 
 use crate::args::{Global, duration};
@@ -160,10 +161,8 @@ impl Cluster {
         };
         let client = connect::client_in(format, global.endpoints.clone(), global.timeout)?;
         let report = client.read_stale().members().await.map_err(|error| {
-            let why = format!(
-                "cannot look up the format ID {format} given in --cluster: {error}; hint: give the 16-digit ID \
-                 that `palisade status` shows, which needs no lookup"
-            );
+            let why = format!("cannot look up the format ID {format} given in --cluster: {error}")
+                .hint("give the 16-digit ID that `palisade status` shows, which needs no lookup");
             Failure::new(connect::code(&error), why)
         })?;
         Ok(report.value.charter.identity())
@@ -180,15 +179,15 @@ impl GateArgs {
                 Tls::default().upstream(authorities, own.zip(self.upstream_key.as_deref().or(own)))
             }
             (None, true) => {
-                return Err(Failure::usage(
-                    "an https:// upstream needs a CA file; hint: add --upstream-ca-file. For a public \
-                     certificate, use the system's CA bundle, such as /etc/ssl/certs/ca-certificates.crt",
-                ));
+                return Err(Failure::usage("an https:// upstream needs a CA file".hint(
+                    "add --upstream-ca-file. For a public certificate, use the system's CA \
+                                 bundle, such as /etc/ssl/certs/ca-certificates.crt",
+                )));
             }
             (Some(_), false) => {
                 return Err(Failure::usage(
-                    "a CA file was given for an http:// upstream; hint: use an https:// URL in --upstream, \
-                     or remove --upstream-ca-file",
+                    "a CA file was given for an http:// upstream"
+                        .hint("use an https:// URL in --upstream, or remove --upstream-ca-file"),
                 ));
             }
         };
@@ -197,7 +196,7 @@ impl GateArgs {
                 tls.listen(own, self.tls_key.as_ref().unwrap_or(own), self.client_authorities.as_deref())
             });
         }
-        tls.map_err(|e| Failure::new(exit::CONFIG, e.to_string()))
+        tls.map_err(|e| Failure::new(exit::CONFIG, e))
     }
 }
 
@@ -216,9 +215,8 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
         open.into_iter().chain(args.admin.map(|admin| (admin, "the admin port does not use TLS")))
     {
         if !address.ip().is_loopback() && !args.insecure {
-            let why = format!(
-                "{address} is not a loopback address, and {risk}; hint: add --insecure to accept this risk"
-            );
+            let why = format!("{address} is not a loopback address, and {risk}")
+                .hint("add --insecure to accept this risk");
             return Err(Failure::new(exit::CONFIG, why));
         }
     }
@@ -233,9 +231,9 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     let (ledger, dir) = (args.dir.join(LEDGER), args.dir.display());
     let is_new = ledger.metadata().map_or_else(|e| e.kind() == ErrorKind::NotFound, |file| file.len() == 0);
     if is_new && args.require_ledger {
-        let why = format!(
-            "there is no ledger in {dir}; hint: check --dir and that its volume is mounted. For the first \
-             start, leave out --require-ledger"
+        let why = format!("there is no ledger in {dir}").hint(
+            "check --dir and that its volume is mounted. For the first start, leave out \
+                         --require-ledger",
         );
         return Err(Failure::new(exit::CONFIG, why));
     }
@@ -264,8 +262,12 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     gate.buffer_bodies(args.buffer_max);
     if is_new {
         let text = format!(
-            "created a new ledger in {dir}, so the gate does not know which holders were replaced; hint: if \
-             this is not the first start, restore the ledger. Use --require-ledger for later starts"
+            "created a new ledger in {dir}, so the gate does not know which holders were \
+                         replaced"
+        )
+        .hint(
+            "if this is not the first start, restore the ledger. Use --require-ledger for \
+                         later starts",
         );
         output::warn(global, &text);
     }
@@ -284,21 +286,20 @@ fn warn_of_false_placeholder(global: &Global, Route { prefix, key }: &Route) {
         |segment: &&str| segment.starts_with('{') && segment.ends_with('}') && !key.contains(segment);
     if let Some(segment) = prefix.split('/').find(|segment| segment.starts_with(':') || is_unused(segment)) {
         let hint = "write a placeholder in both the path and the key, as in /orders/{id}=order/{id}";
-        output::warn(global, &format!("--protect takes `{segment}` literally; hint: {hint}"));
+        output::warn(global, format!("--protect takes `{segment}` literally").hint(hint));
     }
 }
 
 async fn usual_admin_port(gate: &mut Gate, own: u16) -> Result<TcpListener, Failure> {
     let port = own.checked_add(100).ok_or_else(|| {
         Failure::usage(
-            "the default admin port (the listen port plus 100) is above 65535; hint: choose an address with --admin",
+            "the default admin port (the listen port plus 100) is above 65535"
+                .hint("choose an address with --admin"),
         )
     })?;
     gate.borrow_admin_port(port, port - 1).await.map_err(|e| {
-        let why = format!(
-            "cannot listen on 127.0.0.1:{port} or on the port below it: {e}; hint: choose another address \
-             with --admin"
-        );
+        let why = format!("cannot listen on 127.0.0.1:{port} or on the port below it: {e}")
+            .hint("choose another address with --admin");
         Failure::new(exit::CONFIG, why)
     })
 }
@@ -329,7 +330,7 @@ fn lower_floor(dir: &Path, key: &Key, to: Epoch) -> Result<u8, Failure> {
     if !path.is_file() {
         return Err(Failure::new(
             exit::CONFIG,
-            format!("there is no ledger at {}; hint: check --dir", path.display()),
+            format!("there is no ledger at {}", path.display()).hint("check --dir"),
         ));
     }
     let ledger = RedbLedger::open(&path).map_err(|e| failure(&GateError::Ledger(e)))?;
@@ -339,7 +340,7 @@ fn lower_floor(dir: &Path, key: &Key, to: Epoch) -> Result<u8, Failure> {
             let _ = writeln!(std::io::stdout(), "the floor of {key} was {before} and is {to}");
             Ok(0)
         }
-        Err(e @ NotLowered::NotAbove { .. }) => Err(Failure::new(exit::REFUSED, e.to_string())),
+        Err(e @ NotLowered::NotAbove { .. }) => Err(Failure::new(exit::REFUSED, e)),
         Err(NotLowered::Ledger(e)) => Err(failure(&GateError::Ledger(e))),
     }
 }
@@ -349,7 +350,7 @@ fn failure(error: &GateError) -> Failure {
         GateError::Ledger(_) | GateError::Route(_) => exit::CONFIG,
         GateError::Io(_) => exit::OS,
     };
-    Failure::new(code, error.to_string())
+    Failure::new(code, error)
 }
 
 async fn listen(address: SocketAddr) -> Result<TcpListener, Failure> {

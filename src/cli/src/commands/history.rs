@@ -2,6 +2,7 @@
 
 use palisade_client::{GapCause, History, HistoryGap};
 use palisade_os::clock;
+use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
@@ -18,7 +19,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
     let until = args.until.clone().map(|when| if since.is_some() { when.as_end(since_ms) } else { when });
     let until_ms = args.at.as_ref().or(until.as_ref()).map_or(u64::MAX, |when| *when.period.end());
     for warning in since.into_iter().chain(&until).filter_map(|when| when.warning.as_ref()) {
-        remark(&format!("warning: {warning}"));
+        remark(format!("warning: {warning}"));
     }
     if since_ms > clock::wall_ms() {
         return Err(Failure::usage(format!("{} is in the future", local(since_ms))));
@@ -64,7 +65,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
         } else {
             "to search the whole history, leave out --at, --since and --until"
         };
-        remark(&format!("the history has no holder of {}{period}; hint: {hint}", word(&args.key)));
+        remark(format!("the history has no holder of {}{period}", word(&args.key)).hint(hint));
     }
     if tenures.is_empty() {
         Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use palisade_datadir::config::FILE;
 use palisade_datadir::config::inherit::{Adopted, INHERITED_FILE, Inherited};
+use palisade_types::Explain;
 
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
@@ -40,8 +41,7 @@ impl Source {
     /// What a node or a backup has handed on. Those of earlier releases hand on nothing.
     pub(crate) fn of(name: &str, text: Option<&str>) -> Source {
         let parsed = text.map(|text| Inherited::parse(Path::new(name), text));
-        let settings =
-            parsed.and_then(|parsed| parsed.inspect_err(|e| remark(&format!("warning: {e}"))).ok());
+        let settings = parsed.and_then(|parsed| parsed.inspect_err(|e| remark(format!("warning: {e}"))).ok());
         Source { name: name.to_owned(), settings }
     }
 
@@ -49,29 +49,33 @@ impl Source {
     pub(crate) fn hand_to(self, dir: &Path) -> Result<(), Failure> {
         let Source { name, settings } = self;
         let Some(settings) = settings else {
-            remark(&format!(
-                "warning: {name} provided no settings, so this node uses the defaults (no signed fences, \
-                 HTTP API or TLS); hint: copy the cluster's settings into {}, and copy the files that they \
-                 refer to",
-                dir.join(FILE).display()
-            ));
+            remark(
+                format!(
+                    "warning: {name} provided no settings, so this node uses the defaults (no \
+                             signed fences, HTTP API or TLS)"
+                )
+                .hint(format!(
+                    "copy the cluster's settings into {}, and copy the files that they refer to",
+                    dir.join(FILE).display()
+                )),
+            );
             return Ok(());
         };
         let Adopted { taken, left, missing } = settings.adopt(dir).map_err(|e| format_failure(&e))?;
         if taken.is_empty() {
-            remark(&format!(
-                "no settings were copied from {name}; hint: if the other nodes are configured with \
-                 environment variables, set the same variables for this node"
+            remark(format!("no settings were copied from {name}").hint(
+                "if the other nodes are configured with environment variables, set the same \
+                             variables for this node",
             ));
         } else {
             let file = dir.join(INHERITED_FILE);
-            remark(&format!("copied these settings from {name} to {}: {}", file.display(), taken.join(", ")));
+            remark(format!("copied these settings from {name} to {}: {}", file.display(), taken.join(", ")));
         }
         if !left.is_empty() {
-            remark(&format!(
-                "these settings were not copied: {}; hint: set them in {FILE} if this host needs them",
-                left.join(", ")
-            ));
+            remark(
+                format!("these settings were not copied: {}", left.join(", "))
+                    .hint(format!("set them in {FILE} if this host needs them")),
+            );
         }
         if !missing.is_empty() {
             let mut text = "the node needs these files before it can start:".to_owned();

@@ -25,7 +25,7 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
             show(global, &report, &all)
         }
         Some(LimitsVerb::Set { values, if_revision }) => {
-            let changes = LimitChanges::new(values).map_err(|error| Failure::usage(error.to_string()))?;
+            let changes = LimitChanges::new(values).map_err(|error| Failure::usage(error))?;
             let were_unlike = !shards::differing_limits(&all).is_empty();
             let expected = if_revision.map_or(report.revision, LogIndex);
             set(global, &client, (&report, were_unlike), &changes, expected).await
@@ -60,7 +60,7 @@ fn fullest(all: &[(ShardId, LimitsReport)]) -> LimitsReport {
 fn show(global: &Global, report: &LimitsReport, all: &[(ShardId, LimitsReport)]) -> Result<u8, Failure> {
     let (mut row, mut text) = (LimitsJson::new(report), table(report));
     if all.len() > 1 {
-        shards::differing_limits(all).iter().for_each(|it| remark(&format!("warning: {it}")));
+        shards::differing_limits(all).iter().for_each(|it| remark(format!("warning: {it}")));
         row.shards = all.iter().map(|(_, report)| LimitsJson::new(report)).collect();
         text += &format!(
             "\neach limit applies to each of the {} shards separately; IN USE shows the fullest shard",
@@ -84,7 +84,7 @@ async fn set(
     for (limit, value) in changes.iter() {
         let used = before.rows.iter().find(|row| row.limit == limit).and_then(|row| row.used);
         if let Some(used) = used.filter(|used| *used > value) {
-            remark(&format!("{limit}: {} in use, which is above the new limit", shown(limit, used)));
+            remark(format!("{limit}: {} in use, which is above the new limit", shown(limit, used)));
         }
         values.push(format!("{limit} {}", shown(limit, value)));
     }

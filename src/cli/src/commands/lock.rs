@@ -2,6 +2,7 @@
 
 use palisade_client::{AcquireError, Guard, LostReason, Session};
 use palisade_os::stdio;
+use palisade_types::Explain;
 
 use crate::args::{Global, LockArgs};
 use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
@@ -23,15 +24,15 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
 /// What clap cannot check.
 fn check(args: &LockArgs) -> Result<(), Failure> {
     if args.resource.is_none() && !args.advisory {
-        return Err(Failure::usage(
-            "either --resource or --advisory is required; hint: name what the lock protects with --resource \
-             NAME, or use --advisory if running twice is harmless",
-        ));
+        return Err(Failure::usage("either --resource or --advisory is required".hint(
+            "name what the lock protects with --resource NAME, or use --advisory if running \
+                         twice is harmless",
+        )));
     }
     if args.hold != args.command.is_empty() {
         return Err(Failure::usage(
-            "either a command or --hold is required, but not both; hint: put a command after --, or use \
-             --hold to hold the lock without a command",
+            "either a command or --hold is required, but not both"
+                .hint("put a command after --, or use --hold to hold the lock without a command"),
         ));
     }
     args.resource.as_deref().map_or(Ok(()), |resource| check_name("--resource", resource))?;
@@ -100,8 +101,8 @@ async fn acquire(session: &Session, args: &LockArgs, queued: LastHolder) -> Resu
 }
 
 fn warn_of_size(key: &str, has: u16, asked: u16) {
-    stdio::say(format_args!(
-        "palisade: warning: the pool {key} has size {has}, so --of {asked} is ignored; hint: to change the \
-         size, run `palisade pool resize`"
-    ));
+    stdio::say(
+        format!("palisade: warning: the pool {key} has size {has}, so --of {asked} is ignored")
+            .hint("to change the size, run `palisade pool resize`"),
+    );
 }

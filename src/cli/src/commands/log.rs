@@ -33,7 +33,7 @@ fn record(record: &str, fields: Record<'_>) -> impl Serialize {
 }
 
 fn refused(error: DirectoryError) -> Failure {
-    Failure::new(exit::CONFIG, error.to_string())
+    Failure::new(exit::CONFIG, error)
 }
 
 /// Shows, checks or rescues a directory.
@@ -50,7 +50,7 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     if let Some(identity) = directory::peek_identity(&at.dir).ok().filter(|identity| identity.shards > 1) {
         let shards = shard_dirs(&at.dir).map_err(refused)?;
         if let Some(text) = lacking(&at.dir, &identity, &shards) {
-            remark(&format!("warning: {text}"));
+            remark(format!("warning: {text}"));
         }
         dirs.extend(shards.into_iter().map(|shard| shard.dir));
     } else {
@@ -60,11 +60,11 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     for dir in &dirs {
         views.push(inspect(dir).map_err(refused)?);
         if let Some(text) = palisade_datadir::refused::verdict(dir).map_err(refused)? {
-            remark(&format!("warning: {text}"));
+            remark(format!("warning: {text}"));
         }
     }
     if let Some(text) = palisade_datadir::superseded::verdict(&at.dir).map_err(refused)? {
-        remark(&format!("warning: {text}"));
+        remark(format!("warning: {text}"));
     }
     let (mut out, mut code) = (Output::new(global.json), 0);
     for view in &views {

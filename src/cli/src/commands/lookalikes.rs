@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use palisade_client::{Class, Client};
+use palisade_types::Explain;
 use palisade_types::pool::place_of;
 
 use super::reads::{ask, before};
@@ -67,7 +68,7 @@ impl<'a> Lookalikes<'a> {
             None => self.as_prefix(key, attempt).await?,
         };
         let result = if attempt == Attempt::Delete { ", and was not deleted" } else { "" };
-        Some(format!("{} is {kind}, not a key with a value{result}; hint: {step}", word(key)))
+        Some(format!("{} is {kind}, not a key with a value{result}", word(key)).hint(step))
     }
 
     /// The kind of lock that has this key, and the command for it.
@@ -89,15 +90,17 @@ impl<'a> Lookalikes<'a> {
         let (can_retire, key) = (place_of(key).is_none(), last_argument(key));
         let describe = format!("run `palisade describe {key}` to see its state and its holders");
         let step = match (attempt, role, &lock.holders[..]) {
-            (Attempt::Delete, Role::Lock | Role::Job, [holder]) => format!(
-                "{describe}\nhint: to take the lock away, run `palisade force-release --epoch {} --reason TEXT {key}`. \
-                 The old holder may keep running",
+            (Attempt::Delete, Role::Lock | Role::Job, [holder]) => describe.hint(format!(
+                "to take the lock away, run `palisade force-release --epoch {} --reason TEXT \
+                             {key}`. The old holder may keep running",
                 holder.epoch
-            ),
-            (Attempt::Delete, Role::Job, []) => format!(
-                "to prevent new runs, run `palisade job pause --reason TEXT {key}`\n\
-                 hint: to delete its record, run `palisade retire {key}`. Completed slots can then run again"
-            ),
+            )),
+            (Attempt::Delete, Role::Job, []) => {
+                format!("to prevent new runs, run `palisade job pause --reason TEXT {key}`").hint(format!(
+                    "to delete its record, run `palisade retire {key}`. Completed slots can then \
+                             run again"
+                ))
+            }
             (Attempt::Delete, _, []) if can_retire => {
                 format!("to delete its record, run `palisade retire {key}`")
             }
@@ -150,9 +153,10 @@ impl<'a> Lookalikes<'a> {
             true => ("a lasting", format!(", or `palisade delete {key}` to delete the key")),
             false => ("an ephemeral", format!(". The key is deleted when session {} ends", row.session)),
         };
-        Some(format!(
-            "{name} is {kind} key with a value, not a lock; hint: run `palisade get {key}` to read the value{end}"
-        ))
+        Some(
+            format!("{name} is {kind} key with a value, not a lock")
+                .hint(format!("run `palisade get {key}` to read the value{end}")),
+        )
     }
 
     pub(super) async fn say_if_value(&self, key: &str) {

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use palisade_client::{CallError, ClusterReport, MemberRow, MembersError, NodeId, Refusal, Suffrage};
 use palisade_types::shards::{node_address, shard_address};
-use palisade_types::{ShardId, address};
+use palisade_types::{Explain, ShardId, address};
 
 use super::each_shard::Chosen;
 use super::inherit::SettingsArg;
@@ -147,9 +147,10 @@ pub(crate) async fn run(global: &Global, args: MemberArgs) -> Result<u8, Failure
         MemberVerb::Remove { node, force, shards, why } => {
             change(None, Some(node), force).run(&choose(shards).await?, why).await
         }
-        MemberVerb::Replace { old, new, .. } if old == new => Err(Failure::usage(format!(
-            "node {old} cannot replace itself; hint: name the old voter first, and then the new learner"
-        ))),
+        MemberVerb::Replace { old, new, .. } if old == new => Err(Failure::usage(
+            format!("node {old} cannot replace itself")
+                .hint("name the old voter first, and then the new learner"),
+        )),
         MemberVerb::Replace { old, new, force, shards, why } => {
             change(Some(new), Some(old), force).run(&choose(shards).await?, why).await
         }
@@ -215,7 +216,7 @@ impl Place<'_> {
             .split_once('=')
             .and_then(|(id, address)| Some((id.trim().parse().ok()?, address.trim())))
             .ok_or_else(|| {
-                Failure::usage(format!("invalid node {text:?}; hint: write it as ID=HOST:PORT"))
+                Failure::usage(format!("invalid node {text:?}").hint("write it as ID=HOST:PORT"))
             })?;
         address::check(address)
             .map_err(|why| Failure::usage(format!("invalid address {address:?}: {why}")))?;
@@ -227,11 +228,13 @@ impl Place<'_> {
         let address =
             if shard.0 == 0 { Some(self.address.to_owned()) } else { shard_address(self.address, shard) };
         address.ok_or_else(|| {
-            Failure::usage(format!(
-                "the port of {} is too high: shard {shard} listens on that port plus {shard}; hint: choose a \
-                 lower port",
-                self.address
-            ))
+            Failure::usage(
+                format!(
+                    "the port of {} is too high: shard {shard} listens on that port plus {shard}",
+                    self.address
+                )
+                .hint("choose a lower port"),
+            )
         })
     }
 }
@@ -274,9 +277,10 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, force: bool, why: &Why)
         // A leader of an older build takes it for the repeat of an addition.
         if find(&chosen.report(shard).await?, node).is_none_or(|row| row.member.address.as_str() != address) {
             let why = format!(
-                "cannot move node {node} to {address}: the leader's version does not support address \
-                 changes; hint: upgrade the nodes first"
-            );
+                "cannot move node {node} to {address}: the leader's version does not support \
+                             address changes"
+            )
+            .hint("upgrade the nodes first");
             return Err(Failure::new(exit::REFUSED, why));
         }
         let json = Brief::Moved { action: action.0, node: node.0, address: &address };
@@ -295,10 +299,10 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, force: bool, why: &Why)
 /// An HTTP client knows only the URLs that it was given. The reminder goes to stderr, because scripts read stdout.
 fn remind_of_http_clients(global: &Global, node: NodeId) {
     if !global.json {
-        remark(&format!(
-            "HTTP clients do not follow this change; hint: if they use the HTTP port of node {node}, update \
-             PALISADE_URL or their load balancer before you change another node"
-        ));
+        remark("HTTP clients do not follow this change".hint(format!(
+            "if they use the HTTP port of node {node}, update PALISADE_URL or their load \
+                         balancer before you change another node"
+        )));
     }
 }
 

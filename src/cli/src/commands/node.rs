@@ -6,7 +6,7 @@ use std::path::Path;
 use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::format::FormatSpec;
 use palisade_server::{ServeError, ServeOptions, Startup};
-use palisade_types::{Name, NodeId};
+use palisade_types::{Explain, Name, NodeId};
 use palisade_wal::Identity;
 use rustix::fs::Mode;
 
@@ -44,10 +44,10 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
     spec.insecure = args.insecure;
     let own = spec.peers.get(&spec.node).map(String::as_str).unwrap_or_default();
     if args.listen.is_none() && args.insecure && own.parse::<SocketAddr>().is_err() {
-        remark(&format!(
-            "{own} is not an IP address, so this node will listen on all interfaces; hint: to choose one \
-             interface, use --listen"
-        ));
+        remark(
+            format!("{own} is not an IP address, so this node will listen on all interfaces")
+                .hint("to choose one interface, use --listen"),
+        );
     }
     Ok(spec)
 }
@@ -55,7 +55,7 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
 /// Warns if the configuration of a new directory has to be edited before the node can start.
 pub(crate) fn warn_unless_servable(dir: &Path) {
     if let Err(error) = NodeConfig::read(dir) {
-        remark(&format!("warning: `palisade serve` will not start this node: {error}"));
+        remark(format!("warning: `palisade serve` will not start this node: {error}"));
     }
 }
 
@@ -104,7 +104,7 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
         None => palisade_server::check(dir),
     };
     let warnings = checked.map_err(serve_failure)?;
-    warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
     let warnings = [global.warnings.clone(), warnings].concat();
     let text = format!("{}: the node can start with this configuration and these credentials", dir.display());
     output::conclude(global, Brief::Servable { dir: dir.display().to_string(), warnings }, text)

@@ -51,7 +51,7 @@ async fn first(client: &Client, observer: &mut Observer) -> Result<Result<Observ
 fn failure(error: &ObserveError) -> Failure {
     match error {
         ObserveError::Watch(error) => watch::failure(error),
-        ObserveError::NotAnElection(error) => Failure::new(exit::REFUSED, error.to_string()),
+        ObserveError::NotAnElection(error) => Failure::new(exit::REFUSED, error),
         other => Failure::new(exit::SOFTWARE, other.to_string()),
     }
 }

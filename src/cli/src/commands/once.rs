@@ -9,8 +9,8 @@ use palisade_client::{
     SlotRun, Turn,
 };
 use palisade_os::{clock, stdio};
-use palisade_types::Name;
 use palisade_types::schedules::JobChange;
+use palisade_types::{Explain, Name};
 use tokio::task::JoinSet;
 
 use super::scheduled::Start;
@@ -21,7 +21,7 @@ use crate::exec::hold::{
     GOODBYE, Got, Granted, LastHolder, Trouble, Wanted, farewell, holder_now, in_session, unless_ended,
 };
 use crate::exec::signals::Signals;
-use crate::exit::{self, Failure, before_hints};
+use crate::exit::{self, Failure};
 use crate::output::span;
 use crate::output::stored::run_text;
 
@@ -54,7 +54,7 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
     args.session.check("KEY", &args.key)?;
     if args.max_time == Some(Duration::ZERO) {
         return Err(Failure::usage(
-            "--max-time 0 would stop every run immediately; hint: omit --max-time to run without a limit",
+            "--max-time 0 would stop every run immediately".hint("omit --max-time to run without a limit"),
         ));
     }
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
@@ -117,10 +117,10 @@ async fn take_turn(
             Err(failure)
                 if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>
             {
-                tell(args, format_args!("{}", before_hints(&failure, "; retrying")));
+                tell(args, failure.append("; retrying"));
             }
             Err(failure) if was_refused.get() && failure.code == conflict_code && !quiet => {
-                let message = before_hints(&failure, format!("; slot {slot} was not started here"));
+                let message = failure.append(format!("; slot {slot} was not started here"));
                 return Err(Failure::new(conflict_code, message));
             }
             end => return end,
@@ -174,9 +174,9 @@ async fn end_session(client: &Client, session: SessionId) {
     }
 }
 
-fn tell(args: &OnceArgs, what: std::fmt::Arguments<'_>) {
+fn tell(args: &OnceArgs, what: impl Explain) {
     if args.verbose {
-        stdio::say(format_args!("palisade: {}: {what}", &*args.key));
+        stdio::say(what.context(format!("palisade: {}", &*args.key)));
     }
 }
 
@@ -205,10 +205,8 @@ fn judge(
         Ok(Turn::Over(last)) if last.tries < args.tries => {
             let rest =
                 args.retry_after.unwrap_or_default().saturating_sub(Duration::from_millis(last.ago_ms));
-            let message = format!(
-                "{}, after --wait ends; hint: use a longer --wait, or run the command again later",
-                next_try(&last, rest)
-            );
+            let message = format!("{}, after --wait ends", next_try(&last, rest))
+                .hint("use a longer --wait, or run the command again later");
             Ok(Got::End(Err(Failure::new(status_of(&last), message))))
         }
         Ok(Turn::Over(last)) => Ok(Got::End(Err(given_up(&last)))),
@@ -216,12 +214,12 @@ fn judge(
             Failure::new(exit::PAUSED, format!("{key}: slot {slot} was not started: {refusal}")),
         ))),
         Err(error @ AcquireError::Taken) => Ok(Got::End(Err(nowhere(key, &error.to_string())))),
-        Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => {
-            Ok(Got::End(Err(Failure::usage(format!(
-                "{key} is not a job: its class is {has}; hint: use another key, or run `palisade retire \
-                 {key}` once no host locks the key any more"
-            )))))
-        }
+        Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => Ok(Got::End(Err(
+            Failure::usage(format!("{key} is not a job: its class is {has}").hint(format!(
+                "use another key, or run `palisade retire {key}` once no host locks the key \
+                             any more"
+            ))),
+        ))),
         Err(error) => Err(error),
     }
 }
@@ -240,7 +238,7 @@ fn given_up(last: &SlotRun) -> Failure {
     let SlotRun { key, slot, tries, .. } = last;
     let (run, more) = (run_text(last), tries.saturating_add(1));
     let hint = format!("to run the slot again, use --slot '{}' --tries {more}", slot.replace('\'', r"'\''"));
-    let message = format!("{key}: slot {slot} has no attempts left; last run: {run}; hint: {hint}");
+    let message = format!("{key}: slot {slot} has no attempts left; last run: {run}").hint(hint);
     Failure::new(status_of(last), message)
 }
 
@@ -279,7 +277,7 @@ impl Granted for Running {
 
     fn loss(&self, reason: LostReason) -> Failure {
         let again = format!("; slot {} may run again", self.slot);
-        Failure::new(exit::LOST, before_hints(super::lock::lost(&self.run, reason), again))
+        Failure::new(exit::LOST, super::lock::lost(&self.run, reason).append(again))
     }
 
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {

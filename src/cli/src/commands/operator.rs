@@ -9,8 +9,8 @@ use palisade_client::{
     ActionRow, CallError, Client, Cursor, Epoch, LogIndex, Operator, OwnerReport, Refusal, ReportError,
     SessionId, SessionRow, ShardId,
 };
-use palisade_types::CompactSort;
 use palisade_types::caller::NAME_KINDS;
+use palisade_types::{CompactSort, Explain};
 use serde_json::Value;
 
 use super::lookalikes::Lookalikes;
@@ -58,10 +58,8 @@ async fn say_ended(
 ) -> Result<u8, Failure> {
     match done {
         Err(error) if !error.is_final() && shards::are_several(client).await => {
-            let message = format!(
-                "{}; hint: the session may have ended in only some shards. Run the command again",
-                advice::text(&error)
-            );
+            let message = advice::text(&error)
+                .hint("the session may have ended in only some shards. Run the command again");
             Err(connect::failure_saying(&error, message))
         }
         done => say_done(global, done?, &format!("session {session} is ended")),
@@ -91,10 +89,13 @@ impl AsOf {
     async fn new(client: &Client, operator: &Operator, given: &[u64]) -> Result<AsOf, Failure> {
         let shards = client.shards().await?;
         if !given.is_empty() && given.len() != shards as usize {
-            return Err(Failure::usage(format!(
-                "--as-of needs one revision for each shard, and this cluster has {shards}; no session was \
-                 ended; hint: copy the value that the first attempt printed"
-            )));
+            return Err(Failure::usage(
+                format!(
+                    "--as-of needs one revision for each shard, and this cluster has {shards}; no \
+                             session was ended"
+                )
+                .hint("copy the value that the first attempt printed"),
+            ));
         }
         Ok(match (shards, given) {
             (1, [revision]) => AsOf::One(LogIndex(*revision)),
@@ -144,7 +145,7 @@ async fn report_owner(
         };
         refuse_namesakes(owner, as_of, &meant.map_err(|e| report_failure(&e, as_of, 0, REPORT))?)?;
     }
-    remark(&format!("reporting as of revision {as_of}; to repeat this report, add --as-of {as_of}"));
+    remark(format!("reporting as of revision {as_of}; to repeat this report, add --as-of {as_of}"));
     let report = match as_of {
         AsOf::One(revision) => {
             operator.report_owner_dead(owner, incarnation, *revision, &args.evidence).await
@@ -156,10 +157,13 @@ async fn report_owner(
     if say_all_ended(global, report, as_of, REPORT)? == 0 {
         let which =
             incarnation.map_or(String::new(), |incarnation| format!(" with incarnation {incarnation}"));
-        remark(&format!(
-            "no session was reported dead: owner {owner}{which} has no live session that was opened up to \
-             that revision; hint: run `palisade sessions` to list the owners"
-        ));
+        remark(
+            format!(
+                "no session was reported dead: owner {owner}{which} has no live session that was \
+                         opened up to that revision"
+            )
+            .hint("run `palisade sessions` to list the owners"),
+        );
     }
     Ok(0)
 }
@@ -219,11 +223,16 @@ fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(
     };
     let count = lives.len();
     let choices: String = lives.into_iter().map(choice).collect();
-    Err(Failure::usage(format!(
-        "no session was reported dead: owner {owner} has {count} incarnations, and some may still be alive; \
-         hint: choose the dead one from the list below, and add --as-of {as_of} if you use --owner. \
-         `palisade describe KEY --json` shows which incarnation holds a lock{choices}"
-    )))
+    Err(Failure::usage(
+        format!(
+            "no session was reported dead: owner {owner} has {count} incarnations, and some may \
+                     still be alive"
+        )
+        .hint(format!(
+            "choose the dead one from the list below, and add --as-of {as_of} if you use --owner. \
+                     `palisade describe KEY --json` shows which incarnation holds a lock{choices}"
+        )),
+    ))
 }
 
 /// Why a report failed, how far it came, and how it is repeated.
@@ -234,9 +243,9 @@ fn halfway(error: &CallError, as_of: &AsOf, ended: usize, (deed, done): Words) -
             format!("no session was {done}, because --as-of is invalid: {why}")
         }
         CallError::Name { .. } => why,
-        _ => format!(
-            "{why}; hint: {ended} sessions are known to have ended. Repeat the {deed} with --as-of {as_of}"
-        ),
+        _ => why.hint(format!(
+            "{ended} sessions are known to have ended. Repeat the {deed} with --as-of {as_of}"
+        )),
     }
 }
 
@@ -244,9 +253,9 @@ fn halfway(error: &CallError, as_of: &AsOf, ended: usize, (deed, done): Words) -
 pub(crate) async fn evict(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
     let Some(session) = &args.session else { return evict_name(global, args).await };
     if NAME_KINDS.iter().any(|kind| session.starts_with(kind)) {
-        return Err(Failure::usage(format!(
-            "{session:?} is not a session ID; hint: to end all sessions of a name, use --name"
-        )));
+        return Err(Failure::usage(
+            format!("{session:?} is not a session ID").hint("to end all sessions of a name, use --name"),
+        ));
     }
     let session = session_id(session)?;
     let client = connect::client(global)?;
@@ -267,14 +276,19 @@ async fn evict_name(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
             cutoff
         }
     };
-    remark(&format!("evicting as of revision {as_of}; to repeat this eviction, add --as-of {as_of}"));
+    remark(format!("evicting as of revision {as_of}; to repeat this eviction, add --as-of {as_of}"));
     let report = operator.evict_name(name, &cutoff, &args.reason).await;
     if say_all_ended(global, report, &as_of, EVICTION)? == 0 {
-        remark(&format!(
-            "no session was evicted: {} has no live session that was opened up to that revision; hint: give the \
-             exact name that `palisade sessions` shows, which is the first name of a client",
-            output::word(name)
-        ));
+        remark(
+            format!(
+                "no session was evicted: {} has no live session that was opened up to that revision",
+                output::word(name)
+            )
+            .hint(
+                "give the exact name that `palisade sessions` shows, which is the first name of a \
+                         client",
+            ),
+        );
     }
     Ok(0)
 }
@@ -303,7 +317,7 @@ async fn has_no_record(client: &Client, key: &str) -> bool {
 
 async fn no_such_key(global: &Global, client: &Client, key: &str) -> Failure {
     let message = Lookalikes::new(global, client, How::default()).of_lock(key).await.unwrap_or_else(|| {
-        format!("there is no such key: {key} has no record; hint: run `palisade locks` to list the keys")
+        format!("there is no such key: {key} has no record").hint("run `palisade locks` to list the keys")
     });
     Failure::new(exit::REFUSED, message)
 }
@@ -322,10 +336,8 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
         }
         // It may have been done.
         Err(error) if !error.is_final() => {
-            let message = format!(
-                "{}; hint: the key may have been retired. Retry with --epoch {epoch}",
-                advice::text(error)
-            );
+            let message = advice::text(error)
+                .hint(format!("the key may have been retired. Retry with --epoch {epoch}"));
             return Err(connect::failure_saying(error, message));
         }
         _ => {}
@@ -364,7 +376,7 @@ async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(
         (Err(error), Some(epoch)) if error.is_not_allowed() => Ok((epoch, Stored::default())),
         (Err(error), None) if error.is_not_allowed() => {
             let hint = "add --epoch. The command then needs only the `operate` permission";
-            Err(connect::failure_saying(&error, exit::with_hint(&error, hint)))
+            Err(connect::failure_saying(&error, error.hint_instead(hint)))
         }
         (Err(error), _) => Err(connect::failure(&error)),
     }
@@ -377,7 +389,8 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
     let meant = args.shards.among(shards)?;
     if args.after > 0 && meant.len() > 1 {
         return Err(Failure::usage(
-            "--after needs a single shard, because each shard has its own revisions; hint: choose one with --shard",
+            "--after needs a single shard, because each shard has its own revisions"
+                .hint("choose one with --shard"),
         ));
     }
     let (mut out, mut said) = (Output::new(global.json), None);

@@ -1,6 +1,7 @@
 //! `palisade pool`: lists pools, changes their sizes, and drains places.
 
 use palisade_client::Client;
+use palisade_types::Explain;
 
 use super::{reads, service};
 use crate::args::{Global, PoolArgs, PoolVerb, ResizeArgs};
@@ -35,12 +36,12 @@ async fn present_size(client: &Client, key: &str) -> Result<u16, Failure> {
         Ok(answer) => answer.value.map(|pool| pool.size).ok_or_else(|| {
             Failure::new(
                 exit::REFUSED,
-                format!("{key} is not a pool; hint: run `palisade pool list` to list the pools"),
+                format!("{key} is not a pool").hint("run `palisade pool list` to list the pools"),
             )
         }),
         Err(error) if error.is_not_allowed() => {
             let hint = "add --from. The command then needs only the `operate` permission";
-            Err(connect::failure_saying(&error, exit::with_hint(&error, hint)))
+            Err(connect::failure_saying(&error, error.hint_instead(hint)))
         }
         Err(error) => Err(connect::failure(&error)),
     }

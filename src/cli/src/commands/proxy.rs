@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::builder::{BoolishValueParser, RangedU64ValueParser};
 use clap::{ArgAction, Args};
 use palisade_proxy::{Address, Config, Limits, Proxy, StartError, TlsFiles};
+use palisade_types::Explain;
 
 use crate::args::Global;
 use crate::exec::signals::Ends;
@@ -131,13 +132,13 @@ pub(crate) async fn run(global: &Global, args: ProxyArgs) -> Result<u8, Failure>
 
 fn failure(error: StartError) -> Failure {
     let hint = match error {
-        StartError::Cluster(_) => return Failure::usage(error.to_string()),
+        StartError::Cluster(_) => return Failure::usage(error),
         StartError::Plain(_) => {
             "add --tls-certificate, or add --insecure to accept this risk. --accept-plain always needs \
              --insecure on such an address"
         }
         StartError::LendsName(_) => "remove --own-name, or add --insecure to accept this risk",
-        _ => return Failure::new(exit::CONFIG, error.to_string()),
+        _ => return Failure::new(exit::CONFIG, error),
     };
-    Failure::new(exit::CONFIG, exit::with_hint(&error, hint))
+    Failure::new(exit::CONFIG, error.hint_instead(hint))
 }

@@ -9,6 +9,7 @@ use palisade_client::{
     SessionId, SessionKeys, SessionRow, Wait, shard_of,
 };
 use palisade_os::stdio;
+use palisade_types::Explain;
 use serde::Serialize;
 
 use super::lookalikes::Lookalikes;
@@ -155,7 +156,7 @@ impl Listing {
 fn why_none(prefix: &str, why: &str) -> String {
     match prefix {
         "" => why.to_owned(),
-        _ => format!("{why}; hint: only keys that start with {} were searched", output::word(prefix)),
+        _ => why.hint(format!("only keys that start with {} were searched", output::word(prefix))),
     }
 }
 
@@ -226,8 +227,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
             let is_filtered = args.held || args.waiting || args.search.is_some() || args.after.is_some();
             if !is_filtered && listing.wants_hint(global, &args.prefix) {
                 let values = Lookalikes::new(global, &client, args.how).values_under(&args.prefix).await;
-                values
-                    .inspect(|step| remark(&format!("`locks` does not list keys with values; hint: {step}")));
+                values.inspect(|step| remark("`locks` does not list keys with values".hint(step)));
             }
             return Ok(0);
         }
@@ -249,7 +249,7 @@ async fn page_of_locks(
     };
     let step = ask!(args.how, client, search_locks(text, &args.prefix, after, rows))?;
     for key in &step.crowded {
-        remark(&format!("{key} may also match: it has too many holders and waiters to search them all"));
+        remark(format!("{key} may also match: it has too many holders and waiters to search them all"));
     }
     let next = step.next.map(|key| key.to_string());
     Ok((Page { rows: step.rows, more: next.is_some(), read: step.read }, next))
@@ -339,7 +339,7 @@ pub(crate) async fn jobs(
     let status = kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await?;
     // Cron would send this remark as mail.
     if left_out.get() && terminal::shows_stderr() {
-        output::remark("jobs that have a schedule but have never run are not listed; hint: add --expected");
+        output::remark("jobs that have a schedule but have never run are not listed".hint("add --expected"));
     }
     Ok(status)
 }
@@ -378,7 +378,7 @@ fn is_behind(key: &str, prefix: &str) -> bool {
 pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8, Failure> {
     let parse = |what, text: &String| {
         text.parse::<SessionId>().map_err(|e| {
-            Failure::usage(format!("{what}: {e}; hint: run `palisade sessions` to list the sessions"))
+            Failure::usage(format!("{what}: {e}").hint("run `palisade sessions` to list the sessions"))
         })
     };
     if let Some(session) = &args.session {
@@ -425,7 +425,7 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
                 parts.push(read(id).await?);
             }
         }
-        Err(error) => remark(&format!(
+        Err(error) => remark(format!(
             "showing only the session's keys in shard {}, because the other shards cannot be checked: {}",
             session.shard,
             connect::advice::text(&error)
@@ -441,7 +441,7 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
     // Older nodes have no list of waits, and a shard that is down must not hide the session.
     let waits = stored::if_supported(ask!(how, client, waits()).map(|answer| answer.value))
         .inspect_err(|failure| {
-            remark(&format!("cannot list the waits of commands nested under this session: {failure}"))
+            remark(format!("cannot list the waits of commands nested under this session: {failure}"))
         })
         .unwrap_or_default()
         .unwrap_or_default();
@@ -450,7 +450,7 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
         match (&keys.row, keys.cause) {
             (Some(row), _) => show_part(&mut out, (keys, row), &waits.nested_waits(keys), *read)?,
             (None, Some(cause)) => {
-                remark(&format!("the part {} of this session has ended: {cause}", keys.session))
+                remark(format!("the part {} of this session has ended: {cause}", keys.session))
             }
             (None, None) => {}
         }
@@ -532,11 +532,11 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
     }
     let Some(row) = answer.value else {
         let other = Lookalikes::new(global, &client, args.how).of_value(&args.key).await;
-        let message = other.unwrap_or_else(|| format!("{}: there is no such key; hint: {ORIGIN}", args.key));
+        let message = other.unwrap_or_else(|| format!("{}: there is no such key", args.key).hint(ORIGIN));
         return Err(Failure::new(exit::REFUSED, message));
     };
     if row.ending {
-        remark(&format!("the session that owns {} has ended, so the key is about to be deleted", row.key));
+        remark(format!("the session that owns {} has ended, so the key is about to be deleted", row.key));
     }
     output::print_bytes(global, merged(ValueJson::new(&row), MarkJson::new(answer.read)), &row.value)?;
     Ok(0)
@@ -560,7 +560,7 @@ pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     }
     if args.after.is_none() && listing.wants_hint(global, &args.prefix) {
         let locks = Lookalikes::new(global, &client, args.how).locks_under(&args.prefix).await;
-        locks.inspect(|step| remark(&format!("`ls` lists only keys with values; hint: {step}")));
+        locks.inspect(|step| remark("`ls` lists only keys with values".hint(step)));
     }
     Ok(0)
 }

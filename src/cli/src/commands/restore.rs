@@ -13,8 +13,8 @@ use palisade_datadir::swap::Swap;
 use palisade_os::clock::wall_ms;
 use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites, floor_to_pass};
 use palisade_tls::span;
-use palisade_types::Epoch;
 use palisade_types::time::Span;
+use palisade_types::{Epoch, Explain};
 use palisade_wal::BackupError;
 
 use super::backup::BackupJson;
@@ -87,11 +87,10 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     if let (true, Ok(file), Ok(dir)) = (args.keep_old, args.file.canonicalize(), args.node.dir.canonicalize())
         && file.starts_with(dir)
     {
-        return Err(Failure::usage(format!(
-            "{} is inside the data directory, whose contents would be moved; hint: keep the backup elsewhere, \
-             or give `-` and send it to stdin",
-            args.file.display()
-        )));
+        return Err(Failure::usage(
+            format!("{} is inside the data directory, whose contents would be moved", args.file.display())
+                .hint("keep the backup elsewhere, or give `-` and send it to stdin"),
+        ));
     }
     let mut progress = Some(reading("restore", &args.file));
     let wait = |assumed: Duration| {
@@ -122,25 +121,33 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     out.flush()?;
     if start.as_of > now + AHEAD_TOLERATED_S {
         remark(
-            "warning: --as-of is ahead of this host's clock. Until that time, another restore can grant the same \
-             fences again; hint: correct the clock and omit --as-of, or give each restore a later time",
+            "warning: --as-of is ahead of this host's clock. Until that time, another restore \
+                         can grant the same fences again"
+                .hint("correct the clock and omit --as-of, or give each restore a later time"),
         );
     }
     if args.epoch_floor > 0 {
-        remark(
-            "existing backups do not record this --epoch-floor\n\
-             hint: back up the new cluster when it is running. To restore an older backup, give the option again",
-        );
+        remark("existing backups do not record this --epoch-floor".hint(
+            "back up the new cluster when it is running. To restore an older backup, give the \
+                         option again",
+        ));
     }
     remark(
-        "the restored cluster has a new ID, which `palisade status` will show. A gate that requires \
-         signatures accepts only the old cluster's holders until you give it the new ID\n\
-         hint: stop such gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, \
-         and restart `palisade audit --follow` without --from",
+        "the restored cluster has a new ID, which `palisade status` will show. A gate that \
+                     requires signatures accepts only the old cluster's holders until you give it the new \
+                     ID"
+        .hint(
+            "stop such gates before you start the nodes. Then update --cluster and \
+                     PALISADE_CLUSTER_ID, and restart `palisade audit --follow` without --from",
+        ),
     );
     remark(
-        "a database with --strict tables refuses the restored cluster until it adopts the new ID\n\
-         hint: run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on MySQL",
+        "a database with --strict tables refuses the restored cluster until it adopts the new \
+                     ID"
+        .hint(
+            "run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on \
+                     MySQL",
+        ),
     );
     Ok(0)
 }
@@ -150,25 +157,28 @@ fn check_fences_rise(dir: &Path, floor: Epoch, now: u64) -> Result<(), Failure> 
     let OldEpochs { highest, unreadable, .. } = OldEpochs::read(dir);
     // This is no reason to refuse, because a restore is the remedy for damage.
     for old in unreadable {
-        remark(&format!(
-            "warning: cannot read the epochs of the old data in {}; hint: if a restore since this backup has used \
-             --epoch-floor, give that option again",
-            old.display()
-        ));
+        remark(
+            format!("warning: cannot read the epochs of the old data in {}", old.display())
+                .hint("if a restore since this backup has used --epoch-floor, give that option again"),
+        );
     }
     let Some((used, old)) = highest else { return Ok(()) };
     let Some(needed) = floor_to_pass(used, floor, now) else { return Ok(()) };
     Err(Failure::new(
         exit::CONFIG,
         format!(
-            "the old data in {} has reached epoch {used}, so the restored cluster would grant lower fences than \
-             the old one. Nothing was changed\n\
-             hint: restore all nodes with --epoch-floor {needed}, including those that are already restored. The \
-             restore adds the time to that floor\n\
-             hint: if no resource has seen those fences, you can move the old data out of {} instead",
-            old.display(),
+            "the old data in {} has reached epoch {used}, so the restored cluster would grant \
+                         lower fences than the old one. Nothing was changed",
+            old.display()
+        )
+        .hint(format!(
+            "restore all nodes with --epoch-floor {needed}, including those that are already \
+                         restored. The restore adds the time to that floor"
+        ))
+        .hint(format!(
+            "if no resource has seen those fences, you can move the old data out of {} instead",
             dir.display()
-        ),
+        )),
     ))
 }
 
@@ -176,15 +186,20 @@ fn check_fences_rise(dir: &Path, floor: Epoch, now: u64) -> Result<(), Failure> 
 fn warn_of_other_node(dir: &Path, spec: &FormatSpec) {
     let Ok(old) = peek_identity(dir) else { return };
     if old.cluster_name != spec.cluster || (old.is_founder() && old.node != spec.node) {
-        remark(&format!(
-            "warning: {} belongs to node {} of {}, but is being restored as node {} of {}; hint: if that is a \
-             mistake, correct --node and --cluster, or their variables, and run the restore again",
-            dir.display(),
-            old.node,
-            old.cluster_name,
-            spec.node,
-            spec.cluster
-        ));
+        remark(
+            format!(
+                "warning: {} belongs to node {} of {}, but is being restored as node {} of {}",
+                dir.display(),
+                old.node,
+                old.cluster_name,
+                spec.node,
+                spec.cluster
+            )
+            .hint(
+                "if that is a mistake, correct --node and --cluster, or their variables, and run \
+                         the restore again",
+            ),
+        );
     }
 }
 
@@ -194,29 +209,34 @@ fn say_kept(kept: &[PathBuf]) {
         .iter()
         .map(|dir| format!(", and what a later restore replaced is in {}", dir.display()))
         .collect();
-    remark(&format!(
-        "the old data is in {}{later}; hint: copy back any certificates and keys that are stored there, and \
-         delete the rest when you no longer need it",
-        oldest.display()
+    remark(format!("the old data is in {}{later}", oldest.display()).hint(
+        "copy back any certificates and keys that are stored there, and delete the rest when \
+                     you no longer need it",
     ));
 }
 
 fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
     if ttl < assumed {
-        remark(&format!(
+        remark(format!(
             "warning: --wait is shorter than {}, the default for this backup",
             Span::from(assumed)
         ));
     }
-    remark(&format!(
-        "waiting {}, so that no client of the old cluster still relies on a lock. All old nodes must already \
-         be stopped\n\
-         hint: meanwhile, restore the other nodes from the same backup (--as-of {} is optional)\n\
-         hint: if a client may have a longer TTL, run the restore again with --wait TTL. If all clients are \
-         stopped, or the old cluster has been down for that long, use --no-wait",
-        Span::from(ttl),
-        start.as_of
-    ));
+    remark(
+        format!(
+            "waiting {}, so that no client of the old cluster still relies on a lock. All old \
+                     nodes must already be stopped",
+            Span::from(ttl)
+        )
+        .hint(format!(
+            "meanwhile, restore the other nodes from the same backup (--as-of {} is optional)",
+            start.as_of
+        ))
+        .hint(
+            "if a client may have a longer TTL, run the restore again with --wait TTL. If all \
+                     clients are stopped, or the old cluster has been down for that long, use --no-wait",
+        ),
+    );
     let wait = Wait::begin(ttl);
     let _progress = Progress::show(move || format!("restore: {} s left to wait", wait.left().as_secs()));
     wait.sleep();
@@ -234,17 +254,14 @@ fn not_made(error: &MakeError) -> Failure {
         MakeError::Format(error @ FormatError::AlreadyFormatted(_)) => {
             let hint =
                 "choose a new directory, or add --keep-old to move the node's data into a subdirectory";
-            Failure::new(exit::CONFIG, exit::with_hint(error, hint))
+            Failure::new(exit::CONFIG, error.hint_instead(hint))
         }
         MakeError::Format(error) => format_failure(error),
-        MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error.to_string()),
+        MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error),
         MakeError::File { error: RestoreError::Backup(BackupError::Damaged { offset: 0, .. }), .. } => {
-            Failure::new(
-                exit::CONFIG,
-                format!("{error}; hint: if the file is compressed or encrypted, unpack it first"),
-            )
+            Failure::new(exit::CONFIG, error.hint("if the file is compressed or encrypted, unpack it first"))
         }
-        MakeError::File { .. } => Failure::new(exit::CONFIG, error.to_string()),
+        MakeError::File { .. } => Failure::new(exit::CONFIG, error),
     }
 }
 
@@ -254,20 +271,27 @@ fn warn(first: &FirstStates) {
     for FirstState { header, .. } in
         first.of_old_shards().filter(|old| newest - old.header.taken_ms > APART_MS)
     {
-        remark(&format!(
-            "warning: the backup file of shard {} is {} older than the newest file; hint: if it belongs to \
-             an earlier backup, replace it. Otherwise job slots that have run since then will run again",
-            header.shard,
-            span((newest - header.taken_ms) / 1_000)
-        ));
+        remark(
+            format!(
+                "warning: the backup file of shard {} is {} older than the newest file",
+                header.shard,
+                span((newest - header.taken_ms) / 1_000)
+            )
+            .hint(
+                "if it belongs to an earlier backup, replace it. Otherwise job slots that have \
+                         run since then will run again",
+            ),
+        );
     }
     if !first.unlike.is_empty() {
-        remark(&format!(
-            "warning: in the backup, the access policy or the limits of {} differ from those of shard 0. \
-             Each key keeps the policy and limits that it had; hint: when the new cluster is running, apply \
-             the access policy and set the limits again",
-            named(&first.unlike)
-        ));
+        remark(
+            format!(
+                "warning: in the backup, the access policy or the limits of {} differ from those \
+                         of shard 0. Each key keeps the policy and limits that it had",
+                named(&first.unlike)
+            )
+            .hint("when the new cluster is running, apply the access policy and set the limits again"),
+        );
     }
     if adds_shards(first) {
         remark(&split_writes_text(&first.split_writes, first.shards.len()));
@@ -281,17 +305,17 @@ fn adds_shards(first: &FirstStates) -> bool {
 fn split_writes_text(SplitWrites { checked, count, examples, .. }: &SplitWrites, shards: usize) -> String {
     if *count == 0 {
         return format!(
-            "none of the {checked} recent writes in the backup would fail with {shards} shards. Earlier writes \
-             cannot be checked\n\
-             hint: give all keys and locks of a write the same {{tag}}, so that they stay in one shard"
-        );
+            "none of the {checked} recent writes in the backup would fail with {shards} \
+                         shards. Earlier writes cannot be checked"
+        )
+        .hint("give all keys and locks of a write the same {tag}, so that they stay in one shard");
     }
     let pairs: String = examples.iter().map(|(key, other)| format!("\n  {key:?} and {other:?}")).collect();
     format!(
-        "warning: with {shards} shards, {count} of the {checked} recent writes in the backup would fail, because \
-         their keys or locks are in different shards, such as:{pairs}\n\
-         hint: give all keys and locks of a write the same {{tag}}. Shards cannot be removed again"
+        "warning: with {shards} shards, {count} of the {checked} recent writes in the backup \
+                     would fail, because their keys or locks are in different shards, such as:{pairs}"
     )
+    .hint("give all keys and locks of a write the same {tag}. Shards cannot be removed again")
 }
 
 /// The counts of all old shards together, and the lowest of their floors.

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use palisade_client::{Client, Schedule, SlotRun, announcement, slot_time};
 use palisade_os::stdio;
+use palisade_types::Explain;
 use palisade_types::schedules::{JobChange, RunTimes};
 
 use super::slot;
@@ -64,12 +65,15 @@ impl Start {
 
     pub(crate) fn warn_if_early_by_hand(&self, key: &str) {
         if self.is_by_hand && self.due > self.time && self.distance() > self.near() {
-            stdio::say(format_args!(
-                "palisade: {key}: taking slot {}, which is not due for {}. If this run succeeds, the scheduled run \
-                 is skipped\nhint: with PALISADE_MAX_EARLY=5m, a start by hand gets the slot that has passed",
-                self.slot,
-                span(self.distance().as_millis() as u64)
-            ));
+            stdio::say(
+                format!(
+                    "palisade: {key}: taking slot {}, which is not due for {}. If this run \
+                             succeeds, the scheduled run is skipped",
+                    self.slot,
+                    span(self.distance().as_millis() as u64)
+                )
+                .hint("with PALISADE_MAX_EARLY=5m, a start by hand gets the slot that has passed"),
+            );
         }
     }
 
@@ -100,13 +104,14 @@ impl Start {
             false => "the slot ran before it was due, probably by hand, which PALISADE_MAX_EARLY=5m prevents",
         };
         format!(
-            "palisade: {}: nothing was run, because slot {} is {}. That slot {when}, by --schedule in the time \
-             zone {}\nhint: {hint}. To run the job anyway, give --slot a new name",
+            "palisade: {}: nothing was run, because slot {} is {}. That slot {when}, by \
+                         --schedule in the time zone {}",
             done.key,
             self.slot,
             run_text(done),
-            zone.iana_name().unwrap_or("of this host"),
+            zone.iana_name().unwrap_or("of this host")
         )
+        .hint(format!("{hint}. To run the job anyway, give --slot a new name"))
     }
 }
 

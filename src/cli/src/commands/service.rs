@@ -1,6 +1,7 @@
 //! The verbs that take something out of service and return it: `pool drain`, `pool undrain`, `job pause` and `job resume`.
 
 use palisade_client::{CallError, HolderInfo, LogIndex, Refusal, Standing};
+use palisade_types::Explain;
 use palisade_types::pool::{PLACE_MARK, place_of};
 use serde::Serialize;
 
@@ -71,9 +72,10 @@ rows! {
 fn pool_and_place(PlaceArgs { key, place }: &PlaceArgs) -> Result<(&str, u16), Failure> {
     let given = place.map(|place| (key.as_str(), place));
     given.or_else(|| place_of(key)).ok_or_else(|| {
-        Failure::usage(format!(
-            "no place was given for the pool {key}; hint: put the place number after the pool, as in `gpus 0`"
-        ))
+        Failure::usage(
+            format!("no place was given for the pool {key}")
+                .hint("put the place number after the pool, as in `gpus 0`"),
+        )
     })
 }
 
@@ -83,10 +85,7 @@ pub(super) fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<Log
             Failure::new(exit::REFUSED, format!("{key}: {reason}"))
         }
         CallError::Unavailable { .. } => {
-            let message = format!(
-                "{}; hint: the action may have taken effect. It is safe to retry",
-                advice::text(&error)
-            );
+            let message = advice::text(&error).hint("the action may have taken effect. It is safe to retry");
             connect::failure_saying(&error, message)
         }
         _ => connect::failure(&error),

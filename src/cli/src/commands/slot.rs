@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use palisade_client::{Period, ScheduleError};
+use palisade_types::Explain;
 
 use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
@@ -24,7 +25,7 @@ pub(crate) fn failure(error: ScheduleError) -> Failure {
     match error {
         ScheduleError::Expression(_) => Failure::usage(format!("--schedule: {error}")),
         ScheduleError::Zone(_) => Failure::new(exit::CONFIG, format!("TZ: {error}")),
-        _ => Failure::new(exit::OS, error.to_string()),
+        _ => Failure::new(exit::OS, error),
     }
 }
 
@@ -35,7 +36,8 @@ pub(crate) fn resolve(given: &str, now: SystemTime) -> Result<String, Failure> {
     }
     if given.trim().is_empty() {
         return Err(Failure::usage(
-            "--slot is empty; hint: give day, hour, week or a name. If you passed a variable, check that it is set",
+            "--slot is empty"
+                .hint("give day, hour, week or a name. If you passed a variable, check that it is set"),
         ));
     }
     check_name("--slot", given)?;
@@ -51,7 +53,7 @@ pub(crate) fn resolve(given: &str, now: SystemTime) -> Result<String, Failure> {
     } else {
         return Ok(given.to_owned());
     };
-    Err(Failure::usage(format!("--slot {given:?} would run the job once and never again; hint: {advice}")))
+    Err(Failure::usage(format!("--slot {given:?} would run the job once and never again").hint(advice)))
 }
 
 /// A line of cron, a calendar event of systemd such as `*-*-* 04:00`, or an interval of another scheduler.

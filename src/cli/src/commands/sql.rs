@@ -6,6 +6,7 @@ mod protection;
 
 use clap::{Args, ValueEnum};
 use palisade_fence::Key;
+use palisade_types::Explain;
 
 use self::protection::{Mode, Operation, Protection};
 use crate::exit::Failure;
@@ -62,8 +63,8 @@ pub(crate) fn run(args: &SqlArgs) -> Result<u8, Failure> {
         (Database::Sqlite, None) => sqlite_statements(),
         (Database::Sqlite, Some(_)) => {
             return Err(Failure::usage(
-                "SQLite cannot require a fence for a table; hint: leave out --table, and check the fence in \
-                 each transaction",
+                "SQLite cannot require a fence for a table"
+                    .hint("leave out --table, and check the fence in each transaction"),
             ));
         }
     };
@@ -84,13 +85,13 @@ impl SqlArgs {
         Key::new(key).map_err(|e| Failure::usage(format!("invalid --key: {e}")))?;
         if key.contains("%s") != self.column.is_some() {
             return Err(Failure::usage(
-                "--column and a %s in --key need each other; hint: for a lock for each row, write --key \
-                 'order/%s' --column id",
+                "--column and a %s in --key need each other"
+                    .hint("for a lock for each row, write --key 'order/%s' --column id"),
             ));
         }
         if self.renamed_from.is_some() && self.database != Database::Mysql {
             return Err(Failure::usage(
-                "--renamed-from is only for MySQL; hint: leave it out, because PostgreSQL follows a rename",
+                "--renamed-from is only for MySQL".hint("leave it out, because PostgreSQL follows a rename"),
             ));
         }
         let mode = match (self.strict, self.warn) {

@@ -9,9 +9,9 @@ mod table;
 use std::time::Duration;
 
 use palisade_client::{CallError, Client, HealthStatus, Overview, Reason, ShardId, Trouble};
-use palisade_types::SHARDS_MAX;
 use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::time::Span;
+use palisade_types::{Diagnostic, Explain, SHARDS_MAX};
 use tokio::task::JoinHandle;
 
 use super::each_shard::named;
@@ -102,25 +102,22 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     check_cluster(global, &surveys)?;
     if meant.shard.is_empty() && surveys.len() < shards as usize {
         let why =
-            format!("only shard 0 of {shards} answered in time; hint: retry, or choose shards with --shard");
+            format!("only shard 0 of {shards} answered in time").hint("retry, or choose shards with --shard");
         return Err(Failure::new(exit::UNAVAILABLE, why));
     }
-    let line = |((is_reported, trouble), of): ((bool, String), Vec<ShardId>)| {
+    let line = |((is_reported, trouble), of): ((bool, Diagnostic), Vec<ShardId>)| {
         let place = if of.len() == shards as usize { String::new() } else { format!(" in {}", named(&of)) };
         let what = if is_reported { "nothing can be locked" } else { "this client cannot take a lock" };
-        format!("{what}{place}: {trouble}")
+        trouble.context(format!("{what}{place}"))
     };
-    let troubles: Vec<String> = grouped(troubles).into_iter().map(line).collect();
-    if troubles.is_empty() {
-        return Ok(0);
-    }
+    let lines = grouped(troubles).into_iter().map(line);
+    let Some(troubles) = lines.reduce(|all, next| all.append("\n").append(next)) else { return Ok(0) };
     let silent = surveys.iter().rfind(|survey| survey.is_silent());
-    let step = silent.map_or("", |survey| outage::next_step(global, survey));
-    let patience = match time < STATUS_TIME && surveys.iter().any(|survey| survey.own_failure.is_some()) {
-        true => "; hint: the nodes may need more time to answer, so retry with a longer --timeout",
-        false => "",
-    };
-    Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}{patience}", troubles.join("\n"))))
+    let step = silent.and_then(|survey| outage::next_step(global, survey));
+    let is_hasty = time < STATUS_TIME && surveys.iter().any(|survey| survey.own_failure.is_some());
+    let patience =
+        is_hasty.then_some("the nodes may need more time to answer, so retry with a longer --timeout");
+    Err(Failure::new(exit::UNAVAILABLE, troubles.with_hints(step).with_hints(patience)))
 }
 
 /// Whether an endpoint may stand for several nodes. One IPv4 and one IPv6 address count as one host.

@@ -3,7 +3,7 @@
 mod spread;
 
 use palisade_client::{CallError, ClusterReport, MemberRow, NodeId, Refusal, Suffrage};
-use palisade_types::ShardId;
+use palisade_types::{Explain, ShardId};
 
 use super::each_shard::Chosen;
 use super::operator::operator_of;
@@ -33,9 +33,8 @@ pub(crate) async fn run(global: &Global, args: &TransferArgs) -> Result<u8, Fail
         chosen.each(async |shard| hand_over(&chosen, shard, leaders[shard.0 as usize], args).await).await?;
     match to {
         Some(to) if !done.contains(&true) => {
-            let message = format!(
-                "node {to} is not a voter in any shard; hint: run `palisade member list` to see the voters"
-            );
+            let message = format!("node {to} is not a voter in any shard")
+                .hint("run `palisade member list` to see the voters");
             Err(Failure::new(exit::REFUSED, message))
         }
         _ => Ok(0),
@@ -74,9 +73,10 @@ async fn hand_over(
     match to {
         Some(to) if done.leader != Some(to) => {
             let message = format!(
-                "the old leader stepped down, but {leader} became the leader instead of node {to}; hint: \
-                 retry the transfer"
-            );
+                "the old leader stepped down, but {leader} became the leader instead of node \
+                             {to}"
+            )
+            .hint("retry the transfer");
             Err(Failure::new(exit::REFUSED, message))
         }
         _ => Ok(true),
@@ -91,5 +91,5 @@ fn no_transfer(error: &CallError) -> Failure {
     }
     let hint = "if you cannot reach the leader, send SIGTERM to its process. A leader transfers leadership \
         before it stops";
-    connect::failure_saying(error, exit::with_hint(&failure, hint))
+    connect::failure_saying(error, failure.hint_instead(hint))
 }

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::io::Read;
 
+use palisade_types::Explain;
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::exit::{self, Failure};
@@ -20,10 +21,10 @@ pub(super) fn read(what: &str, argument: &OsStr) -> Result<Vec<u8>, Failure> {
         bytes.extend(argument.as_encoded_bytes());
     }
     if bytes.len() > VALUE_BYTES_MAX {
-        return Err(Failure::usage(format!(
-            "{what} can be at most {VALUE_BYTES_MAX} bytes; hint: store large data elsewhere, and keep only \
-             a reference to it in Palisade"
-        )));
+        return Err(Failure::usage(
+            format!("{what} can be at most {VALUE_BYTES_MAX} bytes")
+                .hint("store large data elsewhere, and keep only a reference to it in Palisade"),
+        ));
     }
     Ok(bytes)
 }

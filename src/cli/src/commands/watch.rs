@@ -8,6 +8,7 @@ use palisade_client::{
     TransitionKind, Watch, WatchError, WatchItem, Watched,
 };
 use palisade_os::stdio;
+use palisade_types::Explain;
 use serde::Serialize;
 
 use crate::args::{Global, WatchArgs};
@@ -57,10 +58,10 @@ async fn say_if_incomplete(client: &Client, stands: &Cell<bool>) -> Infallible {
         && !stands.get()
         && client.shards().await.is_ok_and(|shards| shards > 1)
     {
-        stdio::say(format_args!(
-            "palisade: the watch is still waiting for some shards: {last}; hint: run `palisade status` to \
-             see which shards are healthy"
-        ));
+        stdio::say(
+            last.context("palisade: the watch is still waiting for some shards")
+                .hint("run `palisade status` to see which shards are healthy"),
+        );
     }
     std::future::pending().await
 }
@@ -103,7 +104,7 @@ pub(crate) fn failure(error: &WatchError) -> Failure {
         }
         _ => exit::SOFTWARE,
     };
-    Failure::new(code, error.to_string())
+    Failure::new(code, error)
 }
 
 fn why_text(why: Listing) -> &'static str {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use palisade_client::{
     Client, Deadlock, DeadlockLink, Grant, Mode, ShardId, Standing, Wait, Why, WhyHolder, WhyStep,
 };
+use palisade_types::{Diagnostic, Explain};
 
 use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
@@ -44,7 +45,9 @@ pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Fail
 async fn notes_on(client: &Client, how: How, key: &str) -> Option<Vec<String>> {
     let description = ask!(how, client, describe(key)).ok()?.value;
     if description.class.is_none() {
-        return Some(vec![format!("hint: the cluster has no record of {}; {FIND_A_KEY}", word(key))]);
+        return Some(vec![
+            "".hint(format!("the cluster has no record of {}; {FIND_A_KEY}", word(key))).lines(),
+        ]);
     }
     let stored = Stored::read(client, how, &description, 1).await.ok()?;
     Some(stored.out_of_service().map(|(what, how)| format!("{}: {what} {how}", word(key))).collect())
@@ -60,8 +63,8 @@ pub(crate) async fn deadlocks_in(client: &Client, shards: &[ShardId]) -> Option<
 }
 
 /// What `status` says about deadlocks of one kind.
-pub(crate) fn reports(deadlocks: &[Deadlock]) -> impl Iterator<Item = String> {
-    let others = |next| format!("and {} more {}s", deadlocks.len() - SHOWN_MAX, kind(next));
+pub(crate) fn reports(deadlocks: &[Deadlock]) -> impl Iterator<Item = Diagnostic> {
+    let others = |next| format!("and {} more {}s", deadlocks.len() - SHOWN_MAX, kind(next)).into();
     deadlocks.iter().take(SHOWN_MAX).map(deadlock_text).chain(deadlocks.get(SHOWN_MAX).map(others))
 }
 
@@ -73,7 +76,7 @@ fn who(owner: Option<&str>, session: palisade_client::SessionId) -> String {
     owner.map_or_else(|| format!("session {session}"), |owner| format!("{owner} (session {session})"))
 }
 
-fn deadlock_text(deadlock: &Deadlock) -> String {
+fn deadlock_text(deadlock: &Deadlock) -> Diagnostic {
     let link = |DeadlockLink { grant, wait, .. }: &DeadlockLink| {
         let holder = who(grant.owner.as_deref(), grant.session);
         let waits = if wait.blocks { "waits" } else { "may be waiting" };
@@ -90,7 +93,7 @@ fn deadlock_text(deadlock: &Deadlock) -> String {
         "a holder may just be slow while another thread or process waits. Check whether the holders are making \
          progress".to_owned()
     };
-    format!("{} for {}:{links}\nhint: {hint}", kind(deadlock), span(deadlock.for_ms()))
+    format!("{} for {}:{links}", kind(deadlock), span(deadlock.for_ms())).hint(hint)
 }
 
 /// The nearest holder from which the chain leads to no other key.
@@ -120,19 +123,19 @@ fn why_text(why: &Why, notes: Vec<String>) -> String {
     } else if has_cycle {
         "These waits form a cycle, but a holder may still continue, for example in another thread. If nothing \
          moves, run this command again in a minute."
-            .to_owned()
+            .into()
     } else if let Some(dead) = holders().find(|holder| holder.grant.standing == Standing::Quarantined) {
         let session = dead.grant.session;
-        format!(
-            "hint: once that process is dead, run: palisade report-dead --session {session} --evidence TEXT"
-        )
+        "".hint(format!(
+            "once that process is dead, run: palisade report-dead --session {session} --evidence TEXT"
+        ))
     } else if let Some(last) = end_of_chain(why) {
         let holder = who(last.grant.owner.as_deref(), last.grant.session);
-        format!("hint: no lock is known to block {holder}; if it takes too long, check that process")
+        "".hint(format!("no lock is known to block {holder}; if it takes too long, check that process"))
     } else {
         return lines.join("\n");
     };
-    format!("{}\n\n{verdict}", lines.join("\n"))
+    format!("{}\n\n{}", lines.join("\n"), verdict.lines())
 }
 
 struct Tree<'a> {

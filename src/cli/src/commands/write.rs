@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use palisade_client::{CallError, Fence, LogIndex, Refusal, Session, WriteError, WriteRequest};
+use palisade_types::Explain;
 use palisade_types::limits::CLEANUP_INCARNATION;
 
 use super::lookalikes::Lookalikes;
@@ -12,7 +13,7 @@ use crate::connect::credentials::quoted;
 use crate::connect::{self, advice};
 use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name_with, unless_ended};
 use crate::exec::signals::Signals;
-use crate::exit::{self, Failure, with_hint};
+use crate::exit::{self, Failure};
 use crate::output::row::Brief;
 use crate::output::{self, last_argument, remark};
 
@@ -26,7 +27,7 @@ pub(crate) async fn set(global: &Global, args: SetArgs) -> Result<u8, Failure> {
     let (pairs, _) = words.as_chunks();
     if pairs.iter().filter(|[_, text]| text == value::STDIN).count() > 1 {
         return Err(Failure::usage(
-            "only one value can be `-`, which reads stdin; hint: pass the other values as arguments",
+            "only one value can be `-`, which reads stdin".hint("pass the other values as arguments"),
         ));
     }
     let mut changes = Vec::new();
@@ -75,7 +76,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
     }
     let revision = commit(global, session, write).await?;
     output::print(global, Brief::Written { revision: revision.0 }, revision)?;
-    warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
     Ok(0)
 }
 
@@ -101,7 +102,7 @@ async fn commit(global: &Global, session: Session, write: WriteRequest) -> Resul
              lists that session, check with `palisade get`"
         ),
     };
-    Err(Failure::new(code, format!("{cause}\nhint: the write may have been applied{doubt}")))
+    Err(Failure::new(code, cause.hint(format!("the write may have been applied{doubt}"))))
 }
 
 /// Gives each guard its key.
@@ -112,10 +113,10 @@ fn revisions(
     let with_key = |(key, revision): (Option<String>, LogIndex)| match (key, changes) {
         (Some(key), _) => check_name("--if-revision", &key).map(|()| (key, revision)),
         (None, [(only, _)]) => Ok((only.clone(), revision)),
-        (None, _) => Err(Failure::usage(format!(
-            "--if-revision {revision} is ambiguous, because the write changes several keys\n\
-             hint: write --if-revision KEY={revision}"
-        ))),
+        (None, _) => Err(Failure::usage(
+            format!("--if-revision {revision} is ambiguous, because the write changes several keys")
+                .hint(format!("write --if-revision KEY={revision}")),
+        )),
     };
     guards.into_iter().map(with_key).collect()
 }
@@ -124,35 +125,36 @@ fn revisions(
 fn enclosing_fence(changes: &[Change]) -> Result<Fence, Failure> {
     // After `--if-held FENCE` the fence would be taken for a key.
     if let Some((key, _)) = changes.iter().find(|(key, _)| key.parse::<Fence>().is_ok()) {
-        return Err(Failure::usage(format!(
-            "the key {key} looks like a fence\n\
-             hint: to pass a fence, write --if-held=FENCE with the equals sign"
-        )));
+        return Err(Failure::usage(
+            format!("the key {key} looks like a fence")
+                .hint("to pass a fence, write --if-held=FENCE with the equals sign"),
+        ));
     }
     let text = variable(FENCE).ok_or_else(|| {
-        Failure::usage(format!(
-            "--if-held has no fence, because {FENCE} is not set\n\
-             hint: run this command under `palisade lock`, `once` or `elect`, or write --if-held=FENCE"
+        Failure::usage(format!("--if-held has no fence, because {FENCE} is not set").hint(
+            "run this command under `palisade lock`, `once` or `elect`, or write \
+                         --if-held=FENCE",
         ))
     })?;
     text.parse().map_err(|error| {
-        Failure::usage(format!(
-            "invalid fence in {FENCE}: {error}; hint: do not change that variable, or write --if-held=FENCE"
-        ))
+        Failure::usage(
+            format!("invalid fence in {FENCE}: {error}")
+                .hint("do not change that variable, or write --if-held=FENCE"),
+        )
     })
 }
 
 fn failure(error: &WriteError) -> Failure {
-    let message = || next_step(error).map_or_else(|| error.to_string(), |step| with_hint(error, step));
+    let message = || next_step(error).map_or_else(|| error.explain(), |step| error.hint_instead(step));
     match error {
         WriteError::Conflict { .. } => Failure::new(exit::REFUSED, message()),
         WriteError::NotHeld(_) => Failure::new(exit::LOST, message()),
-        WriteError::Invalid(_) => Failure::usage(error.to_string()),
+        WriteError::Invalid(_) => Failure::usage(error),
         WriteError::Call(call) => match next_step(error) {
-            Some(step) => connect::failure_saying(call, with_hint(call, step)),
+            Some(step) => connect::failure_saying(call, call.hint_instead(step)),
             None => connect::failure(call),
         },
-        _ => Failure::new(exit::UNAVAILABLE, error.to_string()),
+        _ => Failure::new(exit::UNAVAILABLE, error),
     }
 }
 
@@ -195,10 +197,9 @@ mod tests {
             (WriteError::Invalid(InvalidWrite::Twice("k".to_owned())), exit::USAGE, "one change"),
         ] {
             let failure = failure(&error);
-            let text = failure.to_string();
-            let (_, hints) = exit::split_hints(&text);
-            assert_eq!((failure.code, hints.matches("hint: ").count()), (code, 1), "{text}");
-            assert!(hints.contains(step), "{text}");
+            let text = failure.explain();
+            assert_eq!((failure.code, text.hints().len()), (code, 1), "{text}");
+            assert!(text.hints()[0].contains(step), "{text}");
         }
     }
 }

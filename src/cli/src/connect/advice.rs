@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use palisade_client::{CallError, Cause, Class, Refusal, UnavailableCause};
-use palisade_types::BadRequestKind;
 use palisade_types::time::Span;
-
-use crate::exit::with_hint;
+use palisade_types::{BadRequestKind, Diagnostic, Explain};
 
 /// That a cluster was not usable for so long.
 pub(crate) fn unusable(waited: Duration) -> String {
@@ -16,7 +14,7 @@ pub(crate) fn unusable(waited: Duration) -> String {
 
 /// What was heard last, where a call has failed for want of a usable cluster and the node has not said itself what
 /// there is to do.
-pub(crate) fn outage(error: &CallError) -> Option<&str> {
+pub(crate) fn outage(error: &CallError) -> Option<&Diagnostic> {
     match error {
         CallError::Unavailable { last, .. } if error.unavailable_cause() == Some(UnavailableCause::Other) => {
             Some(last)
@@ -26,28 +24,28 @@ pub(crate) fn outage(error: &CallError) -> Option<&str> {
 }
 
 /// What a cluster of so many members does not do for whoever hopes it does.
-pub(crate) fn even(members: usize) -> Option<String> {
+pub(crate) fn even(members: usize) -> Option<Diagnostic> {
     let survives = |members: usize| members.saturating_sub(1) / 2;
     let (as_many, fewer) = (survives(members), members.checked_sub(1)?);
     (members.is_multiple_of(2) && members > 0).then(|| match as_many {
-        0 => "a cluster of two nodes stops if either node fails; hint: use three nodes to tolerate one \
-            failure"
-            .to_owned(),
+        0 => "a cluster of two nodes stops if either node fails"
+            .hint("use three nodes to tolerate one failure"),
         _ => format!(
-            "a cluster of {members} nodes tolerates the same number of failures ({as_many}) as a cluster of \
-             {fewer}; hint: use an odd number of nodes"
-        ),
+            "a cluster of {members} nodes tolerates the same number of failures ({as_many}) \
+                         as a cluster of {fewer}"
+        )
+        .hint("use an odd number of nodes"),
     })
 }
 
 /// The error, and what to do next where there is something to do.
-pub(crate) fn text(error: &CallError) -> String {
+pub(crate) fn text(error: &CallError) -> Diagnostic {
     if let (CallError::Unavailable { waited, .. }, Some(_)) = (error, outage(error)) {
-        return unusable(*waited);
+        return unusable(*waited).into();
     }
     match next_step(error) {
-        Some(step) => with_hint(error, step),
-        None => error.to_string(),
+        Some(step) => error.hint_instead(step),
+        None => error.explain(),
     }
 }
 
@@ -97,7 +95,7 @@ mod tests {
     use palisade_client::SessionId;
 
     fn says(error: &CallError, words: &[&str]) {
-        let text = text(error);
+        let text = text(error).to_string();
         for word in words {
             assert!(text.contains(word), "{word:?} is not in: {text}");
         }
@@ -106,9 +104,9 @@ mod tests {
     #[test]
     fn an_even_number_of_members_is_remarked_upon() {
         assert!([1, 3, 5, 7, 9].into_iter().all(|odd| even(odd).is_none()));
-        assert!(even(2).is_some_and(|said| said.contains("stops if either node fails")));
+        assert!(even(2).is_some_and(|said| said.message().contains("stops if either node fails")));
         let four = "4 nodes tolerates the same number of failures (1) as a cluster of 3";
-        assert!(even(4).is_some_and(|said| said.contains(four)));
+        assert!(even(4).is_some_and(|said| said.message().contains(four)));
     }
 
     #[test]
@@ -118,11 +116,14 @@ mod tests {
             says(&mismatch, &[&has.to_string(), "--advisory", "--resource", "palisade retire"]);
         }
         let waited = Duration::from_secs(1);
-        let refused = CallError::Unavailable { waited, last: "refused".to_owned() };
+        let refused = CallError::Unavailable { waited, last: "refused".into() };
         // What each endpoint says is asked for and added.
-        assert_eq!((&*text(&refused), outage(&refused)), ("no usable cluster within 1.0 s", Some("refused")));
-        let full = CallError::Unavailable { waited, last: "a:7401: is full: 9 clients".to_owned() };
-        assert!(text(&full).ends_with("s: a:7401: is full: 9 clients"), "{}", text(&full));
+        assert_eq!(
+            (text(&refused), outage(&refused)),
+            ("no usable cluster within 1.0 s".into(), Some(&"refused".into()))
+        );
+        let full = CallError::Unavailable { waited, last: "a:7401: is full: 9 clients".into() };
+        assert!(text(&full).to_string().ends_with("s: a:7401: is full: 9 clients"), "{}", text(&full));
         assert_eq!(outage(&full), None);
         let gone = Refusal::SessionEnded { session: SessionId::default(), cause: Cause::Forgotten };
         says(

@@ -9,14 +9,14 @@ use palisade_client::{
     NodeStatus, Overview, Problem, Reason, ShardId, Suffrage,
 };
 use palisade_os::clock;
-use palisade_types::CompactSort;
 use palisade_types::doubt;
 use palisade_types::older::health::problems_of_node;
-use palisade_types::older::unavailable::{at_endpoint, split_endpoint, split_shard};
+use palisade_types::older::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::{node_address, shard_address};
+use palisade_types::{CompactSort, Diagnostic, Explain};
 
 use crate::connect::{self, CLUSTER, Meant, client_of_node, shards};
-use crate::exit::{Failure, split_hints};
+use crate::exit::Failure;
 
 /// How long a node that has just answered may take to say who belongs to its cluster.
 const MEMBERS_TIME: Duration = Duration::from_millis(500);
@@ -50,7 +50,7 @@ pub(crate) struct Survey {
     /// That of a leader, if an endpoint has one. Older releases have none.
     pub(crate) overview: Option<Overview>,
     /// Why this client could not use the shard, although no node reports an outage.
-    pub(crate) own_failure: Option<String>,
+    pub(crate) own_failure: Option<Diagnostic>,
 }
 
 /// Asks every endpoint for itself in shard 0, all at once. Whoever says nothing is given so much time.
@@ -162,10 +162,11 @@ async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
     let overview = overview_of(&client, answer.is_ok()).await;
     // The client also dials shard 0, so its last trouble may be of that port.
     if let Err(CallError::Unavailable { last, .. }) = &mut answer {
-        let (named, said) = split_shard(last);
+        let (named, said) = split_shard(last.message());
         if named.is_some() || client.named_shard() != Some(ShardId(0)) {
             let is_its_own = split_endpoint(said).is_some_and(|(at, _)| at == endpoint);
-            *last = if is_its_own { said.to_owned() } else { at_endpoint(&endpoint, "does not answer") };
+            *last =
+                if is_its_own { said.with_hints(last.hints()) } else { "does not answer".context(&endpoint) };
         }
     }
     let cluster_id = cluster.as_ref().map(|report| report.charter.cluster);
@@ -188,7 +189,7 @@ async fn ask(
         Err(_) => palisade_dial::dns_trouble(endpoint).or_else(|| Some("does not answer".to_owned())),
     };
     if let Some(why) = refused {
-        let (waited, last) = (clock::now().since(began), format!("{endpoint}: {why}"));
+        let (waited, last) = (clock::now().since(began), why.context(endpoint));
         return (None, Err(CallError::Unavailable { waited, last }), None, None);
     }
     let health = match client.health().await {
@@ -203,7 +204,7 @@ async fn ask(
                 "{endpoint}: the node is joining the cluster, and shows its status only to admins until it \
                  has caught up"
             );
-            Err(CallError::Unavailable { waited, last })
+            Err(CallError::Unavailable { waited, last: last.into() })
         }
         answer => answer,
     };
@@ -302,13 +303,13 @@ impl Survey {
     }
 
     /// Says which endpoints belong to another cluster than the one that is meant, or else that they mix clusters.
-    pub(crate) fn wrong_cluster(&self, (format, identity): Meant) -> Option<String> {
+    pub(crate) fn wrong_cluster(&self, (format, identity): Meant) -> Option<Diagnostic> {
         let by_id = identity.and_then(|meant| {
             self.strangers(meant, "belongs to cluster", |one| one.answer.as_ref().ok()?.cluster)
         });
         by_id
             .or_else(|| self.strangers(format?, "has the format ID", |one| one.cluster_id))
-            .or_else(|| self.mixture())
+            .or_else(|| self.mixture().map(Into::into))
     }
 
     fn strangers<Id: PartialEq + Display>(
@@ -316,17 +317,16 @@ impl Survey {
         meant: Id,
         relation: &str,
         id_of: fn(&EndpointStatus) -> Option<Id>,
-    ) -> Option<String> {
+    ) -> Option<Diagnostic> {
         let stranger = |one: &EndpointStatus| {
             id_of(one).filter(|id| *id != meant).map(|id| format!("{} {relation} {id}", one.endpoint))
         };
         let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
         (!each.is_empty()).then(|| {
-            format!(
-                "{CLUSTER} is {meant}, but {}; hint: check the endpoints. If the cluster was restored or \
-                 created again, it has a new ID, so update {CLUSTER}",
-                each.join(", ")
-            )
+            format!("{CLUSTER} is {meant}, but {}", each.join(", ")).hint(format!(
+                "check the endpoints. If the cluster was restored or created again, it has a \
+                             new ID, so update {CLUSTER}"
+            ))
         })
     }
 
@@ -363,19 +363,19 @@ impl Survey {
     }
 
     /// Advises a restore if the undamaged voters are too few for a quorum, even if all of them run.
-    pub(crate) fn beyond_repair(&self) -> Option<String> {
+    pub(crate) fn beyond_repair(&self) -> Option<Diagnostic> {
         let (damaged, (_, all, _)) = (self.damaged().len(), self.count());
         (damaged * 2 >= all.max(2)).then(|| {
-            format!(
-                "{damaged} of {all} nodes are in repair, so no majority is left to repair them; hint: if a \
-                 node is intact, stop it, save its data with `palisade backup --offline DIR FILE`, and restore \
-                 that backup. Otherwise, run `palisade log inspect` on each node, and restore your last backup"
+            format!("{damaged} of {all} nodes are in repair, so no majority is left to repair them").hint(
+                "if a node is intact, stop it, save its data with `palisade backup --offline \
+                             DIR FILE`, and restore that backup. Otherwise, run `palisade log inspect` on \
+                             each node, and restore your last backup",
             )
         })
     }
 
     /// Which nodes have a tail in doubt, and whom they wait for.
-    fn doubt(&self) -> Option<String> {
+    fn doubt(&self) -> Option<Diagnostic> {
         let waiting: BTreeSet<NodeId> =
             self.voters_in(Reason::TailInDoubt).filter_map(|it| it.seen_by).collect();
         let mut awaited: BTreeSet<NodeId> =
@@ -395,9 +395,10 @@ impl Survey {
             };
             let (waiting, awaited) = (doubt::named(waiting), doubt::named(awaited));
             format!(
-                "the cluster is waiting for {awaited}, which may have the only copy of a write that is \
-                 unreadable on {waiting}; hint: {hint} see `palisade log drop-tail --help`"
+                "the cluster is waiting for {awaited}, which may have the only copy of a \
+                             write that is unreadable on {waiting}"
             )
+            .hint(format!("{hint} see `palisade log drop-tail --help`"))
         })
     }
 
@@ -416,19 +417,19 @@ impl Survey {
     }
 
     /// Why nothing can be locked, in a sentence; none where it seems that it can.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<Diagnostic> {
         let (there, all, needed) = self.count();
         if self.is_silent() {
-            return Some("no endpoint answers".to_owned());
+            return Some("no endpoint answers".into());
         }
         let answer = if there == 1 { "answers" } else { "answer" };
         let counted = if self.cluster.is_some() { "nodes" } else { "endpoints" };
         let answering = format!("{there} of {all} {counted} {answer}");
         // Forming needs all initial members, not a quorum.
         if self.answers().next().is_some() && self.answers().all(NodeStatus::is_forming) {
-            return Some(format!(
-                "{answering}, but the cluster has not formed yet; hint: start all initial members"
-            ));
+            return Some(
+                format!("{answering}, but the cluster has not formed yet").hint("start all initial members"),
+            );
         }
         if there < needed {
             let asked = self.seen.len();
@@ -436,44 +437,42 @@ impl Survey {
                 true => format!(" (the endpoints list only {asked} of the cluster's {all} nodes)"),
                 false => String::new(),
             };
-            return Some(format!("{answering}, but a quorum needs {needed}{unasked}"));
+            return Some(format!("{answering}, but a quorum needs {needed}{unasked}").into());
         }
         self.answers().next()?;
         let damaged = self.damaged();
         if there - damaged.len() < needed {
-            return Some(format!(
-                "{answering}, but a quorum needs {needed} that are not in repair (in repair: {})",
-                doubt::named(damaged)
-            ));
+            return Some(
+                format!(
+                    "{answering}, but a quorum needs {needed} that are not in repair (in repair: {})",
+                    doubt::named(damaged)
+                )
+                .into(),
+            );
         }
         let in_repair = self.voters_with(|status| status.repair().is_some()).len();
         if let Some(doubt) = self.doubt().filter(|_| there - in_repair < needed) {
-            return Some(format!("{answering}, but {doubt}"));
+            return Some(format!("{answering}, but ").append(doubt));
         }
         let Some(leader) = self.newest().and_then(|status| status.leader) else {
-            return Some(format!(
-                "{answering}, but there is no leader; hint: wait a few seconds for the election. If no \
-                 leader is elected, check that the nodes can reach each other, and that their disks are not \
-                 slow, stalled or full"
+            return Some(format!("{answering}, but there is no leader").hint(
+                "wait a few seconds for the election. If no leader is elected, check that the \
+                             nodes can reach each other, and that their disks are not slow, stalled or \
+                             full",
             ));
         };
         let leader = self.seen.iter().find(|one| one.node == Some(leader))?;
         match &leader.answer {
-            Ok(_) => leader.health.as_ref()?.cluster.as_ref().map(ToString::to_string),
+            Ok(_) => leader.health.as_ref()?.cluster.as_ref().map(|it| it.text.clone()),
             Err(error) if error.is_not_allowed() => None,
-            Err(_) => Some(format!("this client cannot use the leader: {}", leader.said())),
+            Err(_) => Some(leader.said().context("this client cannot use the leader")),
         }
     }
 
-    /// What each endpoint said, a line for each. A hint that several of them give stands only after the last.
-    pub(crate) fn told(&self) -> String {
-        let lines: Vec<_> =
-            self.seen.iter().map(|one| format!("  {:<22} {}", one.endpoint, one.said())).collect();
-        let shown = lines.iter().enumerate().map(|(at, line)| match split_hints(line) {
-            (statement, hints) if lines[at + 1..].iter().any(|later| later.ends_with(hints)) => statement,
-            _ => line,
-        });
-        shown.collect::<Vec<_>>().join("\n")
+    /// What each endpoint said, a line for each.
+    pub(crate) fn told(&self) -> Diagnostic {
+        let lines = self.seen.iter().map(|one| format!("  {:<22} ", one.endpoint).append(one.said()));
+        lines.reduce(|all, next| all.append("\n").append(next)).unwrap_or_default()
     }
 }
 
@@ -493,12 +492,12 @@ impl EndpointStatus {
     }
 
     /// What it said, in a few words.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn said(&self) -> Diagnostic {
         let status = match &self.answer {
             Ok(status) => status,
             Err(error) => {
                 let node = self.node.map_or(String::new(), |node| format!("node {node}: "));
-                return format!("{node}{}", why(&self.endpoint, error));
+                return node.append(why(&self.endpoint, error));
             }
         };
         let node = status.node;
@@ -511,30 +510,30 @@ impl EndpointStatus {
             Some(leader) => format!("node {node} reports node {leader} as the leader"),
             None => format!("node {node} does not know of a leader"),
         };
-        self.troubles().fold(said, |said, trouble| format!("{said}; {trouble}"))
+        self.troubles().fold(said.into(), |said, trouble| said.append("; ").append(trouble))
     }
 
     /// What its verdict adds to its status, for people.
-    pub(crate) fn troubles(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn troubles(&self) -> impl Iterator<Item = Diagnostic> {
         let is_news = |reason| {
             !matches!(reason, Reason::Forming | Reason::Repair | Reason::NoLeader | Reason::Settings)
         };
         let parts = self.health.iter().flat_map(|it| [("not ready", &it.node), ("warning", &it.warning)]);
         parts.filter_map(move |(what, trouble)| {
-            trouble.as_ref().filter(|it| is_news(it.reason)).map(|it| format!("{what}: {it}"))
+            trouble.as_ref().filter(|it| is_news(it.reason)).map(|it| it.text.context(what))
         })
     }
 }
 
 /// Why an endpoint does not answer, without its name.
-pub(crate) fn why(endpoint: &str, error: &CallError) -> String {
+pub(crate) fn why(endpoint: &str, error: &CallError) -> Diagnostic {
     match error {
-        CallError::Unavailable { last, .. } => split_endpoint(last)
+        CallError::Unavailable { last, .. } => split_endpoint(last.message())
             .filter(|(at, _)| *at == endpoint)
-            .map_or(last.as_str(), |(_, why)| why)
-            .to_owned(),
+            .map_or(last.message(), |(_, why)| why)
+            .with_hints(last.hints()),
         CallError::Authentication(error) => error.text.clone(),
-        _ if error.is_not_allowed() => "answers, but this client may not see its status".to_owned(),
-        other => other.to_string(),
+        _ if error.is_not_allowed() => "answers, but this client may not see its status".into(),
+        other => other.explain(),
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use palisade_client::{Client, ClusterId};
 use palisade_os::stdio;
+use palisade_types::Explain;
 use tokio::task::JoinHandle;
 
 use super::endpoint_status;
@@ -49,18 +50,24 @@ impl MixtureCheck {
     }
 }
 
+fn remedy() -> String {
+    format!("correct the endpoints, and set {CLUSTER} to the ID of the cluster that you want")
+}
+
 async fn look(client: Client, endpoints: Vec<String>) {
     let Ok(report) = client.read_stale().members().await else { return };
     if let Some(mixture) =
         endpoint_status::take(&endpoints, ANSWER_TIME).await.ok().and_then(|survey| survey.mixture())
     {
         let used = report.value.charter;
-        stdio::say(format_args!(
-            "palisade: warning: {mixture}. This command uses the cluster {} with ID {}; hint: correct the \
-             endpoints, and set {CLUSTER} to the ID of the cluster that you want",
-            used.name,
-            used.identity()
-        ));
+        stdio::say(
+            format!(
+                "palisade: warning: {mixture}. This command uses the cluster {} with ID {}",
+                used.name,
+                used.identity()
+            )
+            .hint(remedy()),
+        );
     }
 }
 
@@ -72,9 +79,7 @@ pub(crate) fn warn_while_serving(global: &Global) -> impl Future<Output = ()> + 
         let mut pause = ANSWER_TIME;
         while has_choice && let Ok(survey) = endpoint_status::take(&endpoints, ANSWER_TIME).await {
             if let Some(mixture) = survey.mixture() {
-                return tracing::error!(
-                    "{mixture}; hint: correct the endpoints, and set {CLUSTER} to the ID of the cluster that you want"
-                );
+                return tracing::error!("{}", mixture.hint(remedy()));
             }
             if survey.answers().count() + survey.refusals().count() == endpoints.len() {
                 return;

@@ -5,38 +5,35 @@ use std::time::Duration;
 use clap::CommandFactory;
 use palisade_types::older::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::all_shards;
-use palisade_types::{CompactSort, ShardId};
+use palisade_types::{CompactSort, Diagnostic, Explain, ShardId};
 
 use super::endpoint_status::{self, Survey, Surveyor};
 use crate::args::{Cli, Global};
-use crate::exit::{self, Failure, before_hints};
+use crate::exit::{self, Failure};
 use crate::{connect, container};
 
 /// How long a last look at each endpoint may take.
 const LAST_LOOK: Duration = Duration::from_secs(1);
 
 /// What to do when too few answer: a cluster for trying out is started only by who has none of its own.
-pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
+pub(crate) fn next_step(global: &Global, survey: &Survey) -> Option<&'static str> {
     if !survey.is_silent() {
-        return match global.could_read_stale && survey.answers().next().is_some() && !may_reject_stale(survey)
-        {
-            true => {
-                "; hint: to read from one node without a quorum, add --stale. The result can be out of date"
-            }
-            false => "",
-        };
+        let could_help =
+            global.could_read_stale && survey.answers().next().is_some() && !may_reject_stale(survey);
+        return could_help
+            .then_some("to read from one node without a quorum, add --stale. The result can be out of date");
     }
-    if survey.shard != ShardId(0) || survey.shards.is_some() {
-        "; hint: if a shard has moved to other hosts, add those hosts to --endpoints or PALISADE_ENDPOINTS"
+    Some(if survey.shard != ShardId(0) || survey.shards.is_some() {
+        "if a shard has moved to other hosts, add those hosts to --endpoints or PALISADE_ENDPOINTS"
     } else if is_default(global) && container::is_inside() {
-        "; hint: 127.0.0.1 is this container itself. Run the command in a node's container with `docker exec` \
+        "127.0.0.1 is this container itself. Run the command in a node's container with `docker exec` \
          or `kubectl exec`, or set PALISADE_ENDPOINTS to the nodes' addresses"
     } else if is_default(global) {
-        "; hint: to start a cluster on this machine, run `palisade dev`. To use an existing cluster, set \
+        "to start a cluster on this machine, run `palisade dev`. To use an existing cluster, set \
          --endpoints or PALISADE_ENDPOINTS"
     } else {
-        "; hint: check that the nodes are running, and that --endpoints or PALISADE_ENDPOINTS lists their addresses"
-    }
+        "check that the nodes are running, and that --endpoints or PALISADE_ENDPOINTS lists their addresses"
+    })
 }
 
 /// Whether the cluster has an access policy and no leader.
@@ -56,7 +53,7 @@ fn is_default(global: &Global) -> bool {
 /// A failure; and where there was no usable cluster, what each endpoint says, and what to do.
 pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
     let Some(last) = failure.outage.clone() else { return failure };
-    let survey = match look(global, &last).await {
+    let survey = match look(global, last.message()).await {
         Ok(survey) => survey,
         Err(rejected) if rejected.code == exit::NOT_ALLOWED => return rejected,
         Err(_) => return failure,
@@ -64,10 +61,9 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
     let code = failure.code;
     // Nodes of different clusters do not add up to a majority, so counting them would mislead.
     if let Some(wrong) = survey.wrong_cluster(connect::meant(global)) {
-        let (wrong, hints) = exit::split_hints(&wrong);
-        return Failure::new(code, before_hints(&failure, format!("; {wrong}\n{}{hints}", survey.told())));
+        return Failure::new(code, failure.append("; ").append(wrong).append("\n").append(survey.told()));
     }
-    Failure::new(code, before_hints(&failure, explanation(&survey, &last, next_step(global, &survey))))
+    Failure::new(code, failure.append(explanation(&survey, &last, next_step(global, &survey))))
 }
 
 /// The survey of the shard that explains most: one in trouble, and among those the one that was heard of last.
@@ -91,11 +87,11 @@ async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
     Ok(all.swap_remove(0))
 }
 
-fn explanation(survey: &Survey, last: &str, next: &str) -> String {
+fn explanation(survey: &Survey, last: &Diagnostic, next: Option<&str>) -> Diagnostic {
     // The client may have been sent on to a leader that is none of the endpoints.
-    let is_of_another =
-        split_endpoint(last).is_some_and(|(at, _)| survey.seen.iter().all(|one| one.endpoint != at));
-    let other = if is_of_another { format!("\n  {last}") } else { String::new() };
+    let is_of_another = split_endpoint(last.message())
+        .is_some_and(|(at, _)| survey.seen.iter().all(|one| one.endpoint != at));
+    let other = if is_of_another { "\n  ".append(last) } else { Diagnostic::default() };
     let stale = match may_reject_stale(survey) {
         true => {
             "\nwith an access policy, a node that has no leader soon rejects --stale reads too, because \
@@ -103,24 +99,19 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
         }
         false => "",
     };
-    let has_several = survey.shards.map_or(split_shard(last).0.is_some(), |shards| shards > 1);
+    let has_several = survey.shards.map_or(split_shard(last.message()).0.is_some(), |shards| shards > 1);
     let is_named = has_several || survey.shard != ShardId(0);
     let shard = if is_named { format!("in shard {}, ", survey.shard) } else { String::new() };
     match survey.trouble() {
         Some(trouble) => {
-            let (trouble, hints) = exit::split_hints(&trouble);
-            format!("; {shard}{trouble}\n{}{other}{stale}{hints}{next}", survey.told())
+            let told = survey.told().append(other).append(stale);
+            trouble.map_message(|why| format!("; {shard}{why}\n")).append(told).with_hints(next)
         }
         // They have found each other meanwhile, or it was something else.
-        None => {
-            let (last, hints) = exit::split_hints(last);
-            format!(
-                " ({last})\n\
-                 {}{hints}; hint: the nodes answer now, so retry. If the error repeats, fix the cause shown \
-                 in parentheses",
-                survey.told()
-            )
-        }
+        None => last
+            .map_message(|why| format!(" ({why})\n"))
+            .append(survey.told())
+            .hint("the nodes answer now, so retry. If the error repeats, fix the cause shown in parentheses"),
     }
 }
 
@@ -135,7 +126,7 @@ mod tests {
     fn nobody(endpoints: &str) -> (Global, Survey) {
         let global = Cli::try_parse_from(["palisade", "--endpoints", endpoints, "status"]).unwrap().global;
         let refused = |endpoint: &String| {
-            let last = format!("{endpoint}: refused");
+            let last = "refused".context(endpoint);
             let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });
             EndpointStatus {
                 endpoint: endpoint.clone(),
@@ -165,16 +156,15 @@ mod tests {
     #[test]
     fn a_cluster_for_trying_out_is_recommended_only_to_who_has_named_none() {
         let (global, survey) = nobody("127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403");
-        assert!(next_step(&global, &survey).contains("palisade dev"));
-        let told = explanation(&survey, "refused", next_step(&global, &survey));
+        assert!(next_step(&global, &survey).unwrap().contains("palisade dev"));
+        let told = explanation(&survey, &"refused".into(), next_step(&global, &survey)).lines();
         assert!(told.starts_with("; no endpoint answers\n  127.0.0.1:7401         refused\n"), "{told}");
         let (global, survey) = nobody("db1:7401,db2:7401");
-        assert!(explanation(&survey, "db3:7401: DNS fails", "").ends_with("\n  db3:7401: DNS fails"));
-        assert!(!explanation(&survey, "db2:7401: DNS fails", "").contains("DNS"));
-        assert!(
-            explanation(&survey, "shard 0: db2:7401: refused", "").starts_with("; in shard 0, no endpoint")
-        );
-        assert!(!next_step(&global, &survey).contains("palisade dev"));
-        assert!(next_step(&global, &Survey { shard: ShardId(2), ..survey }).contains("has moved"));
+        let told = |last: &str| explanation(&survey, &last.into(), None).lines();
+        assert!(told("db3:7401: DNS fails").ends_with("\n  db3:7401: DNS fails"));
+        assert!(!told("db2:7401: DNS fails").contains("DNS"));
+        assert!(told("shard 0: db2:7401: refused").starts_with("; in shard 0, no endpoint"));
+        assert!(!next_step(&global, &survey).unwrap().contains("palisade dev"));
+        assert!(next_step(&global, &Survey { shard: ShardId(2), ..survey }).unwrap().contains("has moved"));
     }
 }

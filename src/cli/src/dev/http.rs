@@ -5,6 +5,7 @@ use std::path::Path;
 
 use palisade_os::stdio;
 use palisade_tls::AUTHORITIES_FILE;
+use palisade_types::Explain;
 
 use super::layout::Layout;
 use super::tls::TOKEN_FILE;
@@ -24,9 +25,9 @@ pub(super) fn addresses(layout: &Layout) -> Vec<SocketAddrV4> {
             .map_err(|error| format!("cannot listen on {address}: {error}"))
     };
     (1..=layout.nodes).map(free).collect::<Result<_, _>>().unwrap_or_else(|why| {
-        stdio::say(format_args!(
-            "palisade dev: the HTTP API is off: {why}; hint: to turn it on, choose another --port"
-        ));
+        stdio::say(
+            format!("palisade dev: the HTTP API is off: {why}").hint("to turn it on, choose another --port"),
+        );
         Vec::new()
     })
 }

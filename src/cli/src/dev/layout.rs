@@ -10,7 +10,7 @@ use palisade_datadir::config::{ADMIN_PORT_OFFSET, Config};
 use palisade_datadir::directory::{self, DirectoryLock};
 use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_types::{ClusterId, Name, NodeId};
+use palisade_types::{ClusterId, Explain, Name, NodeId};
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE, Identity, read_boot, read_identity};
 use tempfile::TempDir;
 
@@ -77,9 +77,10 @@ impl Layout {
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match self.first_port(self.nodes) + u32::from(ADMIN_PORT_OFFSET) {
             ..=65_535 => Ok(()),
-            last => Err(Failure::usage(format!(
-                "these nodes need ports up to {last}, but the highest port is 65535; hint: choose a lower --port"
-            ))),
+            last => Err(Failure::usage(
+                format!("these nodes need ports up to {last}, but the highest port is 65535")
+                    .hint("choose a lower --port"),
+            )),
         }
     }
 
@@ -112,7 +113,7 @@ fn locate_in(given: Option<PathBuf>, variable: impl Fn(&str) -> Option<PathBuf>)
         Some(base) => Ok(base.join("palisade/dev")),
         None => Err(Failure::new(
             exit::CONFIG,
-            "cannot choose a data directory: neither XDG_STATE_HOME nor HOME is set; hint: pass --dir DIR",
+            "cannot choose a data directory: neither XDG_STATE_HOME nor HOME is set".hint("pass --dir DIR"),
         )),
     }
 }
@@ -142,10 +143,8 @@ pub(crate) fn claim(dir: &Path) -> Result<File, Failure> {
         Ok(()) => Ok(file),
         Err(std::fs::TryLockError::WouldBlock) => Err(Failure::new(
             exit::CONFIG,
-            format!(
-                "{} is in use by another `palisade dev`; hint: stop that process, or choose another --dir",
-                dir.display()
-            ),
+            format!("{} is in use by another `palisade dev`", dir.display())
+                .hint("stop that process, or choose another --dir"),
         )),
         Err(std::fs::TryLockError::Error(e)) => Err(trouble(e)),
     }
@@ -168,12 +167,12 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
                     return Err(Failure::new(exit::CONFIG, made));
                 }
                 if identity.node != NodeId(node) || identity.cluster != expected {
-                    let message = format!(
-                        "{} belongs to node {} of another cluster; hint: check --nodes, --shards and --port. \
-                         To start a new cluster, choose another --dir, or add --fresh to delete the old data",
-                        dir.display(),
-                        identity.node
-                    );
+                    let message =
+                        format!("{} belongs to node {} of another cluster", dir.display(), identity.node)
+                            .hint(
+                                "check --nodes, --shards and --port. To start a new cluster, choose \
+                                     another --dir, or add --fresh to delete the old data",
+                            );
                     return Err(Failure::new(exit::CONFIG, message));
                 }
                 if has_lived(&dir) {
@@ -185,10 +184,11 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
     if let (Some(node), Some(gone)) = (lived, missing.first()) {
         // A new directory would be a stranger to the nodes that have met the old one.
         let message = format!(
-            "the data directory of node {gone} is missing from {}, and node {node} has already run; hint: \
-             restore the directory, or add --fresh to delete all data and start again",
+            "the data directory of node {gone} is missing from {}, and node {node} has \
+                         already run",
             layout.dir.display()
-        );
+        )
+        .hint("restore the directory, or add --fresh to delete all data and start again");
         return Err(Failure::new(exit::CONFIG, message));
     }
     for node in missing {
@@ -209,9 +209,12 @@ pub(crate) fn made_with(layout: &Layout) -> Option<String> {
         if shards == 1 && layout.shards == 1 { String::new() } else { format!(" --shards {shards}") };
     (cluster == made.cluster()).then(|| {
         format!(
-            "{} holds a cluster that was created with --nodes {nodes}{shards} --port {port}; hint: to use \
-             other values, choose another --dir, or add --fresh to delete that cluster's data",
+            "{} holds a cluster that was created with --nodes {nodes}{shards} --port {port}",
             made.dir.display()
+        )
+        .hint(
+            "to use other values, choose another --dir, or add --fresh to delete that \
+                         cluster's data",
         )
     })
 }
@@ -265,18 +268,19 @@ pub(crate) fn wipe(layout: &Layout) -> Result<(), Failure> {
         }
         match identity(&path)? {
             Some(identity) if identity.cluster_name.as_str() == CLUSTER => {
-                let lock = directory::lock(&path).map_err(|e| Failure::new(exit::CONFIG, e.to_string()))?;
+                let lock = directory::lock(&path).map_err(|e| Failure::new(exit::CONFIG, e))?;
                 doomed.push((path, lock));
             }
             // An unfinished format is finished later, anything else is refused there.
             None => (),
             Some(other) => {
                 let message = format!(
-                    "--fresh deleted nothing, because {} belongs to the cluster {}, which `palisade dev` did \
-                     not create; hint: choose another --dir",
+                    "--fresh deleted nothing, because {} belongs to the cluster {}, which \
+                                 `palisade dev` did not create",
                     path.display(),
                     other.cluster_name
-                );
+                )
+                .hint("choose another --dir");
                 return Err(Failure::new(exit::CONFIG, message));
             }
         }

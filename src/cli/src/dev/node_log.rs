@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use palisade_os::stdio;
+use palisade_types::Explain;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::Child;
 use tokio::task::JoinSet;
@@ -86,8 +87,7 @@ impl NodeOutput {
 }
 
 fn say(node: u32, line: &str) {
-    // `stdio::say` would move a hint to a line without the prefix.
-    let _ = stdio::Stderr.write_all(format!("node {node} | {line}\n").as_bytes());
+    stdio::say(format!("node {node} | {line}"));
 }
 
 /// Whole lines, each in one piece.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use palisade_datadir::config::HttpAddress;
 use palisade_os::{clock, stdio};
+use palisade_types::Explain;
 use rustix::process::{Pid, Signal};
 use tokio::process::{Child, Command};
 use tokio::sync::{mpsc, watch};
@@ -171,7 +172,7 @@ impl Report {
     /// What it means for a cluster that was never ready.
     fn failure(&self) -> Failure {
         let code = self.end.as_ref().ok().and_then(ExitStatus::code).and_then(|c| u8::try_from(c).ok());
-        let message = format!("node {} failed to start; hint: see the node's messages above", self.node);
+        let message = format!("node {} failed to start", self.node).hint("see the node's messages above");
         Failure::new(code.filter(|c| *c != 0).unwrap_or(exit::SOFTWARE), message)
     }
 }

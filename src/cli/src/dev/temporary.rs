@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use palisade_os::stdio;
-use palisade_types::ClusterVersion;
 use palisade_types::shards::all_shards;
+use palisade_types::{ClusterVersion, Explain};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -78,10 +78,12 @@ impl Stop {
     fn before_ready(self) -> Result<u8, Failure> {
         match self {
             Stop::Signal => Ok(0),
-            Stop::EndOfStdin => Err(Failure::usage(
-                "stdin ended before the temporary cluster was ready\n\
-                 hint: the cluster runs while stdin is open, so start it with a pipe or a terminal as stdin",
-            )),
+            Stop::EndOfStdin => {
+                Err(Failure::usage("stdin ended before the temporary cluster was ready".hint(
+                    "the cluster runs while stdin is open, so start it with a pipe or a terminal \
+                             as stdin",
+                )))
+            }
         }
     }
 }
@@ -142,10 +144,8 @@ impl Place {
             Ok(())
         };
         tokio::time::timeout(PATIENCE, ready).await.unwrap_or_else(|_| {
-            let message = format!(
-                "the temporary cluster was not ready within {} s\nhint: add `--log info` to see the node's log",
-                PATIENCE.as_secs()
-            );
+            let message = format!("the temporary cluster was not ready within {} s", PATIENCE.as_secs())
+                .hint("add `--log info` to see the node's log");
             Err(Failure::new(exit::UNAVAILABLE, message))
         })
     }

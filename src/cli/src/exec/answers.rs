@@ -12,6 +12,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
+use palisade_types::Explain;
 use rustix::rand::{GetRandomFlags, getrandom};
 use tokio::io::AsyncReadExt;
 use tokio::net::{UnixListener, UnixStream};
@@ -142,9 +143,8 @@ pub(crate) async fn connect(name: &str) -> io::Result<UnixStream> {
     // process that has gone.
     let uid = stream.peer_cred()?.uid();
     if uid != rustix::process::getuid().as_raw() && uid != 0 {
-        let why = format!(
-            "the socket belongs to another user (uid {uid}); hint: run this as the user that started the command"
-        );
+        let why = format!("the socket belongs to another user (uid {uid})")
+            .hint("run this as the user that started the command");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
     Ok(stream)

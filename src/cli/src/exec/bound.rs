@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use palisade_os::stdio;
+use palisade_types::Explain;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, PidfdFlags, getppid, pidfd_open};
 use tokio::task::spawn_blocking;
@@ -22,8 +23,9 @@ impl SessionArgs {
             if self.with_parent || self.with_stdin { Signals::of_helper()? } else { Signals::listen()? };
         if self.with_parent {
             let parent = getppid().ok_or_else(|| {
-                let why = "--with-parent cannot watch the parent process, which is in another PID namespace; \
-                    hint: use --with-stdin instead";
+                let why = "--with-parent cannot watch the parent process, which is in another PID \
+                             namespace"
+                    .hint("use --with-stdin instead");
                 Failure::new(exit::OS, why)
             })?;
             signals.end_with(async move { drop(spawn_blocking(move || end_of_parent(parent)).await) });

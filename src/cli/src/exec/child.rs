@@ -6,8 +6,8 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 use palisade_os::clock;
-use palisade_types::Moment;
 use palisade_types::lease_clock::nap;
+use palisade_types::{Explain, Moment};
 use rustix::process::{Pid, Signal, WaitOptions};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
@@ -236,13 +236,10 @@ impl<'a> Job<'a> {
             _ => exit::CANNOT_RUN,
         };
         let program = self.program.to_string_lossy();
-        let shell = match code == exit::NO_COMMAND && program.contains(' ') {
-            true => format!(
-                "; hint: the command is not run through a shell. To use a shell, write -- sh -c '{program}'"
-            ),
-            false => String::new(),
-        };
-        Failure::new(code, format!("cannot run {program}: {error}{shell}"))
+        let shell = (code == exit::NO_COMMAND && program.contains(' ')).then(|| {
+            format!("the command is not run through a shell. To use a shell, write -- sh -c '{program}'")
+        });
+        Failure::new(code, format!("cannot run {program}: {error}").with_hints(shell))
     }
 
     /// Tells the supervisor. One that reads no more, since it is stopped or gone, needs no order.

@@ -13,7 +13,7 @@ use palisade_client::{
 };
 use palisade_os::{clock, stdio};
 use palisade_types::limits::{TTL_MAX, TTL_MIN};
-use palisade_types::{Time, name};
+use palisade_types::{Explain, Time, name};
 use rustix::rand::{GetRandomFlags, getrandom};
 
 use super::launch::{AtEnd, Launch};
@@ -27,7 +27,7 @@ use super::terminal;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
 use crate::connect::mixture::MixtureCheck;
-use crate::exit::{self, Failure, before_hints};
+use crate::exit::{self, Failure};
 use crate::output::row::{self, rows};
 use crate::output::{self, holder_text};
 use crate::sys;
@@ -198,8 +198,8 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(Err(NotHeld::Conflict(_))) if wanted.wait.quiet => Err(Failure::silent(wanted.wait.conflict_code)),
         Ok(Err(NotHeld::Conflict(why))) => {
             let holder = who_holds(global, client, wanted.key, &why, &queued).await;
-            let itself = if is_held_around_us(&why, &queued) { nesting::NAMED_BEHIND } else { "" };
-            let message = before_hints(format!("{}: {why}", wanted.key), holder + itself);
+            let itself = if is_held_around_us(&why, &queued) { nesting::named_behind() } else { "".into() };
+            let message = why.context(wanted.key).append(holder).append(itself);
             Err(Failure::new(wanted.wait.conflict_code, message))
         }
         // Out of reach: nobody would confirm the close either. The session expires.
@@ -238,10 +238,9 @@ pub(crate) async fn in_session<G: Granted>(
 /// Adds to a loss that authentication has failed, if it has.
 pub(crate) fn with_cause(client: &Client, failure: Failure) -> Failure {
     match client.authentication_error().filter(|_| failure.code == exit::LOST) {
-        Some(cause) => Failure::new(
-            exit::LOST,
-            before_hints(&failure, format!("; {}", CallError::Authentication(cause))),
-        ),
+        Some(cause) => {
+            Failure::new(exit::LOST, failure.append("; ").append(CallError::Authentication(cause)))
+        }
         None => failure,
     }
 }
@@ -251,11 +250,16 @@ pub(crate) fn with_cause(client: &Client, failure: Failure) -> Failure {
 async fn say_conflict(key: String, conflict: impl Future<Output = Option<Conflict>>) {
     if let Some(Conflict { resource, other, keys }) = conflict.await {
         let more = if keys > 2 { format!(" ({keys} keys in all)") } else { String::new() };
-        stdio::say(format_args!(
-            "palisade: warning: the resource {resource} is also protected by the key {other}{more}, and the \
-             locks on {other} and {key} do not exclude each other; hint: run `palisade resources \
-             --conflicts`, and remove a key that is no longer used with `palisade retire`"
-        ));
+        stdio::say(
+            format!(
+                "palisade: warning: the resource {resource} is also protected by the key \
+                         {other}{more}, and the locks on {other} and {key} do not exclude each other"
+            )
+            .hint(
+                "run `palisade resources --conflicts`, and remove a key that is no longer used \
+                         with `palisade retire`",
+            ),
+        );
     }
 }
 
@@ -419,12 +423,14 @@ async fn say_timeout_is_no_limit(global: &Global, wanted: &Wanted<'_>, queued: &
     if global.timeout_without_wait && !wanted.wait.quiet {
         tokio::time::sleep(global.timeout).await;
         if queued.get().is_some() {
-            stdio::say(format_args!(
-                "palisade: warning: still waiting for {}, because --timeout limits only the wait for an unavailable \
-                 cluster; hint: to limit the wait for the key, use --wait {:?}",
-                output::word(wanted.key),
-                global.timeout
-            ));
+            stdio::say(
+                format!(
+                    "palisade: warning: still waiting for {}, because --timeout limits only the \
+                             wait for an unavailable cluster",
+                    output::word(wanted.key)
+                )
+                .hint(format!("to limit the wait for the key, use --wait {:?}", global.timeout)),
+            );
         }
     }
     std::future::pending().await

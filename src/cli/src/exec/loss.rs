@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use palisade_client::{Cause, Client, LostReason, Outcome};
+use palisade_types::Explain;
 
 use super::hold::{Granted, Held};
 use crate::exit::{self, Failure};
@@ -31,8 +32,8 @@ pub(super) async fn with_operator(
     let guard = held.guard();
     let message =
         match tokio::time::timeout(ANSWER_WITHIN, client.taken_by(guard.fence(), guard.session())).await {
-            Ok(Ok(Some(taken))) => exit::before_hints(&failure, names::operator_text(Some(&taken))),
-            _ => exit::with_hint(&failure, "run `palisade acts` to see who did this and why"),
+            Ok(Ok(Some(taken))) => failure.append(names::operator_text(Some(&taken))),
+            _ => failure.hint_instead("run `palisade acts` to see who did this and why"),
         };
     Err(Failure::new(exit::LOST, message))
 }

@@ -1,14 +1,17 @@
 //! Commands under a lock that take locks themselves. Whoever wants what a wrapper around it holds waits for itself.
 
 use palisade_client::{Fence, HOLDING_VARIABLE, SessionId};
+use palisade_types::{Diagnostic, Explain};
 
 /// Names the sessions of all wrappers around a command, with blanks between, the outermost first.
 pub(crate) const VARIABLE: &str = "PALISADE_WITHIN";
 /// Who such a holder is.
 pub(crate) const NAMED: &str = "the holder is the `palisade` process that started this command";
 /// The same at the end of a sentence.
-pub(crate) const NAMED_BEHIND: &str = "; the holder is the `palisade` process that started this command; \
-    hint: do not lock a key inside a command that already holds it";
+pub(crate) fn named_behind() -> Diagnostic {
+    "; the holder is the `palisade` process that started this command"
+        .hint("do not lock a key inside a command that already holds it")
+}
 
 /// Whether the session is that of a wrapper around this process.
 pub(crate) fn runs_us(session: SessionId) -> bool {

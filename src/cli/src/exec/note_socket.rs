@@ -8,6 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use palisade_client::{CallError, Client, Epoch, Guard, LostReason, Note, Value};
+use palisade_types::Explain;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -121,10 +122,7 @@ impl NoteSocket {
             Err(error @ CallError::Refused(_)) => Err(connect::failure(&error)),
             Err(error) => {
                 self.in_doubt = true;
-                Err(Failure::new(
-                    connect::code(&error),
-                    exit::before_hints(&error, "; the note may still be written"),
-                ))
+                Err(Failure::new(connect::code(&error), error.append("; the note may still be written")))
             }
         }
     }
@@ -159,11 +157,10 @@ async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> 
 }
 
 fn no_wrapper() -> Failure {
-    Failure::usage(
-        "this command does not hold a key that can have a note; hint: run it under `palisade lock`, `elect` \
-         or `once`, from a version that supports notes. To read a note from anywhere, run `palisade note get \
-         KEY`",
-    )
+    Failure::usage("this command does not hold a key that can have a note".hint(
+        "run it under `palisade lock`, `elect` or `once`, from a version that supports notes. \
+                     To read a note from anywhere, run `palisade note get KEY`",
+    ))
 }
 
 /// The command's end: the innermost wrapper around this process.
@@ -210,9 +207,10 @@ impl Wrapper {
             Ok(answers::Told::Elsewhere) => (
                 exit::UNAVAILABLE,
                 format!(
-                    "cannot reach the `palisade` process that holds {key}: it is in another network \
-                     namespace; hint: run `palisade note` in the network namespace of that process"
-                ),
+                    "cannot reach the `palisade` process that holds {key}: it is in another \
+                                 network namespace"
+                )
+                .hint("run `palisade note` in the network namespace of that process"),
             ),
             Ok(_) => (
                 exit::UNAVAILABLE,

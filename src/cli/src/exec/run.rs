@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client::{Client, LostReason};
 use palisade_os::{clock, stdio};
-use palisade_types::Moment;
+use palisade_types::{Explain, Moment};
 
 use super::answers::{self, Answers};
 use super::child::Job;
@@ -95,13 +95,14 @@ pub(crate) async fn run_command(
         }
         Over::NoKeyboard => Failure::new(
             exit::OS,
-            "the command was terminated, because it needed the terminal inside a substitution such as <(...) \
-             while another job was using the terminal; hint: use a pipe instead",
+            "the command was terminated, because it needed the terminal inside a substitution \
+                         such as <(...) while another job was using the terminal"
+                .hint("use a pipe instead"),
         ),
         Over::StayedStopped => Failure::new(
             exit::LOST,
-            "the command was terminated, because it stayed stopped until its lease ended; hint: to allow longer \
-             pauses, raise --ttl",
+            "the command was terminated, because it stayed stopped until its lease ended"
+                .hint("to allow longer pauses, raise --ttl"),
         ),
         // The clock knows before the client's task does.
         _ => held.failure(LostReason::DeadlinePassed),
@@ -182,20 +183,21 @@ async fn follow(
 /// Names the leftovers that are being killed, if there are any.
 fn tell_killed(held: &impl Held, job: &mut Job<'_>, waits_all: bool) {
     let Some(names) = job.take_killed() else { return };
-    let hint = if waits_all { "" } else { "; hint: to let them finish, add --wait-all" };
-    stdio::say(format_args!(
-        "palisade: the command has exited; terminating its remaining processes: {names}{hint}"
-    ));
+    let hint = (!waits_all).then_some("to let them finish, add --wait-all");
+    stdio::say(
+        format!("palisade: the command has exited; terminating its remaining processes: {names}")
+            .with_hints(hint),
+    );
     held.on_trouble(Trouble::Killed(names));
 }
 
 /// Names the processes for which the key is kept.
 fn tell_unkillable(held: &impl Held, job: &Job<'_>) {
     let names = job.survivors();
-    stdio::say(format_args!(
-        "palisade: cannot kill some processes of the command; waiting for them: {names}; hint: the key is held until \
-         they end, so kill them as root or as their owner"
-    ));
+    stdio::say(
+        format!("palisade: cannot kill some processes of the command; waiting for them: {names}")
+            .hint("the key is held until they end, so kill them as root or as their owner"),
+    );
     held.on_trouble(Trouble::Unkillable(names));
 }
 

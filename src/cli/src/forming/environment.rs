@@ -5,7 +5,7 @@ use std::path::Path;
 
 use palisade_datadir::config::{self, ConfigError, NodeConfig, environment};
 use palisade_datadir::format::{FormatError, FormatSpec};
-use palisade_types::{Name, NodeId, SHARDS_MAX};
+use palisade_types::{Explain, Name, NodeId, SHARDS_MAX};
 
 use super::refusal;
 use crate::args::FormatArgs;
@@ -38,10 +38,13 @@ impl Wanted {
         let config = match NodeConfig::of_new(dir, &spec) {
             Ok(config) => Ok(config),
             Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
-                "cannot listen on {listen} without TLS: other hosts could connect without credentials; hint: \
-                 set PALISADE_TLS=require and provide a certificate (`palisade certs node` issues one), or \
-                 set {INSECURE}=yes if you trust the network"
-            )),
+                "cannot listen on {listen} without TLS: other hosts could connect without \
+                             credentials"
+            )
+            .hint(format!(
+                "set PALISADE_TLS=require and provide a certificate (`palisade certs node` \
+                             issues one), or set {INSECURE}=yes if you trust the network"
+            ))),
             Err(FormatError::Spec(why)) => Err(format!("{PEERS}: {why}")),
             Err(other) => Err(other.to_string()),
         };
@@ -79,9 +82,10 @@ fn spec(peers: &str, name: Option<String>, node: Option<u32>) -> Result<FormatSp
 /// The node that a command's options describe, with the variables in place of the options that are missing.
 pub(crate) fn complete(args: &FormatArgs) -> Result<FormatSpec, Failure> {
     let missing = |option, variable| {
-        Failure::usage(format!(
-            "{option} is missing; hint: give --cluster, --node and --peers, or set {variable}"
-        ))
+        Failure::usage(
+            format!("{option} is missing")
+                .hint(format!("give --cluster, --node and --peers, or set {variable}")),
+        )
     };
     let peers = args.peers.clone().or_else(|| environment(PEERS)).ok_or_else(|| missing("--peers", PEERS))?;
     let name =
@@ -105,7 +109,7 @@ pub(super) fn shards() -> Result<Option<u32>, Failure> {
     let form = format!("a number from 1 to {SHARDS_MAX}");
     match parsed(SHARDS, &form)? {
         Some(count) if !(1..=SHARDS_MAX).contains(&count) => {
-            Err(refusal(format!("invalid {SHARDS} value {count}; hint: set it to {form}")))
+            Err(refusal(format!("invalid {SHARDS} value {count}").hint(format!("set it to {form}"))))
         }
         count => Ok(count),
     }
@@ -113,7 +117,8 @@ pub(super) fn shards() -> Result<Option<u32>, Failure> {
 
 fn parsed<T: std::str::FromStr>(name: &str, form: &str) -> Result<Option<T>, Failure> {
     let parse = |text: String| {
-        text.parse().map_err(|_| refusal(format!("invalid {name} value {text:?}; hint: set it to {form}")))
+        text.parse()
+            .map_err(|_| refusal(format!("invalid {name} value {text:?}").hint(format!("set it to {form}"))))
     };
     environment(name).map(parse).transpose()
 }
@@ -121,7 +126,7 @@ fn parsed<T: std::str::FromStr>(name: &str, form: &str) -> Result<Option<T>, Fai
 fn is_yes(name: &str) -> Result<bool, Failure> {
     let read = |text: String| {
         config::flag(&text)
-            .ok_or_else(|| refusal(format!("invalid {name} value {text:?}; hint: set it to yes or no")))
+            .ok_or_else(|| refusal(format!("invalid {name} value {text:?}").hint("set it to yes or no")))
     };
     environment(name).map_or(Ok(false), read)
 }
@@ -137,10 +142,13 @@ fn node_of(own: &str, peers: &BTreeMap<NodeId, String>) -> Result<NodeId, Failur
         peers.iter().filter(|(_, address)| is_own(address)).map(|(node, _)| *node).collect();
     match found[..] {
         [node] => Ok(node),
-        _ => Err(refusal(format!(
-            "cannot determine this node's ID: {} addresses in {PEERS} match the host name {own:?}; hint: set \
-             {NODE} to this node's ID",
-            found.len()
-        ))),
+        _ => Err(refusal(
+            format!(
+                "cannot determine this node's ID: {} addresses in {PEERS} match the host name \
+                         {own:?}",
+                found.len()
+            )
+            .hint(format!("set {NODE} to this node's ID")),
+        )),
     }
 }

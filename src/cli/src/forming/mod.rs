@@ -15,7 +15,7 @@ use palisade_datadir::directory::peek_identity;
 use palisade_datadir::format::{FormatError, format};
 use palisade_datadir::volume::{self, Volume};
 use palisade_server::{Pending, ServeError, Startup};
-use palisade_types::NodeId;
+use palisade_types::{Explain, NodeId};
 use palisade_wal::{IDENTITY_FILE, Identity};
 use tokio::runtime::Runtime;
 
@@ -64,10 +64,10 @@ pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Res
     if let (Ok(Some(asked)), Ok(Identity { shards, .. })) = (environment::shards(), peek_identity(dir))
         && asked != shards
     {
-        remark(&format!(
-            "warning: {SHARDS} is {asked}, but this cluster's shard count is {shards}; hint: to add shards, \
-             restore from a backup"
-        ));
+        remark(
+            format!("warning: {SHARDS} is {asked}, but this cluster's shard count is {shards}")
+                .hint("to add shards, restore from a backup"),
+        );
     }
     replace::promote_in_background(dir, startup.pending())
 }
@@ -79,7 +79,7 @@ fn suspend(global: &Global, dir: &Path, startup: &mut Startup) -> Result<(), Fai
         None => NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?,
     };
     startup.secure(dir, &security).map_err(serve_failure)?;
-    let why = format!("suspended by {SUSPENDED}; hint: finish the restore, or remove that variable");
+    let why = format!("suspended by {SUSPENDED}").hint("finish the restore, or remove that variable");
     startup.pending().set(&why);
     startup.show(listen, global.log.as_deref().unwrap_or(&log)).map_err(serve_failure)?;
     tracing::warn!("{why}");
@@ -150,14 +150,19 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
     if is_same {
         return Ok(());
     }
-    Err(refusal(format!(
-        "{} was formatted as node {} of {}, but the environment now has a different cluster name, node ID, \
-         peer list or shard count; hint: set the variables to their earlier values, or empty the directory. \
-         The node has never taken part in a cluster, so no data is lost",
-        dir.display(),
-        identity.node,
-        identity.cluster_name
-    )))
+    Err(refusal(
+        format!(
+            "{} was formatted as node {} of {}, but the environment now has a different cluster \
+                     name, node ID, peer list or shard count",
+            dir.display(),
+            identity.node,
+            identity.cluster_name
+        )
+        .hint(
+            "set the variables to their earlier values, or empty the directory. The node has \
+                     never taken part in a cluster, so no data is lost",
+        ),
+    ))
 }
 
 /// Asks the peers and acts on their answers. `exists` remembers that one of them has had a cluster.
@@ -190,10 +195,10 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
     let (name, address) = (&report.charter.name, wanted.address());
     if *name != wanted.spec.cluster {
         let own = &wanted.spec.cluster;
-        return Err(refusal(format!(
-            "the peers in {PEERS} belong to the cluster {name}, but {NAME} is {own}; hint: correct one of \
-             the two variables"
-        ))
+        return Err(refusal(
+            format!("the peers in {PEERS} belong to the cluster {name}, but {NAME} is {own}")
+                .hint("correct one of the two variables"),
+        )
         .into());
     }
     match &found {
@@ -202,12 +207,12 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         _ if wanted.may_replace => {
             replace::enter(dir, &found, wanted, startup, &survey, &report.charter).await
         }
-        _ => Err(Halt::Fail(refusal(format!(
-            "the cluster {name} exists, but {} has none of its data; hint: if the volume of {address} is not \
-             mounted, mount it. If the volume is lost, start with {REPLACE}=yes, and this node replaces the \
-             old member under a new ID",
-            dir.display()
-        )))),
+        _ => Err(Halt::Fail(refusal(
+            format!("the cluster {name} exists, but {} has none of its data", dir.display()).hint(format!(
+                "if the volume of {address} is not mounted, mount it. If the volume is lost, \
+                         start with {REPLACE}=yes, and this node replaces the old member under a new ID"
+            )),
+        ))),
     }
 }
 

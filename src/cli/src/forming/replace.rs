@@ -16,7 +16,7 @@ use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::volume::{self, Volume};
 use palisade_server::{Pending, Startup};
 use palisade_types::shards::{all_shards, shard_address};
-use palisade_types::{Charter, ShardId};
+use palisade_types::{Charter, Explain, ShardId};
 
 use super::environment::{PEERS, Wanted};
 use super::{ANSWER_WITHIN, Halt, act_as_node, is_member, persist, refusal, runtime, unusable};
@@ -107,7 +107,7 @@ async fn inherit(dir: &Path, leader: &Client) -> Result<(), Halt> {
     if !left.is_empty() {
         tracing::warn!(
             keys = left.join(", "),
-            "the leader has settings that this node lacks; hint: set their environment variables"
+            "the leader has settings that this node lacks".hint("set their environment variables")
         );
     }
     Ok(())
@@ -149,10 +149,10 @@ fn number(seats: &[Seat], joined: &[ShardDir]) -> NodeId {
 /// No member is removed for a node that the others would then refuse.
 fn check_certificate(startup: &Startup, node: NodeId, wanted: &Wanted) -> Result<(), Failure> {
     let Some(why) = startup.certificate_flaw(node, wanted.address()) else { return Ok(()) };
-    Err(refusal(format!(
-        "cannot join as node {node}: {why}; hint: use a certificate without a node ID, which is valid for \
-         every replacement node"
-    )))
+    Err(refusal(
+        format!("cannot join as node {node}: {why}")
+            .hint("use a certificate without a node ID, which is valid for every replacement node"),
+    ))
 }
 
 /// The member that has to go; none if it has gone already.
@@ -166,11 +166,17 @@ fn predecessor(
         if volume::is_replacing_in(dir, report.charter.cluster) || has_vacancy(wanted, *shard, report) {
             return Ok(None);
         }
-        return Err(Halt::Fail(refusal(format!(
-            "no member of the cluster {} has the address {address}, so there is no member to replace; hint: \
-             compare {PEERS} with `palisade member list`, or add this node with `palisade member add`",
-            report.charter.name
-        ))));
+        return Err(Halt::Fail(refusal(
+            format!(
+                "no member of the cluster {} has the address {address}, so there is no member to \
+                         replace",
+                report.charter.name
+            )
+            .hint(format!(
+                "compare {PEERS} with `palisade member list`, or add this node with `palisade \
+                         member add`"
+            )),
+        )));
     };
     let old = row.member.node;
     if row.answers || survey.answers().any(|status| status.node == old) {

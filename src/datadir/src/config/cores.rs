@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use palisade_types::Explain;
 use palisade_tuning::{Host, Layout, ShardLayout};
 
 use super::keys::{AUTO, Cpus, Refusal};
@@ -45,16 +46,15 @@ impl Cores {
             Cpus::Word(word) if word.eq_ignore_ascii_case(AUTO) => true,
             Cpus::Word(word) => {
                 return refuse(format!(
-                    "is {word:?}, but must be \"auto\" or a list of CPU numbers, such as [1, 2]"
-                ));
+                    "is {word:?}, but must be \"auto\" or a list of CPU numbers, such as [1, 2]").into());
             }
         };
         let cpus = settings.cores.listed();
         if cpus.len() > CPUS_MAX {
-            return refuse(format!("lists more than {CPUS_MAX} CPUs"));
+            return refuse(format!("lists more than {CPUS_MAX} CPUs").into());
         }
         if let Some(at) = (1..cpus.len()).find(|at| cpus[..*at].contains(&cpus[*at])) {
-            return refuse(format!("lists CPU {} twice; hint: give each thread its own CPU", cpus[at]));
+            return refuse(format!("lists CPU {} twice", cpus[at]).hint("give each thread its own CPU"));
         }
         let unplaced = Cores {
             is_auto,

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use palisade_types::ShardId;
+use palisade_types::{Diagnostic, Explain, ShardId};
 use palisade_types::shards::shard_address;
 
 use super::keys::Refusal;
@@ -57,9 +57,7 @@ pub(super) fn endpoints(settings: &Settings) -> Result<Vec<String>, Refusal> {
     let is_address =
         |text: &str| !text.contains(['/', '=', ',', ' ']) && shard_address(text, ShardId(0)).is_some();
     if let Some(text) = settings.http_endpoints.iter().find(|text| !is_address(text)) {
-        let why = format!(
-            "has the invalid entry {text:?}; hint: write the HOST:PORT of each node, such as [\"node-4:7400\"]"
-        );
+        let why = format!("has the invalid entry {text:?}").hint("write the HOST:PORT of each node, such as [\"node-4:7400\"]");
         return Err(("http_endpoints", why));
     }
     Ok(settings.http_endpoints.clone())
@@ -71,18 +69,14 @@ pub(super) fn addresses(settings: &Settings, may_expose: bool) -> Result<Vec<Htt
     texts.map(|text| address(text, may_expose).map_err(|why| ("http", why))).collect()
 }
 
-fn address(text: &str, may_expose: bool) -> Result<HttpAddress, String> {
+fn address(text: &str, may_expose: bool) -> Result<HttpAddress, Diagnostic> {
     if let Some(path) = text.strip_prefix("unix:").filter(|path| !path.is_empty()) {
         return Ok(HttpAddress::Unix(path.into()));
     }
     match text.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_loopback() || may_expose => Ok(HttpAddress::Tcp(address)),
-        Ok(address) => Err(format!(
-            "is {address}, which other hosts can reach, but connections without TLS are not authenticated; \
-             hint: set `tls = \"require\"`, or set `insecure = true` if you trust the network"
-        )),
-        Err(_) => Err(format!(
-            "has the invalid address {text:?}; hint: write IP:PORT, such as 127.0.0.1:7700, or unix:PATH"
-        )),
+        Ok(address) => Err(format!("is {address}, which other hosts can reach, but connections without TLS are not \
+                         authenticated").hint("set `tls = \"require\"`, or set `insecure = true` if you trust the network")),
+        Err(_) => Err(format!("has the invalid address {text:?}").hint("write IP:PORT, such as 127.0.0.1:7700, or unix:PATH")),
     }
 }

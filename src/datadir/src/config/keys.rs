@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_types::NodeId;
+use palisade_types::{Diagnostic, Explain, NodeId};
 use serde::{Deserialize, Serialize};
 use toml::Value;
 
@@ -12,7 +12,7 @@ use crate::duration::in_units;
 pub(super) const AUTO: &str = "auto";
 
 /// A key, and what is wrong with its value.
-pub(super) type Refusal = (&'static str, String);
+pub(super) type Refusal = (&'static str, Diagnostic);
 
 pub(super) struct Key {
     pub(super) name: &'static str,
@@ -81,22 +81,22 @@ impl Key {
             Allowed::Size(rule, allows) if !allows(n) => format!("is {n}, but must be {rule}"),
             _ => return Ok(()),
         };
-        Err((self.name, why))
+        Err((self.name, why.into()))
     }
 
     /// The value that a variable's text stands for, or else what the text must be.
-    pub(super) fn read(&self, text: &str) -> Result<Value, String> {
+    pub(super) fn read(&self, text: &str) -> Result<Value, Diagnostic> {
         let items =
             text.trim_matches(['[', ']']).split(',').map(|item| item.trim().trim_matches(['"', '\'']));
         let items = items.filter(|item| !item.is_empty());
         match self.default {
             Value::Integer(_) => number(self.name, text).map(Value::from),
-            Value::Boolean(_) => flag(text).map(Value::from).ok_or_else(|| "expected yes or no".to_owned()),
+            Value::Boolean(_) => flag(text).map(Value::from).ok_or_else(|| "expected yes or no".into()),
             Value::Array(_) if self.name != "cores" => Ok(Value::Array(items.map(Value::from).collect())),
             Value::Array(_) if text.eq_ignore_ascii_case(AUTO) => Ok(AUTO.into()),
             Value::Array(_) => {
                 let cpus: Result<Vec<i64>, _> = items.map(|item| number(self.name, item)).collect();
-                cpus.map(Value::from).map_err(|_| "expected auto, or CPU numbers such as 1,2".to_owned())
+                cpus.map(Value::from).map_err(|_| "expected auto, or CPU numbers such as 1,2".into())
             }
             Value::Table(_) => Ok(Value::Table(
                 peers(text)?.into_iter().map(|(node, at)| (node.to_string(), at.into())).collect(),
@@ -139,17 +139,17 @@ pub(super) fn spelled(value: &Value) -> Option<String> {
 }
 
 /// Reads a number that is given as text. A key whose name ends with a unit of time also takes a duration.
-pub(super) fn number(key: &str, text: &str) -> Result<i64, String> {
+pub(super) fn number(key: &str, text: &str) -> Result<i64, Diagnostic> {
     if let Some((_, unit @ ("us" | "ms" | "s" | "days"))) = key.rsplit_once('_') {
-        return in_units(text, unit);
+        return Ok(in_units(text, unit)?);
     }
     let why = match key {
         "http_threads" | "socket_cores" if text.eq_ignore_ascii_case(AUTO) => {
-            "expected a number; hint: to let the node choose its threads, remove this setting and set `cores = \"auto\"`"
+            "expected a number".hint("to let the node choose its threads, remove this setting and set `cores = \"auto\"`")
         }
-        _ => "expected a number without a unit",
+        _ => "expected a number without a unit".into(),
     };
-    text.replace('_', "").parse().ok().filter(|number| *number >= 0).ok_or_else(|| why.to_owned())
+    text.replace('_', "").parse().ok().filter(|number| *number >= 0).ok_or(why)
 }
 
 /// The variable of a key.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use palisade_types::Name;
+use palisade_types::{Diagnostic, Explain, Name};
 use palisade_types::caller::NAME_KINDS;
 
 use super::ConfigError;
@@ -88,7 +88,7 @@ impl Security {
             "off" => TlsMode::Off,
             "accept" => TlsMode::Accept,
             "require" => TlsMode::Require,
-            other => return Err(("tls", format!("is {other:?}, but must be off, accept or require"))),
+            other => return Err(("tls", format!("is {other:?}, but must be off, accept or require").into())),
         };
         let allows_anonymous = match settings.client_certificates.as_str() {
             "required" => false,
@@ -96,16 +96,13 @@ impl Security {
             other => {
                 return Err((
                     "client_certificates",
-                    format!("is {other:?}, but must be required or optional"),
+                    format!("is {other:?}, but must be required or optional").into(),
                 ));
             }
         };
         let needed = |key, own: &str| {
             let why = || {
-                format!(
-                    "is required when TLS is on; hint: set this key or {} (`palisade certs` creates the files)",
-                    variable_of(key)
-                )
+                "is required when TLS is on".hint(format!("set this key or {} (`palisade certs` creates the files)", variable_of(key)))
             };
             path(own).ok_or_else(|| (key, why()))
         };
@@ -131,11 +128,10 @@ impl Security {
 }
 
 /// What to say of files for TLS if the key `tls` is forgotten.
-pub(super) fn unused_files(settings: &Settings, sources: &Sources) -> Option<String> {
+pub(super) fn unused_files(settings: &Settings, sources: &Sources) -> Option<Diagnostic> {
     let files = [&settings.tls_certificate, &settings.tls_key, &settings.tls_authorities];
-    let text = "TLS files are configured, but TLS is off; hint: set `tls` to \"require\" or \"accept\", \
-        or to \"off\" to silence this warning";
-    (files.iter().any(|path| !path.is_empty()) && !sources.table.contains_key("tls")).then(|| text.to_owned())
+    let text = "TLS files are configured, but TLS is off".hint("set `tls` to \"require\" or \"accept\", or to \"off\" to silence this warning");
+    (files.iter().any(|path| !path.is_empty()) && !sources.table.contains_key("tls")).then_some(text)
 }
 
 /// The file that a key names, unless the key is empty.
@@ -143,13 +139,10 @@ pub(super) fn path(text: &str) -> Option<PathBuf> {
     (!text.is_empty()).then(|| text.into())
 }
 
-fn admin(name: &str) -> Result<Name, String> {
+fn admin(name: &str) -> Result<Name, Diagnostic> {
     if !NAME_KINDS.iter().any(|kind| name.strip_prefix(kind).is_some_and(|rest| !rest.is_empty())) {
-        return Err(format!(
-            "has the invalid name {name:?}; hint: start the name with its kind, one of {}",
-            NAME_KINDS.join(" ")
-        ));
+        return Err(format!("has the invalid name {name:?}").hint(format!("start the name with its kind, one of {}", NAME_KINDS.join(" "))));
     }
     let name = if name.starts_with("dns:") { name.to_ascii_lowercase() } else { name.to_owned() };
-    Name::new(&name).map_err(|why| format!("has the invalid name {name:?}: {why}"))
+    Name::new(&name).map_err(|why| format!("has the invalid name {name:?}: {why}").into())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use palisade_types::shards::shard_address;
-use palisade_types::{NodeId, ShardId};
+use palisade_types::{Diagnostic, Explain, NodeId, ShardId};
 
 use super::{ADMIN_PORT_OFFSET, ConfigError, Cores, FILE, HttpAddress, NodeConfig};
 use crate::shards::ShardDir;
@@ -27,7 +27,7 @@ impl NodeConfig {
             peers.iter_mut().for_each(|(node, at)| {
                 self.base.peers.get(node).into_iter().for_each(|new| at.clone_from(new))
             });
-            check_ports(peers, count).map_err(|why| refuse("peers", format!("cannot be used: {why}")))?;
+            check_ports(peers, count).map_err(|why| refuse("peers", why.context("cannot be used")))?;
             // Both were checked to have room behind them.
             peers.values_mut().for_each(|at| *at = shard_address(at, of.shard).unwrap_or_default());
             own.base.listen.set_port(self.base.listen.port() + of.shard.0 as u16);
@@ -36,7 +36,7 @@ impl NodeConfig {
         shards.iter().zip(self.cores.of_shards(shards.len(), !self.http.is_empty())).map(one).collect()
     }
 
-    fn check_http(&self, shards: u32) -> Result<(), String> {
+    fn check_http(&self, shards: u32) -> Result<(), Diagnostic> {
         let listen = self.base.listen;
         for address in &self.http {
             let HttpAddress::Tcp(http) = address else { continue };
@@ -44,10 +44,7 @@ impl NodeConfig {
                 http.ip() == listen.ip() || http.ip().is_unspecified() || listen.ip().is_unspecified();
             if let Some(shard) = shard_at(listen.port().into(), shards, http.port().into()).filter(|_| meets)
             {
-                return Err(format!(
-                    "is {http}, but shard {shard} listens on that port; hint: choose a port outside the \
-                     {shards} ports that start at `listen`"
-                ));
+                return Err(format!("is {http}, but shard {shard} listens on that port").hint(format!("choose a port outside the {shards} ports that start at `listen`")));
             }
         }
         Ok(())
@@ -55,7 +52,7 @@ impl NodeConfig {
 }
 
 /// Checks that each of several shards has a port of its own at each of these nodes.
-pub(crate) fn check_ports(peers: &BTreeMap<NodeId, String>, shards: u32) -> Result<(), String> {
+pub(crate) fn check_ports(peers: &BTreeMap<NodeId, String>, shards: u32) -> Result<(), Diagnostic> {
     if shards == 1 {
         return Ok(());
     }
@@ -67,18 +64,14 @@ pub(crate) fn check_ports(peers: &BTreeMap<NodeId, String>, shards: u32) -> Resu
         let last = first + shards - 1;
         if last > u16::MAX.into() {
             return Err(format!(
-                "the {shards} shards of node {node} need the ports {first} to {last}, but the highest port is 65535"
-            ));
+                "the {shards} shards of node {node} need the ports {first} to {last}, but the highest port is 65535").into());
         }
         for (other, _, port) in places.clone().filter(|(other, at, _)| *other != node && *at == host) {
             let admin = port + u32::from(ADMIN_PORT_OFFSET);
             for (port, whose) in [(port, "first port"), (admin, "admin port")] {
                 if shard_at(first, shards, port).is_some() {
-                    return Err(format!(
-                        "the {shards} shards of node {node} need the ports {first} to {last} of {host}, but \
-                         {port} is the {whose} of node {other}; hint: leave more ports between the nodes \
-                         of one host"
-                    ));
+                    return Err(format!("the {shards} shards of node {node} need the ports {first} to {last} \
+                                     of {host}, but {port} is the {whose} of node {other}").hint("leave more ports between the nodes of one host"));
                 }
             }
         }

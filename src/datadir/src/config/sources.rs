@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use palisade_types::CompactSort;
+use palisade_types::{Diagnostic, Explain, CompactSort};
 use serde::Deserialize;
 use toml::de::{DeTable, Deserializer};
 use toml::{Table, Value};
@@ -54,7 +54,7 @@ impl Sources {
     pub(super) fn and_text(mut self, file: &Path, text: &str) -> Result<Sources, ConfigError> {
         let syntax = |e: toml::de::Error| ConfigError::Syntax {
             file: file.to_owned(),
-            message: e.to_string().trim_end().to_owned(),
+            message: e.to_string().trim_end().into(),
         };
         let text = &with_numbers(file, text, DeTable::parse(text).map_err(syntax)?.get_ref())?;
         let table: Table = toml::from_str(text).map_err(syntax)?;
@@ -64,9 +64,7 @@ impl Sources {
         let peers = table.get("peers").and_then(Value::as_table);
         if let Some(key) = key_names().find(|key| peers.is_some_and(|peers| peers.contains_key(*key))) {
             let why =
-                "is inside the `[peers]` table, which can contain only nodes; hint: move the key above the \
-                 `[peers]` line"
-                    .to_owned();
+                "is inside the `[peers]` table, which can contain only nodes".hint("move the key above the `[peers]` line");
             return Err(ConfigError::Value { file: file.to_owned(), key, why });
         }
         check_types(text).map_err(syntax)?;
@@ -133,7 +131,7 @@ impl Sources {
     pub(super) fn settings(&self) -> Result<Settings, ConfigError> {
         let syntax = |e: toml::de::Error| ConfigError::Syntax {
             file: self.file.clone(),
-            message: e.to_string().replace('\n', " "),
+            message: e.to_string().replace('\n', " ").into(),
         };
         self.table.clone().try_into().map_err(syntax)
     }
@@ -185,6 +183,6 @@ fn with_numbers(file: &Path, text: &str, table: &DeTable<'_>) -> Result<String, 
     Ok(text)
 }
 
-fn invalid(origin: &Path, key: &'static str, text: &str, why: &str) -> ConfigError {
-    ConfigError::Value { file: origin.to_owned(), key, why: format!("has the invalid value {text:?}: {why}") }
+fn invalid(origin: &Path, key: &'static str, text: &str, why: &Diagnostic) -> ConfigError {
+    ConfigError::Value { file: origin.to_owned(), key, why: why.context(format!("has the invalid value {text:?}")) }
 }

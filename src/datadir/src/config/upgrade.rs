@@ -3,6 +3,8 @@
 
 use std::net::UdpSocket;
 
+use palisade_types::Explain;
+
 use super::keys::variable_of;
 use super::{ConfigError, NodeConfig};
 
@@ -41,14 +43,12 @@ pub(super) fn as_before(all: Read, read: &dyn Fn(Counts<'_>) -> Read) -> Read {
     let Ok((mut before, keys)) = before else { return all };
     let why = match &all {
         _ if UdpSocket::bind((before.base.listen.ip(), 0)).is_err() => return all,
-        Err(error) => error.to_string(),
+        Err(error) => error.explain(),
         Ok(all) if all.base.listen != before.base.listen || all.base.peers != before.base.peers => {
-            "PALISADE_LISTEN or PALISADE_PEERS differs from palisade.toml".to_owned()
+            "PALISADE_LISTEN or PALISADE_PEERS differs from palisade.toml".into()
         }
         Ok(_) => return all,
     };
-    before.warnings.push(format!(
-        "{keys} are read only from the file, as in earlier releases, until you fix this problem: {why}"
-    ));
+    before.warnings.push(why.context(format!("{keys} are read only from the file, as in earlier releases, until you fix this problem")));
     Ok(NodeConfig { has_all_variables: false, ..before })
 }

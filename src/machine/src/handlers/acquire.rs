@@ -109,7 +109,7 @@ impl Machine {
                 return Some(answer);
             }
         } else if wish.class == Class::Fenced && wish.resource.is_none() {
-            return refuse(Refusal::BadRequest { reason: "a fenced lock must name its resource".into() });
+            return refuse(Refusal::bad_request("a fenced lock must name its resource"));
         }
         let slot = match &wish.key {
             Wanted::Known(slot) => *slot,
@@ -281,7 +281,7 @@ impl Machine {
 }
 
 pub(crate) fn bad_ticket() -> Reply {
-    Reply::Refused(Refusal::BadRequest { reason: "a ticket must be at least 1 and below 2^60".into() })
+    Reply::Refused(Refusal::bad_request("a ticket must be at least 1 and below 2^60"))
 }
 
 pub(crate) fn tickets_full() -> Reply {

@@ -97,24 +97,16 @@ impl Machine {
         let claim = self.held_claim(owner, holds)?;
         let record = &self.claims.records[claim];
         if record.is_shared() {
-            return Err(Refusal::BadRequest {
-                reason: "cannot downgrade the lock, because it is already shared".into(),
-            });
+            return Err(Refusal::bad_request("cannot downgrade the lock, because it is already shared"));
         }
         if self.locks.records[record.lock].class == Class::Election {
-            return Err(Refusal::BadRequest {
-                reason: "cannot downgrade an election, because it can have only one leader".into(),
-            });
+            return Err(Refusal::bad_request("cannot downgrade an election, because it can have only one leader"));
         }
         if self.locks.records[record.lock].is_job() {
-            return Err(Refusal::BadRequest {
-                reason: "cannot downgrade a job, because it can have only one run at a time".into(),
-            });
+            return Err(Refusal::bad_request("cannot downgrade a job, because it can have only one run at a time"));
         }
         if record.flags & flag::PLACE != 0 {
-            return Err(Refusal::BadRequest {
-                reason: "cannot downgrade a place in a pool, because it can have only one holder".into(),
-            });
+            return Err(Refusal::bad_request("cannot downgrade a place in a pool, because it can have only one holder"));
         }
         Ok(claim)
     }

@@ -1,6 +1,5 @@
 //! How sessions open and end, and what becomes of the keys of those that ended.
 
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -51,8 +50,8 @@ impl Machine {
         }
         let ttl_ms = if ttl_ms == 0 { TTL_DEFAULT.as_millis() as u32 } else { ttl_ms };
         if !(TTL_MIN.as_millis()..=TTL_MAX.as_millis()).contains(&u128::from(ttl_ms)) {
-            let reason = String::from("the TTL must be between 500 ms and 1 h");
-            return effects.push(Effect::Reply(Reply::Refused(Refusal::BadRequest { reason })));
+            let reason = "the TTL must be between 500 ms and 1 h";
+            return effects.push(Effect::Reply(Reply::Refused(Refusal::bad_request(reason))));
         }
         if self.sessions.live() >= self.limits.sessions as usize {
             let refusal = LimitKind::Sessions.exceeded(self.limits.sessions);

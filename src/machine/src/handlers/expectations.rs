@@ -11,11 +11,11 @@ use crate::machine::{Applied, Machine};
 use crate::records::tally::Use;
 
 pub(crate) fn too_early() -> Refusal {
-    Refusal::BadRequest { reason: "the cluster's version does not store schedules yet".into() }
+    Refusal::bad_request("the cluster's version does not store schedules yet")
 }
 
 pub(crate) fn is_a_lock() -> Refusal {
-    Refusal::BadRequest { reason: "the key is a lock, so no job can run under it".into() }
+    Refusal::bad_request("the key is a lock, so no job can run under it")
 }
 
 /// Slots from before a change of the schedule are never missed.

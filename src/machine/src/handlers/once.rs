@@ -14,7 +14,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, STOPS_MAX};
-use palisade_types::{
+use palisade_types::{Explain, 
     BadRequestKind, ClusterVersion, Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState,
     Ticket,
 };
@@ -38,7 +38,7 @@ pub(crate) struct SlotWish {
 
 /// What a lock or a campaign gets for the key of a job.
 pub(crate) fn key_is_a_job() -> Refusal {
-    BadRequestKind::IsJob.refusal("hint: run it with `once`, use another key, or retire the key")
+    BadRequestKind::IsJob.refusal("".hint("run it with `once`, use another key, or retire the key"))
 }
 
 /// How the ticket of a claim ends that does not get to run.

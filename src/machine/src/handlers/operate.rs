@@ -31,7 +31,7 @@ impl Order {
 /// What is said to whoever orders a restore of a cluster that runs.
 pub(crate) fn not_by_order() -> Refusal {
     let reason = "a backup is restored by `palisade restore`, into new directories";
-    Refusal::BadRequest { reason: reason.into() }
+    Refusal::bad_request(reason)
 }
 
 impl Machine {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use palisade_types::access::{Need, Verb};
 use palisade_types::limits::DRAINED_PLACES_MAX;
 use palisade_types::pool::place_key;
-use palisade_types::{Caller, Key, LimitKind, LogIndex, Outcome, Refusal, ServiceOrder, TransitionKind};
+use palisade_types::{Explain, Caller, Key, LimitKind, LogIndex, Outcome, Refusal, ServiceOrder, TransitionKind};
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Effect, Machine};
@@ -16,14 +16,14 @@ use crate::records::service::{Mark, Service, ServiceAct, Target};
 
 pub(crate) fn no_target(place: Option<u16>) -> Refusal {
     let reason = match place {
-        Some(_) => "the key is not a pool; hint: list the pools with `palisade pool list`",
-        None => "the key is not a job; hint: list the jobs with `palisade jobs`",
+        Some(_) => "the key is not a pool".hint("list the pools with `palisade pool list`"),
+        None => "the key is not a job".hint("list the jobs with `palisade jobs`"),
     };
-    Refusal::BadRequest { reason: reason.into() }
+    Refusal::bad_request(reason)
 }
 
 pub(crate) fn no_such_place(place: u16, size: u16) -> Refusal {
-    Refusal::BadRequest { reason: format!("the pool has no place {place}: its last place is {}", size - 1) }
+    Refusal::bad_request(format!("the pool has no place {place}: its last place is {}", size - 1))
 }
 
 impl Machine {

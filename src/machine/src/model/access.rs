@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::sync::Arc;
 
-use palisade_types::Actor;
+use palisade_types::{Explain, Actor};
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::schedules::JobChange;
 
@@ -103,9 +103,7 @@ impl Model {
     ) -> Result<u32, Reply> {
         let &Session { token: own, ttl_ms, .. } = self.live(session).ok_or_else(|| self.gone(session))?;
         if own != token {
-            return Err(Reply::Refused(Refusal::BadRequest {
-                reason: "the token does not belong to this session".into(),
-            }));
+            return Err(Reply::Refused(Refusal::bad_request("the token does not belong to this session")));
         }
         let owner = self.caller_of(session).clone();
         let same_names = BTreeSet::from_iter(owner.names()) == BTreeSet::from_iter(caller.names());
@@ -116,10 +114,8 @@ impl Model {
                 self.callers.insert(session, caller.known_as(owner.name()));
             }
             _ => {
-                return Err(Reply::Refused(Refusal::not_allowed(&format!(
-                    "session {session} does not belong to {caller}; hint: connect with the credentials that \
-                     opened the session, or open a new session"
-                ))));
+                return Err(Reply::Refused(Refusal::not_allowed(format!("session {session} does not belong to {caller}").hint("connect with the credentials that opened the session, or open a new \
+                                 session"))));
             }
         }
         Ok(ttl_ms)
@@ -149,16 +145,13 @@ impl Model {
         }
         let expected = if_revision.unwrap_or(present);
         if expected != present {
-            let reason = format!(
-                "the access policy has revision {present}, not {expected}; hint: check the current policy \
-                 with `palisade access show`"
-            );
+            let reason = format!("the access policy has revision {present}, not {expected}").hint("check the current policy with `palisade access show`");
             return Reply::Refused(Refusal::BadRequest { reason });
         }
         let before = self.access().map(|it| &*it.document);
         let document = match document.replacing(before) {
             Ok(document) => document,
-            Err(why) => return Reply::Refused(Refusal::BadRequest { reason: format!("{why}") }),
+            Err(why) => return Reply::Refused(Refusal::bad_request(why)),
         };
         let detail = changes::access_detail(before, &document);
         self.record_change(at, caller, Setting::Access, &detail);

@@ -20,7 +20,7 @@ impl Model {
         if let Some(reply) = self.not_new(session, ticket) {
             return effects.push(Effect::Reply(reply));
         }
-        let bad = |reason: &str| Refusal::BadRequest { reason: reason.to_string() };
+        let bad = Refusal::bad_request;
         let held = self.held_claim(session, holds).and_then(|(key, claim)| {
             if claim.mode == Mode::Shared {
                 return Err(bad("cannot downgrade the lock, because it is already shared"));
@@ -104,14 +104,12 @@ impl Model {
             return Ok(held);
         }
         if self.awaited_by(session, ticket).is_some() || self.held_by(session, ticket).is_some() {
-            return Err(Refusal::BadRequest {
-                reason: "the request with this ticket is still waiting for the lock".to_string(),
-            });
+            return Err(Refusal::bad_request("the request with this ticket is still waiting for the lock"));
         }
         match self.live(session).and_then(|s| Model::outcome(s, ticket)) {
             Some(outcome) => Err(Refusal::TicketFinished { ticket, outcome }),
             None => {
-                Err(Refusal::BadRequest { reason: "the session holds no lock with this ticket".to_string() })
+                Err(Refusal::bad_request("the session holds no lock with this ticket"))
             }
         }
     }

@@ -59,8 +59,8 @@ impl Model {
     ) -> Option<Reply> {
         let (session, ticket) = (claim.session, claim.ticket);
         if class == Class::Fenced && claim.resource.is_none() && claim.once.is_none() {
-            let reason = "a fenced lock must name its resource".to_string();
-            return Some(Reply::Refused(Refusal::BadRequest { reason }));
+            let reason = "a fenced lock must name its resource";
+            return Some(Reply::Refused(Refusal::bad_request(reason)));
         }
         let lock = self.locks.get(key);
         if let Some(lock) = lock {

@@ -123,9 +123,7 @@ impl Model {
     ) {
         let objection = |model: &Model, key: &Key, claim: &Claim| {
             if claim.mode == Mode::Shared {
-                return Some(Refusal::BadRequest {
-                    reason: "only an exclusive holder can write the note".to_string(),
-                });
+                return Some(Refusal::bad_request("only an exclusive holder can write the note"));
             }
             let (before, after) = (model.locks[key].note_cost(), 96 + value.len() as u64);
             let ((notes, bytes), share) = (model.kept(Lock::note_cost), model.limits.state_bytes / 4);

@@ -19,7 +19,7 @@ impl Model {
         {
             Some(refusal)
         } else if !(500..=3_600_000).contains(&ttl_ms) {
-            Some(Refusal::BadRequest { reason: "the TTL must be between 500 ms and 1 h".to_string() })
+            Some(Refusal::bad_request("the TTL must be between 500 ms and 1 h"))
         } else if self.sessions.len() >= self.limits.sessions as usize {
             let what = "the number of live sessions".to_string();
             Some(Refusal::QuotaExceeded { what, limit: self.limits.sessions.into() })

@@ -8,9 +8,10 @@
 //! from the records (indexes, counts, sums, lists of open tickets, chunks of queues and of idle keys) is not
 //! archived but made again, and none of it shows in the bytes.
 
+use alloc::format;
 use alloc::vec::Vec;
 
-use palisade_types::ClusterVersion;
+use palisade_types::{explain, ClusterVersion};
 
 mod archive;
 pub(crate) mod code;
@@ -105,10 +106,6 @@ pub(crate) mod section {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotFault {
     /// A newer version wrote it.
-    #[error(
-        "chunk {chunk} has format {format}, but this build reads only up to format {FORMAT_MAX}; hint: use \
-         the release that wrote the snapshot, or a newer release"
-    )]
     Newer {
         /// Counted from 0.
         chunk: u32,
@@ -116,17 +113,11 @@ pub enum SnapshotFault {
         format: u16,
     },
     /// The cluster has risen to a version that this build does not know.
-    #[error(
-        "the snapshot has cluster version {version}, but this build supports only up to version {}; hint: \
-         use a build that supports version {version}",
-        ClusterVersion::NEWEST
-    )]
     Ahead {
         /// That of the cluster.
         version: u64,
     },
     /// Its bytes are not those that were written, or no archive.
-    #[error("chunk {chunk} is damaged ({what}); hint: get the snapshot from another node")]
     Damaged {
         /// Counted from 0.
         chunk: u32,
@@ -134,7 +125,6 @@ pub enum SnapshotFault {
         what: &'static str,
     },
     /// A chunk comes out of its order, or more or fewer records come than the head says.
-    #[error("chunk {chunk} is unexpected ({what}); hint: get the snapshot from another node")]
     Misplaced {
         /// Counted from 0.
         chunk: u32,
@@ -142,14 +132,27 @@ pub enum SnapshotFault {
         what: &'static str,
     },
     /// It is of another shard, or of a cluster that was formatted with other limits.
-    #[error("the snapshot does not belong to this shard: {0} differs")]
     Foreign(&'static str),
     /// A record contradicts another, or what always holds.
-    #[error(
-        "the snapshot is inconsistent: {0}; hint: get the snapshot from another node, and report this as a bug"
-    )]
     Contradiction(&'static str),
 }
+
+explain!(SnapshotFault {
+    Self::Newer { chunk, format } =>
+        format!("chunk {chunk} has format {format}, but this build reads only up to format {FORMAT_MAX}")
+        .hint("use the release that wrote the snapshot, or a newer release"),
+    Self::Ahead { version } =>
+        format!("the snapshot has cluster version {version}, but this build supports only up to version {}",
+            ClusterVersion::NEWEST)
+        .hint(format!("use a build that supports version {version}")),
+    Self::Damaged { chunk, what } => format!("chunk {chunk} is damaged ({what})")
+        .hint("get the snapshot from another node"),
+    Self::Misplaced { chunk, what } => format!("chunk {chunk} is unexpected ({what})")
+        .hint("get the snapshot from another node"),
+    Self::Foreign(what) => format!("the snapshot does not belong to this shard: {what} differs"),
+    Self::Contradiction(what) => format!("the snapshot is inconsistent: {what}")
+        .hint("get the snapshot from another node, and report this as a bug"),
+});
 
 /// The format of a cluster's snapshots. It follows the cluster's version and not the build, because members of an older
 /// build must read them, and replicas compare their bytes.

@@ -53,7 +53,7 @@ pub(super) async fn page(
             read(&core, caller, query).await
         }
     };
-    let other = "this is a node's admin port, not its HTTP API; hint: the web UI is at /\n";
+    let other = "this is a node's admin port, not its HTTP API".hint("the web UI is at /\n");
     page::answer_within(access, request, host, ask)
         .await
         .unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())

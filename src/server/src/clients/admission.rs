@@ -53,11 +53,7 @@ impl Clients {
         };
         // It would take this shard for the whole cluster.
         if self.hello.shards > 1 && version < VERSION_SHARDS {
-            let text = format!(
-                "this cluster has {} shards, but this client does not support shards; hint: use a client \
-                 that supports protocol version {VERSION_SHARDS}",
-                self.hello.shards
-            );
+            let text = format!("this cluster has {} shards, but this client does not support shards", self.hello.shards).hint(format!("use a client that supports protocol version {VERSION_SHARDS}"));
             return sockets.refuse(id, RefusedReason::Version, text);
         }
         if hello.cluster.is_some_and(|cluster| cluster != self.hello.cluster) {
@@ -65,12 +61,8 @@ impl Clients {
                 Some(identity) => format!("cluster {identity}"),
                 None => "a cluster that is still forming".to_owned(),
             };
-            let text = format!(
-                "this node belongs to {cluster} ({}), but the client expects another cluster; hint: check \
-                 that all endpoints belong to one cluster (nodes restored from a backup with different \
-                 --as-of values form separate clusters)",
-                self.cluster_name
-            );
+            let text = format!("this node belongs to {cluster} ({}), but the client expects another cluster", self.cluster_name).hint("check that all endpoints belong to one cluster (nodes restored from a backup \
+                             with different --as-of values form separate clusters)");
             return sockets.refuse(id, RefusedReason::Cluster, text);
         }
         if let Some(Errand::Relay { leader }) = purpose.filter(|_| version >= VERSION_RELAYS) {
@@ -176,7 +168,7 @@ impl Clients {
                 if let Some(refusal) = rights::over_quota(conn, sockets, group) {
                     self.queue.closed(conn);
                     let text =
-                        format!("{refusal}; hint: close unused clients, which `palisade usage` counts");
+                        format!("{refusal}").hint("close unused clients, which `palisade usage` counts");
                     return sockets.refuse_until(
                         conn,
                         HelloRefused { reason: RefusedReason::Full, text },
@@ -211,8 +203,7 @@ impl Clients {
 
     /// The warning of a node that has no room for new clients.
     pub(crate) fn limit_warning(&self) -> Option<Trouble> {
-        let text = "this node is at its connection limit, and rejects new clients; hint: raise `connections_max` or \
-                    the limit on open files";
+        let text = "this node is at its connection limit, and rejects new clients".hint("raise `connections_max` or the limit on open files");
         (self.queue.is_full() && self.queue.standbys() == 0).then(|| Reason::Limit.because(text))
     }
 
@@ -227,7 +218,7 @@ impl Clients {
             true => "this node is at its connection limit (`connections_max`, or the limit on open files)",
             false => "clients are connecting faster than this node can accept them",
         };
-        let text = format!("{why}; hint: try another node, or retry in {retry_after_ms} ms");
+        let text = format!("{why}").hint(format!("try another node, or retry in {retry_after_ms} ms"));
         // Earlier versions read no time.
         let knows_time = sockets.get(id).is_some_and(|conn| conn.version >= VERSION_ERRANDS);
         let refused = HelloRefused { reason: RefusedReason::Full, text };

@@ -102,9 +102,7 @@ impl SocketCores {
             let stands = core.heartbeat.age().is_none_or(|age| age > LOOK_EVERY);
             core.looks_in_vain = if stands { core.looks_in_vain + 1 } else { 0 };
             if core.looks_in_vain == LOOKS_MAX {
-                start_again(&format!(
-                    "core {number} has not run for {LOOKS_MAX} s; hint: check what else uses its CPU"
-                ));
+                start_again(format!("core {number} has not run for {LOOKS_MAX} s").hint("check what else uses its CPU"));
             }
         }
     }

@@ -89,11 +89,7 @@ impl Cluster {
                 return sockets.close(conn);
             }
             Ok((said, _)) if said.node != node => {
-                format!(
-                    "the peer's address belongs to node {}; hint: check `peers`, and which data directory \
-                     that node was started with",
-                    said.node
-                )
+                format!("the peer's address belongs to node {}", said.node).hint("check `peers`, and which data directory that node was started with")
             }
             Ok((said, PeerExtras { is_probe, .. })) => {
                 return self.meet(Hello { conn, is_answer: true, said, is_probe }, now, sockets, group);

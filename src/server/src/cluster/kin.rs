@@ -16,12 +16,12 @@ use crate::group::Group;
 /// An old node exits at once, so the meeting must stay in the list of problems until somebody can have seen it.
 const LISTED_FOR: Duration = Duration::from_secs(15 * 60);
 
-const STILL_SERVES: &str = "the old cluster still has a leader, and has a member at this node's address, so the \
-    restored cluster does not start; hint: stop all old nodes. For a drill, restore with other addresses. To \
-    repair only this node, replace it instead of restoring it";
-const OTHER_RESTORE: &str = "the node at this address belongs to a cluster from before or after a restore; hint: \
-    check which data directory that node was started with. Restored nodes form one cluster only if they all used the \
-    same backup, shard count, --epoch-floor and --peers, and a restore that is repeated must be repeated on every host";
+const STILL_SERVES: &str = "the old cluster still has a leader, and has a member at this node's address, so the restored \
+             cluster does not start".hint("stop all old nodes. For a drill, restore with other addresses. To repair only this node, \
+             replace it instead of restoring it");
+const OTHER_RESTORE: &str = "the node at this address belongs to a cluster from before or after a restore".hint("check which data directory that node was started with. Restored nodes form one cluster only \
+             if they all used the same backup, shard count, --epoch-floor and --peers, and a restore that \
+             is repeated must be repeated on every host");
 
 /// A hello with all its fields.
 type Said<'a> = (&'a PeerHello, &'a PeerExtras);
@@ -77,12 +77,7 @@ impl Kin {
                  Otherwise stop this cluster",
             ),
         };
-        let text = format!(
-            "in the last {} minutes, a node has met a cluster {which} ({}); hint: {hint}. The log has the other \
-             node's address",
-            LISTED_FOR.as_secs() / 60,
-            cluster.map_or("still forming".to_owned(), |id| format!("cluster ID {id}"))
-        );
+        let text = format!("in the last {} minutes, a node has met a cluster {which} ({})", LISTED_FOR.as_secs() / 60, cluster.map_or("still forming".to_owned(), |id| format!("cluster ID {id}"))).hint(format!("{hint}. The log has the other node's address"));
         Some(Problem::new(Reason::OtherCluster, Severity::Warning, Subject::Cluster, text))
     }
 }

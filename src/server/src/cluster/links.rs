@@ -125,11 +125,9 @@ impl Cluster {
     ) -> Result<(), String> {
         match sockets.get(id).ok_or("the connection is closed")?.channel() {
             Channel::Plain if sockets.guard().mode() != TlsMode::Require => Ok(()),
-            Channel::Plain => Err(format!(
-                "TLS is required between members; hint: set `tls` and the certificate files on node {node}"
-            )),
+            Channel::Plain => Err("TLS is required between members".hint(format!("set `tls` and the certificate files on node {node}"))),
             Channel::Tls(None) => {
-                Err(format!("a member needs a certificate; hint: set `tls_certificate` on node {node}"))
+                Err("a member needs a certificate".hint(format!("set `tls_certificate` on node {node}")))
             }
             Channel::Tls(Some(proof)) => match proof.lapse(now) {
                 Some(why) => Err(why.to_owned()),

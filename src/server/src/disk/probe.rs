@@ -96,13 +96,10 @@ impl DiskProbe {
         let State { began, took, .. } = *self.state();
         let waited = began.map_or(Duration::ZERO, |at| now.since(at));
         if waited >= (3 * took).clamp(LAG_MAX, 6 * LAG_MAX) {
-            let text = format!(
-                "this node's disk has not answered for {} s; hint: check or replace the disk",
-                waited.as_secs()
-            );
+            let text = format!("this node's disk has not answered for {} s", waited.as_secs()).hint("check or replace the disk");
             return Some((Severity::Degraded, Reason::DiskStalled.because(text)));
         }
-        let text = "this node's disk takes more than 1 s to answer; hint: check what else uses the disk";
+        let text = "this node's disk takes more than 1 s to answer".hint("check what else uses the disk");
         (waited.max(took) >= SLOW).then(|| (Severity::Warning, Reason::DiskSlow.because(text)))
     }
 }

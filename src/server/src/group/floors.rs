@@ -79,10 +79,7 @@ impl Group {
             Some(Floors::Waiting(first)) => first.rise(now, clock::wall_ms()).err().map(waits),
             Some(Floors::Storing(_)) => Some(Reason::Forming.because("forming: storing the restored state")),
             None => self.identity.voters.first().map(|first| {
-                Reason::Starting.because(format!(
-                    "waiting for node {first}, which must be the first leader after a restore; hint: if this \
-                     persists, check that node's health"
-                ))
+                Reason::Starting.because(format!("waiting for node {first}, which must be the first leader after a restore").hint("if this persists, check that node's health"))
             }),
         }
     }

@@ -20,9 +20,7 @@ impl Group {
             Stop::Differs { .. } => {
                 let given_up = repair::give_up(&self.dir, &self.identity, self.id, &stop.to_string());
                 match given_up {
-                    Ok(()) => start_again(&format!(
-                        "{stop}; hint: restart the node, which will then fetch the state from the leader"
-                    )),
+                    Ok(()) => start_again(format!("{stop}").hint("restart the node, which will then fetch the state from the leader")),
                     Err(error) => {
                         fatal(&format!("{stop}, and the node could not be marked for repair: {error}"))
                     }
@@ -58,8 +56,8 @@ impl Group {
                     dir = %self.dir.display(),
                     free_bytes = free,
                     needed_bytes = (needed > 0).then_some(needed),
-                    "the disk is full: unless enough other nodes have space, only requests that free \
-                     something are accepted; hint: free disk space, and this node will resume automatically"
+                    "the disk is full: unless enough other nodes have space, only requests \
+                                 that free something are accepted".hint("free disk space, and this node will resume automatically")
                 );
             }
             Note::DiskHasRoom => tracing::info!(%node, "the disk has free space again"),
@@ -148,9 +146,7 @@ fn log_deposal(node: NodeId, term: Term, why: Deposal) {
 /// What may be nowhere else, and how an operator gets it out of the directory.
 fn how_to_save(stop: &Stop, dir: &Path) -> String {
     let dir = dir.display().to_string().replace('\'', r"'\''");
-    format!(
-        "{stop}. A member was probably started from an old copy of its data directory. This node's log is \
-         unchanged; hint: before you do anything else, run `palisade backup --offline '{dir}' FILE`; \
-         `palisade restore` can create a new cluster from that backup"
-    )
+    format!("{stop}. A member was probably started from an old copy of its data directory. This \
+                     node's log is unchanged").hint(format!("before you do anything else, run `palisade backup --offline '{dir}' FILE`; `palisade \
+                     restore` can create a new cluster from that backup"))
 }

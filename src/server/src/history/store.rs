@@ -307,7 +307,7 @@ impl Store {
             tracing::warn!(
                 free,
                 needed,
-                "the disk is nearly full, so no history is recorded; hint: free disk space"
+                "the disk is nearly full, so no history is recorded".hint("free disk space")
             );
         } else if lacking == 0 && !self.has_room {
             self.catalog.forget_floors();

@@ -53,10 +53,8 @@ pub(crate) fn warnings(cpus: &[usize]) -> Vec<String> {
     let attempt = move || {
         let unusable = cpus.into_iter().filter(|cpu| !pin_current_thread(*cpu));
         let warning = |cpu| {
-            format!(
-                "`cores` lists CPU {cpu}, which does not exist or which this process may not use, so a thread will \
-                 not be pinned; hint: correct the list, or set `cores = \"auto\"`"
-            )
+            format!("`cores` lists CPU {cpu}, which does not exist or which this process may not \
+                             use, so a thread will not be pinned").hint("correct the list, or set `cores = \"auto\"`")
         };
         unusable.map(warning).collect()
     };

@@ -147,10 +147,9 @@ impl Proof {
     pub(crate) fn lapse(&self, now: Time) -> Option<&'static str> {
         if self.is_distrusted.load(Ordering::Relaxed) {
             return Some(
-                "the certificate's CA is no longer trusted; hint: connect with a certificate from a trusted \
-                 CA",
+                "the certificate's CA is no longer trusted".hint("connect with a certificate from a trusted CA"),
             );
         }
-        (now >= self.ends).then_some("the certificate has expired; hint: connect with a new certificate")
+        (now >= self.ends).then_some("the certificate has expired".hint("connect with a new certificate"))
     }
 }

@@ -198,10 +198,8 @@ impl Guard {
         let set = self.certificates()?;
         let issuer =
             set.missing_issuer.as_ref().filter(|_| *lock(&self.trusted_issuer) != set.missing_issuer)?;
-        Some(format!(
-            "this node's certificate chain ends at the unknown issuer {issuer}, and no client has accepted \
-             the chain yet; hint: append that issuer's certificate to the certificate file"
-        ))
+        Some(format!("this node's certificate chain ends at the unknown issuer {issuer}, and no client \
+                         has accepted the chain yet").hint("append that issuer's certificate to the certificate file"))
     }
 
     /// A client of the binary protocol has connected. With TLS, it has verified this node's certificate.
@@ -290,7 +288,7 @@ impl Guard {
         self.handshakes.one();
         let Some(shown @ [_, ..]) = tls.peer_certificates() else { return Ok(Channel::Tls(None)) };
         let chain: Option<Vec<Certificate>> = shown.iter().map(|der| Certificate::parse(der)).collect();
-        let chain = chain.ok_or("a certificate in the chain is malformed; hint: reissue the certificate")?;
+        let chain = chain.ok_or("a certificate in the chain is malformed".hint("reissue the certificate"))?;
         let proof = Arc::new(set.proof(chain, may_be_member, unix_now()));
         // The authority may have been taken out during the handshake.
         let newer = self.certificates().filter(|current| !Arc::ptr_eq(current, set));
@@ -322,22 +320,17 @@ impl Guard {
                     Some(_) => "to send a token, also give the CA file (--authorities FILE)",
                     None => "connect with the CA file and a client certificate (--credentials DIR)",
                 };
-                return Err(format!("{}; hint: {hint}", palisade_wire::TLS_REQUIRED).into());
+                return Err(format!("{}", palisade_wire::TLS_REQUIRED).hint(hint).into());
             }
             Channel::Plain if token.is_some() && !from.ip().is_loopback() => {
                 return Err(
-                    "a token is accepted only over TLS or loopback; hint: use TLS, and replace this token, \
-                     because it was sent unencrypted"
-                        .into(),
+                    "a token is accepted only over TLS or loopback".hint("use TLS, and replace this token, because it was sent unencrypted"),
                 );
             }
             Channel::Tls(None) if token.is_none() && !self.settings.allows_anonymous => {
                 let has_tokens = self.tokens.is_some() || self.stored_tokens().is_some();
                 let or_token = if has_tokens { " or a token (--token-file FILE)" } else { "" };
-                return Err(format!(
-                    "this node requires a client certificate (--credentials DIR){or_token}; hint: create \
-                     credentials with `palisade certs`"
-                )
+                return Err(format!("this node requires a client certificate (--credentials DIR){or_token}").hint("create credentials with `palisade certs`")
                 .into());
             }
             Channel::Plain => None,
@@ -417,20 +410,19 @@ impl Guard {
         let is_temporary = is_new || may_be_old && (is_for_policy || stored.is_some());
         let text = match (&self.tokens, &stored) {
             _ if is_temporary => {
-                "this node does not know the token, but its access policy may be out of date; hint: try \
-                 another node, or retry when this node has caught up with a leader"
+                "this node does not know the token, but its access policy may be out of date".hint("try another node, or retry when this node has caught up with a leader")
             }
             (None, None) => {
-                "this node does not accept tokens; hint: add the token with `palisade access token add`, set \
-                 `tokens` on the node, or connect without a token"
+                "this node does not accept tokens".hint("add the token with `palisade access token add`, set `tokens` on the node, or \
+                             connect without a token")
             }
             (Some(_), None) => {
-                "this node does not know the token; hint: unless the token was revoked, add the line that \
-                 `palisade certs token` printed to the node's `tokens` file"
+                "this node does not know the token".hint("unless the token was revoked, add the line that `palisade certs token` \
+                             printed to the node's `tokens` file")
             }
             (_, Some(_)) => {
-                "this node does not know the token; hint: check that the token was copied completely. It \
-                 may have been revoked, so ask an operator to check `palisade access token list`"
+                "this node does not know the token".hint("check that the token was copied completely. It may have been revoked, so ask \
+                             an operator to check `palisade access token list`")
             }
         };
         Denial { text: text.into(), unknown_token: Some(fingerprint_of_token(token)), is_temporary }
@@ -540,8 +532,8 @@ impl Guard {
 fn names_of(proof: &Proof, now: Time) -> Result<Vec<Name>, &'static str> {
     match (proof.lapse(now), proof.chain[0].names()) {
         (Some(why), _) => Err(why),
-        (None, []) => Err("the certificate has no usable name; hint: issue a certificate with a URI, a DNS \
-                           name, or a common name that is a UTF8String (BMPString is not supported)"),
+        (None, []) => Err("the certificate has no usable name".hint("issue a certificate with a URI, a DNS name, or a common name that is a UTF8String \
+                     (BMPString is not supported)")),
         (None, names) => Ok(names.to_vec()),
     }
 }

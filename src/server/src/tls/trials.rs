@@ -62,10 +62,8 @@ impl Certificates {
                         .to_string(),
                 )
             });
-        let unnamed = format!(
-            "the certificate is not valid for {host}, the address that clients are given for this node; \
-             hint: issue a certificate that includes {host}"
-        );
+        let unnamed = format!("the certificate is not valid for {host}, the address that clients are given for \
+                         this node").hint(format!("issue a certificate that includes {host}"));
         vec![
             Trial {
                 name: MEMBER.to_owned(),
@@ -101,9 +99,8 @@ impl Certificates {
         }
         if !self.own().validity().contains(&now) {
             return Some(
-                "the certificate, or a certificate in its chain, has expired or is not valid yet; hint: \
-                 renew the certificate, or correct this host's clock"
-                    .to_owned(),
+                "the certificate, or a certificate in its chain, has expired or is not valid \
+                             yet".hint("renew the certificate, or correct this host's clock"),
             );
         }
         self.trials(place)

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_raft::{ProgressState, Status};
-use palisade_types::NodeId;
+use palisade_types::{Explain, NodeId};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::problem::{Problem, Severity, Subject};
 
@@ -38,7 +38,7 @@ impl Replica {
                 (Reason::DiskFailed, format!("the disk of node {node} has failed"))
             }
             _ if of_disk.is_some() => (Reason::DiskStalled, format!("the disk of node {node} has stalled")),
-            Hindrance::Silent => (Reason::Unreachable, unreachable(node).text),
+            Hindrance::Silent => (Reason::Unreachable, unreachable(node).cause()),
             Hindrance::InRepair => (Reason::Repair, format!("node {node} is in repair")),
             _ if self.raft.is_full(node) => (Reason::DiskFull, format!("the disk of node {node} is full")),
             _ if gets_snapshot => (Reason::Behind, format!("node {node} is receiving a snapshot")),
@@ -70,11 +70,8 @@ impl Replica {
     fn election_trouble(&self) -> Option<Trouble> {
         let count = self.elections.count(self.seen);
         (count >= ELECTIONS_MIN).then(|| {
-            Reason::Elections.because(format!(
-                "there were {count} unplanned elections in the last {} s; hint: look for hosts that pause \
-                 and for lost packets. The log of each former leader says why it stopped leading",
-                ELECTIONS_WINDOW.as_secs()
-            ))
+            Reason::Elections.because(format!("there were {count} unplanned elections in the last {} s", ELECTIONS_WINDOW.as_secs()).hint("look for hosts that pause and for lost packets. The log of each former \
+                             leader says why it stopped leading"))
         })
     }
 
@@ -82,10 +79,7 @@ impl Replica {
         let (_, conn) = self.overload.present(self.seen).filter(|(lasted, _)| *lasted >= LAG_MAX)?;
         let caller = self.clients.caller(conn);
         let from = caller.address().map_or(String::new(), |it| format!(", for example from {it}"));
-        Some(Reason::Overload.because(format!(
-            "the leader gets more requests than it can commit, and keeps deferring some{from}; hint: find \
-             the client that floods the cluster, and check the disks"
-        )))
+        Some(Reason::Overload.because(format!("the leader gets more requests than it can commit, and keeps deferring some{from}").hint("find the client that floods the cluster, and check the disks")))
     }
 
     fn change_trouble(&self) -> Option<Trouble> {
@@ -103,33 +97,22 @@ impl Replica {
         if !self.raft.leads() {
             let is_stuck = self.raft.leader_commit() < self.overdue_index().min(raft.last);
             return (is_stuck && !self.is_left_behind()).then(|| {
-                Reason::NoQuorum.because(format!(
-                    "no quorum has written an entry to disk within {} s; hint: run `palisade status` to see \
-                     which nodes are failing",
-                    self.commit_patience().as_secs()
-                ))
+                Reason::NoQuorum.because(format!("no quorum has written an entry to disk within {} s", self.commit_patience().as_secs()).hint("run `palisade status` to see which nodes are failing"))
             });
         }
         if !self.is_leaving() && !self.raft.membership().reached(|voter| self.absence(raft, voter).is_none())
         {
             let voters = self.raft.membership().voters().into_iter();
-            let absent: Vec<_> = voters.filter_map(|node| Some(self.absence(raft, node)?.text)).collect();
-            let text = format!(
-                "no quorum can write entries to disk: {}; hint: start the nodes that are down, and fix \
-                 the disks of the others. Do not restart the leader, which may still renew sessions",
-                absent.join(", ")
-            );
+            let absent: Vec<_> = voters.filter_map(|node| Some(self.absence(raft, node)?.cause())).collect();
+            let text = format!("no quorum can write entries to disk: {}", absent.join(", ")).hint("start the nodes that are down, and fix the disks of the others. Do not \
+                             restart the leader, which may still renew sessions");
             return Some(Reason::NoQuorum.because(text));
         }
         let keeps_log_full = self.lacks_room_for_snapshot() && self.is_log_full();
         if let Some(node) = self.space.short_at.or(keeps_log_full.then_some(self.config.node)) {
-            return Some(Reason::DiskFull.because(format!(
-                "the disk of node {node} is full, and a majority of the voters needs free space; \
-                 hint: {MAKE_ROOM}"
-            )));
+            return Some(Reason::DiskFull.because(format!("the disk of node {node} is full, and a majority of the voters needs free space").hint(MAKE_ROOM)));
         }
-        let text = "the leader's log has reached `log_bytes_max`; hint: wait for the next snapshot, or raise \
-                    the limit";
+        let text = "the leader's log has reached `log_bytes_max`".hint("wait for the next snapshot, or raise the limit");
         self.is_log_full().then(|| Reason::LogFull.because(text))
     }
 }

@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
+use palisade_types::Explain;
 use palisade_types::health::Reason;
 use palisade_types::limits::{CLAIM_COST, JOBS_MAX, KEY_COST, NOTES_MAX, POOLS_MAX, SESSION_COST};
 use palisade_types::problem::{Problem, Severity, Subject};
@@ -30,11 +31,11 @@ type Row = (&'static str, u64, u64, u64, &'static str, Quota);
 fn problem(subject: Subject, (what, used, limit, room, hint, _): Row) -> Option<Problem> {
     if used.saturating_add(room) > limit {
         let text = format!("{what} has reached its limit of {limit}, so requests for more are refused");
-        return Some(Problem::new(Reason::Limit, Severity::Refusing, subject, text).with_hint(hint));
+        return Some(Problem::new(Reason::Limit, Severity::Refusing, subject, text.hint(hint)));
     }
     (used > limit.saturating_mul(NEAR_LIMIT_PERCENT) / 100).then(|| {
         let text = format!("{what} is at {}% of its limit", used * 100 / limit);
-        Problem::new(Reason::Limit, Severity::Warning, subject, text).with_hint(hint)
+        Problem::new(Reason::Limit, Severity::Warning, subject, text.hint(hint))
     })
 }
 

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use palisade_types::Explain;
 use palisade_types::doubt::waiting_for;
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::problem::{Problem, Severity, Subject};
@@ -59,16 +60,11 @@ impl Replica {
         let has_left = |peer| self.members().is_some_and(|members| members.has_left(peer));
         self.reports.received.iter().filter(move |(peer, _)| !has_left(**peer)).filter_map(|(&peer, it)| {
             let text = match self.seen.since(it.at) {
-                _ if it.round_trip >= SLOW_LINK => format!(
-                    "a message to node {peer} and back takes {} s; hint: check the bandwidth of the network \
-                     between the two nodes",
-                    it.round_trip.as_secs()
-                ),
+                _ if it.round_trip >= SLOW_LINK => format!("a message to node {peer} and back takes {} s", it.round_trip.as_secs()).hint("check the bandwidth of the network between the two nodes"),
                 silence if silence >= MISSED_AFTER => {
                     format!(
                         "the link to node {peer} is open, but node {peer} has been silent for {} s",
-                        silence.as_secs()
-                    )
+                        silence.as_secs()).into()
                 }
                 _ => return None,
             };
@@ -79,12 +75,8 @@ impl Replica {
     fn clock_trouble(&self) -> Option<Trouble> {
         let (own, agreed) = (self.reports.own_date_ms(self.seen)?, self.clock.date_ms(self.seen)?);
         (own.abs_diff(agreed) > CLOCK_TOLERANCE_MS).then(|| {
-            Reason::Clock.because(format!(
-                "this node's wall clock is {} {} the other nodes' clocks; hint: check the time service on \
-                 its host. If that clock is right, the clocks of most other nodes are wrong",
-                Span::from(Duration::from_secs(own.abs_diff(agreed).saturating_add(500) / 1_000)),
-                if own > agreed { "ahead of" } else { "behind" }
-            ))
+            Reason::Clock.because(format!("this node's wall clock is {} {} the other nodes' clocks", Span::from(Duration::from_secs(own.abs_diff(agreed).saturating_add(500) / 1_000)), if own > agreed { "ahead of" } else { "behind" }).hint("check the time service on its host. If that clock is right, the clocks of \
+                             most other nodes are wrong"))
         })
     }
 
@@ -92,8 +84,7 @@ impl Replica {
         let (applied, commit) = (self.applied, self.raft.leader_commit());
         if self.is_left_behind() && self.reports.round_trip(self.raft.leader()) >= SLOW_LINK {
             return Some(Reason::Behind.because(
-                "behind the leader, whose messages arrive late; hint: check the bandwidth of the network to \
-                 this node",
+                "behind the leader, whose messages arrive late".hint("check the bandwidth of the network to this node"),
             ));
         }
         if !self.has_caught_up() {
@@ -109,44 +100,37 @@ impl Replica {
             );
         }
         is_behind.then(|| {
-            Reason::Behind.because(format!(
-                "more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} committed entries; \
-                 hint: if this node does not catch up, check its disk, CPU and network"
-            ))
+            Reason::Behind.because(format!("more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} \
+                             committed entries").hint("if this node does not catch up, check its disk, CPU and network"))
         })
     }
 
     fn no_leader(&self) -> Trouble {
         Reason::NoLeader.because(match self.raft.leads() {
             true => {
-                "this node was elected leader, but is not serving yet: no quorum has written its first \
-                 entry; hint: check the nodes' disks"
+                "this node was elected leader, but is not serving yet: no quorum has written \
+                             its first entry".hint("check the nodes' disks")
             }
-            false => "no leader is known; hint: run `palisade status` to see which nodes are missing",
+            false => "no leader is known".hint("run `palisade status` to see which nodes are missing"),
         })
     }
 
     fn disk_trouble(&self) -> Option<Trouble> {
         if self.wal.is_out_of_space() {
-            return Some(Reason::DiskFull.because("this node's disk is full; hint: free disk space"));
+            return Some(Reason::DiskFull.because("this node's disk is full".hint("free disk space")));
         }
         if self.lacks_room_for_snapshot() {
-            let text = format!("this node's disk has no room for a snapshot; hint: {MAKE_ROOM}");
+            let text = "this node's disk has no room for a snapshot".hint(MAKE_ROOM);
             return Some(Reason::DiskFull.because(text));
         }
         if self.is_disk_stalled() {
             let seconds = self.raft.disk_wait().as_secs();
-            let text = format!(
-                "this node's disk has not finished a write for {seconds} s; hint: check or replace the disk"
-            );
+            let text = format!("this node's disk has not finished a write for {seconds} s").hint("check or replace the disk");
             return Some(Reason::DiskStalled.because(text));
         }
         self.is_disk_slow().then(|| {
             let seconds = SLOW_WRITE.as_secs();
-            Reason::DiskSlow.because(format!(
-                "a recent write to this node's disk took more than {seconds} s; hint: check what else uses \
-                 the disk"
-            ))
+            Reason::DiskSlow.because(format!("a recent write to this node's disk took more than {seconds} s").hint("check what else uses the disk"))
         })
     }
 }

@@ -8,7 +8,7 @@ use palisade_machine::Command;
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::time::Span;
-use palisade_types::{LimitKind, Refusal, Time};
+use palisade_types::{Explain, LimitKind, Refusal, Time};
 
 use crate::replica::Replica;
 use crate::replica::unrest::{EXPIRIES_WINDOW, RESTARTS_MIN};
@@ -40,9 +40,8 @@ impl Replica {
                     "node {node} keeps restarting, most recently {RESTARTS_MIN} times in {}",
                     Span::from(took)
                 );
-                Problem::new(Reason::Restarting, Severity::Degraded, Subject::Node(node), cause).with_hint(
-                    "unless the restarts were planned, read that node's log, and check its memory limit",
-                )
+                let hint = "unless the restarts were planned, read that node's log, and check its memory limit";
+Problem::new(Reason::Restarting, Severity::Degraded, Subject::Node(node), cause.hint(hint))
             });
         loops.chain(self.expiry_problem()).chain(self.queue_problem())
     }
@@ -65,7 +64,7 @@ impl Replica {
         let cause = format!("the sessions of {count} holders have expired in the last {seconds} s{example}");
         let hint =
             "look for clients that crash, pause or have a short TTL. The node's log names each session";
-        Some(Problem::new(Reason::Expiries, Severity::Warning, Subject::Cluster, cause).with_hint(hint))
+        Some(Problem::new(Reason::Expiries, Severity::Warning, Subject::Cluster, cause.hint(hint)))
     }
 
     fn queue_problem(&self) -> Option<Problem> {
@@ -74,6 +73,6 @@ impl Replica {
         let cause = format!("waiters were refused, because the queue of {key} was full");
         let hint =
             "find the holder with `palisade locks`, or raise `waiters-per-key` with `palisade limits set`";
-        Some(Problem::new(Reason::Limit, Severity::Warning, Subject::Cluster, cause).with_hint(hint))
+        Some(Problem::new(Reason::Limit, Severity::Warning, Subject::Cluster, cause.hint(hint)))
     }
 }

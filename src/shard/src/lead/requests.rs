@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use palisade_machine::{CommandRef, Deed, Named};
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
-use palisade_types::{
+use palisade_types::{Explain, 
     Cause, Class, ClusterVersion, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId,
     SessionToken, Time,
 };
@@ -280,8 +280,7 @@ impl Lead {
         }
         if matches!(act, OperatorAct::Restore { .. }) {
             return Err(bad(
-                "cannot restore a backup into a running cluster; hint: use `palisade restore`, which creates \
-                 new data directories",
+                "cannot restore a backup into a running cluster".hint("use `palisade restore`, which creates new data directories"),
             ));
         }
         self.check_transfer(replica, &act, facts)?;

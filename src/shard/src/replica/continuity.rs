@@ -1,14 +1,13 @@
 //! Gives [`Step::check`] what a leader knows, and turns the result into a refusal or a successor.
 
 use alloc::collections::BTreeSet;
-use alloc::format;
 use alloc::vec::Vec;
 
 use palisade_raft::Status;
 use palisade_types::continuity::{Member, Obstacle, Step};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{BadRequestKind, Mutant, NodeId, Refusal};
+use palisade_types::{Explain, BadRequestKind, Mutant, NodeId, Refusal};
 
 use crate::refusals::BUSY;
 use crate::replica::Replica;
@@ -99,6 +98,6 @@ impl Replica {
         if !self.is_term_settled() || self.seen < self.reports.changed_at + MISSED_AFTER {
             return BUSY;
         }
-        BadRequestKind::Disruptive.refusal(&format!("{obstacle}; hint: fix what `palisade status` lists"))
+        BadRequestKind::Disruptive.refusal(obstacle.to_string().hint("fix what `palisade status` lists"))
     }
 }

@@ -1,7 +1,6 @@
 //! The members of the cluster, as this node knows them, and which changes of them are safe.
 
 use alloc::boxed::Box;
-use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use palisade_raft::Status;
@@ -55,7 +54,7 @@ impl Replica {
                     members.relocate(*node, address.clone())
                 }
                 _ => {
-                    check_new_id(*node, members.highest()).map_err(|why| bad(&why.to_string()))?;
+                    check_new_id(*node, members.highest()).map_err(bad)?;
                     members.add_learner(*node, *incarnation, address.clone())
                 }
             },

@@ -26,12 +26,11 @@ mod tests;
 mod visibility;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::{Machine, Place};
-use palisade_types::{
+use palisade_types::{Explain, 
     AuditRow, ClusterIdentity, ConnId, Cursor, LimitKind, LogIndex, Mutant, Mutants, NoteEvent, Refusal,
     Reply, Selector, ShardId, Time,
 };
@@ -320,10 +319,9 @@ impl Watches {
         cursor: Option<&Cursor>,
         present: bool,
     ) -> Result<Option<LogIndex>, Refusal> {
-        let bad = |reason: &str| Err(Refusal::BadRequest { reason: String::from(reason) });
         if let Some(known) = self.conns.get(&conn) {
             if known.watches.contains_key(&watch) {
-                return bad("the watch ID is already in use on this connection");
+                return Err(Refusal::bad_request("the watch ID is already in use on this connection"));
             }
             if known.watches.len() >= self.config.per_connection {
                 return Err(LimitKind::WatchesPerConnection.exceeded(self.config.per_connection as u64));
@@ -337,8 +335,8 @@ impl Watches {
             return Err(Refusal::ClusterReset);
         }
         let Some(revision) = cursor.revision(self.shard) else {
-            return bad("the cursor has no revision for this shard, because it comes from a watch of other \
-                        keys; hint: start the watch without the cursor");
+            let why = "the cursor has no revision for this shard, because it comes from a watch of other keys";
+return Err(Refusal::bad_request(why.hint("start the watch without the cursor")));
         };
         let oldest = self.history.compacted();
         if !present && revision < oldest && !self.mutants.has(Mutant::ResumeHidesGap) {

@@ -413,7 +413,7 @@ impl<T> Connection<T> {
                 }
                 Arrival::Push(Push::Dismissed { retry_after_ms }, _) => {
                     link.set_retry_after(Some(retry_after_ms));
-                    return Err(LinkError::Refused { reason: RefusedReason::Full, text: String::new() });
+                    return Err(LinkError::Refused { reason: RefusedReason::Full, text: "".into() });
                 }
                 // It may have been the main link.
                 Arrival::Push(..) | Arrival::Reply(..) | Arrival::Unwanted => {}

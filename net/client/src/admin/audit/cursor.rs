@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::str::FromStr;
 
-use palisade_types::{AuditRow, ClusterIdentity, LogIndex, SHARDS_MAX};
+use palisade_types::{AuditRow, ClusterIdentity, LogIndex, SHARDS_MAX, explain};
 
 use crate::queries::reads::Page;
 
@@ -78,8 +78,11 @@ impl fmt::Debug for AuditCursor {
 
 /// The error returned when a string is not a valid [`AuditCursor`]. A watch cursor is not an audit cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid audit cursor; hint: use a cursor that was printed with a row of the audit log")]
 pub struct AuditCursorError;
+
+explain!(AuditCursorError {
+    Self => "invalid audit cursor".hint("use a cursor that was printed with a row of the audit log"),
+});
 
 impl FromStr for AuditCursor {
     type Err = AuditCursorError;

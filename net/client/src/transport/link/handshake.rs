@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+use palisade_types::{Explain};
 use palisade_client_core::LinkId;
 use palisade_tls::{ANSWER_START, rustls, server_name};
 use palisade_wire::{ClientHello, Errand, Frames, HelloRefused, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
@@ -26,7 +27,7 @@ pub(super) fn secure<S: Stream>(
     tls: &Arc<rustls::ClientConfig>,
 ) -> io::Result<Connect<S>> {
     let name = server_name(endpoint).ok_or_else(|| {
-        let text = "this host name is not valid for TLS; hint: connect by a DNS name or an IP address";
+        let text = "this host name is not valid for TLS".hint("connect by a DNS name or an IP address");
         io::Error::other(AuthenticationError::new(AuthenticationCause::Untrusted, endpoint, text))
     })?;
     Ok(TlsConnector::from(Arc::clone(tls)).connect(name, stream))

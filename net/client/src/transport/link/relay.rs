@@ -2,6 +2,7 @@
 
 use std::io;
 
+use palisade_types::{Explain};
 use palisade_client_core::Relay;
 use palisade_wire::{Errand, VERSION_RELAYS};
 
@@ -26,6 +27,6 @@ pub(super) async fn open(
         }
     };
     opened.await.map_err(|error| {
-        io::Error::other(format!("cannot relay through {}", describe(&relay.follower, &error)))
+        io::Error::other("cannot relay through ".append(describe(&relay.follower, &error)))
     })
 }

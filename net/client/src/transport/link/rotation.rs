@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use palisade_client_core::LinkId;
 use palisade_tls::{Certificate, unix_now};
-use palisade_types::Rng;
+use palisade_types::{Rng, Explain};
 use palisade_types::time::nanos;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
@@ -77,7 +77,7 @@ pub(super) async fn follow(
                 skips = failures;
             }
             Err(error) => {
-                let error = describe(endpoint, &error);
+                let error = describe(endpoint, &error).to_string();
                 tracing::warn!(
                     error,
                     "the new certificate does not work; keeping the connection with the old one"
@@ -93,10 +93,7 @@ async fn trial(endpoint: &str, address: SocketAddr, old: &Loaded, new: &Loaded) 
     if let Some(name) = old.chain.first().and_then(|own| own.names().first())
         && !new.chain.first().is_some_and(|own| own.names().contains(name))
     {
-        return Err(io::Error::other(format!(
-            "the new certificate lacks the name {name}, which owns the open sessions; \
-             hint: issue the certificate with that name, or restart this client"
-        )));
+        return Err(io::Error::other(format!("the new certificate lacks the name {name}, which owns the open sessions").hint("issue the certificate with that name, or restart this client")));
     }
     let tls = new.tls.as_ref().ok_or(io::ErrorKind::InvalidInput)?;
     let stream = TcpStream::connect(address).await?;

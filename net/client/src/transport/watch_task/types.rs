@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{NoteItem, WatchItem};
-use palisade_types::Refusal;
+use palisade_types::{Refusal, Diagnostic, explain};
 
 use crate::errors::rejections::AuthenticationError;
 
@@ -23,29 +23,33 @@ pub enum Watched {
 pub enum WatchError {
     /// The cursor belongs to another cluster, or to this cluster before a restore. Your view of the state may no longer
     /// be valid, so start a new watch from the current state.
-    #[error("the cluster was restored or replaced; hint: start a new watch without a cursor")]
     ClusterReset,
     /// The cluster has permanently rejected the watch.
-    #[error(transparent)]
     Refused(Refusal),
     /// The client's background thread does not serve the watch. This happens in a child process after a fork.
-    #[error("the watch has stopped")]
     Stopped,
     /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates.
-    #[error("authentication failed: {0}")]
     Authentication(AuthenticationError),
     /// The operating system could not provide a resource, such as a file descriptor. Contains the system's message.
-    #[error("cannot run the watch: {0}")]
     System(String),
     /// The watch has not started in time. Only a wait for the start returns this error.
-    #[error("the watch has not started within {:.1} s: {last}", waited.as_secs_f64())]
     Unavailable {
         /// How long the call has waited.
         waited: Duration,
         /// The last connection problem, or the limit that the nodes have reached.
-        last: String,
+        last: Diagnostic,
     },
 }
+
+explain!(WatchError {
+    Self::ClusterReset => "the cluster was restored or replaced".hint("start a new watch without a cursor"),
+    Self::Refused(refusal) => refusal,
+    Self::Stopped => "the watch has stopped",
+    Self::Authentication(error) => error.context("authentication failed"),
+    Self::System(text) => format!("cannot run the watch: {text}"),
+    Self::Unavailable { waited, last } =>
+        last.context(format!("the watch has not started within {:.1} s", waited.as_secs_f64())),
+});
 
 impl WatchError {
     /// Returns `true` if the client lacks a permission. See [`crate::CallError::is_not_allowed`].

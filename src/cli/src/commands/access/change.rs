@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use palisade_client::{Client, Document, Rights, Rule, Verb};
+use palisade_types::Explain;
 use palisade_types::caller::ANONYMOUS;
 
 use super::file;
@@ -81,7 +82,8 @@ impl Change {
         }));
         if losses.len() > NAMES_SHOWN {
             let count = losses.len();
-            lines.push(format!("warning: {count} live names lose permissions; hint: add --json to list all"));
+            lines
+                .push(format!("warning: {count} live names lose permissions").hint("add --json to list all"));
         }
         lines
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use palisade_client::{Bounds, Document, DocumentError, Limit, Rule, Verb};
 use palisade_types::caller::NAME_KINDS;
+use palisade_types::{Diagnostic, Explain};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use toml::Spanned;
@@ -65,9 +66,8 @@ impl TryFrom<Value> for Size {
     fn try_from(value: Value) -> Result<Size, String> {
         let bytes = value.as_u64().or_else(|| amount(value.as_str()?, true));
         bytes.map(Size).ok_or_else(|| {
-            format!(
-                "invalid size {value}; hint: write a number of bytes, or a size in quotes such as \"10MiB\""
-            )
+            format!("invalid size {value}")
+                .hint("write a number of bytes, or a size in quotes such as \"10MiB\"")
         })
     }
 }
@@ -101,18 +101,17 @@ pub(super) fn read(path: &Path) -> Result<Document, Failure> {
             Err(format!("the file is larger than the limit of {FILE_BYTES_MAX} bytes"))
         }
         Ok(_) => decode(&bytes).and_then(|text| parse(&text)),
-        Err(error) => Err(format!("cannot read the access policy: {error}")),
+        Err(error) => Err(format!("cannot read the access policy: {error}").into()),
     };
-    let document =
-        document.map_err(|why| Failure::new(exit::CONFIG, format!("{}: {why}", name.display())))?;
+    let document = document.map_err(|why| Failure::new(exit::CONFIG, why.context(name.display())))?;
     slips(&document)
         .chain(gaps::warnings(&document))
-        .for_each(|slip| remark(&format!("warning: {}: {slip}", name.display())));
+        .for_each(|slip| remark(slip.context(format!("warning: {}", name.display()))));
     Ok(document)
 }
 
 /// What is allowed, and was probably meant otherwise.
-fn slips(document: &Document) -> impl Iterator<Item = String> {
+fn slips(document: &Document) -> impl Iterator<Item = Diagnostic> {
     let (rules, limits) = (document.rules().iter(), document.limits().iter());
     let names = rules.clone().flat_map(|rule| &rule.who).chain(limits.clone().flat_map(|limit| &limit.who));
     let prefixes = rules.flat_map(|rule| &rule.keys).chain(limits.filter_map(|limit| limit.prefix.as_ref()));
@@ -121,32 +120,33 @@ fn slips(document: &Document) -> impl Iterator<Item = String> {
     };
     let lists = names
         .filter(is_list)
-        .map(|name| format!("{name:?} is read as a single name; hint: put each name in its own quotes"));
+        .map(|name| format!("{name:?} is read as a single name").hint("put each name in its own quotes"));
     let padded = prefixes.filter(|prefix| prefix.trim() != *prefix);
     lists.chain(tags::warnings(document)).chain(overrides::warnings(document)).chain(padded.map(|prefix| {
         format!("the prefix {prefix:?} begins or ends with a space, so it matches only keys with that space")
+            .into()
     }))
 }
 
-fn at_line(text: &[u8], offset: usize, why: &str) -> String {
-    format!("line {}: {why}", 1 + text.iter().take(offset).filter(|byte| **byte == b'\n').count())
+fn at_line(text: &[u8], offset: usize, why: impl Explain) -> Diagnostic {
+    why.context(format!("line {}", 1 + text.iter().take(offset).filter(|byte| **byte == b'\n').count()))
 }
 
 /// The text of a file as editors and shells save it. No encoding is guessed: a wrong guess would change a name.
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    const UNREADABLE: &str = "invalid text encoding; hint: save the file as UTF-8";
+fn decode(bytes: &[u8]) -> Result<String, Diagnostic> {
+    let unreadable = || "invalid text encoding".hint("save the file as UTF-8");
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
         let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok().filter(|_| rest.is_empty()).ok_or(UNREADABLE)
+        text.ok().filter(|_| rest.is_empty()).ok_or_else(unreadable)
     };
     let text = match bytes {
         [0xff, 0xfe, ..] => utf16(u16::from_le_bytes)?,
         [0xfe, 0xff, ..] => utf16(u16::from_be_bytes)?,
-        _ => str::from_utf8(bytes).map_err(|e| at_line(bytes, e.valid_up_to(), UNREADABLE))?.to_owned(),
+        _ => str::from_utf8(bytes).map_err(|e| at_line(bytes, e.valid_up_to(), unreadable()))?.to_owned(),
     };
     if text.contains('\0') {
-        return Err(UNREADABLE.to_owned());
+        return Err(unreadable());
     }
     // `cat` leaves a byte order mark where each file began.
     Ok(text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n"))
@@ -156,31 +156,28 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
 /// with one fits nothing. A name that does have one can be written with an escape of TOML.
 const INVISIBLE: [char; 4] = ['\u{ad}', '\u{200b}', '\u{2060}', '\u{feff}'];
 
-fn parse(text: &str) -> Result<Document, String> {
-    let at = |offset, why: &str| at_line(text.as_bytes(), offset, why);
+fn parse(text: &str) -> Result<Document, Diagnostic> {
+    let at = |offset, why: Diagnostic| at_line(text.as_bytes(), offset, why);
     let file: File = toml::from_str(text).map_err(|error| {
         let hint = match error.message() {
             "invalid type: map, expected a sequence" => {
-                "; hint: write [[allow]] and [[limit]] with two brackets"
+                Some("write [[allow]] and [[limit]] with two brackets")
             }
-            why if why.ends_with("expected a sequence") => "; hint: put the value in brackets",
-            _ => "",
+            why if why.ends_with("expected a sequence") => Some("put the value in brackets"),
+            _ => None,
         };
-        at(error.span().unwrap_or_default().start, &format!("{}{hint}", error.message()))
+        at(error.span().unwrap_or_default().start, error.message().with_hints(hint))
     })?;
     let allow = file.allow.ok_or(
-        "the policy has no [[allow]] rule, so it would forbid everything; hint: if you want that, begin the \
-         file with `allow = []`",
+        "the policy has no [[allow]] rule, so it would forbid everything"
+            .hint("if you want that, begin the file with `allow = []`"),
     )?;
     let verb = |word: &Spanned<String>| {
         Verb::parse(word.get_ref()).ok_or_else(|| {
             at(
                 word.span().start,
-                &format!(
-                    "unknown permission {:?}; hint: use one of {}",
-                    word.get_ref(),
-                    words(Verb::ALL).join(", ")
-                ),
+                format!("unknown permission {:?}", word.get_ref())
+                    .hint(format!("use one of {}", words(Verb::ALL).join(", "))),
             )
         })
     };
@@ -188,7 +185,7 @@ fn parse(text: &str) -> Result<Document, String> {
         let code = found.chars().next().map_or(0, u32::from);
         return Err(at(
             offset,
-            &format!("found the invisible character U+{code:04X}; hint: type the line again"),
+            format!("found the invisible character U+{code:04X}").hint("type the line again"),
         ));
     }
     let mut rules = Vec::new();
@@ -199,13 +196,12 @@ fn parse(text: &str) -> Result<Document, String> {
     }
     let limits = file.limit.iter().map(|table| table.get_ref().limit()).collect();
     let document = Document::new(rules, limits).map_err(|error| match error {
-        DocumentError::Rule(number, _) => at(allow[number - 1].span().start, &error.to_string()),
-        DocumentError::Limit(number, _) => at(file.limit[number - 1].span().start, &error.to_string()),
-        _ => error.to_string(),
+        DocumentError::Rule(number, _) => at(allow[number - 1].span().start, error.explain()),
+        DocumentError::Limit(number, _) => at(file.limit[number - 1].span().start, error.explain()),
+        _ => error.explain(),
     })?;
-    let misspelled = |(rule, table): (&Rule, &Spanned<AllowTable>)| {
-        Some(at(table.span().start, &tags::misspelling(rule)?))
-    };
+    let misspelled =
+        |(rule, table): (&Rule, &Spanned<AllowTable>)| Some(at(table.span().start, tags::misspelling(rule)?));
     document.rules().iter().zip(&allow).find_map(misspelled).map_or(Ok(document), Err)
 }
 

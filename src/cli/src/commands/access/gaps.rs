@@ -1,6 +1,7 @@
 //! Finds prefix limits that leave keys without a quota, which a typing error can cause unnoticed.
 
 use palisade_client::{Document, Rule, Verb};
+use palisade_types::Explain;
 
 /// Whether some key can begin with both prefixes. A segment with braces may be a placeholder, so it matches any segment.
 fn overlap(one: &str, other: &str) -> bool {
@@ -28,16 +29,22 @@ pub(super) fn warnings(document: &Document) -> Vec<String> {
         let Some(prefix) = &limit.prefix else { continue };
         let limits_writes = limit.bounds.keys.is_some() || limit.bounds.bytes.is_some();
         if limits_writes && !written.is_empty() && !written.iter().any(|keys| overlap(keys, prefix)) {
-            warnings.push(format!(
-                "no rule for clients gives `lock` or `put` under the prefix {prefix:?} of [[limit]] number {number}; hint: check \
-                 the spelling"
-            ));
+            warnings.push(
+                format!(
+                    "no rule for clients gives `lock` or `put` under the prefix {prefix:?} of \
+                             [[limit]] number {number}"
+                )
+                .hint("check the spelling"),
+            );
         }
         for exempt in limit.except.iter().filter(|exempt| document.limits_over(exempt).next().is_none()) {
-            warnings.push(format!(
-                "the keys under {exempt:?} have no quota, because [[limit]] number {number} excepts them; hint: add \
-                 a limit with that prefix"
-            ));
+            warnings.push(
+                format!(
+                    "the keys under {exempt:?} have no quota, because [[limit]] number {number} \
+                             excepts them"
+                )
+                .hint("add a limit with that prefix"),
+            );
         }
     }
     warnings

@@ -29,7 +29,7 @@ pub(super) async fn names(global: &Global, client: &Client) -> Option<Vec<Live>>
     if let Ok((usage, warnings)) = nodes::ask_all(global, client, within).await
         && usage.is_complete()
     {
-        warnings.iter().filter(|_| !global.json).for_each(|text| remark(&format!("warning: {text}")));
+        warnings.iter().filter(|_| !global.json).for_each(|text| remark(format!("warning: {text}")));
         return Some(of_accounts(&usage));
     }
     let why = match tokio::time::timeout(within, of_sessions(client)).await {
@@ -38,7 +38,7 @@ pub(super) async fn names(global: &Global, client: &Client) -> Option<Vec<Live>>
         Err(_) => format!("the sessions were not listed within {within:?}"),
     };
     if !global.json {
-        remark(&format!("cannot check which live names lose permissions: {why}"));
+        remark(format!("cannot check which live names lose permissions: {why}"));
     }
     None
 }

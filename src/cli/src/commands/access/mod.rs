@@ -10,9 +10,9 @@ mod token;
 mod token_files;
 
 use palisade_client::{AccessReport, Caller, Client, Document, LogIndex, Need, Rule, Verb};
-use palisade_types::Name;
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::shards::all_shards;
+use palisade_types::{Explain, Name};
 
 use self::change::{Change, ChangeJson};
 use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
@@ -64,13 +64,13 @@ async fn warn_of_differences(client: &Client) -> Result<(), Failure> {
     for (shard, access) in shards::each(all_shards(client.shards().await?).map(read)).await? {
         match access {
             Ok(access) => all.push((shard, access)),
-            Err(error) => remark(&format!(
+            Err(error) => remark(format!(
                 "warning: cannot check whether shard {shard} has the same access policy: {}",
                 advice::text(&error)
             )),
         }
     }
-    shards::differing_access(&all).iter().for_each(|it| remark(&format!("warning: {it}")));
+    shards::differing_access(&all).iter().for_each(|it| remark(format!("warning: {it}")));
     Ok(())
 }
 
@@ -110,7 +110,7 @@ async fn apply(
     let client = connect::client(global)?;
     let before = client.whoami().await?.value;
     if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
-        remark(&format!(
+        remark(format!(
             "warning: this policy does not give {} the `access` permission, which is needed to replace it; \
              the `admins` in palisade.toml can always replace it",
             before.caller
@@ -156,10 +156,8 @@ async fn compare(
 ) -> Result<Change, Failure> {
     let AccessReport { revision, document, .. } = client.access().await?.value;
     if revision != expected {
-        let why = format!(
-            "the access policy has revision {revision}, not {expected}; hint: check the current policy with \
-             `palisade access show`"
-        );
+        let why = format!("the access policy has revision {revision}, not {expected}")
+            .hint("check the current policy with `palisade access show`");
         return Err(Failure::new(exit::REFUSED, why));
     }
     Ok(Change::between(global, client, document.as_ref().map(|(old, _)| &**old), new).await)
@@ -169,9 +167,9 @@ async fn compare(
 pub(super) fn caller(option: &str, names: &[String]) -> Result<Caller, Failure> {
     let name = |text: &String| {
         if names != [ANONYMOUS] && !NAME_KINDS.iter().any(|kind| text.starts_with(kind)) {
-            return Err(format!(
-                "the name {text:?} has no kind; hint: begin it with uri:, dns:, cn: or token:"
-            ));
+            return Err(
+                format!("the name {text:?} has no kind").hint("begin it with uri:, dns:, cn: or token:")
+            );
         }
         Name::new(text).map_err(|error| error.to_string())
     };
@@ -185,9 +183,10 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
     let need = match &args.key {
         Some(key) if verb.has_keys() => check_name("KEY", key).map(|()| Need::Key(verb, key))?,
         Some(_) => {
-            return Err(Failure::usage(format!(
-                "the permission `{verb}` applies to the whole cluster, not to a key; hint: omit the key"
-            )));
+            return Err(Failure::usage(
+                format!("the permission `{verb}` applies to the whole cluster, not to a key")
+                    .hint("omit the key"),
+            ));
         }
         None => Need::All(verb),
     };
@@ -228,7 +227,7 @@ fn remark_on_quotas(document: &Document, caller: &Caller, key: Option<&str>) {
     let prefixes = key.into_iter().flat_map(|key| document.accounts_over(key));
     let shared = prefixes.map(|prefix| (format!("under {prefix:?}"), document.bounds_under(prefix)));
     for (whose, bounds) in [own].into_iter().chain(shared).filter(|(_, it)| *it != Default::default()) {
-        remark(&format!("quotas {whose}: {}", file::quotas(&bounds)));
+        remark(format!("quotas {whose}: {}", file::quotas(&bounds)));
     }
 }
 

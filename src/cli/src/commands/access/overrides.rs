@@ -3,8 +3,8 @@
 //! A pattern is tried as if it were a name or a key. It then matches exactly the patterns that are at least as wide.
 
 use palisade_client::{Document, Limit};
-use palisade_types::Name;
 use palisade_types::usage::Quota;
+use palisade_types::{Explain, Name};
 
 /// One warning for each name or prefix of a limit that sets such a quota.
 pub(super) fn warnings(document: &Document) -> Vec<String> {
@@ -54,13 +54,18 @@ fn warning(limits: &[Limit], at: usize, subject: &str, mut cases: Vec<Vec<usize>
             values.min().filter(|(lowest, _)| *lowest < value)
         };
         let (lowest, other) = *cases.iter().map(lower).collect::<Option<Vec<_>>>()?.first()?;
-        Some(format!(
-            "`{} = {value}` in [[limit]] number {} has no effect for {subject:?}, because number {other} allows \
-             {lowest} and the lowest value applies; hint: raise the value in number {other}, or exempt the {} \
-             from all quotas of number {other} with `except`",
-            quota.setting(),
-            at + 1,
-            if limits[at].prefix.is_some() { "prefix" } else { "name" },
-        ))
+        Some(
+            format!(
+                "`{} = {value}` in [[limit]] number {} has no effect for {subject:?}, because \
+                         number {other} allows {lowest} and the lowest value applies",
+                quota.setting(),
+                at + 1
+            )
+            .hint(format!(
+                "raise the value in number {other}, or exempt the {} from all quotas of number \
+                         {other} with `except`",
+                if limits[at].prefix.is_some() { "prefix" } else { "name" }
+            )),
+        )
     })
 }

@@ -5,6 +5,7 @@
 
 use palisade_client::{Document, Rule};
 use palisade_datadir::spelling::nearest;
+use palisade_types::Explain;
 
 /// The words that stand in the innermost braces of a text.
 fn braced(text: &str) -> impl Iterator<Item = &str> {
@@ -28,10 +29,10 @@ fn suspects(rule: &Rule) -> impl Iterator<Item = (&String, &str, &str)> {
 pub(super) fn misspelling(rule: &Rule) -> Option<String> {
     let (prefix, tag, meant) =
         suspects(rule).find(|(_, tag, meant)| nearest(tag.trim(), [*meant]).is_some())?;
-    Some(format!(
-        "the key prefix {prefix:?} uses {{{tag}}}, but `who` does not define it; hint: write {{{meant}}}, or if \
-         {{{tag}}} is a tag, give the placeholder {{{meant}}} a less similar name"
-    ))
+    Some(format!("the key prefix {prefix:?} uses {{{tag}}}, but `who` does not define it").hint(format!(
+        "write {{{meant}}}, or if {{{tag}}} is a tag, give the placeholder {{{meant}}} a less \
+                     similar name"
+    )))
 }
 
 /// Warnings about tags that are less certain to be mistakes.
@@ -45,10 +46,13 @@ pub(super) fn warnings(document: &Document) -> impl Iterator<Item = String> {
     let of_limits = document.limits().iter().filter_map(|limit| {
         let prefix = limit.prefix.as_ref()?;
         let (tag, meant) = braced(prefix).find_map(|tag| Some((tag, meant_by(document, prefix, tag)?)))?;
-        Some(format!(
-            "{{{tag}}} in the limit prefix {prefix:?} is read as a tag, because no rule defines it; hint: write \
-             {{{meant}}} to give each of its values a separate quota"
-        ))
+        Some(
+            format!(
+                "{{{tag}}} in the limit prefix {prefix:?} is read as a tag, because no rule \
+                         defines it"
+            )
+            .hint(format!("write {{{meant}}} to give each of its values a separate quota")),
+        )
     });
     of_rules.chain(of_limits)
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use palisade_client::{CallError, Caller, Client, Document, LogIndex, Need, StoredToken, Verb};
 use palisade_tls::issue::{IssueError, create_policy_token};
 use palisade_tls::{Files, token_name};
-use palisade_types::Name;
 use palisade_types::doubt::named;
 use palisade_types::shards::all_shards;
+use palisade_types::{Explain, Name};
 
 use super::token_files::TokenFiles;
 use crate::args::{Global, NewTokenArgs, TokenVerb};
@@ -32,7 +32,7 @@ pub(super) async fn run(global: &Global, verb: TokenVerb) -> Result<u8, Failure>
 
 fn parse(name: &str) -> Result<Name, Failure> {
     token_name(name).filter(|_| name != "token:").ok_or_else(|| {
-        Failure::usage(format!("invalid token name {name:?}; hint: use a single word without #"))
+        Failure::usage(format!("invalid token name {name:?}").hint("use a single word without #"))
     })
 }
 
@@ -93,11 +93,10 @@ async fn change(
         edit(&mut tokens);
         let gone: Vec<&StoredToken> = policy.tokens().iter().filter(|it| !tokens.contains(it)).collect();
         if gone.iter().any(|it| Some(it.hash) == own) {
-            return Err(stop(
-                "cannot revoke the token that this command uses; hint: run the command with other \
-                 credentials, such as a new token from `palisade access token add`"
-                    .to_owned(),
-            ));
+            return Err(stop("cannot revoke the token that this command uses".hint(
+                "run the command with other credentials, such as a new token from `palisade \
+                             access token add`",
+            )));
         }
         // An earlier attempt may have been applied although it failed.
         added = added.max(tokens.len() + gone.len() - policy.tokens().len());
@@ -167,10 +166,9 @@ fn token_of(args: &NewTokenArgs, name: &Name, policy: &Policy) -> Result<(Stored
         // Only a repetition uses the file unasked. Any other token in it may have been revoked for a reason.
         Err(IssueError::Exists(_)) => {
             read().ok().filter(|it| policy.tokens().contains(it)).map(|it| (it, false)).ok_or_else(|| {
-                refused(format!(
-                    "{} already exists and is never overwritten; hint: choose another path, or add \
-                     --existing to store the token in that file, unless that token was revoked",
-                    args.file.display()
+                refused(format!("{} already exists and is never overwritten", args.file.display()).hint(
+                    "choose another path, or add --existing to store the token in that file, \
+                                 unless that token was revoked",
                 ))
             })
         }
@@ -182,8 +180,8 @@ async fn add(global: &Global, args: &NewTokenArgs, replaces: bool) -> Result<u8,
     let (name, client) = (parse(&args.name)?, connect::client(global)?);
     let policy = Policy::read(&client).await?.ok_or_else(|| {
         refused(
-            "the cluster has no access policy to store the token in; hint: run `palisade access apply` first"
-                .to_owned(),
+            "the cluster has no access policy to store the token in"
+                .hint("run `palisade access apply` first"),
         )
     })?;
     if replaces && policy.count(&name) == 0 {
@@ -223,13 +221,13 @@ fn advise(global: &Global, args: &NewTokenArgs, name: &Name, change: &Change, fi
             .any(|&verb| rights.meet(Need::All(verb)) || (verb.has_keys() && !rights.keys(verb).is_empty()))
     };
     if !Caller::new(vec![name.clone()], None).is_ok_and(may_do_something) {
-        remark(&format!(
-            "warning: no rule gives {} a permission; hint: add a rule, and run `palisade access apply`",
-            word(name)
-        ));
+        remark(
+            format!("warning: no rule gives {} a permission", word(name))
+                .hint("add a rule, and run `palisade access apply`"),
+        );
     }
     if !files.without_tls.is_empty() {
-        remark(&format!(
+        remark(format!(
             "warning: TLS is off on {}, so the token works there only over loopback",
             named(files.without_tls.iter().copied())
         ));
@@ -240,12 +238,12 @@ fn advise(global: &Global, args: &NewTokenArgs, name: &Name, change: &Change, fi
             _ => format!(", and then run `palisade access token revoke --old {}`", quoted(name)),
         };
         let file = quoted(&args.file.display().to_string());
-        remark(&format!("next: run the client with --token-file {file}{then}"));
+        remark(format!("next: run the client with --token-file {file}{then}"));
     }
 }
 
 fn warn_of_files(name: &Name, files: &TokenFiles) {
-    files.still_accepted(name).iter().for_each(|text| remark(&format!("warning: {text}")));
+    files.still_accepted(name).iter().for_each(|text| remark(format!("warning: {text}")));
     files.warn_of_doubt();
 }
 
@@ -254,9 +252,9 @@ fn unknown(name: &Name, files: &TokenFiles) -> Failure {
     let cause = format!("the access policy has no token of {}", word(name));
     refused(match files.still_accepted(name) {
         Some(text) => format!("{cause}, but {text}"),
-        None => format!(
-            "{cause}; hint: unless the name's tokens were already revoked, check the name with `palisade \
-             access token list`"
+        None => cause.hint(
+            "unless the name's tokens were already revoked, check the name with `palisade \
+                         access token list`",
         ),
     })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client::{Client, HostStatus};
 use palisade_types::doubt::named;
-use palisade_types::{Name, NodeId};
+use palisade_types::{Explain, Name, NodeId};
 
 use crate::connect::{self, advice, shards};
 use crate::exit::Failure;
@@ -66,15 +66,15 @@ impl TokenFiles {
     pub(super) fn still_accepted(&self, name: &Name) -> Option<String> {
         self.nodes.contains_key(name).then(|| {
             format!(
-                "{} can still connect with a token from the token file of {}; hint: to revoke that token, \
-                 delete its line from the `tokens` file of every node",
+                "{} can still connect with a token from the token file of {}",
                 word(name),
                 named(self.nodes_of(name))
             )
+            .hint("to revoke that token, delete its line from the `tokens` file of every node")
         })
     }
 
     pub(super) fn warn_of_doubt(&self) {
-        self.doubt.iter().for_each(|why| remark(&format!("warning: {why}")));
+        self.doubt.iter().for_each(|why| remark(format!("warning: {why}")));
     }
 }

@@ -7,7 +7,7 @@ use palisade_datadir::refused::lift;
 use palisade_datadir::rescue::{self, Tail};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::superseded;
-use palisade_types::ShardId;
+use palisade_types::{Explain, ShardId};
 
 use super::{refused, say};
 use crate::args::Global;
@@ -53,17 +53,15 @@ pub(super) fn drop_tail(global: &Global, dir: &Path, force: bool) -> Result<u8, 
                 rescue::drop_tail(shard).map_err(refused)?;
                 Ok(("dropped", tail.to_string()))
             }
-            Tail::InDoubt(tail) => Err(format!(
-                "{tail}; hint: if the awaited node is permanently lost, add --force to give up these entries"
-            )),
-            Tail::Unopened => {
-                Err("the node has not asked the other nodes about its last write yet; hint: start \
-                                   the node, and run `palisade status`"
-                    .to_owned())
+            Tail::InDoubt(tail) => {
+                Err(tail
+                    .hint("if the awaited node is permanently lost, add --force to give up these entries"))
             }
-            Tail::Damaged(damage) => Err(format!(
-                "{damage}; hint: more than the last write is affected, so start the node, and let the other \
-                 nodes repair it"
+            Tail::Unopened => Err("the node has not asked the other nodes about its last write yet"
+                .hint("start the node, and run `palisade status`")),
+            Tail::Damaged(damage) => Err(damage.hint(
+                "more than the last write is affected, so start the node, and let the other \
+                             nodes repair it",
             )),
         })
     })
@@ -83,7 +81,7 @@ fn for_each_shard(
         match change(&shard)? {
             Ok((kind, text)) => say(&mut out, kind, shard.shard, &format!("{place}{text}"))?,
             Err(why) => {
-                remark(&format!("{place}{why}"));
+                remark(format!("{place}{why}"));
                 code = exit::REFUSED;
             }
         }

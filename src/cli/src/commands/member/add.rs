@@ -5,8 +5,8 @@ use palisade_datadir::config::inherit::INHERITED_FILE;
 use palisade_datadir::join::{Newcomer, join_shard};
 use palisade_datadir::passed::Passed;
 use palisade_datadir::shards::shard_dirs;
-use palisade_types::ShardId;
 use palisade_types::members::check_new_id;
+use palisade_types::{Explain, ShardId};
 use palisade_wal::IDENTITY_FILE;
 
 use super::{MemberAddArgs, Place, find, first_port, is_voter, refused, voters_but};
@@ -84,7 +84,7 @@ async fn settings(chosen: &Chosen<'_>, args: &MemberAddArgs) -> Result<Option<So
         Err(CallError::Refused(_)) => return Ok(Some(Source::of("the leader", None))),
         Err(error) => return Err(connect::failure(&error)),
     };
-    host.differences.iter().for_each(|difference| remark(&format!("warning: {}", difference.text)));
+    host.differences.iter().for_each(|difference| remark(format!("warning: {}", difference.text)));
     Ok(Some(Source::of("the leader", host.settings.as_deref())))
 }
 
@@ -106,10 +106,10 @@ fn check(
         for row in &report.members {
             let there = first_port(row, shard);
             if row.member.node == node && there != address {
-                return refuse(format!(
-                    "node {node} is already a member, at {there}; hint: if the node has moved, run `palisade \
-                     member move {node}={address}`"
-                ));
+                return refuse(
+                    format!("node {node} is already a member, at {there}")
+                        .hint(format!("if the node has moved, run `palisade member move {node}={address}`")),
+                );
             }
             // Each shard sees to that among its own members.
             if row.member.node != node && there == address && chosen.count > 1 {
@@ -133,26 +133,34 @@ fn check(
         match find(report, node) {
             None if node > report.highest => {}
             None if chosen.count == 1 => {
-                return refuse(format!(
-                    "node {node}, which used {dir}, was removed from the cluster permanently; hint: use a \
-                     new ID and a new directory, as in {add_new}"
-                ));
+                return refuse(
+                    format!("node {node}, which used {dir}, was removed from the cluster permanently")
+                        .hint(format!("use a new ID and a new directory, as in {add_new}")),
+                );
             }
             None => {
-                return refuse(format!(
-                    "shard {shard} accepts only node IDs above {}, the highest ID that it has used; hint: \
-                     list only the other shards in --shard, or add a new host as node {next}",
-                    report.highest
-                ));
+                return refuse(
+                    format!(
+                        "shard {shard} accepts only node IDs above {}, the highest ID that it has \
+                                 used",
+                        report.highest
+                    )
+                    .hint(format!("list only the other shards in --shard, or add a new host as node {next}")),
+                );
             }
             Some(_) if is_here || chosen.count == 1 => {}
             // It would come back without the votes and the log that it has promised to keep.
             Some(_) => {
-                return refuse(format!(
-                    "node {node} is a member of shard {shard}, but {dir} has no data for that shard; hint: \
-                     if the data is lost, replace the whole node. Run `palisade member remove {node}`, and \
-                     then {add_new}"
-                ));
+                return refuse(
+                    format!(
+                        "node {node} is a member of shard {shard}, but {dir} has no data for that \
+                                 shard"
+                    )
+                    .hint(format!(
+                        "if the data is lost, replace the whole node. Run `palisade member remove \
+                                 {node}`, and then {add_new}"
+                    )),
+                );
             }
         }
     }

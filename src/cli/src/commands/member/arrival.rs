@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_os::clock;
-use palisade_types::{ShardId, Time};
+use palisade_types::{Explain, ShardId, Time};
 
 use super::{Place, find};
 use crate::commands::each_shard::Chosen;
@@ -35,7 +35,7 @@ pub(super) async fn check(
             Ok(_) => return Ok(()),
             Err(error) => endpoint_status::why(&seen.endpoint, error),
         };
-        let (why, _) = exit::split_hints(&why);
+        let why = why.message();
         let is_running = report.leader == Some(node) || find(&report, node).is_some_and(|row| row.answers);
         // A node may answer without showing this client who it is.
         if !is_running || !seen.is_silent() {
@@ -48,9 +48,9 @@ pub(super) async fn check(
         }
         tokio::time::sleep(LOOK_EVERY).await;
     };
-    let text = format!(
-        "cannot move node {node} to {address}: {objection}; hint: check the address, and restart the node at \
-         that address first. To skip this check, add --force"
+    let text = format!("cannot move node {node} to {address}: {objection}").hint(
+        "check the address, and restart the node at that address first. To skip this check, \
+                     add --force",
     );
     Err(Failure::new(exit::REFUSED, text))
 }

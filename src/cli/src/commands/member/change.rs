@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use palisade_client::{CallError, ClusterReport, LogIndex, MembersError, NodeId, Refusal};
 use palisade_os::clock;
-use palisade_types::ShardId;
 use palisade_types::time::Span;
+use palisade_types::{Explain, ShardId};
 
 use super::history::HistoryWait;
 use super::learner::why_behind;
@@ -106,10 +106,10 @@ impl Change {
         if is_voter(&report, old) || find(&report, old).is_none() || find(&report, new).is_none() {
             return Ok(());
         }
-        let why = format!(
-            "cannot replace node {old}: it is a learner, not a voter; hint: name the old voter first. To \
-             remove the learner, run `palisade member remove {old}`"
-        );
+        let why = format!("cannot replace node {old}: it is a learner, not a voter").hint(format!(
+            "name the old voter first. To remove the learner, run `palisade member remove \
+                         {old}`"
+        ));
         Err(Failure::new(exit::REFUSED, why))
     }
 
@@ -127,10 +127,8 @@ impl Change {
             // The learner is not promoted unasked, because the old node's ID may be mistyped.
             Err(old) => Err(Failure::new(
                 exit::REFUSED,
-                format!(
-                    "node {old} is not a member, so node {new} is still a learner; hint: to make it a voter, run \
-                     `palisade member promote {new} --shard {shard}`"
-                ),
+                format!("node {old} is not a member, so node {new} is still a learner")
+                    .hint(format!("to make it a voter, run `palisade member promote {new} --shard {shard}`")),
             )),
             // A leader of an earlier release confirms a repeated order even if the node has left since.
             Ok(_) => match tokio::time::timeout(within, chosen.report(shard)).await {
@@ -201,14 +199,13 @@ impl Change {
                         let waited = Span::from(timeout);
                         let end =
                             format!("; gave up after {waited} (--timeout), and nothing has changed{there}");
-                        return Err(Failure::new(exit::REFUSED, exit::before_hints(&behind, end)));
+                        return Err(Failure::new(exit::REFUSED, behind.append(end)));
                     }
-                    let (cause, _) = exit::split_hints(&behind);
-                    let text = format!("{cause}; Ctrl-C cancels, and changes nothing{there}");
+                    let text = format!("{}; Ctrl-C cancels, and changes nothing{there}", behind.message());
                     *state.lock().unwrap_or_else(PoisonError::into_inner) = chosen.label(shard, text);
                     if looks % SAY_EVERY == 0 && !progress.is_shown() {
                         let waiting = format!("; waiting (Ctrl-C cancels, and changes nothing{there})");
-                        remark(&chosen.label(shard, exit::before_hints(&behind, waiting)));
+                        remark(&chosen.label(shard, behind.append(waiting)));
                     }
                     looks += 1;
                     tokio::time::sleep(LOOK_EVERY.min(left())).await;

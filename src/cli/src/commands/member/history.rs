@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client::{MemberRow, NodeId};
 use palisade_os::clock;
-use palisade_types::{ShardId, Time};
+use palisade_types::{Explain, ShardId, Time};
 
 use super::{find, first_port};
 use crate::commands::each_shard::Chosen;
@@ -57,20 +57,28 @@ impl<'a> HistoryWait<'a> {
         let running = report.members.iter().filter(|row| is_up(row));
         for (node, host) in shards::each(running.map(ask)).await.ok()? {
             let copying = format!("node {node} is still copying the history");
-            let check = "hint: check `palisade status` before you remove another node";
+            let check = "check `palisade status` before you remove another node";
             let warning = match host.map(|host| host.history) {
-                Some(None) if node == go => Some(format!(
-                    "warning: no history is copied from node {go}, which runs an earlier release or has its history \
-                     off; hint: to keep the history, upgrade the other nodes in place before you replace them"
-                )),
+                Some(None) if node == go => Some(
+                    format!(
+                        "warning: no history is copied from node {go}, which runs an earlier \
+                                 release or has its history off"
+                    )
+                    .hint(
+                        "to keep the history, upgrade the other nodes in place before you replace \
+                                 them",
+                    ),
+                ),
                 _ if node == go => None,
                 Some(None) => None,
-                None => Some(format!("warning: cannot ask node {node} whether it has the history; {check}")),
+                None => {
+                    Some(format!("warning: cannot ask node {node} whether it has the history").hint(check))
+                }
                 Some(Some(history)) if history.stopped.is_some() || !history.is_copying => {
                     stop_warning(node, history)
                 }
                 Some(_) if may_wait => return Some(copying),
-                Some(_) => Some(format!("warning: {copying}; {check}")),
+                Some(_) => Some(format!("warning: {copying}").hint(check)),
             };
             if let Some(warning) = warning.filter(|it| self.warned.insert(it.clone())) {
                 remark(&self.chosen.label(shard, warning));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use palisade_client::{Client, FoundLock, LockRow, Page};
+use palisade_types::Explain;
 use palisade_types::limits::PAGE_ROWS_MAX;
 
 use super::{Listing, ask};
@@ -21,7 +22,7 @@ pub(super) async fn longest(global: &Global, client: &Client, args: &LocksArgs) 
     by_key.sort_by(|a, b| a.key.cmp(&b.key));
     show(&mut listing, &page, &stored::roles_among(client, args.how, None, &by_key).await?)?;
     if page.more {
-        remark("more keys may have waiters; hint: to list them all, use --waiting without --longest");
+        remark("more keys may have waiters".hint("to list them all, use --waiting without --longest"));
         return Ok(0);
     }
     listing.say_if_none(global, client, "no lock has a waiter").await

@@ -6,6 +6,7 @@ use palisade_server::status::expiry_warning;
 use palisade_tls::EXPIRY_WARNING;
 use palisade_types::problem::across_shards;
 use palisade_types::time::Span;
+use palisade_types::{Diagnostic, Explain};
 
 use crate::commands::each_shard::named;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
@@ -141,7 +142,7 @@ pub(super) fn of(survey: &Survey) -> Vec<Problem> {
 }
 
 /// A text for each problem of these shards, the worst first.
-pub(super) fn texts(shards: u32, surveys: &[Survey]) -> Vec<String> {
+pub(super) fn texts(shards: u32, surveys: &[Survey]) -> Vec<Diagnostic> {
     let lists: Vec<_> = surveys.iter().map(|survey| (survey.shard, of(survey))).collect();
     let text = |(it, of): (&Problem, Vec<ShardId>)| {
         let place = if of.len() == shards as usize { String::new() } else { format!("{}: ", named(&of)) };
@@ -149,14 +150,9 @@ pub(super) fn texts(shards: u32, surveys: &[Survey]) -> Vec<String> {
         let time = (it.for_ms >= 1_000).then(|| format!("for {}", Span(it.for_ms)));
         let facts: Vec<String> = [it.reason.word().to_owned()].into_iter().chain(by).chain(time).collect();
         // The hint for a missing leader is to run this command.
-        let hint = it.hint().filter(|_| it.reason != Reason::NoLeader);
-        let hint = hint.map_or(String::new(), |hint| format!("; hint: {hint}"));
-        format!(
-            "{place}{}: {} [{}]{hint}",
-            it.severity.word().replace('_', " "),
-            it.cause(),
-            facts.join(", ")
-        )
+        let hints = it.text.hints().iter().filter(|_| it.reason != Reason::NoLeader);
+        format!("{place}{}: {} [{}]", it.severity.word().replace('_', " "), it.cause(), facts.join(", "))
+            .with_hints(hints)
     };
     across_shards(lists.iter().map(|(shard, list)| (*shard, &list[..]))).into_iter().map(text).collect()
 }

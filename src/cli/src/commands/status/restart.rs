@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use palisade_client::{NodeId, RestartAdvice};
+use palisade_types::Explain;
 use palisade_types::shards::node_address;
 
 use crate::args::Global;
@@ -57,9 +58,10 @@ pub(super) fn answer(global: &Global, shards: u32, surveys: &[Survey], name: &st
         == shards as usize;
     if nodes.len() > 1 || (nodes.is_empty() && knows_all) {
         let which = if nodes.is_empty() { "no member" } else { "several members" };
-        return Err(Failure::usage(format!(
-            "--may-restart `{name}` matches {which}; hint: give a node ID from `palisade member list`"
-        )));
+        return Err(Failure::usage(
+            format!("--may-restart `{name}` matches {which}")
+                .hint("give a node ID from `palisade member list`"),
+        ));
     }
     let node = nodes.first().copied();
     let advice = node.map_or_else(no_overview, |node| advice(shards, surveys, node));

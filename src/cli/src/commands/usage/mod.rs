@@ -5,6 +5,7 @@ mod text;
 
 use palisade_client::{Client, Usage};
 use palisade_proxy::AccountRow;
+use palisade_types::Explain;
 
 use crate::args::{Global, UsageArgs};
 use crate::connect;
@@ -15,7 +16,7 @@ use crate::output::{self, Output, remark};
 
 pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure> {
     let (usage, warnings) = nodes::ask_all(global, &connect::client(global)?, global.timeout).await?;
-    warnings.iter().for_each(|text| remark(&format!("warning: {text}")));
+    warnings.iter().for_each(|text| remark(format!("warning: {text}")));
     let mut rows = usage.select(args.account.as_deref(), args.by);
     let (found, most) = (rows.len(), usize::try_from(args.limit).unwrap_or(usize::MAX));
     rows.truncate(if args.all { found } else { most });
@@ -34,10 +35,10 @@ pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure
     let why = if args.account.is_some() { "no account has such a name" } else { "nothing is in use" };
     output::say_if_none(global, rows.is_empty(), why);
     if !usage.is_complete() && !global.json {
-        remark(
-            "only your own accounts are shown; hint: to see all accounts, you need the permission to read all \
-             keys, and the nodes need a leader",
-        );
+        remark("only your own accounts are shown".hint(
+            "to see all accounts, you need the permission to read all keys, and the nodes \
+                         need a leader",
+        ));
     }
     say_largest_users_of(&usage);
     Ok(0)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use palisade_client::{CallError, Client, ClusterId, Refusal, ShardId, Usage};
+use palisade_types::Explain;
 use palisade_types::shards::{all_shards, node_address, shard_address};
 
 use crate::args::Global;
@@ -35,7 +36,7 @@ pub(crate) async fn ask_all(
         missing.extend(heard.missing.into_iter().map(|(endpoint, error)| (shard, endpoint, error)));
     }
     if parts.is_empty() && missing.iter().any(|(.., error)| is_too_old(error)) {
-        let why = format!("cannot read the usage: the cluster {TOO_OLD}; hint: upgrade the nodes");
+        let why = format!("cannot read the usage: the cluster {TOO_OLD}").hint("upgrade the nodes");
         return Err(Failure::new(exit::REFUSED, why));
     }
     if let Some((.., error)) = missing.first().filter(|_| parts.is_empty()) {

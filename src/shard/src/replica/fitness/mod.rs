@@ -14,7 +14,7 @@ use core::time::Duration;
 use palisade_raft::Standing;
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::Difference;
-use palisade_types::{ConnId, NodeId, Time};
+use palisade_types::{Diagnostic, Explain, ConnId, NodeId, Time};
 
 use self::dates::Dates;
 use self::settings::Profiles;
@@ -105,33 +105,30 @@ impl Unfit {
     }
 
     /// The cause and the next step.
-    pub fn text(self) -> &'static str {
+    pub fn text(self) -> Diagnostic {
         match self {
-            Unfit::DiskFull => "this node's disk is full; hint: free disk space",
+            Unfit::DiskFull => "this node's disk is full".hint("free disk space"),
             Unfit::Certificate => {
-                "this node's certificate has expired or is not valid yet; hint: replace the certificate file"
+                "this node's certificate has expired or is not valid yet".hint("replace the certificate file")
             }
             Unfit::CertificateEnds => {
-                "this node's certificate is about to expire; hint: replace the certificate file"
+                "this node's certificate is about to expire".hint("replace the certificate file")
             }
             Unfit::Clock => {
-                "this node's wall clock is so far from the other nodes' clocks that it rejects valid \
-                 certificates; hint: correct the clock"
+                "this node's wall clock is so far from the other nodes' clocks that it \
+                             rejects valid certificates".hint("correct the clock")
             }
             Unfit::Starved => {
-                "this node gets almost no CPU time; hint: check its CPU quota and the other processes on its \
-                 host"
+                "this node gets almost no CPU time".hint("check its CPU quota and the other processes on its host")
             }
             Unfit::Unreached => {
-                "more clients fail to reach this node than succeed; hint: check its address, its certificate \
-                 and the network"
+                "more clients fail to reach this node than succeed".hint("check its address, its certificate and the network")
             }
             Unfit::Unsigned => {
-                "this node does not sign fences, but another voter does; hint: set `fence_signing_key`"
+                "this node does not sign fences, but another voter does".hint("set `fence_signing_key`")
             }
             Unfit::DiskStalled => {
-                "this node's disk has not finished a write that the other nodes have finished; hint: check \
-                 or replace the disk"
+                "this node's disk has not finished a write that the other nodes have finished".hint("check or replace the disk")
             }
         }
     }

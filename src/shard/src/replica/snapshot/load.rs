@@ -1,9 +1,10 @@
 //! Makes the state from a snapshot on this node's own disk.
 
+use alloc::format;
 use alloc::boxed::Box;
 
 use palisade_machine::{Machine, Restore, SnapshotFault};
-use palisade_types::{LogIndex, SnapshotId};
+use palisade_types::{explain, LogIndex, SnapshotId};
 use palisade_wal::{Identity, RecoverError, Source, read_snapshot};
 
 use crate::config::ShardConfig;
@@ -12,10 +13,8 @@ use crate::config::ShardConfig;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
     /// Its file cannot be read.
-    #[error(transparent)]
     Disk(#[from] RecoverError),
     /// What is in it makes no state, or this build does not know its format.
-    #[error("cannot use the snapshot at index {last}: {fault}")]
     State {
         /// Of the state after this index.
         last: LogIndex,
@@ -23,7 +22,6 @@ pub enum StateError {
         fault: SnapshotFault,
     },
     /// It holds the state of another index.
-    #[error("the snapshot for index {last} contains the state at index {found}")]
     Other {
         /// The index it is named after.
         last: LogIndex,
@@ -31,6 +29,12 @@ pub enum StateError {
         found: LogIndex,
     },
 }
+
+explain!(StateError {
+    Self::Disk(error) => error,
+    Self::State { last, fault } => fault.context(format!("cannot use the snapshot at index {last}")),
+    Self::Other { last, found } => format!("the snapshot for index {last} contains the state at index {found}"),
+});
 
 /// The state that a snapshot holds which recovery has named: what [`crate::Shard::new`] starts from.
 ///

@@ -18,11 +18,11 @@ mod receive;
 mod shortage;
 
 use alloc::collections::BTreeMap;
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use core::time::Duration;
 
 use palisade_raft::ChunkWanted;
-use palisade_types::{Block, ClusterVersion, Edge, LogIndex, Mutant, SnapshotId, Time};
+use palisade_types::{Explain, Block, ClusterVersion, Edge, LogIndex, Mutant, SnapshotId, Time};
 use palisade_wal::{DiskFault, SnapshotLost, batch_span};
 
 use crate::action::{Actions, Note};
@@ -340,7 +340,7 @@ impl Replica {
     }
 
     /// What was being written came to nothing.
-    pub(crate) fn give_up_snapshot(&mut self, why: String, out: &mut Actions) {
+    pub(crate) fn give_up_snapshot(&mut self, why: impl Explain, out: &mut Actions) {
         let received = self.drop_receiving().or_else(|| self.drop_ready());
         let taking = self.snapshots.taking.take();
         if taking.is_some() && self.machine.is_frozen() {
@@ -350,7 +350,7 @@ impl Replica {
             self.raft.on_snapshot_failed(id);
         }
         let last = received.map(|id| id.last).or(taking).unwrap_or(self.applied);
-        out.notes.push(Note::SnapshotGivenUp { last, why });
+        out.notes.push(Note::SnapshotGivenUp { last, why: why.explain() });
     }
 
     /// Reads chunks for other nodes.

@@ -4,12 +4,11 @@
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::string::{String, ToString};
 
 use bytes::Bytes;
 use palisade_machine::{Machine, Restore, SnapshotFault, Steps};
 use palisade_raft::ChunkReceived;
-use palisade_types::{SnapshotId, Time};
+use palisade_types::{Explain, SnapshotId, Time};
 
 use crate::action::{Actions, Note};
 use crate::replica::Replica;
@@ -125,7 +124,7 @@ impl Replica {
             receiving.begun = true;
             if self.wal.snapshot().is_some_and(|newest| newest.last >= id.last) {
                 return self.refuse_received(
-                    "this node already has a snapshot that is at least as new".to_string(),
+                    "this node already has a snapshot that is at least as new",
                     out,
                 );
             }
@@ -144,7 +143,7 @@ impl Replica {
         };
         let Some(chunk) = receiving.queue.pop_front() else { return };
         if let Err(fault) = restore.push(&chunk) {
-            return self.refuse_received(fault.to_string(), out);
+            return self.refuse_received(fault, out);
         }
         receiving.written += 1;
         let written = receiving.written;
@@ -161,7 +160,7 @@ impl Replica {
     fn finish_received(&mut self, id: SnapshotId, done: Result<Machine, SnapshotFault>, out: &mut Actions) {
         let machine = match done {
             Ok(machine) => machine,
-            Err(fault) => return self.refuse_received(fault.to_string(), out),
+            Err(fault) => return self.refuse_received(fault, out),
         };
         if machine.applied() != id.last {
             let what = alloc::format!(
@@ -177,13 +176,13 @@ impl Replica {
                 self.snapshots.ready = Some(Ready { id, machine });
             }
             Some(_) => {
-                self.refuse_received("the received chunks do not match the snapshot's ID".to_string(), out)
+                self.refuse_received("the received chunks do not match the snapshot's ID", out)
             }
-            None => self.refuse_received("the snapshot could not be written to disk".to_string(), out),
+            None => self.refuse_received("the snapshot could not be written to disk", out),
         }
     }
 
-    fn refuse_received(&mut self, why: String, out: &mut Actions) {
+    fn refuse_received(&mut self, why: impl Explain, out: &mut Actions) {
         self.wal.snapshot_abort();
         self.give_up_snapshot(why, out);
     }

@@ -17,7 +17,8 @@ Several event loops and threads can share one client. While a loop is stopped, i
 queue positions. If you close a loop, the client withdraws the waits of its tasks, at the latest after the next renewal.
 
 Functions such as `lock` are the methods of a default `Client`, which shares its session with the functions of
-`palisade`. The function `palisade.aio.set` exists too, but `import *` omits it. The exceptions are in `palisade`.
+`palisade`. The exceptions, the records, `configure` and `sql` are the same objects as in `palisade`. `import *` omits
+these names and `set`, so that it hides neither `asyncio.Event` nor the built-in `set`.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypeVar, cast, overload
 
 from . import _reads
+from . import sql as sql
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
 from ._asyncio import ASYNCIO, call_from_anywhere
 from ._callers import Block, exit_of_block
@@ -39,7 +41,18 @@ from ._candidate import Candidate, OnLeader
 from ._claim import Claim
 from ._claims import fields_of_all
 from ._core import DEFAULT
-from ._errors import Busy
+from ._errors import Busy as Busy
+from ._errors import Closed as Closed
+from ._errors import Conflict as Conflict
+from ._errors import Error as Error
+from ._errors import GivenUp as GivenUp
+from ._errors import LockLost as LockLost
+from ._errors import NotAllowed as NotAllowed
+from ._errors import NotRecorded as NotRecorded
+from ._errors import Refused as Refused
+from ._errors import Superseded as Superseded
+from ._errors import Unauthenticated as Unauthenticated
+from ._errors import Unavailable as Unavailable
 from ._functions import JobFunction, awaited, call_back, check_function
 from ._guard import Guard
 from ._handles import (
@@ -57,7 +70,20 @@ from ._handles import (
 )
 from ._io import Io
 from ._locked import BaseLocked, Current, Name
-from ._records import Consistency, Description, Event, Item, Leader, Note, RunRecord, Value, lock_fields, value_field
+from ._records import Consistency as Consistency
+from ._records import Description as Description
+from ._records import Event as Event
+from ._records import Fence as Fence
+from ._records import Holder as Holder
+from ._records import Item as Item
+from ._records import Leader as Leader
+from ._records import Note as Note
+from ._records import ResourceConflict as ResourceConflict
+from ._records import RunRecord as RunRecord
+from ._records import Transition as Transition
+from ._records import Value, lock_fields, value_field
+from ._records import Waiter as Waiter
+from ._sync import configure as configure
 from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 from .sql import fenced_async as fenced

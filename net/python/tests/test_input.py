@@ -163,6 +163,14 @@ class Import(Programs, unittest.TestCase):
         """
         self.assertEqual(self.output(self.script(source, PALISADE_URL="ftp://x")), "set() 1 palisade.aio\n")
 
+    def test_aio_has_every_name_of_the_blocking_api(self):
+        for name in {"set", *palisade.__all__}:
+            with self.subTest(name):
+                blocking, asynchronous = getattr(palisade, name), getattr(palisade.aio, name)
+                if isinstance(blocking, type) and issubclass(blocking, (Exception, tuple)):
+                    self.assertIs(asynchronous, blocking)
+        self.assertNotIn("Event", palisade.aio.__all__)
+
     def test_both_apis_have_the_same_functions(self):
         def methods(client):
             return {name for name in dir(client) if not name.startswith("_")} - {"close", "aclose"}

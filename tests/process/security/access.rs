@@ -16,7 +16,7 @@ use crate::support::shell::{has, line_with};
 use crate::support::tls_kit::{https, settings};
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};
 
-const SETTINGS: &str = r#"tls = "accept"
+pub(super) const SETTINGS: &str = r#"tls = "accept"
 tls_certificate = "../node/tls.crt"
 tls_key = "../node/tls.key"
 tls_authorities = "../node/ca.crt"

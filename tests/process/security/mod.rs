@@ -4,6 +4,7 @@ mod access;
 mod certs;
 mod changes;
 mod host_certificates;
+mod permissions;
 mod secure;
 mod stored_tokens;
 mod teams;

@@ -34,6 +34,15 @@ fn bash_completes_commands_and_their_options() {
 }
 
 #[test]
+fn a_command_that_prints_a_script_ignores_json() {
+    for command in [["completions", "bash"], ["sql", "sqlite"]] {
+        let script = printed(palisade().args(command));
+        assert_eq!(printed(palisade().arg("--json").args(command)), script);
+        assert_eq!(printed(palisade().env("PALISADE_JSON", "1").args(command)), script);
+    }
+}
+
+#[test]
 fn every_shell_gets_a_script_without_the_hidden_commands() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = printed(palisade().args(["completions", shell]));

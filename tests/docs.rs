@@ -129,29 +129,13 @@ fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Pages in docs/ that only forward a path that a release prints or links to.
-const FORWARDING: [&str; 7] =
-    ["cli", "clients/write-a-client", "containers", "fencing", "http", "monitoring", "tuning"];
-
 #[test]
 fn every_page_is_in_the_table_of_contents() {
     let (docs, listed) = (root().join("docs"), links(&read("docs/SUMMARY.md")));
     let mut expected: Vec<PathBuf> = listed.iter().map(|link| docs.join(link)).collect();
-    expected.extend(FORWARDING.map(|name| docs.join(format!("{name}.md"))));
     expected.push(docs.join("SUMMARY.md"));
     let missing: Vec<_> = manual().into_iter().filter(|page| !expected.contains(page)).collect();
     assert!(missing.is_empty(), "docs/SUMMARY.md lacks {missing:#?}");
-}
-
-#[test]
-fn every_forwarding_page_is_a_redirect_on_the_site() {
-    let book = read("site/book.toml");
-    for name in FORWARDING {
-        let targets = links(&read(format!("docs/{name}.md")));
-        let target = targets.first().expect("a link").replace(".md", ".html");
-        let redirect = format!("\"/{name}.html\" = \"{target}\"");
-        assert!(book.contains(&redirect), "site/book.toml lacks {redirect}");
-    }
 }
 
 /// Whether the text has the word "version" before a number. Blocks of code may, because `status` prints that.

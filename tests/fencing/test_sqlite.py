@@ -28,7 +28,7 @@ def test_only_a_current_fence_writes(tmp_path, tables):
         assert write(fence, once) == ""
     if tables:
         sql("CREATE VIEW own AS SELECT floor FROM palisade_floor")
-        sql(snippet("operate/upgrade-older.md", "strict_floor"))
+        sql(snippet("../CHANGELOG.md", "strict_floor"))
         shell(set_up, tmp_path)
         assert "STRICT" not in sql(".schema") and sql("SELECT max(floor) FROM own") == "10"
         assert write("other@1/1", once) == ""

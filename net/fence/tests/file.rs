@@ -49,6 +49,19 @@ fn a_zombie_is_refused_once_its_successor_has_written_and_changes_nothing() {
     assert_eq!(names(dir.path()), ["data", "data.fence", "data.lock"]);
 }
 
+/// The library of the first release wrote this record, and all releases up to 0.1.5 have the same form.
+#[test]
+fn a_file_of_the_first_release_keeps_its_floor_its_operations_and_its_content() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("report"), "Tuesday\n").unwrap();
+    fs::write(dir.path().join("report.fence"), include_bytes!("data/released-first.fence")).unwrap();
+    let file = FencedFile::new(dir.path().join("report"), key());
+    let refused = file.write(&fence(7, 7), b"by the zombie").unwrap_err();
+    assert!(matches!(&refused, Failed::Refused(r) if r.floor == 8), "{refused}");
+    let again = file.write_once(&fence(8, 8), &operation("report of Monday"), b"again").unwrap();
+    assert_eq!((again, &*content(&file)), (Written::Before { epoch: Epoch(7) }, "Tuesday\n"));
+}
+
 #[test]
 fn shared_holders_do_not_shut_each_other_out() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,6 @@
 //! Data directories: snapshots, repairs, backups and restores.
 
+mod archives;
 pub(crate) mod backup;
 mod backup_checks;
 mod backup_places;

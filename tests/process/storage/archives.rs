@@ -1,0 +1,261 @@
+//! What each release has stored opens whole: directories, backups and the gate's ledger (tests/stored/README.md).
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::fencing::gate::{self, Resource};
+use crate::support::sharing::the_cluster_at;
+use crate::support::shell::has;
+use crate::support::{Cluster, Permit, finish, free_ports, program, until};
+
+/// What is worked out for each answer: ages, the times that follow from them, the state of schedules, and use.
+const NOT_STORED: &[&str] = &["ago_ms", "held_ms", "waited_ms", "time", "next_due", "recent", "missed", "used"];
+/// A key that no release has used.
+const NEW_KEY: &str = "new";
+
+/// A command, and the lines of JSON that the release printed for it.
+struct Answer {
+    command: String,
+    rows: Vec<Value>,
+}
+
+/// An unpacked archive.
+struct Stored {
+    cluster: Cluster,
+    shards: usize,
+    answers: Vec<Answer>,
+    _permit: Permit,
+}
+
+fn archives() -> Vec<PathBuf> {
+    let folder = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored"));
+    let files = folder.expect("a folder").map(|entry| entry.expect("an entry").path());
+    let mut archives = Vec::from_iter(files.filter(|file| file.extension().is_some_and(|it| it == "xz")));
+    archives.sort();
+    assert!(archives.len() >= 8, "an archive is missing: {archives:?}");
+    archives
+}
+
+fn rows_of<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Value> {
+    lines.map(|line| serde_json::from_str(line).expect("a line of JSON")).collect()
+}
+
+fn answers_beside(archive: &Path) -> Vec<Answer> {
+    let text = std::fs::read_to_string(archive.with_extension("").with_extension("txt")).expect("a report");
+    let answers = text.split("$ ").skip(1).map(str::lines).map(|mut lines| {
+        let (command, mut rows) = (lines.next().expect("a command").to_owned(), rows_of(lines));
+        if command.starts_with("describe") {
+            // The revision of the read.
+            forget(&mut rows[0], "revision");
+        }
+        Answer { command, rows }
+    });
+    answers.collect()
+}
+
+fn forget(row: &mut Value, field: &str) {
+    row.as_object_mut().expect("an object").remove(field);
+}
+
+/// What a restore leaves of a lock: only a quarantine still holds it, and its epoch is new.
+fn restored_lock(mut lock: Value) -> Value {
+    let is_held = lock["key"].as_str().is_some_and(|key| key.ends_with("/quarantined"));
+    for field in ["epoch", "transitions"] {
+        forget(&mut lock, field);
+    }
+    for (name, field) in lock.as_object_mut().expect("an object") {
+        match name.as_str() {
+            "holder" if is_held => forget(field, "epoch"),
+            "holders" if is_held => forget(&mut field[0], "epoch"),
+            "holding" | "held" => *field = json!(u8::from(is_held)),
+            "holder" | "value" => *field = Value::Null,
+            "holders" | "waiters" => *field = json!([]),
+            "waiting" => *field = json!(0),
+            _ => {}
+        }
+    }
+    lock
+}
+
+impl Stored {
+    fn unpack(archive: &Path) -> Stored {
+        eprintln!("opening {}", archive.display());
+        let dir = tempfile::tempdir().expect("a directory");
+        let end = finish(program("tar").arg("-xf").arg(archive).arg("-C").arg(dir.path()));
+        assert_eq!(end.code, Some(0), "{}", end.stderr);
+        let node = dir.path().join("node-1");
+        let settings = std::fs::read_to_string(node.join("palisade.toml")).expect("a configuration");
+        let settings: toml::Table = settings.parse().expect("TOML");
+        let first: SocketAddr = settings["listen"].as_str().expect("a text").parse().expect("an address");
+        let shards = if node.join("1").exists() { 2 } else { 1 };
+        Stored {
+            _permit: the_cluster_at(&first.ip().to_string()),
+            cluster: Cluster::adopt(dir, first, shards),
+            shards: shards.into(),
+            answers: answers_beside(archive),
+        }
+    }
+
+    fn ask(&self, command: &str) -> Vec<Value> {
+        rows_of(self.cluster.prints(&format!("palisade --timeout 1m --json {command}")).lines())
+    }
+
+    /// The status of each shard on each node that answers.
+    fn status(&self) -> Vec<Value> {
+        let mut rows = self.ask("status || true");
+        rows.retain(|row| row["reachable"] == true);
+        rows
+    }
+
+    /// Today's code answers each command as the release did. Only later operator actions may follow the stored ones.
+    fn is_whole(&self) {
+        let mut wrong = Vec::new();
+        for Answer { command, rows } in &self.answers {
+            let mut seen = self.ask(command);
+            seen.retain(|row| row["key"] != NEW_KEY && row["what"] != "transfer");
+            compare(command, &rows.clone().into(), &seen.into(), &mut wrong);
+        }
+        if std::env::var_os("SHOW").is_some() { eprintln!("{}", wrong.join("\n")); } else { assert!(wrong.is_empty(), "{}", wrong.join("\n")); }
+    }
+
+    /// The same for a restored cluster, which has no live sessions, no history and other operator actions.
+    fn is_restored(&self) {
+        let mut wrong = Vec::new();
+        for Answer { command, rows } in &self.answers {
+            let rows = rows.iter().cloned();
+            let left = match Vec::from_iter(command.split(' '))[..] {
+                ["history", _] | ["acts"] => continue,
+                ["describe", _] | ["locks"] | ["pool", "list"] => rows.map(restored_lock).collect(),
+                ["sessions"] => rows.filter(|row| row["quarantined"] == true).collect(),
+                ["ls"] => rows.filter(|row| row["lasting"] == true).collect(),
+                _ => rows.collect(),
+            };
+            compare(command, &left, &self.ask(command).into(), &mut wrong);
+        }
+        if std::env::var_os("SHOW").is_some() { eprintln!("{}", wrong.join("\n")); } else { assert!(wrong.is_empty(), "{}", wrong.join("\n")); }
+    }
+
+    fn rows(&self, command: &str) -> &[Value] {
+        self.answers.iter().find(|answer| answer.command == command).map_or(&[], |answer| &answer.rows)
+    }
+
+    /// Free keys, also retired ones, are granted above their stored epochs, and the policy decides who gets them.
+    fn grants_higher_fences(&self) {
+        for phase in ["early", "late"] {
+            let resource = format!("--resource {phase}-db");
+            for (key, class) in [("free", &*resource), ("forced", "--advisory"), ("retired", "--advisory")] {
+                let stored = self.rows(&format!("describe {phase}/{key}"))[0]["epoch"].as_u64();
+                let lock = format!("palisade lock -n {class} {phase}/{key} -- printenv PALISADE_EPOCH");
+                let granted: u64 = self.cluster.prints(&lock).parse().expect("an epoch");
+                assert!(granted > stored.expect("an epoch"), "{phase}/{key} has got {granted}");
+            }
+            self.cluster.ends(&format!("palisade lock -n --advisory {phase}/quarantined -- true"), 1, "silent");
+        }
+        if !self.rows("access show").is_empty() {
+            let lock = "palisade --token-file nightly.token lock -n --advisory";
+            self.cluster.prints(&format!("{lock} late/forced -- true"));
+            self.cluster.ends(&format!("{lock} early/forced -- true"), 77, "not allowed");
+        }
+        if !self.rows("access token list").is_empty() {
+            for name in ["early", "late"] {
+                let who = self.cluster.prints(&format!("palisade --token-file {name}.token access whoami"));
+                has(&who, &format!("token:{name}"));
+            }
+        }
+    }
+}
+
+/// Lists where `seen` differs from `stored`. A later release may add fields.
+fn compare(place: &str, stored: &Value, seen: &Value, wrong: &mut Vec<String>) {
+    match (stored, seen) {
+        (Value::Object(fields), Value::Object(_)) => {
+            for (name, field) in fields.iter().filter(|(name, _)| !NOT_STORED.contains(&name.as_str())) {
+                compare(&format!("{place}.{name}"), field, &seen[name], wrong);
+            }
+        }
+        (Value::Array(stored), Value::Array(seen)) if stored.len() == seen.len() => {
+            for (n, (stored, seen)) in stored.iter().zip(seen).enumerate() {
+                compare(&format!("{place}[{n}]"), stored, seen, wrong);
+            }
+        }
+        _ if stored != seen => wrong.push(format!("{place} was {stored}, and is {seen}")),
+        _ => {}
+    }
+}
+
+#[test]
+fn the_directories_of_every_release_open_whole() {
+    for archive in archives() {
+        let mut stored = Stored::unpack(&archive);
+        stored.cluster.prints("palisade log verify node-3");
+        stored.cluster.start_all();
+        stored.is_whole();
+        stored.grants_higher_fences();
+    }
+}
+
+#[test]
+fn the_directories_of_every_release_open_without_a_node_that_returns_later() {
+    for archive in archives() {
+        let mut stored = Stored::unpack(&archive);
+        (2..=3).for_each(|node| stored.cluster.start_node(node));
+        stored.is_whole();
+        stored.cluster.prints(&format!("palisade lock --advisory {NEW_KEY} -- true"));
+
+        stored.cluster.start_node(1);
+        stored.cluster.until_applied("");
+        until("the node that has returned leads every shard", || {
+            finish(&mut stored.cluster.command(["transfer", "--to", "1"]));
+            let led = stored.status().into_iter().filter(|row| row["node"] == 1 && row["role"] == "leader");
+            (led.count() == stored.shards).then_some(())
+        });
+        stored.is_whole();
+        assert_eq!(stored.ask(&format!("describe {NEW_KEY}"))[0]["class"], "advisory");
+        stored.grants_higher_fences();
+    }
+}
+
+#[test]
+fn the_backups_of_every_release_are_restored_whole() {
+    for archive in archives() {
+        let mut stored = Stored::unpack(&archive);
+        stored.cluster.prints("palisade backup --offline node-1 todays.backup; mv node-1 old");
+        for backup in ["running.backup", "stopped.backup", "todays.backup"] {
+            eprintln!("restoring {backup}");
+            let has_settings = stored.ask(&format!("backup --verify {backup}"))[0]["settings"].is_string();
+            let settings = if has_settings { "" } else { "--settings old" };
+            let node = format!("--cluster test --node 1 --peers 1={} node-1", stored.cluster.endpoint(1));
+            stored.cluster.prints(&format!("rm -rf node-1; palisade restore --no-wait {backup} {settings} {node}"));
+            stored.cluster.start_node(1);
+            stored.is_restored();
+            stored.grants_higher_fences();
+            stored.cluster.kill_all();
+        }
+    }
+}
+
+#[test]
+fn the_ledger_of_every_release_keeps_its_floors_and_its_write_with_an_unknown_outcome() {
+    let (port, resource) = (free_ports(), Resource::start());
+    let put = |fence: &str, status: &str| {
+        if status == "200" {
+            resource.go.send(()).expect("the resource runs");
+        }
+        let answer = gate::answer(gate::send(port, fence, ""));
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{fence}: {answer}");
+        answer
+    };
+    for archive in archives() {
+        let stored = Stored::unpack(&archive);
+        let dir = stored.cluster.path("gate");
+        let _gate = gate::start_with(&dir, port, resource.port, "10m", &["--require-ledger"]);
+        for (key, floor) in [("orders", 8_u64), ("shared", 10), ("restored", (1 << 53) + 1), ("unknown", 5)] {
+            put(&format!("{key}@{0}/{0}", floor - 1), "412");
+            put(&format!("{key}@{floor}/{floor}"), "200");
+        }
+        put("orders@9/9", "200");
+        has(&put("unknown@6/6", "503"), "held_back");
+    }
+}

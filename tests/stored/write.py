@@ -1,0 +1,317 @@
+#!/usr/bin/env python3
+"""Lets a released binary store one of everything, and writes COMMIT.tar.xz and COMMIT.txt. See README.md."""
+
+import argparse
+import json
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+# The cluster versions that brought each feature.
+JOBS, POLICY, POOLS, LASTING, SCHEDULES = 4, 5, 6, 7, 11
+NODES = (1, 2, 3)
+# The first phase ends up in a snapshot, and the second in the log after it.
+PHASES = ("early", "late")
+FIRST_PORT, GATE_PORT = 7801, 7810
+PATIENCE = 120
+WHY = "--by olga --reason"
+
+RULES = """
+[[allow]]
+who = ["anonymous", "token:root"]
+may = ["lock", "put", "read", "operate", "members", "backup", "access"]
+keys = [""]
+[[allow]]
+who = ["token:nightly"]
+may = ["lock"]
+keys = ["PHASE/"]
+[[limit]]
+who = ["token:nightly"]
+sessions = 17
+"""
+TEAMS = """
+[[allow]]
+who = ["token:{team}"]
+except = ["token:nightly"]
+may = ["read"]
+keys = ["teams/{team}/"]
+[[limit]]
+prefix = "teams/{team}/"
+bytes = "2MiB"
+"""
+
+
+def until(what: str, look: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not look():
+        if time.monotonic() > deadline:
+            raise TimeoutError(what)
+        time.sleep(0.1)
+
+
+def end(process: subprocess.Popen[bytes], how: signal.Signals = signal.SIGKILL) -> None:
+    process.send_signal(how)
+    process.wait(PATIENCE)
+
+
+class Release:
+    """A binary and its cluster. Shell lines run in the folder that becomes the archive."""
+
+    def __init__(self, binary: Path, commit: str, stack: ExitStack) -> None:
+        self.stack = stack
+        top = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        (top / "palisade").symlink_to(binary.resolve())
+        self.folder = top / "archive"
+        self.folder.mkdir()
+        # The log stores the members' addresses. With a host for each release, all archives can run side by side.
+        self.host = socket.inet_ntoa(bytes.fromhex(f"7f{commit[:6]}"))
+        self.variables = {"PATH": f"{top}:{os.defpath}", "TZ": "UTC", "PALISADE_TIMEOUT": "1m"}
+        self.commands = re.findall(r"^  ([a-z-]+) ", self.run("palisade --help"), re.MULTILINE)
+        # Shards came in the same release as pools.
+        self.shards = 2 if "pool" in self.commands else 1
+        self.endpoints = [f"{self.host}:{FIRST_PORT + (node - 1) * self.shards}" for node in NODES]
+        self.variables["PALISADE_ENDPOINTS"] = ",".join(self.endpoints)
+        self.nodes: list[subprocess.Popen[bytes]] = []
+        self.version = 0
+
+    def run(self, line: str, status: int | None = 0) -> str:
+        command = ["sh", "-ec", line]
+        done = subprocess.run(command, cwd=self.folder, env=self.variables, capture_output=True, timeout=PATIENCE)
+        if status not in (None, done.returncode):
+            raise RuntimeError(f"`{line}` exited with {done.returncode}: {done.stderr.decode()}")
+        return done.stdout.decode()
+
+    def rows(self, arguments: str, status: int | None = 0) -> list[dict[str, Any]]:
+        return [json.loads(line) for line in self.run(f"palisade --json {arguments}", status).splitlines()]
+
+    def spawn(self, arguments: str) -> subprocess.Popen[bytes]:
+        command = ["palisade", *shlex.split(arguments)]
+        process = subprocess.Popen(command, cwd=self.folder, env=self.variables, stdout=subprocess.PIPE)
+        self.stack.enter_context(process)
+        self.stack.callback(process.kill)
+        return process
+
+    def format(self) -> None:
+        settings = "segment_bytes = 1048576\nlog = 'error'\n"
+        if "history" in self.commands:
+            # The longest that a node keeps its history.
+            settings += "history_days = 3650\n"
+        if "certs" in self.commands:
+            self.run("for name in root nightly; do palisade certs token $name $name.token >> tokens; done")
+            settings += "tokens = '../tokens'\nadmins = ['token:root']\n"
+        peers = ",".join(f"{node}={endpoint}" for node, endpoint in enumerate(self.endpoints, 1))
+        shards = f"--shards {self.shards}" if self.shards > 1 else ""
+        for node in NODES:
+            self.run(f"palisade format --cluster test --node {node} --peers {peers} {shards} node-{node}")
+        self.configure(lambda text: settings + text)
+
+    def configure(self, change: Callable[[str], str]) -> None:
+        for file in self.folder.glob("node-*/palisade.toml"):
+            file.write_text(change(file.read_text()))
+
+    def start(self) -> None:
+        self.nodes = [self.spawn(f"serve node-{node}") for node in NODES]
+        until("the highest version", lambda: self.everywhere(lambda it: it["leader"] and it["version"] == it["supports"]))
+        self.version = self.rows("status", None)[0]["version"]
+
+    def everywhere(self, holds: Callable[[dict[str, Any]], object]) -> bool:
+        """Whether this is true for the status of each shard on each node."""
+        rows = [row for row in self.rows("status", None) if row.get("reachable")]
+        return len(rows) == len(NODES) * self.shards and all(map(holds, rows))
+
+    def settle(self) -> dict[int, int]:
+        """Waits until all nodes have applied the log so far, and returns its last index in each shard."""
+        last: dict[int, int] = {}
+        for row in self.rows("status", None):
+            last[row.get("shard", 0)] = max(row["last"], last.get(row.get("shard", 0), 0))
+        until("all nodes", lambda: self.everywhere(lambda it: it["applied"] >= last[it.get("shard", 0)]))
+        return last
+
+    def abandon(self, arguments: str, ttl: str = "1h") -> dict[str, Any]:
+        """Kills a command that has got its key, so that its session stays. Returns the grant."""
+        holder = self.spawn(f"--json {arguments} --ttl {ttl}")
+        assert holder.stdout
+        grant: dict[str, Any] = json.loads(holder.stdout.readline())
+        end(holder)
+        return grant
+
+
+def store_locks(it: Release, at: str) -> list[str]:
+    """Like each `store_` function, stores keys below `at` and returns the commands that show them."""
+    it.run(f"for n in 1 2 3; do palisade lock --owner past --resource {at}-db {at}/free -- true; done")
+    it.abandon(f"lock --owner holder --resource {at}-files --hold {at}/held")
+    waiter = it.spawn(f"lock --owner waiter --ttl 1h --resource {at}-files --hold {at}/held")
+    until("the waiter", lambda: it.rows(f"describe {at}/held")[0]["waiting"])
+    end(waiter)
+    for reader in ("reader-1", "reader-2"):
+        it.abandon(f"lock --owner {reader} --advisory --shared --hold {at}/shared")
+    it.abandon(f"elect --owner leader --value {at}-address {at}/election")
+    it.abandon(f"put --owner publisher {at}/ephemeral {at}-value")
+    it.abandon(f"lock --owner silent --advisory --quarantine --hold {at}/quarantined", ttl="3s")
+    until("the quarantine", lambda: it.rows(f"describe {at}/quarantined")[0]["holders"][0]["standing"] == "quarantined")
+    keys = ("free", "held", "shared", "election", "quarantined")
+    return [*(f"describe {at}/{key}" for key in keys), "locks", "ls"]
+
+
+def store_actions(it: Release, at: str) -> list[str]:
+    forced, evicted, dead = (
+        it.abandon(f"lock --owner {key} --advisory --hold {at}/{key}") for key in ("forced", "evicted", "dead")
+    )
+    it.run(f"palisade force-release {at}/forced --epoch {forced['epoch']} {WHY} '{at} hang'")
+    it.run(f"palisade evict {evicted['session']} {WHY} '{at} leak'")
+    it.run(f"palisade report-dead --session {dead['session']} --by olga --evidence '{at} fire'")
+    it.run(f"palisade lock --owner past --advisory {at}/retired -- true")
+    it.run(f"palisade retire {at}/retired --epoch {it.rows(f'describe {at}/retired')[0]['epoch']} {WHY} unused")
+    return [f"describe {at}/{key}" for key in ("forced", "evicted", "dead", "retired")]
+
+
+def store_jobs(it: Release, at: str) -> list[str]:
+    it.run(f"palisade lock --owner past --advisory {at}/noted -- palisade note set '{at} checkpoint'")
+    it.run(f"palisade once --owner cron --slot monday {at}/job -- palisade note set '{at} progress'")
+    it.run(f"palisade once --owner cron --slot tuesday --tries 1 {at}/job -- sh -c 'exit 3'", None)
+    return [f"describe {at}/noted", f"describe {at}/job", "locks --notes"]
+
+
+def store_policy(it: Release, at: str) -> list[str]:
+    rules = RULES.replace("PHASE", at) + (TEAMS if it.version >= SCHEDULES else "")
+    it.run(f"echo {shlex.quote(rules)} | palisade --token-file root.token access apply /dev/stdin")
+    it.abandon(f"--token-file nightly.token lock --owner named --advisory --hold {at}/named")
+    return [f"describe {at}/named", "access show"]
+
+
+def store_pools(it: Release, at: str) -> list[str]:
+    it.abandon(f"lock --owner worker --advisory --of 3 --hold {at}/pool")
+    it.run(f"palisade pool resize {at}/pool 4")
+    it.run(f"palisade limits set {'sessions=54321' if at == PHASES[0] else 'waiters-per-key=4321'}")
+    return [f"describe {at}/pool", "pool list", "jobs", "limits"]
+
+
+def store_lasting(it: Release, at: str) -> list[str]:
+    it.run(f"palisade set {at}/mode fast; palisade set {at}/mode safe; printf '\\377\\0' | palisade set {at}/bytes -")
+    it.run(f"palisade set {at}/deleted soon; palisade delete {at}/deleted")
+    it.run(f"palisade once --owner cron --slot monday {at}/paused -- true")
+    it.run(f"palisade job pause {at}/paused {WHY} '{at} move'; palisade pool drain {at}/pool 2 {WHY} '{at} repair'")
+    return [f"describe {at}/paused", *(f"history {at}/{key}" for key in ("free", "job", "forced", "held"))]
+
+
+def store_schedules(it: Release, at: str) -> list[str]:
+    it.run(f"palisade once --owner cron --schedule '* * * * *' {at}/scheduled -- true")
+    it.run(f"palisade job expect {at}/job --schedule '0 4 * * *' --zone UTC --grace 10m")
+    it.run(f"palisade access token add {at} {at}.token")
+    return [f"describe {at}/scheduled", "access token list"]
+
+
+STORES = (
+    (0, store_locks),
+    (0, store_actions),
+    (JOBS, store_jobs),
+    (POLICY, store_policy),
+    (POOLS, store_pools),
+    (LASTING, store_lasting),
+    (SCHEDULES, store_schedules),
+)
+
+
+def store(it: Release, at: str) -> list[str]:
+    return [question for since, write in STORES if it.version >= since for question in write(it, at)]
+
+
+def write_cluster(it: Release) -> str:
+    """Leaves three directories and two backups, and returns what the release says about their contents."""
+    it.format()
+    often = "snapshot_bytes = 65536\n"
+    it.configure(lambda text: often + text)
+    it.start()
+    questions = store(it, PHASES[0])
+    early = it.settle()
+
+    def is_in_snapshots() -> bool:
+        it.run(f"for n in 1 2 3 4; do palisade put filler/$n {'x' * 8000} -- true; done")
+        return it.everywhere(lambda row: row["snapshot"] >= early[row.get("shard", 0)])
+
+    until("the snapshots", is_in_snapshots)
+    before = it.settle()
+    for node in it.nodes:
+        end(node)
+    it.configure(lambda text: text.removeprefix(often))
+    it.start()
+    questions += store(it, PHASES[1])
+    questions += ["sessions", "resources", "acts"]
+    report = "".join(f"$ {line}\n{it.run(f'palisade --json {line}')}" for line in dict.fromkeys(questions))
+    it.run("palisade backup running.backup")
+    it.settle()
+    assert it.everywhere(lambda row: row["snapshot"] <= before[row.get("shard", 0)]), "a snapshot has late data"
+    # Two nodes crash, and the other stops in order.
+    for node, how in zip(it.nodes, (signal.SIGKILL, signal.SIGKILL, signal.SIGTERM), strict=True):
+        end(node, how)
+    it.run("palisade backup --offline node-3 stopped.backup")
+    return report
+
+
+def write_ledger(it: Release) -> None:
+    """Leaves the ledger of a gate that was killed during a write."""
+    arrived, killed = threading.Event(), threading.Event()
+
+    class Upstream(BaseHTTPRequestHandler):
+        def do_PUT(self) -> None:
+            if self.path == "/hang":
+                arrived.set()
+                killed.wait(PATIENCE)
+            else:
+                self.send_response_only(204)
+                self.end_headers()
+
+    def put(path: str, fence: str) -> HTTPConnection:
+        connection = HTTPConnection(it.host, GATE_PORT, timeout=PATIENCE)
+        it.stack.callback(connection.close)
+        connection.request("PUT", path, headers={"Palisade-Fence": fence})
+        return connection
+
+    def listens() -> bool:
+        with suppress(ConnectionRefusedError), socket.create_connection((it.host, GATE_PORT)):
+            return True
+        return False
+
+    with ThreadingHTTPServer((it.host, 0), Upstream) as upstream:
+        threading.Thread(target=upstream.serve_forever, daemon=True).start()
+        addresses = f"--listen {it.host}:{GATE_PORT} --admin {it.host}:{GATE_PORT + 100}"
+        gate = it.spawn(f"gate --dir gate {addresses} --upstream http://{it.host}:{upstream.server_port}")
+        until("the gate", listens)
+        for fence in ("orders@7/7", "orders@8/8", "shared@12/10", "restored@9007199254740993/9007199254740993"):
+            assert put("/", fence).getresponse().status == 204
+        put("/hang", "unknown@5/5")
+        assert arrived.wait(PATIENCE)
+        end(gate)
+        killed.set()
+        upstream.shutdown()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", type=Path, help="the release's `palisade`")
+    parser.add_argument("commit", help="the release's abbreviated commit")
+    arguments = parser.parse_args()
+    name = Path(__file__).resolve().with_name(arguments.commit)
+    with ExitStack() as stack:
+        release = Release(arguments.binary, arguments.commit, stack)
+        write_ledger(release)
+        report = write_cluster(release)
+        pack = ["tar", "--create", "--xz", "--owner=0", "--group=0", "--numeric-owner", "--sort=name"]
+        subprocess.run([*pack, "--file", f"{name}.tar.xz", "."], cwd=release.folder, check=True)
+    name.with_suffix(".txt").write_text(report)
+
+
+if __name__ == "__main__":
+    main()

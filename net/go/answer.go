@@ -21,7 +21,6 @@ const restMax = time.Minute // A longer Retry-After would keep a released lock h
 
 // A reply is a real answer: one that a proxy of Palisade has given to this attempt.
 type reply struct {
-	isEchoed bool     // It names its request, so the proxy has checked the cluster ID too.
 	isForced bool     // Of a release: an operator had released the key before.
 	cluster  string   // Empty if the proxy names none.
 	refusal  *refusal // If the request has failed.
@@ -44,13 +43,7 @@ func (ps *proxies) exchange(ctx context.Context, a *attempt) (reply, error) {
 			c.unheard.Add(-1)
 		}
 	}
-	// A failed check would close the connection of a tie, which releases the locks.
-	isSettled := (answer.refusal == nil && r.path != tiePath) || (answer.refusal != nil && answer.refusal.isFinal())
-	if err == nil && answer.cluster == "" && !answer.isEchoed && isSettled {
-		answer.cluster, err = ps.vet(ctx, a.route, r)
-	}
-	// A success that could not be checked does not show that the URL serves the client's cluster.
-	if err == nil && (answer.cluster != "" || answer.refusal != nil || r.key != "") {
+	if err == nil {
 		err = ps.recognize(a.route, answer)
 	}
 	if err != nil {
@@ -108,7 +101,8 @@ func (ps *proxies) send(ctx context.Context, a *attempt) (reply, error) {
 }
 
 func receive(response *http.Response, a *attempt) (answer reply, err error) {
-	if answer.isEchoed, err = checkEnvelope(response, a.id); err != nil {
+	isEchoed, err := checkEnvelope(response, a.id)
+	if err != nil {
 		return answer, err
 	}
 	answer.cluster = strings.ToLower(response.Header.Get("Palisade-Cluster"))
@@ -120,7 +114,7 @@ func receive(response *http.Response, a *attempt) (answer reply, err error) {
 			return answer, unreal(status)
 		}
 		answer.result = &stream{response.Body, a}
-		return answer, nil
+		return answer, needEcho(isEchoed, status)
 	case status == http.StatusOK && r.path == tiePath:
 		lines := bufio.NewReader(response.Body)
 		body, _ = lines.ReadSlice('\n')
@@ -135,7 +129,18 @@ func receive(response *http.Response, a *attempt) (answer reply, err error) {
 	if !answer.readBody(r, status, parseValue(body)) {
 		return answer, unreal(status)
 	}
-	return answer, nil
+	return answer, needEcho(isEchoed, status)
+}
+
+// needEcho is the last check of an answer that looks real.
+func needEcho(isEchoed bool, status int) error {
+	switch {
+	case isEchoed:
+		return nil
+	case isPassing(status):
+		return page(status)
+	}
+	return misfit{unechoed{page(status)}}
 }
 
 // A reply copies what it needs from its body, so the buffer can serve the next answer.
@@ -158,8 +163,7 @@ func readUpTo(body *bytes.Buffer, response *http.Response, most int64) ([]byte, 
 	return body.Bytes(), response.Body.Close()
 }
 
-// checkEnvelope checks the headers, and tells whether they prove that the answer is to this attempt. Proxies of the
-// previous release send none of them.
+// checkEnvelope checks the headers, and tells whether they prove that the answer is to this attempt.
 func checkEnvelope(response *http.Response, sent string) (isEchoed bool, err error) {
 	echoes := response.Header.Values("Palisade-Answer")
 	if slices.ContainsFunc(echoes, func(echo string) bool { return echo != sent }) {
@@ -178,6 +182,16 @@ type page int
 func (status page) Error() string {
 	return fmt.Sprintf("the response (status %d) is not from Palisade's HTTP API", int(status))
 }
+
+// An unechoed is a page that would be a real answer if it named its request.
+type unechoed struct{ status page }
+
+func (u unechoed) Error() string {
+	return fmt.Sprintf("the response is not from a proxy of 0.1.5 or later (status %d); "+
+		"hint: upgrade the proxy, or let the gateway pass the header Palisade-Answer", int(u.status))
+}
+
+func (u unechoed) Unwrap() error { return u.status }
 
 func unreal(status int) error {
 	if status < http.StatusMultipleChoices || isPassing(status) {

@@ -151,7 +151,7 @@ func requestFor(calls []*call) *request {
 	if len(calls) == 1 {
 		return &calls[0].request
 	}
-	batch := &request{path: batchPath, key: calls[0].key, parts: make([]*request, len(calls))}
+	batch := &request{path: batchPath, parts: make([]*request, len(calls))}
 	for i, c := range calls {
 		batch.parts[i] = &c.request
 	}
@@ -186,7 +186,7 @@ func (ps *proxies) adapt(r *request, why error) bool {
 		limit.size = min(r.size()/2, ps.batchSize())
 	case hasStatus(why, http.StatusNotFound):
 	case errors.Is(why, page(http.StatusForbidden)), errors.Is(why, page(http.StatusMethodNotAllowed)):
-	case r.path == waitPath && (isTooLarge || refused(why, "not_yet") != nil):
+	case r.path == waitPath && isTooLarge:
 	default:
 		return false
 	}

@@ -16,12 +16,6 @@ import (
 
 const acquirePath, getPath = "/v1/locks/acquire", "/v1/keys/get"
 
-func echo(answer http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		with("Palisade-Answer", r.Header.Get("Palisade-Request"), answer)(w, r)
-	}
-}
-
 // batch answers each call as the mock would answer it alone.
 func (m *mock) batch(w http.ResponseWriter, r *http.Request) {
 	var asked struct {
@@ -51,13 +45,13 @@ type jam struct {
 
 func newJam(t *testing.T) *jam {
 	m, gate := newMock(t), make(chan struct{})
-	m.always(echo(func(w http.ResponseWriter, r *http.Request) {
+	m.always(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == batchPath {
 			m.batch(w, r)
 		} else {
 			usual(w, r)
 		}
-	}))
+	})
 	j := &jam{mock: m, client: connect(t, Config{URL: m.URL, TTL: time.Hour}), open: func() { close(gate) }}
 	j.client.proxies.now = func() time.Duration { return time.Hour } // No attempt becomes overdue.
 	patient, cancel := context.WithTimeout(background, time.Hour)
@@ -175,11 +169,10 @@ func TestABatchIsRetriedUnlessAllOfItsAnswerIsReal(t *testing.T) {
 		return respond(200, `{"answers":[`+strings.Join(each, ",")+`]}`)
 	}
 	for _, answer := range []http.HandlerFunc{
-		answers(grant(2, "k0"), grant(3, "k1")),
-		echo(answers(grant(2, "k0"))),
-		echo(answers(grant(2, "k0"), grant(3, "k1"), grant(4, "k2"))),
-		echo(answers(grant(3, "k1"), grant(2, "k0"))),
-		echo(answers(grant(2, "k0"), `{"status":410,"body":{}}`)),
+		answers(grant(2, "k0")),
+		answers(grant(2, "k0"), grant(3, "k1"), grant(4, "k2")),
+		answers(grant(3, "k1"), grant(2, "k0")),
+		answers(grant(2, "k0"), `{"status":410,"body":{}}`),
 	} {
 		j := newJam(t)
 		j.will(batchPath, answer)

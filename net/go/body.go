@@ -31,7 +31,7 @@ func (answer *reply) readBody(r *request, status int, body value) bool {
 	}
 	switch r.path {
 	case batchPath:
-		return answer.isEchoed && answer.readBatch(r, body)
+		return answer.readBatch(r, body)
 	case waitPath:
 		return answer.readWait(r, body)
 	case releasePath:
@@ -62,8 +62,7 @@ func (answer *reply) readBody(r *request, status int, body value) bool {
 	case "/v1/keys/list", "/v1/jobs/runs":
 		return body.has(shape{"items": aList, "more": aBool})
 	}
-	member, _ := cut(body.inside(anObject))
-	return r.isRead || answer.isEchoed || member == nil
+	return true
 }
 
 func decodeRefusal(text []byte) *refusal {
@@ -82,7 +81,6 @@ func (answer *reply) readBatch(r *request, body value) bool {
 			return false
 		}
 		part := &answer.parts[count]
-		part.isEchoed = true
 		if !part.readBody(r.parts[count], int(item.get("status").number()), item.get("body")) {
 			return false
 		}

@@ -8,9 +8,9 @@ import (
 
 func TestTheCauseDecidesWhetherTheSessionIsFull(t *testing.T) {
 	for cause, fields := range map[string]string{
-		"keys_per_session": `,"cause":"keys_per_session","detail":"reworded"`,
-		"claims":           `,"cause":"claims","detail":"keys held, awaited or put"`,
-		"":                 `,"detail":"keys held, awaited or put"`,
+		"keys_per_session": `,"cause":"keys_per_session"`,
+		"claims":           `,"cause":"claims"`,
+		"":                 "",
 	} {
 		m := newMock(t)
 		m.will(acquirePath, problem(409, "limit_reached", fields))
@@ -18,6 +18,6 @@ func TestTheCauseDecidesWhetherTheSessionIsFull(t *testing.T) {
 		var refusal *Problem
 		equal(t, errors.As(err, &refusal), true)
 		equal(t, refusal.Cause, cause)
-		equal(t, strings.Contains(err.Error(), "additional client"), cause != "claims")
+		equal(t, strings.Contains(err.Error(), "additional client"), cause == "keys_per_session")
 	}
 }

@@ -231,7 +231,7 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 	s, ps := c.session, c.session.client.proxies
 	r := request{
 		path: w.path, fields: w.fields, session: s, ticket: c.ticket, key: w.key,
-		isClaim: true, isPool: w.isPool, isHasty: !w.queues, hasQuarantine: w.hasQuarantine, closing: w.stopping.Done(),
+		isClaim: true, isPool: w.isPool, isHasty: !w.queues, closing: w.stopping.Done(),
 	}
 	// Only a claim that is named in a wait gets an offer, which a dead caller cannot accept, instead of a grant.
 	needsOffer := w.hasQuarantine || w.path == campaignPath

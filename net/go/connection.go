@@ -123,7 +123,6 @@ func (r *route) hangUp() {
 		}
 		r.idle[pool] = nil
 	}
-	r.isVetted = false
 }
 
 // post sends a request and reads the head of the answer. The connection is closed when ctx ends, unless the body has

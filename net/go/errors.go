@@ -54,6 +54,9 @@ var errNoAnswer = errors.New("no response in time")
 // hintMark separates a message from its hint, which comes last.
 const hintMark = "; hint: "
 
+// unhinted is for a text that quotes keys or owners, whose authors must not be able to write a hint.
+func unhinted(text string) string { return strings.ReplaceAll(text, hintMark, ", hint: ") }
+
 // withHint replaces the message's hint, if it has one, so that the message ends with a single hint.
 func withHint(message, hint string) string {
 	message, _, _ = strings.Cut(message, hintMark)
@@ -72,7 +75,8 @@ type BusyError struct {
 
 // Error returns a message that names the key and its holder.
 func (e *BusyError) Error() string {
-	text := fmt.Sprintf("palisade: %q is held by %s", e.Key, cmp.Or(e.Holder.Owner, "session "+e.Holder.SessionID))
+	holder := cmp.Or(e.Holder.Owner, "session "+e.Holder.SessionID)
+	text := unhinted(fmt.Sprintf("palisade: %q is held by %s", e.Key, holder))
 	if e.Holder.Standing == "quarantined" {
 		return withHint(text+", and is in quarantine", "make sure that the holder has stopped, and then run "+
 			"`palisade report-dead` or `palisade force-release`")
@@ -131,12 +135,8 @@ func (p *Problem) Error() string {
 	switch {
 	case p.isSessionFull():
 		return withHint(text, "release some keys, or use an additional client")
-	case p.Code == "not_yet":
-		return withHint(text, "finish the upgrade of the cluster")
-	case p.Code == "bad_request" && strings.Contains(p.Detail, "unknown field `quarantine`"):
-		return withHint(text, "upgrade the server, which is too old for quarantine over HTTP")
 	case p.Code == "no_route":
-		return withHint(text, "check the URL, and upgrade the proxy if it runs an older release")
+		return withHint(text, "check the URL")
 	case p.Code == "unauthenticated":
 		return withHint(text, "check the token in Config.Token, Config.TokenFile or PALISADE_TOKEN_FILE")
 	}
@@ -144,9 +144,7 @@ func (p *Problem) Error() string {
 }
 
 func (p *Problem) isSessionFull() bool {
-	// Proxies up to 0.1.3 name the limit only in the detail.
-	return p.Code == "limit_reached" &&
-		(p.Cause == "keys_per_session" || p.Cause == "" && strings.Contains(p.Detail, "held, awaited or put"))
+	return p.Code == "limit_reached" && p.Cause == "keys_per_session"
 }
 
 // Is reports whether the problem corresponds to target, which can be [ErrLost], [ErrUnavailable], [ErrUnauthenticated],

@@ -87,7 +87,7 @@ func (e *explainer) has(w *waiter) bool {
 	return e.waiters[w.claim] == w
 }
 
-// run ends a review at a failure, so an outage or an old proxy gets one request a second.
+// run ends a review at a failure, so an outage causes one request a second.
 func (e *explainer) run() {
 	for {
 		e.mu.Lock()
@@ -186,7 +186,7 @@ func (w *waiter) tell() bool {
 	if w.failures++; err == nil {
 		w.failures = 0
 	}
-	isRefused := isFinal(err) || isDoubtful(err) || errors.As(err, new(misfit)) || refused(err, "not_yet") != nil
+	isRefused := isFinal(err) || isDoubtful(err) || errors.As(err, new(misfit))
 	if err == nil || isRefused || w.failures >= explainAttemptsMax {
 		w.told = w.holding
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -14,18 +13,17 @@ import (
 
 const (
 	idDigits   = 16 // Of the ID that answers name, which a restore changes.
-	nameDigits = 32 // Of the older ID, which is derived from the cluster's name and first members.
+	nameDigits = 32 // Of the other form of an ID, which is derived from the cluster's name and first members.
 	// How long a URL must have named a new cluster before the client takes that for a restore.
 	restoreTime = 2 * time.Second
 )
 
 // An identity says which cluster is the client's own.
 type identity struct {
-	pin       string        // As it was given.
-	id        string        // Empty until it is known, and under a pin that only proxies can check.
-	heardAt   time.Duration // When the cluster last answered.
-	moved     func()        // Is called when the client has moved to a restored cluster.
-	hasWarned bool          // That the pin cannot be checked.
+	pin     string        // As it was given.
+	id      string        // Empty until it is known, and under a pin that only proxies can check.
+	heardAt time.Duration // When the cluster last answered.
+	moved   func()        // Is called when the client has moved to a restored cluster.
 }
 
 // standing is what a URL has said about its cluster.
@@ -99,7 +97,7 @@ func (ps *proxies) compare(e *endpoint, answer reply) (hasMoved bool, err error)
 				"url", e.String(), "its_cluster", err.theirs, "own_cluster", err.ours)
 		}
 		return ps.followRestore(e, named), err
-	case named != "" || answer.refusal == nil:
+	case named != "":
 		e.hasServed, own.heardAt = true, ps.now()
 	}
 	ps.reached.Store(true)
@@ -142,63 +140,5 @@ func (ps *proxies) survey(known *endpoint) {
 				_, _ = ps.exchange(ctx, &attempt{route: route, request: r, isLast: true})
 			}
 		})
-	}
-}
-
-// vet finds the cluster of a proxy that ignores the ID, as those of the previous release do. It returns nothing if
-// there is no need or no way. Every open is checked, and every other answer once after each failure of the route: the
-// same secret may have opened a session with the same handle in another cluster.
-func (ps *proxies) vet(ctx context.Context, at *route, r *request) (id string, err error) {
-	ps.mu.Lock()
-	own, isVetted := ps.cluster, at.isVetted
-	ps.mu.Unlock()
-	if (own.pin == "" && own.id == "") || r.key == "" || (isVetted && r.path != openPath) {
-		return "", nil
-	}
-	if own.id != "" {
-		id, err = ps.watchForID(ctx, at, r.key)
-	}
-	if err != nil && !isFinal(err) {
-		return "", err
-	}
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	if id == "" && !ps.cluster.hasWarned {
-		ps.cluster.hasWarned = true
-		ps.log(slog.LevelWarn, "cannot check the cluster ID because the proxy runs an older release; "+
-			"hint: upgrade the proxy, or use the 16-digit cluster ID and allow this client to watch its keys",
-			"url", at.String())
-	}
-	at.isVetted = id == own.id || refused(err, "not_allowed") != nil
-	return id, nil
-}
-
-// watchForID reads the cluster ID from the first cursor of a watch.
-func (ps *proxies) watchForID(ctx context.Context, at *route, key string) (string, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r := keyed(watchPath, key)
-	answer, err := ps.send(ctx, &attempt{route: at, request: &r})
-	switch {
-	case err != nil || answer.cluster != "":
-		return answer.cluster, err
-	case answer.refusal != nil:
-		return "", answer.refusal
-	}
-	for events := newEventReader(answer.result.(*stream)); ; {
-		m, err := events.next()
-		switch {
-		case err != nil:
-			return "", err
-		case m.name == "error":
-			return "", m.failure()
-		case m.id == "":
-			continue
-		case len(m.id) < 2+idDigits || !isHex(m.id[2:2+idDigits], idDigits):
-			return "", errors.New("a watch cursor is malformed")
-		}
-		id, _ := hex.DecodeString(m.id[2 : 2+idDigits])
-		slices.Reverse(id)
-		return hex.EncodeToString(id), nil
 	}
 }

@@ -33,46 +33,6 @@ func TestAPinHasThreeForms(t *testing.T) {
 	}
 }
 
-func TestAPinIsCheckedByAWatchAtAProxyThatIgnoresIt(t *testing.T) {
-	listed := func(reversed string) http.HandlerFunc {
-		return events("event: listing\ndata: {}\n\nevent: listed\nid: 01" + reversed + "00\ndata: {}\n\n")
-	}
-	stranger, own := newMock(t), newMock(t)
-	for range 5 {
-		stranger.will(watchPath, listed("1032547698badcfe"))
-		own.will(watchPath, listed("efcdab8967452301"))
-	}
-	client := connect(t, Config{URL: own.URL + "," + stranger.URL, ClusterID: ours})
-	lock(t, client, "k")
-	// The other cluster would know a session with this handle.
-	own.will("/v1/locks/acquire", respond(502, ""))
-	stranger.will("/v1/locks/acquire",
-		respond(200, `{"state":"granted","ticket":2,"key":"k","fence":"no","epoch":"1"}`))
-	equal(t, lock(t, client, "k").Fence, "k@1/1")
-
-	_, err := connect(t, Config{URL: stranger.URL, ClusterID: ours}).Lock(background, "k", fenced)
-	is(t, err, ErrUnavailable)
-	says(t, err, theirs)
-	says(t, err, ours)
-}
-
-func TestAClientWithoutAPinTakesNoGrantFromAnOlderProxyOfAnotherCluster(t *testing.T) {
-	own, stranger := newMock(t), newMock(t)
-	own.always(of(ours))
-	own.will(openPath, respond(502, ""))
-	stranger.will(watchPath, events("event: listed\nid: 011032547698badcfe00\ndata: {}\n\n"))
-	lock(t, connect(t, Config{URL: own.URL + "," + stranger.URL}), "k")
-	equal(t, len(stranger.got("/v1/locks/acquire")), 0)
-}
-
-func TestAPinThatCannotBeCheckedIsAWarning(t *testing.T) {
-	m := newMock(t)
-	m.will(watchPath, problem(403, "not_allowed", ""), problem(403, "not_allowed", ""))
-	log, logger := newJournal()
-	lock(t, connect(t, Config{URL: m.URL, ClusterID: ours, Logger: logger}), "k")
-	has(t, log.await("cannot check the cluster ID"), "level=WARN")
-}
-
 func TestARestoreIsFollowedOnlyWhenNoURLServesTheOldCluster(t *testing.T) {
 	clearEnvironment(t)
 	ps := connect(t, Config{URL: "unix:/a,unix:/b,unix:/c"}).proxies

@@ -16,7 +16,7 @@ type levels struct {
 	key      string
 	giveUp   func() *task            // Tells the cluster, once.
 	isGiven  atomic.Bool             // The application has the key, and no longer waits for it.
-	overheld atomic.Bool             // The longest hold is over, and the cluster has not been told so.
+	overheld atomic.Bool             // The longest hold is over, which the release tells the cluster.
 	limit    atomic.Pointer[maxHold] // Nil without a longest hold.
 	first    *Hold
 

@@ -41,7 +41,7 @@ func (r Reader) list(ctx context.Context, prefix string) (items []Item, err erro
 	ctx, op := r.client.begin(ctx)
 	defer op.end(&err)
 	content := fields{}.with("prefix", prefix)
-	list := request{path: "/v1/keys/list", fields: content, key: cmp.Or(prefix, anyKey), isList: true}
+	list := request{path: "/v1/keys/list", fields: content, isList: true}
 	canWatch := true
 	for page, err := range pages(ctx, r, list, func(w wireItem) string { return w.Key }) {
 		if err != nil {
@@ -53,7 +53,7 @@ func (r Reader) list(ctx context.Context, prefix string) (items []Item, err erro
 				return listed, err
 			}
 			r.client.proxies.log(slog.LevelWarn, "the list may not be of one moment, because a watch was refused; "+
-				"hint: upgrade the proxy, and allow this client to watch", "prefix", prefix, "error", err)
+				"hint: allow this client to watch", "prefix", prefix, "error", err)
 		}
 		for _, wire := range page.Items {
 			items = append(items, wire.public(page.AsOf))
@@ -70,8 +70,7 @@ func isTurnedAway(err error) bool {
 	} else if !errors.As(err, &status) {
 		return false
 	}
-	return !isPassing(int(status)) || status == http.StatusTooManyRequests || status == http.StatusNotImplemented ||
-		refused(err, "not_yet") != nil
+	return !isPassing(int(status)) || status == http.StatusTooManyRequests || status == http.StatusNotImplemented
 }
 
 // listing takes the first complete state from a watch.

@@ -87,7 +87,6 @@ func TestAClaimAsksAgainIfTheWaitSaysSoOrIsNotServed(t *testing.T) {
 		{respond(404, "a page"), 60_000},
 		{respond(403, "a page"), 60_000},
 		{respond(405, "a page"), 60_000},
-		{problem(503, "not_yet", ""), 60_000},
 	} {
 		m := newMock(t)
 		m.will(acquirePath, isQueued)

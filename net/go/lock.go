@@ -3,7 +3,6 @@ package palisade
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 )
 
@@ -38,7 +37,7 @@ type LockOptions struct {
 	// never run twice on a resource that cannot check a fence. Unlock releases the key as usual, and so does the end of
 	// a callback. [Client.Close] does not: it waits at most 10 s for that release, and then leaves the key to quarantine.
 	//
-	// The call fails if MaxHold is set too, if it would re-enter a lock without Quarantine, or if the server is too old.
+	// The call fails if MaxHold is set too, or if it would re-enter a lock without Quarantine.
 	Quarantine bool
 }
 
@@ -108,9 +107,7 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 		w.fields = w.fields.with("quarantine", true)
 	}
 	grant, err := c.obtain(ctx, w)
-	if options.Quarantine && refused(err, "not_yet") != nil {
-		return nil, fmt.Errorf("palisade: cannot lock %q with quarantine: %w", w.key, err)
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if grant.PoolSize != 0 {

@@ -1,7 +1,6 @@
 package palisade
 
 import (
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -16,16 +15,9 @@ func TestQuarantineIsNeverIgnored(t *testing.T) {
 	_, err = client.Lock(background, "other", LockOptions{Advisory: true, Quarantine: true, MaxHold: time.Hour})
 	says(t, err, "MaxHold")
 
-	for _, old := range []http.HandlerFunc{
-		problem(400, "bad_request", ",\"field\":\"quarantine\",\"detail\":\"unknown field `quarantine`\""),
-		problem(503, "not_yet", ""),
-	} {
-		m.will(acquirePath, old)
-		_, err = client.Lock(background, "other", options)
-		says(t, err, "quarantine")
-		says(t, err, "upgrade")
-		has(t, <-m.got(acquirePath), `"quarantine":true`)
-	}
+	_, err = client.Lock(background, "other", options)
+	check(t, err)
+	has(t, <-m.got(acquirePath), `"quarantine":true`)
 }
 
 func TestALapsedSessionKeepsOnlyOpenAndQuarantinedLocks(t *testing.T) {

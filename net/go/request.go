@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"sync/atomic"
 	"time"
 )
 
@@ -26,9 +25,6 @@ const (
 	watchPath    = "/v1/watch"
 )
 
-// anyKey stands for the key of a request that is about all keys.
-const anyKey = "any"
-
 // The most bytes that an answer can have.
 const (
 	answerBytesMax = 256 << 10 // A grant has a note, each byte of which can take six.
@@ -43,7 +39,7 @@ type request struct {
 	session *session      // If set: its handle is sent, and status 410 ends it.
 	ticket  uint64        // Is sent unless it is 0.
 	wait    time.Duration // How long a proxy may hold the request. Is sent unless it is 0.
-	// The key of a claim. Otherwise one that the caller may watch, to learn a cluster that a proxy does not name.
+	// The key of a claim, or that which decides the shard of a read or a write.
 	key string
 	// If set: the value of the header Palisade-Job. Such a call must not go in a batch.
 	job string
@@ -56,11 +52,7 @@ type request struct {
 	insists       bool // Only a success or status 410 ends it.
 	isOptional    bool // Its caller has another way, so it ends as soon as it is turned away.
 	outlastsToken bool // Status 401 does not end it.
-	hasQuarantine bool // A claim that an old cluster refuses.
-
-	// If set and true: the next attempt of this release says `overheld`. Only one does, because an older proxy
-	// rejects the field.
-	overheld *atomic.Bool
+	isOverheld    bool // Of a release: the longest hold is over.
 
 	parts  []*request               // The calls of a batch, or the claims of a wait by rising ticket.
 	secret string                   // Of an open.
@@ -87,7 +79,7 @@ func (r *request) appendBody(to []byte) []byte {
 	if r.ticket != 0 {
 		to = append(strconv.AppendUint(append(to, `"ticket":`...), r.ticket, 10), ',')
 	}
-	if r.overheld != nil && r.overheld.Swap(false) {
+	if r.isOverheld {
 		to = append(to, `"overheld":true,`...)
 	}
 	if r.wait != 0 {
@@ -161,10 +153,5 @@ func (r *request) isSettledBy(err error) bool {
 		return true
 	}
 	var no *refusal
-	if !errors.As(err, &no) {
-		return false
-	}
-	// An upgrade may be days away, so the caller has to know.
-	isTooOld := (r.path == writePath || r.hasQuarantine) && no.Code == "not_yet"
-	return isTooOld || (no.isFinal() && (!r.insists || no.Status == http.StatusGone))
+	return errors.As(err, &no) && no.isFinal() && (!r.insists || no.Status == http.StatusGone)
 }

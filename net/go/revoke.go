@@ -49,11 +49,8 @@ func (c *Client) forceRelease(ctx context.Context, key string, epoch uint64) err
 	r := keyed("/v1/locks/force-release", key)
 	r.fields = r.fields.with("epoch", strconv.FormatUint(epoch, 10)).with("reason", "revoked by a test")
 	_, err := askFor[struct{}](ctx, c.proxies, nil, r)
-	switch {
-	case refused(err, "not_held") != nil:
+	if refused(err, "not_held") != nil {
 		return nil
-	case refused(err, "no_route") != nil:
-		return errors.New("revoking needs a newer server; hint: upgrade the palisade program")
 	}
 	return err
 }

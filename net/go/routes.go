@@ -63,11 +63,10 @@ type endpoint struct {
 // A route is one address of an endpoint.
 type route struct {
 	*endpoint
-	ip       string // Empty for a Unix socket, and until the name has been resolved.
-	idle     [pools][]*connection
-	failure  error
-	shunned  time.Duration // When it last failed, or 0 if it has answered since. The lowest is tried first.
-	isVetted bool          // It names no cluster, and a watch has been used to check that.
+	ip      string // Empty for a Unix socket, and until the name has been resolved.
+	idle    [pools][]*connection
+	failure error
+	shunned time.Duration // When it last failed, or 0 if it has answered since. The lowest is tried first.
 }
 
 func newProxies(config Config) (*proxies, error) {

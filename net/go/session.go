@@ -201,7 +201,6 @@ func (s *session) open(at shard) error {
 		path:    openPath,
 		fields:  content.with("owner", c.owner).with("key", s.key),
 		secret:  s.family.secret,
-		key:     s.key,
 		isHasty: true,
 		lease:   s.leaseLeft,
 	})
@@ -277,6 +276,6 @@ func (s *session) close() error {
 
 // newCall makes a call in the name of the session.
 func (s *session) newCall(r request) *call {
-	r.session, r.key = s, s.key
+	r.session = s
 	return newCall(r)
 }

@@ -120,7 +120,7 @@ type mock struct {
 
 type object = map[string]any
 
-// usual answers as a proxy of the previous release does, which sends no headers of its own.
+// usual answers as a proxy does, but serves neither batches nor shared waits.
 func usual(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == batchPath || r.URL.Path == waitPath {
 		problem(404, "no_route", "")(w, r)
@@ -195,7 +195,7 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	m.mu.Unlock()
 	m.got(r.URL.Path) <- strings.TrimSpace(string(body))
-	answer(w, r)
+	with("Palisade-Answer", r.Header.Get("Palisade-Request"), answer)(w, r)
 }
 
 func respond(status int, body string) http.HandlerFunc {

@@ -73,7 +73,7 @@ func (c *claim) giveBack() *task {
 	release, isFirst := c.releasing, c.releasing == nil
 	if isFirst {
 		release = s.newRelease(c.ticket)
-		release.overheld = &c.shared.overheld
+		release.isOverheld = c.shared.overheld.Load()
 		release.then, c.releasing = released, release
 	}
 	s.mu.Unlock()

@@ -3,14 +3,14 @@ package palisade
 // A view applies the events of a watch in whole revisions, so that it only has states that each shard has had.
 type view struct {
 	apply     func(Event)
-	pending   []Event // A stream that resumes repeats these in order, which does no harm.
+	pending   []Event // Of the listing or revision that is not complete.
 	isListing bool    // The listing has not been applied completely.
 }
 
 // take tells whether the state is complete.
 func (v *view) take(event Event) bool {
-	// With an unknown format of cursors, the next ID would seem to complete what the broken stream has left.
-	if event.isFirst && parseCursor(event.Cursor) == nil {
+	// A new stream repeats an unfinished revision, but the ID of another event can come first.
+	if event.isFirst {
 		v.pending = nil
 	}
 	switch event.Kind {
@@ -21,33 +21,12 @@ func (v *view) take(event Event) bool {
 		v.pending = append(v.pending, event)
 	}
 	if event.hasID && event.Cursor != "" {
-		v.settle(parseCursor(event.Cursor), event.Kind)
-		v.isListing = v.isListing && len(v.pending) > 0
+		for _, pending := range v.pending {
+			v.apply(pending)
+		}
+		v.pending, v.isListing = nil, false
 	}
 	return !v.isListing
-}
-
-// settle applies the events of the shards whose revisions are complete. An ID alone does not show that: it can belong
-// to another shard, or to a progress event in the middle of a revision.
-func (v *view) settle(upto cursor, kind EventKind) {
-	if upto == nil && kind == Progress {
-		return
-	}
-	isPartial := map[int]bool{}
-	for _, event := range v.pending {
-		if at := upto.indexOf(event.Key); upto != nil && event.Kind == Change && event.Revision > upto[at] {
-			isPartial[at] = true
-		}
-	}
-	events := v.pending
-	v.pending = nil
-	for _, event := range events {
-		if isPartial[upto.indexOf(event.Key)] {
-			v.pending = append(v.pending, event)
-		} else {
-			v.apply(event)
-		}
-	}
 }
 
 // applyToKeys updates a map of lasting and ephemeral keys, and tells whether the event concerns that map.

@@ -37,22 +37,12 @@ func TestAFollowerNeverSeesHalfAWrite(t *testing.T) {
 			[]string{listed + put("a", 2), put("d", 2, 2, 1), put("a", 2) + put("b", 2, 2, 2)},
 			"map[] map[d:2] map[a:2 b:2 d:2]",
 		},
-		"unknown format of cursors": {
-			[]string{
-				listingBegins + "id: x\n" + event("listed", "") + put("a", 2),
-				"id: y\n" + put("d", 2), put("a", 2) + "id: z\n" + put("b", 2),
-			},
-			"map[] map[d:2] map[a:2 b:2 d:2]",
-		},
-		"other shard and progress": {
-			[]string{listed, put("a", 2) + put("d", 2, 2, 1) + event("progress", "", 2, 1), put("b", 2, 2, 2)},
-			"map[] map[d:2] map[a:2 b:2 d:2]",
+		"progress of a new stream": {
+			[]string{listed + put("a", 2), event("progress", "", 1, 1), put("a", 2) + put("b", 2, 1, 2)},
+			"map[] map[a:2 b:2]",
 		},
 		"completed by progress": {
 			[]string{listed, put("a", 2) + put("b", 2) + event("progress", "", 1, 2)}, "map[] map[a:2 b:2]",
-		},
-		"end of a listing": {
-			[]string{listingBegins + put("a", 2) + event("listed", "", 1, 1), put("b", 2, 1, 2)}, "map[a:2 b:2]",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

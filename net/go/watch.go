@@ -155,7 +155,7 @@ func (w *watch) run(ctx context.Context, ps *proxies) error {
 func (w *watch) request() request {
 	r := keyed(watchPath, w.selector.Key)
 	if w.selector.Key == "" {
-		r.fields, r.key = fields{}.with("prefix", w.selector.Prefix), cmp.Or(w.selector.Prefix, anyKey)
+		r.fields = fields{}.with("prefix", w.selector.Prefix)
 	}
 	if w.cursor != "" {
 		r.fields = r.fields.with("cursor", w.cursor)

@@ -145,7 +145,7 @@ func checkHeld(held []Held) error {
 			continue
 		}
 		if err := hold.Err(); errors.Is(err, ErrReleased) {
-			return fmt.Errorf("%w: cannot write with the fence %s (%w)", ErrLost, fence, err)
+			return fmt.Errorf("%w: cannot write with the fence %s (%w)", ErrLost, unhinted(fence), err)
 		} else if err != nil {
 			return err
 		}

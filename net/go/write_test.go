@@ -89,7 +89,7 @@ func TestAWriteThatMayHaveBeenAppliedIsNeverSentAgain(t *testing.T) {
 
 func TestARefusedRetrySaysThatTheWriteMayHaveBeenApplied(t *testing.T) {
 	for code, status := range map[string]int{
-		"unauthenticated": 401, "not_allowed": 403, "no_route": 404, "not_yet": 503, "class_mismatch": 409,
+		"unauthenticated": 401, "not_allowed": 403, "no_route": 404, "class_mismatch": 409,
 		"limit_reached": 409,
 	} {
 		t.Run(code, func(t *testing.T) {
@@ -171,18 +171,6 @@ func TestAFalseFenceEndsItsLock(t *testing.T) {
 	_, err = held.Set(background, "a", "x", IfRevision(7))
 	is(t, err, ErrLost)
 	is(t, context.Cause(held.Context()), ErrLost)
-}
-
-func TestAWriteToAnOlderClusterSaysWhatToDo(t *testing.T) {
-	for words, answer := range map[string]http.HandlerFunc{
-		"finish the upgrade": problem(503, "not_yet", ""),
-		"upgrade the proxy":  problem(404, "no_route", ""),
-	} {
-		m := newMock(t)
-		m.will(writePath, answer, answer)
-		_, err := connect(t, Config{URL: m.URL}).Set(background, "a", "x")
-		says(t, err, words)
-	}
 }
 
 func count(old string, _ bool) (string, error) {

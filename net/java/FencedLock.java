@@ -384,11 +384,15 @@ public final class FencedLock {
                 var bytes = input == null ? new byte[0] : input.readNBytes(1 << 20);
                 answer = new Answer(status, new String(bytes, StandardCharsets.UTF_8));
             }
-            // Proxies of the previous release send neither header.
-            var echo = Objects.requireNonNullElse(connection.getHeaderField("Palisade-Answer"), nonce);
+            var echo = connection.getHeaderField("Palisade-Answer");
             var named = Objects.requireNonNullElse(connection.getHeaderField("Palisade-Cluster"), "");
             var mayPass = status < 300 || status == 408 || status == 421 || status == 429 || status >= 500;
-            if (!echo.equals(nonce) || !(answer.isProblem() || isSuccess.test(answer))) {
+            var fits = answer.isProblem() || isSuccess.test(answer);
+            if (fits && echo == null && (status < 300 || !mayPass)) {
+                return failure(attempt, Kind.WRONG_URL, "the response is not from a proxy of 0.1.5 or later (upgrade "
+                        + "the proxy, or let the gateway pass the header Palisade-Answer)");
+            }
+            if (!fits || !nonce.equals(echo)) {
                 return failure(attempt, mayPass ? Kind.FAILURE : Kind.WRONG_URL, "the response (status " + status
                         + ") is not from Palisade's HTTP API");
             }

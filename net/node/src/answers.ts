@@ -39,7 +39,7 @@ export interface Answer {
 /** What the head of an answer says. */
 export interface Envelope {
   status: number;
-  /** Whether it names the request. Proxies of the previous release name none. */
+  /** Whether it names the request, as every answer of a proxy does. */
   echoed: boolean;
   cluster?: string;
   retryAfterMs?: number;
@@ -73,17 +73,16 @@ export function charsMaxOf(path: string, request: { calls?: Call[]; tickets?: nu
   return ANSWER_CHARS_MAX + (calls.length + tickets.length) * GRANT_CHARS_MAX;
 }
 
-type Check = (body: Fields, request: Fields, envelope: Envelope) => boolean;
+type Check = (body: Fields, request: Fields, status: number) => boolean;
 
 const isText = (value: unknown): value is string => typeof value === "string";
 const isNumber = (value: unknown): value is number => typeof value === "number";
 const isDigits = (value: unknown): boolean => isText(value) && /^\d+$/.test(value);
-const isEmpty: Check = (body, _, { echoed }) => echoed || Object.keys(body).length === 0;
 const isRead = (body: Fields): boolean => isText(body.consistency) && isDigits(body.revision);
 const isPage: Check = (body) =>
   isRead(body) && typeof body.more === "boolean" && Array.isArray(body.items) && body.items.every(isObject);
 
-const isClaim: Check = ({ ticket, state, fence, epoch, key }, request, { status }) => {
+const isClaim: Check = ({ ticket, state, fence, epoch, key }, request, status) => {
   if (ticket !== request.ticket) return false;
   if (status === 202) return state === "queued" && Boolean(request.wait_ms);
   if (state !== "granted") return "slot" in request && (state === "done" || state === "given_up");
@@ -91,20 +90,20 @@ const isClaim: Check = ({ ticket, state, fence, epoch, key }, request, { status 
   return isText(fence) && isDigits(epoch) && asked === request.key;
 };
 
-const isBatch: Check = ({ answers }, request, { echoed }) => {
+const isBatch: Check = ({ answers }, request) => {
   const calls = request.calls as Call[];
   const fits = (answer: unknown, index: number): boolean => {
     if (!isObject(answer) || !isNumber(answer.status) || !isObject(answer.body)) return false;
-    return isReal(calls[index]!.path, calls[index]!.body, { status: answer.status, echoed }, answer.body);
+    return isReal(calls[index]!.path, calls[index]!.body, answer.status, answer.body);
   };
-  return echoed && Array.isArray(answers) && answers.length === calls.length && answers.every(fits);
+  return Array.isArray(answers) && answers.length === calls.length && answers.every(fits);
 };
 
-const isWait: Check = ({ granted, ask_again }, request, envelope) => {
+const isWait: Check = ({ granted, ask_again }, request, status) => {
   const claims = (request as { [CLAIMS]?: Map<unknown, Fields> })[CLAIMS]!;
   const isGrant = (grant: unknown): boolean => {
     if (!isObject(grant) || grant.state !== "granted" || !claims.has(grant.ticket)) return false;
-    return isClaim(grant, claims.get(grant.ticket)!, envelope);
+    return isClaim(grant, claims.get(grant.ticket)!, status);
   };
   if (!Array.isArray(granted) || !Array.isArray(ask_again)) return false;
   return granted.every(isGrant) && ask_again.every((ticket) => claims.has(ticket));
@@ -140,28 +139,34 @@ export function isProblem({ code, status }: Fields): boolean {
   return isText(code) && isNumber(status) && status >= 400;
 }
 
-function isReal(path: string, request: Fields, envelope: Envelope, body: Fields): boolean {
-  const { status } = envelope;
-  const check = CHECKS[path] ?? isEmpty;
+function isReal(path: string, request: Fields, status: number, body: Fields): boolean {
+  const check = CHECKS[path];
   const succeeded = status === 200 || (status === 202 && check === isClaim);
-  return succeeded ? check(body, request, envelope) : isProblem(body) && body.status === status;
+  return succeeded ? (check?.(body, request, status) ?? true) : isProblem(body) && body.status === status;
 }
 
 /** The decoded body, if it is a real answer to this request. That may be a problem. No text is one that is too long. */
 export function checkBody(path: string, request: object, envelope: Envelope, text?: string): Fields {
   const { status, retryAfterMs } = envelope;
   const body = parse(text ?? "");
-  const answer = body && isReal(path, request as Fields, envelope, body) ? decode(body) : undefined;
-  if (answer) return answer;
+  const answer = body && isReal(path, request as Fields, status, body) ? decode(body) : undefined;
+  if (answer && envelope.echoed) return answer;
   const what = `the response (status ${status}) is not from Palisade's HTTP API`;
   if (isPassing(status)) throw new Miss(what, { retryAfterMs });
   const tooLarge = status === 413 || (text === undefined && envelope.echoed);
   const facts = { wrong: true, status, retryAfterMs, tooLarge };
+  if (answer) throw new Miss(lackOfHeader(status), facts);
   if (status >= 300 && status < 400) {
     const hint = "use the proxy's own URL, with https:// if it has TLS, because the client does not follow redirects";
     throw new Miss(`${what}; hint: ${hint}`, facts);
   }
   throw new Miss(`${what}; hint: check the URL's path, and ${WHICH_PORT}, not the admin port`, facts);
+}
+
+/** Describes a response that would be real if it named its request. */
+export function lackOfHeader(status: number): string {
+  const hint = "upgrade the proxy, or let the gateway pass the header Palisade-Answer";
+  return `the response is not from a proxy of 0.1.5 or later (status ${status}); hint: ${hint}`;
 }
 
 function isPassing(status: number): boolean {

@@ -2,7 +2,7 @@
 
 import { now } from "./clock.js";
 import type { Cluster } from "./cluster.js";
-import { misconfigured, Miss, problemOf, RefusedError, UnavailableError, withFailures } from "./errors.js";
+import { misconfigured, Miss, problemOf, UnavailableError, withFailures } from "./errors.js";
 import type { Exchange } from "./http.js";
 import { listOf } from "./queue.js";
 import type { Lane, Route, Routes } from "./routes.js";
@@ -23,8 +23,6 @@ export class Attempt {
   readonly jitter: number;
   closed = false;
   exchange?: Exchange;
-  /** The watch that checks which cluster has answered. */
-  check?: Attempt;
   /** Why it has not been sent yet. */
   obstacle?: string;
   /** The `header` of the only call that it carries. */
@@ -52,7 +50,6 @@ export class Attempt {
     if (!this.closed && this.carrier && --this.carrier.#carried === 0) this.carrier.close();
     this.closed = true;
     this.exchange?.close();
-    this.check?.close();
   }
 }
 
@@ -70,8 +67,6 @@ export interface Repeat {
   brief?: boolean;
   /** Whether to give up as soon as every route has failed. */
   hasty?: boolean;
-  /** Whether to give up if the cluster has not been upgraded for this request. */
-  needsUpgrade?: boolean;
   /** A further header line. A call that has one must not go in a batch. */
   header?: string;
   /** How long the proxy is asked to wait. */
@@ -203,9 +198,6 @@ export class Attempts<T> {
     if (!this.#close(attempt)) return;
     const problem = problemOf(error);
     if (problem && problem.status !== 410 && this.repeat.stubborn) error = new Miss((error as Error).message);
-    if (error instanceof Miss && error.facts.code === "not_yet" && this.repeat.needsUpgrade) {
-      error = new RefusedError({ status: 503, code: "not_yet", detail: error.message });
-    }
     if (error instanceof Miss && !error.facts.refusal) this.repeat.onDoubt?.();
     if (!(error instanceof Miss)) this.giveUp(error);
     else if (error.facts.stale) this.#repeatOnRoute(attempt, true);

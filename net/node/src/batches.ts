@@ -22,8 +22,6 @@ class Call {
   constructor(
     readonly attempts: Attempts<unknown>,
     readonly body: () => object,
-    /** What to watch if the proxy names no cluster. */
-    readonly key?: string,
   ) {}
 }
 
@@ -92,11 +90,11 @@ export class Batches {
   ) {}
 
   /** As `Proxies.call`. The call must not wait at the proxy. */
-  call<T>(path: string, body: () => object, repeat: Repeat, key?: string): Promise<T> {
+  call<T>(path: string, body: () => object, repeat: Repeat): Promise<T> {
     const { routes, cluster } = this.proxies;
     const queue = repeat.lane === "releases" ? this.#releases : this.#others;
     return new Attempts<unknown>(routes, cluster, path, repeat, (attempts) => {
-      const link = queue.push(new Call(attempts, body, key));
+      const link = queue.push(new Call(attempts, body));
       if (this.#hasPlace) this.#flushSoon();
       else this.#hurry(attempts.patienceMs());
       return () => queue.remove(link);
@@ -182,7 +180,7 @@ export class Batches {
 
   async #sendPlain(flight: Flight, { path, body, text, call, attempt }: Rider): Promise<void> {
     flight.header = call.attempts.repeat.header;
-    call.attempts.succeeded(attempt, await this.proxies.send(flight, path, body, call.key, text));
+    call.attempts.succeeded(attempt, await this.proxies.send(flight, path, body, text));
   }
 
   async #sendBatch(flight: Flight): Promise<void> {
@@ -190,8 +188,7 @@ export class Batches {
     let calls = "";
     for (const { path, text } of riders) calls += `${calls && ","}{"path":"${path}","body":${text}}`;
     const text = `{"calls":[${calls}]}`;
-    const [request, { key }] = [{ calls: riders }, riders[0]!.call];
-    const { answers } = await this.proxies.send<{ answers: Answered[] }>(flight, BATCH, request, key, text);
+    const { answers } = await this.proxies.send<{ answers: Answered[] }>(flight, BATCH, { calls: riders }, text);
     riders.forEach(({ call, attempt }, index) => {
       const { status, body } = answers[index]!;
       const error = status < 400 ? undefined : errorOf(body as Problem);

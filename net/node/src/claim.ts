@@ -3,7 +3,7 @@
 import type { Answer } from "./answers.js";
 import type { Repeat } from "./attempts.js";
 import { now } from "./clock.js";
-import { BusyError, LostError, problemOf, RefusedError, UnavailableError } from "./errors.js";
+import { BusyError, LostError, problemOf, UnavailableError } from "./errors.js";
 import { Wait, type Explainer } from "./explain.js";
 import type { Lock } from "./held.js";
 import { RECALLED, type Position } from "./local-queue.js";
@@ -78,7 +78,6 @@ class ClaimRepeat implements Repeat {
   constructor(
     readonly signals: Signals,
     readonly until: number,
-    readonly needsUpgrade?: boolean,
     readonly waitMs?: () => number,
   ) {}
 }
@@ -116,17 +115,10 @@ export async function claim<F extends Fields>(
       // The real answer was missed, an operator took the grant before it arrived, or the key is in another shard.
       const problem = problemOf(error);
       const again = problem?.code === "ticket_finished" || error instanceof LostError || sessions.forgetShardsAt(error);
-      if (!again) throw (fields.quarantine && problem && lackOfQuarantine(fields.key, problem)) || error;
+      if (!again) throw error;
       if (tries++ === TICKETS_MAX) throw problem?.outcome === "denied" ? new BusyError(fields.key) : error;
     }
   }
-}
-
-/** An old proxy does not know the field, and a new proxy refuses it until the cluster is upgraded. */
-function lackOfQuarantine(key: string, problem: Problem): RefusedError | undefined {
-  if (problem.code !== "not_yet" && !problem.detail?.includes("unknown field `quarantine`")) return undefined;
-  const detail = `cannot lock "${key}" with quarantine because a server is too old; hint: upgrade all servers`;
-  return new RefusedError({ ...problem, detail });
 }
 
 /** Waits behind the client's other callers of the key, and then asks. Asks again if the session has no room. */
@@ -232,12 +224,11 @@ async function wait(
   const { proxies } = session;
   const { state, queue } = position;
   const request = Object.assign(new ClaimRequest(session.handle, ticket, state === "aside" ? 0 : 1), fields);
-  const needsUpgrade = fields.quarantine;
   const gather = (until: number): Promise<Answer> =>
-    session.call(path, () => request, new ClaimRepeat(signals, until, needsUpgrade));
+    session.call(path, () => request, new ClaimRepeat(signals, until));
   const poll = (until: number, longestMs = Infinity): Promise<Answer> => {
     const waitMs = (): number => Math.floor(Math.max(Math.min(deadline - now(), session.waitMs, longestMs), 1));
-    const repeat = new ClaimRepeat(signals, until, needsUpgrade, waitMs);
+    const repeat = new ClaimRepeat(signals, until, waitMs);
     return session.call(path, () => ({ ...request, wait_ms: waitMs() }), repeat);
   };
   let answer: Answer;

@@ -19,13 +19,13 @@ interface Cleanup {
 
 /** Sends a request after `earlier` has settled, and retries until the cluster responds. Never fails. */
 export function cleanUp(session: Session, path: string, fields: object, earlier?: Promise<unknown>): Promise<void> {
-  const { batches, proxies, abandonedWrites, handle, key, heed } = session;
+  const { batches, proxies, abandonedWrites, handle, heed } = session;
   const send = async (hurry?: Trigger): Promise<void> => {
     const signals = [abandonedWrites.moved, proxies.closed, hurry];
     const repeat: Repeat = { signals, lane: "releases", stubborn: path === "/v1/release", outlastsToken: true };
     try {
       await earlier;
-      await batches.call(path, () => ({ session: handle, ...fields }), repeat, key).catch(heed);
+      await batches.call(path, () => ({ session: handle, ...fields }), repeat).catch(heed);
     } catch (error) {
       // After any other error, the key, the session, the cluster or the client is gone.
       if (hurry && error === hurry) await send();

@@ -11,7 +11,7 @@ import { Leadership, Lock, newestHold, Run, type Held, type Registration } from 
 import { encodeValue } from "./json.js";
 import { Keys } from "./keys.js";
 import { leaders } from "./leaders.js";
-import { complete, list } from "./listing.js";
+import { list } from "./listing.js";
 import { Locks } from "./locks.js";
 import { inOrder, LockSet } from "./lockset.js";
 import { Proxies } from "./proxies.js";
@@ -25,7 +25,7 @@ import type * as types from "./types.js";
 import { pending, throwIfAborted, type Trigger } from "./waiting.js";
 import { batches, members } from "./watch.js";
 
-const SET_OPTIONS = ["advisory", "shared", "timeoutMs", "maxHoldMs", "holder", "reentrant", "signal"];
+const SET_OPTIONS = ["advisory", "shared", "timeoutMs", "maxHoldMs", "holder", "signal"];
 const LOCK_OPTIONS = ["resource", "of", "quarantine", ...SET_OPTIONS];
 
 /** The start of an acquisition: the newest hold at that time, and the trigger with which a close ends the call. */
@@ -84,8 +84,8 @@ export class Client implements AsyncDisposable {
     this.#closing = new Closing(this.#sessions);
     this.#registry = new Registry(this.#sessions);
     this.#keys = new Keys(this.#sessions, this.#registry, this.#closing);
-    this.#callers = new Callers(settings.trackCallers, settings.log);
-    this.#locks = new Locks(this.#sessions, this.#keys, this.#callers, settings.log);
+    this.#callers = new Callers(settings.trackCallers);
+    this.#locks = new Locks(this.#sessions, this.#keys, settings.log);
   }
 
   /** Creates a holder for re-entrant locks. Create one for each request or task. No request is sent. */
@@ -230,8 +230,8 @@ export class Client implements AsyncDisposable {
    *   {@link LockHolder.holds}, or create the client with `trackCallers`.
    */
   holds(key: string): boolean {
-    const locks = [...this.#sessions.held()].filter((it) => it instanceof Lock);
-    return this.#callers.holds(key, locks.filter((lock) => lock.key === key && lock.valid));
+    const isHeld = [...this.#sessions.held()].some((it) => it instanceof Lock && it.key === key && it.valid);
+    return isHeld && this.#callers.holds(key);
   }
 
   /**
@@ -444,7 +444,7 @@ export class Client implements AsyncDisposable {
   /** Returns a lasting or ephemeral key, or `undefined` if the key does not exist. */
   async get(key: string, options?: types.ReadOptions): Promise<types.Item | undefined> {
     const { item } = await this.#read<{ item?: types.Item }>("/v1/keys/get", { key }, options);
-    return item && complete(item);
+    return item;
   }
 
   /**
@@ -558,13 +558,10 @@ export class Client implements AsyncDisposable {
     return value;
   }
 
-  #checkCaller({ holder, reentrant }: types.LockAllOptions, work: unknown): void {
+  #checkCaller({ holder }: types.LockAllOptions, work: unknown): void {
     if (work) checkWork(work);
     if (holder !== undefined && !(holder instanceof LockHolder && holder.belongsTo(this))) {
       throw new TypeError("`holder` must come from holder() of the same client");
-    }
-    if (reentrant && !holder && !work) {
-      throw new TypeError("a `reentrant` lock needs a callback; hint: pass a `holder` from client.holder() instead");
     }
   }
 
@@ -606,7 +603,7 @@ export class Client implements AsyncDisposable {
     const holder = options?.holder;
     const block = (): Promise<Awaited<T>> => resultOf(work, work(held), locks[0]!.key, this.#proxies.log);
     const run = holder ? () => holder.run(locks, block) : block;
-    return options?.reentrant || this.#callers.tracksAll ? this.#callers.track(locks, run) : run();
+    return this.#callers.tracksAll ? this.#callers.track(locks, run) : run();
   }
 
   async #slot(key: string, { slot, schedule, zone, signal }: types.OnceOptions): Promise<string> {

@@ -31,23 +31,18 @@ function continuesTask(type: string, trigger: number, resource: object): boolean
 
 export class Context<T> {
   /** Whether the runtime has Node's hooks for promises. That is known after the first `run`. */
-  seesPromises?: boolean;
+  #seesPromises?: boolean;
   readonly #storage = new AsyncLocalStorage<T>();
   readonly #slot = Symbol("palisade");
 
   /** The value of the task that is running. */
   get own(): T | undefined {
-    return this.seesPromises ? (executionAsyncResource() as Carrier<T>)[this.#slot] : this.inherited;
-  }
-
-  /** The value of the task that has created whatever is running. */
-  get inherited(): T | undefined {
-    return this.#storage.getStore();
+    return this.#seesPromises ? (executionAsyncResource() as Carrier<T>)[this.#slot] : this.#storage.getStore();
   }
 
   run<R>(value: T, work: () => R): R {
-    this.seesPromises ??= this.#followPromises();
-    const carrier = (this.seesPromises ? executionAsyncResource() : {}) as Carrier<T>;
+    this.#seesPromises ??= this.#followPromises();
+    const carrier = (this.#seesPromises ? executionAsyncResource() : {}) as Carrier<T>;
     const outer = carrier[this.#slot];
     carrier[this.#slot] = value;
     try {

@@ -34,6 +34,11 @@ export function inDoubt(cause: unknown): UnavailableError {
   return new UnavailableError((cause as Error).message, undefined, true);
 }
 
+/** @internal For a text that quotes keys or owners, whose authors must not be able to write a hint. */
+export function unhinted(text: string): string {
+  return text.replaceAll(HINT, ", hint: ");
+}
+
 /** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
 function withHint(message: string, hint: string): string {
   return `${message.split(HINT)[0]}${HINT}${hint}`;
@@ -80,7 +85,7 @@ export class BusyError extends PalisadeError {
   ) {
     const session = holder ? `session ${holder.sessionId}` : "another session";
     const state = holder?.standing === "quarantined" ? ", and is in quarantine until an operator frees it" : "";
-    super("busy", `"${key}" is held by ${holder?.owner ?? session}${state}`);
+    super("busy", unhinted(`"${key}" is held by ${holder?.owner ?? session}${state}`));
   }
 }
 
@@ -211,23 +216,17 @@ export class RefusedError extends PalisadeError {
 
 /** @internal Whether the session has as many claims and ephemeral keys as the cluster allows. */
 export function isSessionFull(problem?: Problem): boolean {
-  if (problem?.code !== "limit_reached") return false;
-  if (problem.cause) return problem.cause === "keys_per_session";
-  // Proxies up to 0.1.3 name the limit only in the detail.
-  return problem.detail?.includes("held, awaited or put") === true;
+  return problem?.code === "limit_reached" && problem.cause === "keys_per_session";
 }
 
 function explain(problem: Problem): string {
   const { code, detail = code } = problem;
   if (isSessionFull(problem)) return withHint(detail, "release some keys, or use an additional client");
-  if (code === "no_route") return withHint(detail, "check the URL, and upgrade the proxy if it runs an older release");
-  if (code === "not_yet") return withHint(detail, "finish the upgrade of the cluster");
+  if (code === "no_route") return withHint(detail, "check the URL");
   if (code === "unauthenticated") {
     return withHint(detail, "check the token in `token`, `tokenFile` or PALISADE_TOKEN_FILE");
   }
-  // A proxy that names the cause also gives the right hint.
-  if (code !== "foreign_origin" || problem.cause || detail.includes("balancer")) return detail;
-  return withHint(detail, "if a load balancer forwards the requests, make it send `Host: localhost`");
+  return detail;
 }
 
 /**

@@ -59,7 +59,7 @@ export class Explainer {
     this.#waits.delete(call);
   }
 
-  /** A failure ends a review, so an outage or an old proxy gets one request a second. */
+  /** A failure ends a review, so an outage causes one request a second. */
   async #run(closed: Trigger): Promise<void> {
     this.#isRunning = true;
     while (this.#waits.size > 0 && !closed.aborted) {
@@ -110,11 +110,11 @@ async function tell(wait: Wait, holding: string[]): Promise<boolean> {
   const cancels = [afterSilence(ANSWER_MS, () => attempt.close()), onAbort([session.lost], () => attempt.close())];
   try {
     const body = { session: session.handle, ticket, key, holding };
-    await proxies.send(attempt, "/v1/waits/explain", body, session.key).catch(session.heed);
+    await proxies.send(attempt, "/v1/waits/explain", body).catch(session.heed);
     [wait.told, wait.failures] = [holding.join("\n"), 0];
     return true;
   } catch (error) {
-    const mayPass = error instanceof Miss && (error.facts.status ?? 0) < 300 && error.facts.code !== "not_yet";
+    const mayPass = error instanceof Miss && (error.facts.status ?? 0) < 300;
     if (++wait.failures >= ATTEMPTS_MAX || !mayPass) wait.told = holding.join("\n");
     return false;
   } finally {

@@ -58,8 +58,6 @@ export interface Mode {
 
 export class Grant extends Tenure {
   note?: Note;
-  /** Whether the async context shows who holds it. */
-  isTracked = false;
   /** Whether it was lost before its callback could start. */
   isUnused = false;
   /** The grants of its explicit holder, if it has one. */
@@ -114,7 +112,7 @@ export class Grant extends Tenure {
   /** Tells every level of a loss, and then releases the key. */
   forfeit(reason: LostError): void {
     this.taken.abort(reason);
-    if (reason.reason === "max_hold") this.session.releaseOverheld(this.claim.ticket);
+    if (reason.reason === "max_hold") void this.session.release(this.claim.ticket, true);
     else void this.session.release(this.claim.ticket);
   }
 }

@@ -516,8 +516,7 @@ export class Registration extends Held {
     await this.inTurn(async () => {
       // An aborted put must not go on, because it could undo a later `Client.write` of the key.
       await writeAsOwner(this.#session, "/v1/keys/put", fields, { signal }).catch((error: unknown) => {
-        // An older proxy also refuses the token after it has sent the put.
-        this.#put ||= mayHaveBeenApplied(error) || problemOf(error)?.status === 401;
+        this.#put ||= mayHaveBeenApplied(error);
         throw error;
       });
       this.#put = true;

@@ -134,7 +134,7 @@ export class Keys {
       const removal = change.ephemeral ? this.#registry.removalOf(change.key) : undefined;
       if (removal) await abortable(removal, signals);
     }
-    const [manner, start] = [{ signal, needsUpgrade: true }, now()];
+    const start = now();
     for (let tries = 0, misrouted = 0, rounds = 0; ; ) {
       throwIfAborted(signals);
       const until = now() + OUTAGE_MS;
@@ -142,7 +142,7 @@ export class Keys {
       try {
         if (!session.abandonedWrites.isEmpty) await session.abandonedWrites.settle([...signals, session.lost]);
         if (ifHeld instanceof Lock) ifHeld.check();
-        return (await send<Written>(session, session.nextTicket(), "/v1/keys/write", request, manner)).revision;
+        return (await send<Written>(session, session.nextTicket(), "/v1/keys/write", request, { signal })).revision;
       } catch (error) {
         const problem = problemOf(error);
         if (problem?.code === "guard_failed") {

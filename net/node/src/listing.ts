@@ -14,12 +14,6 @@ export interface Page {
   revision: bigint;
 }
 
-/** A proxy of the previous release does not say whether a key is lasting. */
-export function complete(item: Item): Item {
-  item.lasting ??= false;
-  return item;
-}
-
 export async function list(
   proxies: Proxies,
   prefix: string,
@@ -42,7 +36,7 @@ export async function list(
         mayWatch = false;
       }
     }
-    items.push(...page.items.map(complete));
+    items.push(...page.items);
     more = page.more && page.items.length > 0;
   }
   return items;
@@ -82,7 +76,7 @@ async function listByWatch(proxies: Proxies, prefix: string, options: ReadOption
 /** An ordinary watch outlasts a gateway that blocks it and a proxy that is full, but a list has its pages. */
 function refusalOf(miss: Miss): Error {
   const { status, code } = miss.facts;
-  const isRefused = status !== undefined || code === "too_many_requests" || code === "not_yet";
+  const isRefused = status !== undefined || code === "too_many_requests";
   return isRefused ? new RefusedError({ status: status ?? 503, code: "refused", detail: miss.message }) : miss;
 }
 

@@ -1,6 +1,5 @@
 // Acquires or re-enters locks, alone and in sets.
 
-import type { Callers } from "./callers.js";
 import { claim } from "./claim.js";
 import { now } from "./clock.js";
 import { Grant, type Mode } from "./grant.js";
@@ -20,7 +19,6 @@ export class Locks {
   constructor(
     readonly sessions: Sessions,
     readonly keys: Keys,
-    readonly callers: Callers,
     readonly log: Log,
   ) {}
 
@@ -53,8 +51,8 @@ export class Locks {
   }
 
   async #take(key: string, options: Options, stop: Trigger, earlier?: readonly Lock[]): Promise<Lock> {
-    const { resource, advisory, shared, of, quarantine, holder, reentrant, maxHoldMs, signal } = options;
-    const own = holder ? holder.grantOf(key) : reentrant && this.callers.grantOf(key);
+    const { resource, advisory, shared, of, quarantine, holder, maxHoldMs, signal } = options;
+    const own = holder?.grantOf(key);
     if (own) {
       throwIfAborted([signal, stop]);
       checkReentry(own, options);

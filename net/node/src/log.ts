@@ -1,5 +1,6 @@
 // Tells the application's logger what happens in the background.
 
+import { unhinted } from "./errors.js";
 import type { Logger, ResourceConflict } from "./types.js";
 import { ignore } from "./waiting.js";
 
@@ -51,7 +52,7 @@ export class Log implements Logger {
     if (this.#conflicts.has(pair) || this.#conflicts.size >= CONFLICTS_MAX) return;
     this.#conflicts.add(pair);
     const problem = `the keys "${key}" and "${other}" both protect the resource "${resource}"`;
-    this.warn(`${problem}; hint: use one key for each resource`);
+    this.warn(`${unhinted(problem)}; hint: use one key for each resource`);
   }
 
   #at(level: keyof Logger): (message: string) => void {

@@ -2,12 +2,11 @@
 
 import { randomUUID } from "node:crypto";
 
-import { BATCH, charsMaxOf, checkBody, checkEnvelope, errorOf, type Envelope } from "./answers.js";
+import { BATCH, charsMaxOf, checkBody, checkEnvelope, errorOf, lackOfHeader, type Envelope } from "./answers.js";
 import { ANSWER_MS, Attempt, Attempts, type Repeat } from "./attempts.js";
 import { now } from "./clock.js";
 import { Cluster } from "./cluster.js";
 import { Miss, problemOf } from "./errors.js";
-import { EventParser } from "./events.js";
 import type { Exchange } from "./http.js";
 import type { Fields } from "./json.js";
 import type { Log } from "./log.js";
@@ -51,11 +50,11 @@ export class Proxies {
     this.#plainUntil = now() + FALLBACK_MS;
   }
 
-  /** Whether this failure of a batch or a wait shows that a proxy, a gateway or the leader does not serve those. */
+  /** Whether this failure of a batch or a wait shows that a gateway does not pass those. */
   fallsBackAt(error: unknown): boolean {
     const { status, code } = (error instanceof Miss ? error.facts : problemOf(error)) ?? {};
     const isBlocked = status === 403 && code !== "not_allowed" && code !== "foreign_origin";
-    const isUnserved = isBlocked || status === 404 || status === 405 || code === "not_yet";
+    const isUnserved = isBlocked || status === 404 || status === 405;
     if (isUnserved) this.fallBack();
     return isUnserved;
   }
@@ -70,24 +69,18 @@ export class Proxies {
   }
 
   /** `body` is called for each attempt. */
-  call<T>(path: string, body: () => object, repeat: Repeat, key?: string): Promise<T> {
-    return this.run(path, repeat, (attempt) => this.send<T>(attempt, path, body(), key));
+  call<T>(path: string, body: () => object, repeat: Repeat): Promise<T> {
+    return this.run(path, repeat, (attempt) => this.send<T>(attempt, path, body()));
   }
 
   /**
    * Makes one attempt. It throws a `Miss` or a `RefusedError`. The answer to a watch or a tie stays open.
-   * `key` is watched if the proxy names no cluster. The default is the key of the request.
    * `text` is the request as JSON, if the caller has that already.
    */
-  async send<T>(attempt: Attempt, path: string, request: object, key = subjectOf(request), text?: string): Promise<T> {
+  async send<T>(attempt: Attempt, path: string, request: object, text?: string): Promise<T> {
     const { route, lane, isRetry } = attempt;
     const [envelope, answer] = await this.#ask(attempt, path, request, text);
     const error = envelope.status < 400 ? undefined : errorOf(answer as unknown as Problem, envelope.retryAfterMs);
-    // A failed check would close the connection of a tie, which releases the locks.
-    const isFinal = error ? !(error instanceof Miss) : path !== "/v1/sessions/tie";
-    if (!envelope.echoed && isFinal && key !== undefined && this.cluster.wanted !== undefined) {
-      envelope.cluster ??= await this.#clusterAt(attempt, key, path === "/v1/sessions/open");
-    }
     this.cluster.admit(route.site, envelope.cluster, answer.code === "other_cluster");
     // The answers inside a batch show whether the route works.
     if (!(error instanceof Miss) && path !== BATCH) this.routes.answered(route, lane, isRetry);
@@ -109,7 +102,10 @@ export class Proxies {
     const head = await exchange.head();
     const envelope = checkEnvelope(head, nonce);
     const staysOpen = path === "/v1/watch" && envelope.status === 200;
-    if (staysOpen && /^text\/event-stream/i.test(head.headers.get("content-type") ?? "")) return [envelope, {}];
+    if (staysOpen && /^text\/event-stream/i.test(head.headers.get("content-type") ?? "")) {
+      if (!envelope.echoed) throw new Miss(lackOfHeader(200), { wrong: true, status: 200 });
+      return [envelope, {}];
+    }
     const last = path === "/v1/sessions/tie" && envelope.status === 200 ? "\n" : undefined;
     return [envelope, checkBody(path, request, envelope, await exchange.text(charsMaxOf(path, request), last))];
   }
@@ -144,47 +140,4 @@ export class Proxies {
       attempt.route.drop();
     }
   }
-
-  /** A proxy of the previous release serves callers of any cluster. Only the cursors of its watches show its ID. */
-  async #clusterAt(attempt: Attempt, key: string, askAgain: boolean): Promise<string | undefined> {
-    const { route } = attempt;
-    if (this.cluster.id === undefined) {
-      this.#warnOfPin(route.site, "use the 16-digit cluster ID that `palisade status` prints");
-      return undefined;
-    }
-    if (!askAgain && (route.cluster === this.cluster.id || route.cluster === "")) return route.cluster || undefined;
-    const watch = (attempt.check = new Attempt(route, attempt.lane, false));
-    try {
-      if (attempt.closed) watch.close();
-      const [envelope, answer] = await this.#ask(watch, "/v1/watch", { key });
-      const id = envelope.cluster ?? (envelope.status === 200 ? await idInCursor(watch.exchange!) : undefined);
-      if (id !== undefined) return (route.cluster = id);
-      const error = errorOf(answer as unknown as Problem, envelope.retryAfterMs);
-      if (error instanceof Miss) throw error;
-      if (answer.code === "not_allowed") route.cluster = "";
-      this.#warnOfPin(route.site, `allow this client to watch "${key}"`);
-      return undefined;
-    } finally {
-      watch.close();
-    }
-  }
-
-  #warnOfPin({ endpoint }: Site, remedy: string): void {
-    const problem = `cannot check the cluster ID at ${endpoint.url} because the proxy runs an older release`;
-    this.log.warnOnce("pin", `${problem}; hint: upgrade the proxy, or ${remedy}`);
-  }
-}
-
-/** A key that a request is about. */
-export function subjectOf(request: { key?: string; prefix?: string }): string | undefined {
-  return request.key ?? ("prefix" in request ? request.prefix || "any" : undefined);
-}
-
-async function idInCursor(stream: Exchange): Promise<string> {
-  const parser = new EventParser();
-  for (let piece; (piece = await stream.read()) !== undefined; ) {
-    const cursor = parser.push(piece).find(({ id }) => id)?.id;
-    if (cursor) return Buffer.from(cursor.slice(2, 18), "hex").reverse().toString("hex");
-  }
-  throw new Miss("the proxy ended the watch before it showed its cluster ID");
 }

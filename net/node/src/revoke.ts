@@ -22,9 +22,7 @@ export async function revoke(proxies: Proxies, key: string): Promise<void> {
     for (const { epoch, sessionId } of holders) {
       sessionIds.add(sessionId);
       await call("/v1/locks/force-release", { epoch: String(epoch), reason: "revoked by a test" }).catch((error) => {
-        const problem = problemOf(error);
-        if (problem?.code === "no_route") throw new RefusedError({ ...problem, detail: "revoke needs a newer server" });
-        if (problem?.code !== "not_held") throw error;
+        if (problemOf(error)?.code !== "not_held") throw error;
       });
     }
     if (holders.length === 0 || page.holding === page.holders.length) break;

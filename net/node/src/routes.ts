@@ -24,8 +24,6 @@ export class Route {
   miss?: Miss;
   /** Whether its latest attempt got a real answer. */
   works = false;
-  /** The cluster ID that a watch has shown since the last failure. It is empty if the client may not watch. */
-  cluster?: string;
   #pools: { life?: Pool; calls?: Pool } = {};
   #trusted?: SecureContext;
 
@@ -145,7 +143,7 @@ export class Routes {
   failed(route: Route, lane: Lane, miss: Miss): void {
     const { site } = route;
     const isNews = miss !== route.miss;
-    [route.miss, route.works, route.cluster, site.failedAt] = [miss, false, undefined, now()];
+    [route.miss, route.works, site.failedAt] = [miss, false, now()];
     const pauseMs = Math.min(miss.facts.retryAfterMs ?? 0, PAUSE_MS_MAX);
     site.pausedUntil[lane] = Math.max(site.pausedUntil[lane], site.failedAt + pauseMs);
     // Behind a load balancer, only a new connection can reach another proxy.

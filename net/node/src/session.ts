@@ -72,8 +72,6 @@ export class Session {
     /** All sessions of a shard share its batches and its abandoned writes. */
     readonly batches: Batches,
     readonly abandonedWrites: AbandonedWrites,
-    /** A key of its shard. */
-    readonly key: string,
     public ttlMs: number,
   ) {}
 
@@ -123,7 +121,7 @@ export class Session {
   /** The signals must include `lost`. A call that waits at the proxy is a request of its own. */
   call<T>(path: string, body: () => object, repeat: Repeat): Promise<T> {
     if (this.remainingMs() === 0) return Promise.reject(this.lost.reason as LostError);
-    return (repeat.waitMs ? this.proxies : this.batches).call<T>(path, body, repeat, this.key).catch(this.heed);
+    return (repeat.waitMs ? this.proxies : this.batches).call<T>(path, body, repeat).catch(this.heed);
   }
 
   /** Throws an error of one of its requests on. Status 410 ends the session, whichever request has got it. */
@@ -151,9 +149,9 @@ export class Session {
   }
 
   /** Finishes a ticket. It fails only with the session, and need not be awaited. */
-  release(ticket: number): Promise<Released> {
+  release(ticket: number, overheld?: true): Promise<Released> {
     this.forget(ticket);
-    const body = { session: this.handle, ticket };
+    const body = { session: this.handle, ticket, overheld };
     const release = this.call<Released>("/v1/release", () => body, this.#releasing);
     release.catch(() => this.releaseAfterLapse(ticket));
     return release;
@@ -162,15 +160,6 @@ export class Session {
   /** After an outage, the cluster gives every session a full TTL again, during which a ticket would block its key. */
   releaseAfterLapse(ticket: number): void {
     if (this.hasLapsed) void cleanUp(this, "/v1/release", { ticket });
-  }
-
-  /** Releases a grant whose maximum hold time is over. An older proxy rejects the field, and gets a plain release. */
-  releaseOverheld(ticket: number): void {
-    this.forget(ticket);
-    const body = { session: this.handle, ticket, overheld: true };
-    this.call("/v1/release", () => body, { ...this.#releasing, stubborn: false }).catch(() => {
-      void this.release(ticket);
-    });
   }
 
   /** Never fails: what cannot be closed expires. A lost session is left alone, for its work may still be stopping. */
@@ -187,7 +176,7 @@ export class Session {
     if (this.handle === undefined) return;
     const repeat: Repeat = { signals: [], lane: "life", until: now() + CLOSE_MS, leftMs: () => CLOSE_MS, hasty: true };
     await this.proxies
-      .call("/v1/sessions/close", () => ({ session: this.handle }), repeat, this.key)
+      .call("/v1/sessions/close", () => ({ session: this.handle }), repeat)
       .catch((error: Error) => {
         this.proxies.log.info(`cannot close session ${this.id}, so it will expire: ${error.message}`);
       });
@@ -239,7 +228,7 @@ export class Session {
   /** Each attempt takes effect on its own, also one that is answered after an earlier one has succeeded. */
   async #renewBy(attempt: Attempt): Promise<void> {
     const { lostTickets } = await this.proxies
-      .send<{ lostTickets: number[] }>(attempt, "/v1/sessions/renew", { session: this.handle }, this.key)
+      .send<{ lostTickets: number[] }>(attempt, "/v1/sessions/renew", { session: this.handle })
       .catch(this.heed);
     for (const ticket of lostTickets) {
       if (this.#forced.has(ticket)) continue;

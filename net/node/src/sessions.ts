@@ -181,7 +181,7 @@ export class Sessions {
   #begin(key: string, shard: Shard): Entry {
     const abandoned = this.#abandonedWrites.get(shard) ?? new AbandonedWrites();
     this.#abandonedWrites.set(shard, abandoned);
-    const session = new Session(this.#proxies, this.shards.batchesOf(shard), abandoned, key, this.#settings.ttlMs);
+    const session = new Session(this.#proxies, this.shards.batchesOf(shard), abandoned, this.#settings.ttlMs);
     const family = this.#familyFor(shard);
     const entry: Entry = { session, opened: Promise.resolve(), isOpen: false };
     this.#entries.set(shard, entry);

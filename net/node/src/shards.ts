@@ -2,7 +2,7 @@
 
 import type { Repeat } from "./attempts.js";
 import { Batches } from "./batches.js";
-import { subjectOf, type Proxies } from "./proxies.js";
+import type { Proxies } from "./proxies.js";
 import { Trigger } from "./waiting.js";
 
 /** Of so many keys a client remembers the shards. */
@@ -53,7 +53,7 @@ export class Shards {
     const spared = this.#spared;
     try {
       const whole = { ...repeat, signals: [...repeat.signals, spared] };
-      const { shard, shards } = await this.#lookups.call<Sharded>("/v1/keys/shard", () => ({ key }), whole, key);
+      const { shard, shards } = await this.#lookups.call<Sharded>("/v1/keys/shard", () => ({ key }), whole);
       if (this.#known.size >= KEYS_KEPT) this.#known.clear();
       this.#known.set(key, shard);
       [this.#hasOneShard, this.#lookups.isSerial] = [shards === 1, false];
@@ -80,7 +80,7 @@ export class Shards {
   /** One read at a time goes with the lists if its shard is not known, so that a lone read needs no lookup. */
   async read<T>(path: string, body: { key?: string; consistency?: string }, repeat: Repeat): Promise<T> {
     const { key } = body;
-    const sendBy = (batches: Batches): Promise<T> => batches.call(path, () => body, repeat, subjectOf(body));
+    const sendBy = (batches: Batches): Promise<T> => batches.call(path, () => body, repeat);
     if (path === "/v1/jobs/slot") return sendBy(this.#slots);
     // A stale read needs no leader, so it must not wait with calls that do.
     if (key === undefined || body.consistency === "stale") return sendBy(this.#lists);

@@ -33,7 +33,7 @@ export interface Fixture extends AsyncDisposable {
   /**
    * Takes a lock, a place, a leadership or a job away from its holders. When the call resolves, the holders in this
    * process have lost the key, with the reason `forced`. A holder in another process or worker thread learns of the
-   * loss at its next renewal. The call needs the permission `operate`, and a server that is newer than release 0.1.2.
+   * loss at its next renewal. The call needs the permission `operate`.
    *
    * @throws `RefusedError` with the code `not_held` if the key has no holder.
    */

@@ -48,7 +48,7 @@ export class Tie {
       try {
         if (session) {
           const request = { session: session.handle };
-          await this.proxies.send(attempt, "/v1/sessions/tie", request, session.key).catch(session.heed);
+          await this.proxies.send(attempt, "/v1/sessions/tie", request).catch(session.heed);
           rounds = 0;
           this.#failing.delete(route);
           this.#settle.resolve();

@@ -22,8 +22,8 @@ export interface ClientOptions {
    */
   tied?: boolean | undefined;
   /**
-   * Tracks the caller of every lock, election and job callback, for {@link Client.holds}. By default, only `reentrant`
-   * locks are tracked, because tracking can slow down every promise in the process.
+   * Tracks the caller of every lock, election and job callback, for {@link Client.holds}. This is off by default,
+   * because tracking can slow down every promise in the process.
    */
   trackCallers?: boolean | undefined;
   /**
@@ -106,27 +106,6 @@ export interface LockAllOptions<Who = LockHolder> extends HoldOptions {
    * be exclusive if the first level is shared.
    */
   holder?: Who | undefined;
-  /**
-   * Makes the lock re-entrant without a `holder`. This option requires a callback. The holder is that callback, with
-   * all code that the callback reaches through calls, promises and one-shot callbacks such as timeouts.
-   *
-   * A callback of a long-lived resource, such as a socket, a child process or `setInterval`, does not re-enter. Such a
-   * call waits like any other caller, and the client logs a warning once. If the callback is your own, pass a `holder`
-   * or wrap the callback in `AsyncResource.bind`.
-   *
-   * **Two requests can hold the lock** in these cases:
-   *
-   * - Your callback calls another request's code, for example by emitting an event, or by returning a connection to a
-   *   pool that calls the next waiter.
-   * - Your callback starts a promise chain, an async loop or a one-shot callback that also runs the work of others.
-   *   Examples are a shared queue, the timer that sends a shared batch, and a shared stream.
-   * - The program runs on Bun or Deno. There the client relies on `AsyncLocalStorage` alone, which also follows sockets
-   *   and intervals.
-   *
-   * @deprecated Use `holder`. The client cannot tell when your callback runs another request's code, for example by
-   *   draining a shared queue. That code then re-enters the lock.
-   */
-  reentrant?: boolean | undefined;
 }
 
 /** The options of {@link Client.lock}. Set either `resource` or `advisory: true`, but not both. */
@@ -138,8 +117,7 @@ export type LockOptions<Resource = string, Who = LockHolder> = LockAllOptions<Wh
   of?: number | undefined;
   /**
    * Keeps the key locked if the session expires, until an operator frees the key. Use this for a resource that cannot
-   * check a fence. The option cannot be combined with `maxHoldMs`. A server of release 0.1.2 or older rejects the call
-   * with {@link RefusedError}.
+   * check a fence. The option cannot be combined with `maxHoldMs`.
    */
   quarantine?: boolean | undefined;
 } & (

@@ -75,7 +75,7 @@ export class Waits {
   }
 
   async #ask(claims: Map<number, object>, stop: Trigger): Promise<Ended> {
-    const { proxies, handle, key, lost, waitMs, heed } = this.session;
+    const { proxies, handle, lost, waitMs, heed } = this.session;
     const request = { session: handle, tickets: [...claims.keys()], wait_ms: waitMs, [CLAIMS]: claims };
     // The retry of a wait that has been replaced would end its successor.
     const onMiss = (): void => {
@@ -88,7 +88,7 @@ export class Waits {
     };
     const repeat = { signals: [stop, lost], waitMs: () => waitMs, onMiss };
     return proxies
-      .run(WAIT, repeat, (attempt) => proxies.send<Ended>(attempt, WAIT, request, key).catch(fallBack))
+      .run(WAIT, repeat, (attempt) => proxies.send<Ended>(attempt, WAIT, request).catch(fallBack))
       .catch(heed);
   }
 }

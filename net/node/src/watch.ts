@@ -32,7 +32,6 @@ class Position {
   /** Whether a listing now would take the place of changes. */
   #begun: boolean;
   #listing = false;
-  #isWithinRevision = false;
 
   constructor(cursor?: string) {
     this.cursor = cursor;
@@ -52,9 +51,8 @@ class Position {
       return { type, missed };
     }
     if (type === "listed") this.#listing = false;
-    if (type === "listed" || type === "change") this.#isWithinRevision = id === undefined;
-    // Half a listing cannot be resumed. An older proxy can send `progress` in the middle of a revision.
-    if (!this.#listing && !this.#isWithinRevision) this.cursor = id ?? this.cursor;
+    // Half a listing cannot be resumed.
+    if (!this.#listing) this.cursor = id ?? this.cursor;
     const cursor = this.#listing ? undefined : id;
     if (type === "listed") return { type, cursor };
     if (fields.what === "put") fields.modified ??= fields.revision;

@@ -9,7 +9,6 @@ const LOOKED_UP = ["ticket_mismatch", "class_mismatch", "owned_by_other"];
 
 interface Manner {
   signal?: AbortSignal;
-  needsUpgrade?: boolean;
   /** For a write that frees a key. A token that stays wrong ends the session. */
   outlastsToken?: boolean;
 }
@@ -23,7 +22,7 @@ export async function send<T>(
   ticket: number,
   path: string,
   fields: object,
-  { signal, needsUpgrade, outlastsToken }: Manner,
+  { signal, outlastsToken }: Manner,
   doubt: (cause: unknown) => Error = inDoubt,
 ): Promise<T> {
   let [wasSent, wasUnanswered, isAbandoned] = [false, false, false];
@@ -40,7 +39,7 @@ export async function send<T>(
   const forget = signal && onAbort([signal], abandon);
   const onDoubt = (): boolean => (wasUnanswered = true);
   try {
-    return await session.call<T>(path, body, { signals: [signal, session.lost], needsUpgrade, outlastsToken, onDoubt });
+    return await session.call<T>(path, body, { signals: [signal, session.lost], outlastsToken, onDoubt });
   } catch (error) {
     const isAbort = signal?.aborted && error === signal.reason;
     const problem = isAbort ? undefined : problemOf(error);

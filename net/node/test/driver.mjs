@@ -8,8 +8,6 @@ import { isDeepStrictEqual } from "node:util";
 // The driver also runs on released libraries, which lack some names.
 import * as palisade from "palisade-client";
 
-import { NestingCaller } from "./driver-released.mjs";
-
 const { Client, GivenUpError } = palisade;
 const FAILURE = new Error("the application fails");
 const READS = { item: "get", list: "list", leader: "leader", describe: "describe", note: "note", runs: "runs" };
@@ -36,7 +34,7 @@ process.on("uncaughtException", (error) => {
 });
 
 function callerOf(name) {
-  if (name !== undefined && !callers.has(name)) callers.set(name, client.holder?.() ?? new NestingCaller(client));
+  if (name !== undefined && !callers.has(name)) callers.set(name, client.holder());
   return callers.get(name);
 }
 
@@ -116,7 +114,6 @@ const operations = {
     const options = { resource: `test://${key}`, shared, of, timeoutMs, maxHoldMs, signal: stoppable(name) };
     if (quarantine) options.quarantine = true;
     const holder = reentrant === false ? undefined : callerOf(caller);
-    if (holder instanceof NestingCaller) return granted(name, await holder.lock(key, options));
     const lock = await client.lock(key, holder ? { ...options, holder } : options);
     if (on_lost) teller(name, { fail, block: () => new Promise(() => {}) }[on_lost])(lock);
     return granted(name, lock);

@@ -27,12 +27,12 @@ describe("a program", { concurrency: true }, () => {
     assert.equal(await program(source, { PALISADE_URL: (await mock(t)).url }), "true");
   });
 
-  test("tracks no async context until it asks for re-entrance", async (t) => {
+  test("tracks no async context unless it asks for that", async (t) => {
     const source = `${START} import { AsyncLocalStorage } from "node:async_hooks"; import { mock } from "node:test";
       const runs = mock.method(AsyncLocalStorage.prototype, "run");
       await client.lock("k", { advisory: true }, () => client.lockAll(["a"], { advisory: true }, () => {}));
       const before = runs.mock.callCount();
-      await client.lock("k", { advisory: true, reentrant: true }, () => {});
+      await new Client({ trackCallers: true }).lock("k", { advisory: true }, () => {});
       console.log(before, runs.mock.callCount());`;
     assert.equal(await program(source, { PALISADE_URL: (await mock(t)).url }), "0 1");
   });

@@ -9,7 +9,7 @@ import { BusyError } from "palisade-client";
 import { ADVISORY, clientOf, CLUSTER, fresh, gate, granted, mock, queued, recorder } from "./support.mjs";
 import { times, untilWaiting } from "./support.mjs";
 
-const REENTRANT = { advisory: true, reentrant: true };
+const TRACKED = { trackCallers: true };
 const FALSE_FENCE = { "keys/write": () => ({ status: 409, code: "guard_failed", guard: 0 }) };
 const keysOf = (count, prefix = fresh()) => times(count, (n) => `${prefix}/${n}`);
 const lockedOf = (client, keys) => Promise.all(keys.map((key) => client.isLocked(key)));
@@ -30,7 +30,7 @@ describe("lockAll", () => {
   test("refuses wrong keys before it sends anything", async (t) => {
     const { client, proxy } = await mocked(t);
     const wrong = [[["a"]], [{ a: "r" }, ADVISORY], ["ab"], [[], ADVISORY], [keysOf(65), ADVISORY], [{ a: undefined }]];
-    for (const args of [...wrong, [[1], ADVISORY], [["a"], REENTRANT], [{ a: "r" }, { maxHoldMs: 0 }]]) {
+    for (const args of [...wrong, [[1], ADVISORY], [{ a: "r" }, { maxHoldMs: 0 }]]) {
       await assert.rejects(client.lockAll(...args), TypeError);
     }
     assert.deepEqual(proxy.seen, []);
@@ -144,31 +144,14 @@ describe("the longest hold", () => {
 });
 
 describe("re-entrance", () => {
-  test("gives the holder its own lock, and excludes other tasks and clients", CLUSTER, async (t) => {
-    const [client, other, key, [entered, checked]] = [clientOf(t), clientOf(t), fresh(), times(2, gate)];
-    const isBusy = (who) => assert.rejects(who.lock(key, { ...REENTRANT, timeoutMs: 0 }, assert.fail), BusyError);
-    const holder = client.lock(key, REENTRANT, async (outer) => {
-      assert.equal(await client.lock(key, REENTRANT, (inner) => inner.fence), outer.fence);
-      assert.deepEqual([outer.valid, client.holds(key), other.holds(key)], [true, true, false]);
-      await isBusy(other);
-      entered.open();
-      await checked;
-    });
-    await Promise.race([entered, holder]);
-    assert.equal(client.holds(key), false);
-    await isBusy(client);
-    checked.open();
-    await holder;
-    assert.equal(await client.isLocked(key), false);
-  });
-
   test("lets a loss reach all levels, and takes no new grant inside a lost one", async (t) => {
-    const { client, proxy } = await mocked(t, FALSE_FENCE);
+    const { client, proxy } = await mocked(t, FALSE_FENCE, TRACKED);
+    const options = { ...ADVISORY, holder: client.holder() };
     let levels = 0;
-    const outer = client.lock("k", REENTRANT, async () => {
+    const outer = client.lock("k", options, async () => {
       const lose = (lock) => lock.set("a", "v").catch(() => {});
-      await assert.rejects(client.lock("k", REENTRANT, lose), { name: "LostError" });
-      await assert.rejects(client.lock("k", REENTRANT, assert.fail), { name: "LostError" });
+      await assert.rejects(client.lock("k", options, lose), { name: "LostError" });
+      await assert.rejects(client.lock("k", options, assert.fail), { name: "LostError" });
       assert.equal(client.holds("k"), false);
       levels++;
     });
@@ -177,10 +160,11 @@ describe("re-entrance", () => {
   });
 
   test("keeps the key for a level that outlives the outer one, but not for a task that has not entered", async (t) => {
-    const [{ client, proxy }, [outerEnded, checked]] = [await mocked(t), times(2, gate)];
+    const [{ client, proxy }, [outerEnded, checked]] = [await mocked(t, {}, TRACKED), times(2, gate)];
+    const options = { ...ADVISORY, holder: client.holder() };
     let inner, stray;
-    const lock = await client.lock("k", REENTRANT, (lock) => {
-      inner = client.lock("k", REENTRANT, () => checked.then(() => client.holds("k")));
+    const lock = await client.lock("k", options, (lock) => {
+      inner = client.lock("k", options, () => checked.then(() => client.holds("k")));
       stray = outerEnded.then(() => client.holds("k"));
       return lock;
     });
@@ -192,11 +176,11 @@ describe("re-entrance", () => {
 
   test("survives an error of an inner level, and refuses other terms", async (t) => {
     const { client } = await mocked(t);
-    await assert.rejects(client.lock("k", REENTRANT), /needs a callback/);
-    const shared = { ...REENTRANT, shared: true };
+    const options = { ...ADVISORY, holder: client.holder() };
+    const shared = { ...options, shared: true };
     await client.lock("k", shared, async (lock) => {
       await assert.rejects(client.lock("k", shared, () => Promise.reject(new RangeError())), RangeError);
-      await assert.rejects(client.lock("k", REENTRANT, assert.fail), /shared lock "k" exclusively/);
+      await assert.rejects(client.lock("k", options, assert.fail), /shared lock "k" exclusively/);
       await assert.rejects(client.lock("k", { ...shared, advisory: false, resource: "r" }, assert.fail), /resource/);
       assert.ok(lock.valid);
     });
@@ -204,10 +188,10 @@ describe("re-entrance", () => {
 
   test("holds knows every callback with trackCallers, and otherwise does not guess", async (t) => {
     const routes = { "elections/campaign": granted, "jobs/once": granted };
-    const [{ client }, { client: plain }] = [await mocked(t, routes, { trackCallers: true }), await mocked(t)];
+    const [{ client }, { client: plain }] = [await mocked(t, routes, TRACKED), await mocked(t)];
     const holds = () => client.holds("k");
     assert.ok(await client.lock("k", ADVISORY, holds));
-    assert.ok(await client.lockAll(["j", "k"], ADVISORY, () => client.lock("k", REENTRANT, holds)));
+    assert.ok(await client.lockAll(["j", "k"], ADVISORY, () => client.lock("other", ADVISORY, holds)));
     assert.ok(await client.elect("k", {}, holds));
     assert.ok((await client.once("k", { slot: "s" }, holds)).value);
     assert.equal(holds(), false);

@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 
 import { ConflictError, LostError, mayHaveBeenApplied } from "palisade-client";
 
-import { ADVISORY, clientOf, CLUSTER, fresh, gate, mock, READ, recorder, silent, times } from "./support.mjs";
+import { ADVISORY, clientOf, CLUSTER, fresh, gate, mock, recorder, silent, times } from "./support.mjs";
 
 const IN_DOUBT = { name: "UnavailableError", message: /may have been applied/ };
 const finished = (outcome) => ({ ticket }) => ({ status: 409, code: "ticket_finished", ticket, outcome });
@@ -127,7 +127,7 @@ describe("a write", { concurrency: true }, () => {
     });
   }
 
-  for (const [code, status] of Object.entries({ not_yet: 503, no_route: 404, not_allowed: 403 })) {
+  for (const [code, status] of Object.entries({ no_route: 404, not_allowed: 403 })) {
     test(`is refused with ${code}, unless an earlier attempt had no answer`, async (t) => {
       const refuse = () => ({ status, code });
       await assert.rejects((await writer(t, refuse)).client.set("k", "v"), { name: "RefusedError", code });
@@ -265,11 +265,6 @@ describe("a write", { concurrency: true }, () => {
     }
     assert.deepEqual(proxy.seen, []);
   });
-});
-
-test("a key of an earlier release's proxy is not lasting", async (t) => {
-  const proxy = await mock(t, { "keys/get": () => ({ ...READ, item: { key: "k", value: "v", modified: "1" } }) });
-  assert.equal((await clientOf(t, proxy.url).get("k")).lasting, false);
 });
 
 test("a follower yields no half of a write, even if that half comes with a whole write", async (t) => {

@@ -45,14 +45,6 @@ test("a list warns and reads pages if its watch is refused", async (t) => {
   }
 });
 
-test("a watch does not resume from a progress event within a revision", async (t) => {
-  const broken = [LISTING, LISTED, change("put", "a"), event("progress", {}, "half")];
-  const { client, proxy } = await lister(t, streams(broken, [change("put", "a"), change("put", "b", "whole")]));
-  const sizes = [];
-  for await (const { size } of client.follow("")) if (sizes.push(size) === 2) break;
-  assert.deepEqual([sizes, proxy.bodies("watch")[1].cursor], [[0, 2], "listed"]);
-});
-
 test("another shard's change does not complete the half of a write that a broken stream has left", async (t) => {
   const half = change("put", "a");
   const watch = streams([LISTING, LISTED, half], [change("put", "other", "2")], [half, change("put", "b", "3")]);

@@ -259,44 +259,6 @@ test("a block whose signal has aborted leaves its release to the background", as
   assert.equal(proxy.seen.at(-1).socket.destroyed, false);
 });
 
-test("a pin is checked by a watch at a proxy that names no cluster", async (t) => {
-  const withId = (bytes) => (_, response) =>
-    void response.writeHead(200, { "content-type": "text/event-stream" }).write(`id: 01${bytes}00\ndata: {}\n\n`);
-  const other = await mock(t, { watch: withId("ff".repeat(8)) });
-  const ours = await mock(t, { watch: withId("0123456789abcdef") });
-  const options = { clusterId: "efcdab8967452301", logger: recorder() };
-  await clientOf(t, { ...options, url: [other.url, ours.url] }).lock("k", ADVISORY);
-  const bothIds = { code: "unavailable", message: /ffffffffffffffff.*efcdab8967452301/ };
-  await assert.rejects(clientOf(t, { ...options, url: other.url }).lock("k", ADVISORY), bothIds);
-  assert.deepEqual(other.bodies("locks/acquire"), []);
-
-  const strict = await mock(t, { watch: () => ({ status: 403, code: "not_allowed" }) });
-  await clientOf(t, { ...options, url: strict.url }).lock("k", ADVISORY);
-  assert.match(options.logger.lines.warn.join(), /cannot check the cluster ID/);
-});
-
-test("an older proxy of another cluster ends and grants nothing after a failover", async (t) => {
-  const ended = () => ({ status: 410, code: "session_ended" });
-  const event = `id: 01${"b".repeat(16)}\ndata: {}\n\n`;
-  const watch = (_, response) => void response.writeHead(200, { "content-type": "text/event-stream" }).write(event);
-  for (const clusterId of ["a".repeat(16), undefined]) {
-    const other = await mock(t, { watch, "locks/acquire": ended, release: ended });
-    const ours = await mock(t);
-    const failing = new Set(["sessions/open", "locks/acquire", "keys/get", "release"]);
-    const [paths, [serve]] = [[...failing], ours.listeners("request")];
-    ours.removeAllListeners("request").on("request", (request, response) => {
-      if (failing.delete(request.url.slice("/v1/".length))) response.writeHead(502).end();
-      else serve(request, response.setHeader("palisade-cluster", "a".repeat(16)));
-    });
-    const client = clientOf(t, { url: [ours.url, other.url], clusterId, logger: recorder() });
-    await client.lock("k", ADVISORY, () => client.get("k"));
-    assert.deepEqual(
-      ours.seen.map(({ path }) => path).filter((path) => paths.includes(path)),
-      paths,
-    );
-  }
-});
-
 test("a result and a deletion outlast a moment with a wrong token", async (t) => {
   const refusing = (times) => () => (times-- > 0 ? { status: 401, code: "unauthenticated" } : {});
   const proxy = await mock(t, { "jobs/once": granted, "jobs/finish": refusing(4), "keys/delete": refusing(4) });

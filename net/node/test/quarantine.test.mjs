@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { ADVISORY, clientOf, mock, times } from "./support.mjs";
+import { ADVISORY, clientOf, mock } from "./support.mjs";
 
 const QUARANTINE = { ...ADVISORY, quarantine: true };
 
@@ -23,16 +23,4 @@ test("quarantine is sent only when it is true, and is rejected where it cannot a
     await assert.rejects(call, { name: "TypeError", message: /quarantine/ });
   }
   assert.deepEqual(proxy.bodies("locks/acquire").map(({ quarantine }) => quarantine), [true, undefined]);
-});
-
-test("an older proxy or cluster gives a clear error, alone and in a batch", async (t) => {
-  for (const problem of [
-    { status: 400, code: "bad_request", field: "quarantine", detail: "unknown field `quarantine`" },
-    { status: 503, code: "not_yet" },
-  ]) {
-    const proxy = await mock(t, { "locks/acquire": () => problem });
-    const client = clientOf(t, proxy.url);
-    await Promise.all(times(20, (n) => assert.rejects(client.lock(`k${n}`, QUARANTINE), /quarantine.*upgrade/)));
-    assert.ok(proxy.bodies("batch").length > 0);
-  }
 });

@@ -1,4 +1,4 @@
-// Who can re-enter a lock: an explicit holder, and the task of a `reentrant` callback.
+// Who can re-enter a lock: an explicit holder. And whom `trackCallers` takes for the holder.
 
 import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
@@ -16,13 +16,11 @@ import { MessageChannel } from "node:worker_threads";
 
 import { ADVISORY, clientOf, gate, granted, listen, mock, program, recorder, times } from "./support.mjs";
 
-const REENTRANT = { advisory: true, reentrant: true };
-
 /** Its proxy grants every claim with a new epoch, so only a call that re-enters repeats an epoch. */
-async function mocked(t) {
+async function mocked(t, options) {
   const proxy = await mock(t, { "locks/acquire": (body) => ({ ...granted(body), epoch: String(body.ticket) }) });
   const logger = recorder();
-  return { proxy, warnings: logger.lines.warn, client: clientOf(t, { url: proxy.url, logger }) };
+  return { proxy, warnings: logger.lines.warn, client: clientOf(t, { url: proxy.url, logger, ...options }) };
 }
 
 describe("a holder", () => {
@@ -96,19 +94,28 @@ describe("a holder", () => {
   });
 });
 
-describe("a reentrant callback", () => {
-  test("re-enters after any await, in its tasks, and in a callback that it has bound", async (t) => {
-    const { client, warnings } = await mocked(t);
-    const enter = () => client.lock("k", REENTRANT, ({ epoch }) => epoch);
+test("the option reentrant is rejected, and the error names `holder`", async (t) => {
+  const [{ client, proxy }, options] = [await mocked(t), { ...ADVISORY, reentrant: true }];
+  const error = { name: "TypeError", message: /unknown option reentrant; hint: .*holder/ };
+  await assert.rejects(client.lock("k", options, assert.fail), error);
+  await assert.rejects(client.lockAll(["k"], options, assert.fail), error);
+  assert.throws(() => client.locked("k", options, assert.fail), error);
+  assert.deepEqual(proxy.seen, []);
+});
+
+describe("a tracked callback", () => {
+  test("holds its key after any await, in its tasks, and in a callback that it has bound", async (t) => {
+    const { client } = await mocked(t, { trackCallers: true });
+    const holds = () => client.holds("k");
     const thenable = () => ({ then: (resolve) => setImmediate(resolve) });
     const waits = [() => {}, () => timers.setImmediate(), () => stat("."), () => client.get("k"), thenable];
-    const epochs = await client.lock("k", REENTRANT, () =>
+    const answers = await client.lock("k", ADVISORY, () =>
       Promise.all([
-        ...waits.map(async (wait) => (await wait(), enter())),
-        new Promise((resolve) => setImmediate(AsyncResource.bind(() => resolve(enter())))),
+        ...waits.map(async (wait) => (await wait(), holds())),
+        new Promise((resolve) => setImmediate(AsyncResource.bind(() => resolve(holds())))),
       ]),
     );
-    assert.deepEqual([new Set(epochs), warnings], [new Set([1n]), []]);
+    assert.deepEqual(new Set(answers), new Set([true]));
   });
 
   const oneShots = {
@@ -123,24 +130,12 @@ describe("a reentrant callback", () => {
   };
 
   for (const [name, schedule] of Object.entries(oneShots)) {
-    test(`re-enters from its own ${name}`, async (t) => {
-      const { client, warnings } = await mocked(t);
-      const seen = gate();
-      const retry = () => Promise.all([client.holds("k"), client.lock("k", REENTRANT, ({ epoch }) => epoch)]);
-      await client.lock("k", REENTRANT, () => (schedule(() => schedule(() => seen.open(retry()))), seen));
-      assert.deepEqual([await seen, warnings], [[true, 1n], []]);
+    test(`holds its key in its own ${name}`, async (t) => {
+      const [{ client }, seen] = [await mocked(t, { trackCallers: true }), gate()];
+      await client.lock("k", ADVISORY, () => (schedule(() => schedule(() => seen.open(client.holds("k")))), seen));
+      assert.equal(await seen, true);
     });
   }
-
-  test("keeps its key when an inner level is released, and nests with sets", async (t) => {
-    const { client, proxy } = await mocked(t);
-    await client.lockAll(["a", "b"], REENTRANT, async (outer) => {
-      await client.lock("a", REENTRANT, (inner) => inner.release());
-      await client.lockAll(["b", "c"], REENTRANT, (inner) => inner.release());
-      assert.deepEqual([outer.valid, proxy.bodies("release").map(({ ticket }) => ticket)], [true, [3]]);
-    });
-    assert.equal(proxy.bodies("locks/acquire").length, 3);
-  });
 
   // The holder is the first to use each resource, which then calls back for somebody else.
   const resources = {
@@ -170,18 +165,15 @@ describe("a reentrant callback", () => {
   const detours = [(call) => call(), async (call) => (await timers.setImmediate(), call()), ...Object.values(oneShots)];
 
   for (const [name, open] of Object.entries(resources)) {
-    test(`is not re-entered from a shared ${name}`, async (t) => {
-      const { client, warnings } = await mocked(t);
-      await client.lock("k", REENTRANT, async (lock) => {
+    test(`does not lend its key to the callback of a shared ${name}`, async (t) => {
+      const { client } = await mocked(t, { trackCallers: true });
+      await client.lock("k", ADVISORY, async () => {
         for (const detour of detours) {
           const seen = gate();
-          const stranger = () => Promise.all([client.holds("k"), client.lock("k", REENTRANT, ({ epoch }) => epoch)]);
-          await open(t, () => detour(() => seen.open(stranger())));
-          const [holds, epoch] = await seen;
-          assert.deepEqual([holds, epoch === lock.epoch], [false, false]);
+          await open(t, () => detour(() => seen.open(client.holds("k"))));
+          assert.equal(await seen, false);
         }
       });
-      assert.deepEqual(warnings.map((warning) => /cannot re-enter "k".*holder/.test(warning)), [true]);
     });
   }
 });

@@ -96,7 +96,7 @@ export const granted = ({ ticket, key }) => ({ ...GRANT, ticket, key });
 export const queued = ({ ticket }) => ({ state: "queued", ticket });
 export const READ = { consistency: "linearizable", revision: "1" };
 export const silent = () => undefined;
-/** Routes that answer as a proxy of the previous release, a web server, and a gateway that writes problems too. */
+/** Routes that answer as a proxy, a web server, and a gateway that writes problems too. */
 export const NOT_FOUND = [
   () => ({ status: 404, code: "no_route" }),
   (_, response) => void response.writeHead(404).end("not found"),
@@ -125,7 +125,6 @@ export async function mock(t, routes = {}, socketPath) {
     server.seen.push({ path, body, headers: request.headers, socket: request.socket });
     server.emit(path, body);
     const batch = async ({ calls }) => {
-      response.setHeader("palisade-answer", request.headers["palisade-request"]);
       const answers = await Promise.all(calls.map((call) => serve(call.path, call.body, request, response)));
       return answers.every(Boolean) ? { answers } : undefined;
     };
@@ -133,6 +132,7 @@ export async function mock(t, routes = {}, socketPath) {
     return answer && { status: answer.status ?? (answer.state === "queued" ? 202 : 200), body: answer };
   };
   const server = http.createServer(async (request, response) => {
+    response.setHeader("palisade-answer", request.headers["palisade-request"]);
     const answer = await serve(request.url, await json(request).catch(() => ({})), request, response);
     if (answer) response.writeHead(answer.status).end(JSON.stringify(answer.body));
   });

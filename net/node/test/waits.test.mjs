@@ -48,17 +48,15 @@ test("all queued claims share a wait, which brings their grants and outlasts a c
 });
 
 test("a lock fails if granted readers keep the session full", async (t) => {
-  const full = { status: 409, code: "limit_reached", limit: 1000, detail: "keys held, awaited or put" };
+  const full = { status: 409, code: "limit_reached", limit: 1000, cause: "keys_per_session" };
   const [, client] = await queueing(t, { "locks/acquire": (body) => (body.shared ? granted(body) : full) });
   await Promise.all(times(2, () => client.lock("k", { ...ADVISORY, shared: true })));
   await assert.rejects(client.lock("inner", ADVISORY), { code: "limit_reached" });
 });
 
 test("the cause decides whether the session is full", async (t) => {
-  const old = "keys held, awaited or put";
-  const cases = [["keys_per_session", "reworded", true], ["claims", old, false], [undefined, old, true]];
-  for (const [cause, detail, isFull] of cases) {
-    const problem = { status: 409, code: "limit_reached", limit: 1000, cause, detail };
+  for (const [cause, isFull] of [["keys_per_session", true], ["claims", false], [undefined, false]]) {
+    const problem = { status: 409, code: "limit_reached", limit: 1000, cause };
     const [, client] = await queueing(t, { "locks/acquire": () => problem });
     const error = await client.lock("k", ADVISORY).catch((thrown) => thrown);
     assert.deepEqual([error.problem.cause, error.message.includes("additional client")], [cause, isFull]);
@@ -101,8 +99,8 @@ test("a third wait closes the oldest, if that does not end", async (t) => {
   assert.deepEqual([sockets[1].destroyed, sockets[2].destroyed], [false, false]);
 });
 
-test("each claim waits on its own if the proxy or its leader knows no shared wait", async (t) => {
-  for (const wait of [...NOT_FOUND, () => ({ status: 503, code: "not_yet" })]) {
+test("each claim waits on its own if a gateway blocks the shared wait", async (t) => {
+  for (const wait of NOT_FOUND) {
     const acquire = (body) => (body.wait_ms > 1000 ? granted(body) : queued(body));
     const [proxy, client] = await queueing(t, { "locks/acquire": acquire, wait });
     for (const key of ["a", "b"]) await client.lock(key, ADVISORY);

@@ -8,7 +8,7 @@
  * @typedef {{ reason: string, severity: string, shard?: number, node?: number, seen_by?: number, for_ms: number, text: string, hint?: string }} HealthProblem
  * @typedef {{
  *   name: string, verdict: string, summary: string, trouble?: string, node: number, members: Member[],
- *   sees_cluster?: boolean, problems?: HealthProblem[],
+ *   sees_cluster: boolean, problems: HealthProblem[],
  *   clock_ms: number, revision: string, sessions: number, held: number, waiters: number, longest_wait_ms: number,
  *   quarantined: number, failed_jobs: number, timed: number, timed_us: number,
  * }} Glance
@@ -41,7 +41,7 @@
  * @typedef {{ key: string, waiting: number, holders: Blocker[] }} WhyStep
  * @typedef {{ for_ms: number, command?: string, links: (Owned & { key: string, awaits: string, waited_ms: number })[] }} Deadlock
  * @typedef {{ value?: string, value_hex?: string }} Value
- * @typedef {Owned & Value & { key: string, modified: string, lasting?: boolean }} Item
+ * @typedef {Owned & Value & { key: string, modified: string, lasting: boolean }} Item
  * @typedef {Value & {
  *   class?: string, resource?: string, epoch: string, holding: number, holders: Holder[], waiting: number,
  *   waiters: (Owned & { shared: boolean, waited_ms: number })[], transitions: Transition[],
@@ -75,7 +75,7 @@
  *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
  *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>, "keys/search": Step<Item>,
  *   "locks/search": Step<Lock>, "locks/list": Page<Lock>, "resources/list": Page<Resource>,
- *   "deadlocks/list": Page<Deadlock> & { possible?: Deadlock[] }, "usage/list": Usage,
+ *   "deadlocks/list": Page<Deadlock> & { possible: Deadlock[] }, "usage/list": Usage,
  *   "locks/why": { steps: WhyStep[], deadlock?: Deadlock, possible_deadlock?: Deadlock, more: boolean },
  *   "locks/history": Page<Tenure> & { next?: string, gaps: Gap[], unlisted: number, node: number },
  * }} Answers
@@ -103,14 +103,9 @@ export class Problem extends Error {
   }
 }
 
-/** @param {Problem} problem Whether it comes from a node or proxy of an older release. */
-export function isUnsupported({ code }) {
-  return code === "not_yet" || code === "no_route";
-}
-
-/** @param {Problem} problem Whether a view is better left out than explained: this caller cannot have it here. */
+/** @param {Problem} problem Whether a view is better left out than explained: this caller may not see it. */
 export function isAbsent(problem) {
-  return isUnsupported(problem) || problem.code === "not_allowed";
+  return problem.code === "not_allowed";
 }
 
 /**
@@ -152,7 +147,7 @@ export async function read(path, fields = {}) {
       body: JSON.stringify(ALWAYS_STALE.has(path) ? fields : { ...fields, consistency: "stale" }),
       signal: AbortSignal.timeout(PATIENCE_MS),
     });
-    if (response.status === 404) return new Problem("no_route", `${location.host} runs an older release that does not support this request.`);
+    if (response.status === 404) return new Problem("no_route", `${location.host} does not serve /v1/${path}.`);
     const body = await response.json();
     return response.ok ? body : new Problem(body.code, body.detail);
   } catch {

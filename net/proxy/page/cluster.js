@@ -37,15 +37,15 @@ function unknown(cluster) {
   return cluster.shards?.filter(({ overview }) => !overview) ?? [];
 }
 
-/** @param {Glance} glance Behind a load balancer, it can come from an older release without `sees_cluster`. */
+/** @param {Glance} glance */
 export function healthWord({ sees_cluster, verdict }) {
-  return sees_cluster === false ? "unknown" : verdict;
+  return sees_cluster ? verdict : "unknown";
 }
 
 /** @param {Glance} glance Green means that no problem is listed. */
 function toneOf(glance) {
   const word = healthWord(glance);
-  return word === "healthy" && glance.problems?.length ? "warn" : word;
+  return word === "healthy" && glance.problems.length ? "warn" : word;
 }
 
 /** @param {Overview | Problem} cluster */
@@ -60,8 +60,8 @@ export function verdict(cluster) {
     tag("h1", sentence(cluster.summary)),
     counted(cluster.failed_jobs, "job has failed", "jobs have failed"),
     counted(cluster.quarantined, "lock is in quarantine", "locks are in quarantine"),
-    cluster.sees_cluster === false && tag("p", "The other nodes may still be serving, so open this page on another node. The data below may be out of date."),
-    cluster.sees_cluster !== false && cluster.trouble !== undefined && tag("p", `Locks cannot be acquired${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
+    !cluster.sees_cluster && tag("p", "The other nodes may still be serving, so open this page on another node. The data below may be out of date."),
+    cluster.sees_cluster && cluster.trouble !== undefined && tag("p", `Locks cannot be acquired${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
     unknown(cluster).length > 0 && tag("p", `The counts and lists on this page do not include ${named(unknown(cluster))}.`),
   );
 }
@@ -71,7 +71,7 @@ export function verdict(cluster) {
  * @param {(problem: HealthProblem) => Element | false} largestUser
  */
 export function problems(cluster, largestUser) {
-  return (cluster.problems ?? []).map((problem) => {
+  return cluster.problems.map((problem) => {
     const { severity, reason, shard, seen_by, for_ms, text, hint } = problem;
     const where = shard === undefined ? "" : ` in shard ${shard}`;
     const observer = seen_by === undefined ? "" : ` by node ${seen_by}`;
@@ -114,7 +114,7 @@ function shardsWith(cluster, node, isSuch) {
  * @param {Member} member
  */
 function stateOf(cluster, { node, trouble, leads, votes }) {
-  if (cluster.sees_cluster === false) return badge("plain", "unknown");
+  if (!cluster.sees_cluster) return badge("plain", "unknown");
   if (trouble !== undefined) return shardsWith(cluster, node, (it) => it.trouble === undefined).length > 0 ? badge("warn", "partly down") : badge("bad", "down");
   if (!leads) return badge("plain", votes ? "follower" : "learner");
   if (!cluster.shards) return badge("good", "leader");

@@ -1,6 +1,6 @@
 // Who held a key earlier, from the nodes' records. They are read from disk, so they are shown only when asked for.
 
-import { Problem, isUnsupported, seldom } from "./api.js";
+import { Problem, seldom } from "./api.js";
 import { element, tag } from "./dom.js";
 import { listing, position } from "./pages.js";
 import { address, attributed, badge, causeText, count, ending, keyLink, section, span, stacked, who } from "./parts.js";
@@ -149,7 +149,6 @@ function endOf(it) {
 export async function history(key, isPool, at) {
   if (at === undefined) return section(TITLE, question(key, at));
   const sheet = await sheetOf(key, at);
-  if (sheet instanceof Problem && isUnsupported(sheet)) return section(TITLE, tag("p.aside", "History is not available until all nodes are upgraded."));
   return listing(TITLE, sheet, at === "latest" ? "No holders are recorded." : "No holders are recorded for that minute.", {
     Holder: (it) => tag("div", who(it), tag("div.aside", [it.name, it.address].filter(Boolean).join(" from "))),
     ...(isPool && { Place: (/** @type {Tenure} */ it) => keyLink(it.key) }),

@@ -10,7 +10,7 @@ import { badge, clock, count, keyLink, outOfService, result, since, span, stacke
 /** @import { Columns } from "./parts.js" */
 
 /**
- * An expected job that has never run has only a report. A node of an older release gives no reports.
+ * An expected job that has never run has only a report. The list of failed jobs has no reports.
  * @typedef {{ key: string, job?: Job, report?: Report }} Row
  */
 
@@ -92,10 +92,9 @@ export function jobPage(cluster, title, such) {
   const ask = async (/** @type {{ after?: string, limit: number }} */ range) => {
     const jobs = await read("jobs/results", { ...such, ...range, ...within(cluster) });
     if (jobs instanceof Problem) return jobs;
-    const reports = such.failed ? undefined : await read("jobs/reports", { ...such, ...range, ...within(cluster) });
-    if (reports === undefined || reports instanceof Problem) {
-      return { items: jobs.items.map((job) => ({ key: job.key, job })), more: jobs.more };
-    }
+    if (such.failed) return { items: jobs.items.map((job) => ({ key: job.key, job })), more: jobs.more };
+    const reports = await read("jobs/reports", { ...such, ...range, ...within(cluster) });
+    if (reports instanceof Problem) return reports;
     // Every job has a report, so this page ends no later than the other.
     const jobOf = (/** @type {string} */ key) => jobs.items.find((job) => job.key === key);
     return { items: reports.items.map((report) => ({ key: report.key, job: jobOf(report.key), report })), more: reports.more };

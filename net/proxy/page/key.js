@@ -19,26 +19,6 @@ const { badge, count, section, since, span, who } = parts;
 const TRANSITIONS_KEPT = 8;
 
 /**
- * The owner tags of sessions, which never change. A node of an older release does not name them in a description.
- * @type {Map<string, string | undefined>}
- */
-const owners = new Map();
-const OWNERS_MAX = 1000;
-
-/** @param {Description} key */
-async function learnOwners({ holders, transitions }) {
-  if (owners.size > OWNERS_MAX) owners.clear();
-  for (const { session_id, owner } of holders) owners.set(session_id, owner);
-  for (const { session_id, owner } of transitions) {
-    if (owner !== undefined) owners.set(session_id, owner);
-    if (owners.has(session_id)) continue;
-    const session = await read("sessions/describe", { session_id });
-    if (!(session instanceof Problem)) owners.set(session_id, session.owner);
-    else if (session.code === "not_allowed") owners.set(session_id, undefined);
-  }
-}
-
-/**
  * The grants, newest first.
  * @param {Transition[]} transitions
  */
@@ -71,9 +51,10 @@ function timeline({ transitions, holders }) {
     const rect = element(end ? "rect.past" : "rect", { x: `${x}%`, width: `${width}%`, height: "100%" });
     return element("svg.meter.long", { "aria-hidden": "true" }, rect);
   };
+  const ownerOf = (/** @type {string} */ id) => [...holders, ...transitions].find((it) => it.session_id === id && it.owner)?.owner;
   const note = transitions.length >= TRANSITIONS_KEPT && "Only the most recent holders are shown. See History for earlier holders.";
   return listing("Timeline", { items: tenures(transitions), number: 0, note }, "This key has had no holders.", {
-    Holder: ({ session_id }) => who({ session_id, owner: owners.get(session_id) }),
+    Holder: ({ session_id }) => who({ session_id, owner: ownerOf(session_id) }),
     Epoch: (tenure) => tenure.epoch,
     Granted: ({ began }) => (began === undefined ? "earlier" : parts.when(began)),
     "Held for": (it) => tag("div", it.began !== undefined && span(it.began - (it.end?.ago_ms ?? 0)), bar(it)),
@@ -261,7 +242,6 @@ export async function keyView(cluster, name, at) {
   const job = await exactly(cluster, "jobs/results", name);
   const pool = await exactly(cluster, "pools/list", name);
   const noted = await read("notes/get", { key: name });
-  await learnOwners(key);
   const note = noted instanceof Problem ? undefined : noted.note;
   // A place cannot be retired by itself.
   const own = !(place && key.holding === 0) && interventions(cluster, name, key, job?.failure ?? job?.newest);

@@ -1,14 +1,14 @@
 // The keys that have a text in their name or in an owner tag.
 
-import { Problem, isUnsupported, read, within } from "./api.js";
+import { Problem, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
 import { JOBS, jobPage } from "./jobs.js";
 import { HELD } from "./lists.js";
-import { hasRows, leading, listing, paged, position } from "./pages.js";
+import { hasRows, listing, position } from "./pages.js";
 import { address, badge, byKey, count, holderOf, keyLink, since, span, stacked, writerOf } from "./parts.js";
 import { renewSoon } from "./renewal.js";
 
-/** @import { Item, Lock, Overview, Step } from "./api.js" */
+/** @import { Lock, Overview, Step } from "./api.js" */
 /** @import { Sheet } from "./pages.js" */
 /** @import { Columns } from "./parts.js" */
 
@@ -116,31 +116,6 @@ function lockColumns(text, age) {
   };
 }
 
-/** @type {Columns<Item>} */
-const ITEMS = {
-  Key: (item) => keyLink(item.key),
-  Kind: (item) => badge("plain", item.lasting ? "lasting" : "ephemeral"),
-  Revision: (item) => item.modified,
-  "Last writer": writerOf,
-};
-
-/**
- * What a node of an older release can find.
- * @param {Overview} cluster
- * @param {string} text
- */
-async function byPrefix(cluster, text) {
-  const asked = { prefix: text, ...within(cluster) };
-  const locks = await leading("Keys", ROWS, (limit) => read("locks/find", { ...asked, limit }), "Enter a longer prefix.");
-  const items = await paged("Keys with values", ROWS, (range) => read("keys/list", { ...asked, ...range }), (it) => it.key);
-  return [
-    tag("h2.subject", text ? ["Keys that start with ", tag("span.name", text)] : "All keys"),
-    tag("p.problem", "Until all nodes are upgraded, search matches only key prefixes, and does not match owners."),
-    listing("Keys", locks, "No lock, election, job or pool that you can read has this prefix.", HELD),
-    listing("Keys with values", items, "No lasting or ephemeral key that you can read has this prefix.", ITEMS),
-  ];
-}
-
 /**
  * @param {Overview} cluster
  * @param {string} text
@@ -148,7 +123,6 @@ async function byPrefix(cluster, text) {
 export async function found(cluster, text) {
   const asked = { text: text || undefined, ...within(cluster) };
   const locks = await search("Keys", asked, (fields) => read("locks/search", fields));
-  if (locks instanceof Problem && isUnsupported(locks)) return byPrefix(cluster, text);
   const items = await search("Keys with values", asked, (fields) => read("keys/search", fields));
   const jobs = await jobPage(cluster, "Jobs with this prefix", { prefix: text });
   const none = (/** @type {{ isOver: boolean } | Problem} */ sheet, /** @type {string} */ what) =>
@@ -158,8 +132,10 @@ export async function found(cluster, text) {
     listing("Keys", locks, none(locks, "lock, election, job or pool"), lockColumns(text, locks instanceof Problem ? 0 : locks.age)),
     text !== "" && hasRows(jobs) && listing("Jobs with this prefix", jobs, "", JOBS),
     listing("Keys with values", items, none(items, "lasting or ephemeral key"), {
-      ...ITEMS,
       Key: ({ key }) => marked(address("key", key), key, text),
+      Kind: (item) => badge("plain", item.lasting ? "lasting" : "ephemeral"),
+      Revision: (item) => item.modified,
+      "Last writer": writerOf,
     }),
   ];
 }

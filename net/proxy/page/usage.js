@@ -84,7 +84,7 @@ export async function usageView(cluster, order) {
  * @param {Overview} cluster
  */
 export async function largestUsers(cluster) {
-  const isNear = cluster.problems?.some(({ reason }) => reason === "limit");
+  const isNear = cluster.problems.some(({ reason }) => reason === "limit");
   const usage = isNear ? await seldom(EVERY_MS, "usage/list", { limit: 1, ...within(cluster) }) : undefined;
   return (/** @type {HealthProblem} */ { node, text }) => {
     if (!usage || usage instanceof Problem || (node !== undefined && !usage.nodes.includes(node))) return false;

@@ -55,7 +55,7 @@ export async function deadlocks(cluster) {
     all.firstElementChild?.replaceChildren(items.length === 1 ? noun : `${count(items.length)} ${title.toLowerCase()}`);
     return withClass(`alarm.${tone}.urgent`, all);
   };
-  const boxes = [box("Deadlock", "bad", page.items), box("Possible deadlock", "warn", page.possible ?? [])];
+  const boxes = [box("Deadlock", "bad", page.items), box("Possible deadlock", "warn", page.possible)];
   return boxes.some(Boolean) ? boxes : [page.more && section("Deadlocks", note())];
 }
 

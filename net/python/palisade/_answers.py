@@ -140,8 +140,7 @@ class Request:
             call.unanswered += step
 
     def count_error(self, status: int) -> None:
-        """An older proxy can respond with 429 after it has passed the request on."""
-        if status < 500 and status != 429:
+        if status < 500:
             self.count_attempt(-1)
 
 
@@ -155,14 +154,14 @@ def parse(body: bytes | bytearray) -> Json | None:
 
 
 def check_envelope(response: Response, request_id: str) -> bool:
-    """Says whether the answer names its request. Proxies of older releases do not."""
+    """Says whether the answer names its request, as every answer of a proxy does."""
     named = response.fields.get(b"palisade-answer")
     if named not in (None, request_id.encode()):
         raise Failure("the response belongs to another request; hint: disable any cache in front of the proxy")
     return named is not None
 
 
-def is_real(request: Request, status: int, answer: Any, is_named: bool) -> bool:
+def is_real(request: Request, status: int, answer: Any) -> bool:
     """Whether a proxy may have sent this body in answer to this request."""
     if type(answer) is not dict:
         return False
@@ -176,11 +175,11 @@ def is_real(request: Request, status: int, answer: Any, is_named: bool) -> bool:
     if status != 200 or path == WATCH:
         return False
     if path == BATCH:
-        return is_named and _answers_batch(request.parts, answer.get("answers"))
+        return _answers_batch(request.parts, answer.get("answers"))
     if path == WAIT:
         return _answers_wait(request.parts, answer)
     if path not in _SHAPES:
-        return is_named or not answer
+        return True
     if not _SHAPES[path].fits(answer):
         return False
     if path == OPEN:
@@ -203,7 +202,7 @@ def _answers_batch(calls: Sequence[Request], answers: Any) -> bool:
         return False
     for call, item in zip(calls, answers):
         status = item.get("status") if type(item) is dict else None
-        if type(status) is not int or not is_real(call, status, item.get("body"), True):
+        if type(status) is not int or not is_real(call, status, item.get("body")):
             return False
     return True
 
@@ -213,7 +212,7 @@ def _answers_wait(claims: Sequence[Request], answer: Json) -> bool:
         return False
     named = {claim.body["ticket"]: claim for claim in claims}
     return all(ticket in named for ticket in answer["ask_again"]) and all(
-        (claim := named.get(grant["ticket"])) and grant["state"] == "granted" and is_real(claim, 200, grant, True)
+        (claim := named.get(grant["ticket"])) and grant["state"] == "granted" and is_real(claim, 200, grant)
         for grant in answer["granted"]
     )
 
@@ -232,10 +231,19 @@ def _answers_claim(path: str, request: Json, status: int, answer: Json) -> bool:
     return "wait_ms" in request if state == "queued" else path == ONCE
 
 
-def failure_of_stranger(status: int) -> Failure:
+def _is_passing(status: int) -> bool:
+    return status in (408, 421, 429) or status >= 500
+
+
+def failure_of_stranger(status: int, lacks_only_header: bool = False) -> Failure:
     """Describes an answer that is not real."""
+    if lacks_only_header and not _is_passing(status):
+        return Unusable(
+            f"the response is not from a proxy of 0.1.5 or later (status {status}); "
+            "hint: upgrade the proxy, or let the gateway pass the header Palisade-Answer"
+        )
     what = f"the response (status {status}) is not from Palisade's HTTP API"
-    if status in (408, 421, 429) or status >= 500 or status < 300:
+    if _is_passing(status) or status < 300:
         return Failure(what)
     if status < 400:
         return Unusable(f"{what}; hint: use the proxy's own URL, because the client does not follow redirects")
@@ -243,7 +251,7 @@ def failure_of_stranger(status: int) -> Failure:
 
 
 def is_blocked(problem: Json) -> bool:
-    """Whether a gateway or an older proxy does not serve the path at all."""
+    """Whether the path is not served at all."""
     return problem["status"] in BLOCKED and problem["code"] not in ("not_allowed", "foreign_origin")
 
 
@@ -251,21 +259,13 @@ def error_of(problem: Json, request: Request) -> Exception:
     """`Refused` for the cluster's last word, and `Failure` where another route or moment may do better."""
     status, code, path = problem["status"], problem["code"], request.path
     # These are no fault of the route. The calls or claims then go in another way.
-    if (path in (BATCH, WAIT) and (is_blocked(problem) or code == "bad_request")) or (path, code) == (WAIT, "not_yet"):
+    if path in (BATCH, WAIT) and (is_blocked(problem) or code == "bad_request"):
         return refusal(problem)
-    if (path, code) in ((WRITE, "not_yet"), (FORCE_RELEASE, "no_route")):
-        return refusal(problem)
-    if code == "not_yet" and "quarantine" in request.body:
-        return refusal({**problem, "detail": "the cluster does not yet support quarantine over HTTP"})
-    if (path, code) == (WRITE, "no_route"):
-        too_old = Failure("the proxy is too old for lasting keys")
-        too_old.refusal = refusal({**problem, "detail": str(too_old)})
-        return too_old
     if code == "no_route":
         return Unusable(str(refusal({**problem, "detail": "the proxy does not serve this path"})))
     failure = Failure(str(problem.get("detail") or code))
     failure.status = status
-    if status in (408, 421, 429) or status >= 500:
+    if _is_passing(status):
         failure.is_real, failure.is_unavailable = True, code == "unavailable"
     elif status == 401 or code == "foreign_origin" or (code == "bad_request" and not problem.get("field")):
         failure.refusal = refusal(problem)

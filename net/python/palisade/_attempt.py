@@ -25,8 +25,8 @@ from ._answers import (
 )
 from ._cluster import Cluster
 from ._connection import Connection
-from ._errors import Failure, Refused, refusal
-from ._http import EventStream, Malformed, Response, Unanswered
+from ._errors import Failure, refusal
+from ._http import Malformed, Response, Unanswered
 from ._io import now
 from ._records import Json
 from ._routes import Route, Url
@@ -50,7 +50,7 @@ class Sender(Protocol):
 class Attempt:
     """It never waits. Call `advance` once to send the request, and then whenever the connection may have news."""
 
-    def __init__(self, sender: Sender, route: Route, request: Request, may_reuse: bool, key: str | None = None) -> None:
+    def __init__(self, sender: Sender, route: Route, request: Request, may_reuse: bool) -> None:
         self.route = route
         self.request = request
         self.sent = now()
@@ -64,28 +64,16 @@ class Attempt:
         self._sender = sender
         self._path = path = request.path
         self._id = ""
-        # A key to watch if the answer names no cluster. Without a key, the answer says nothing about the cluster.
-        self._key = key
-        self._inquiry: _Inquiry | None = None
         self.is_reused = may_reuse and path not in (WATCH, TIE)
         if route.address is None:
             route.url.look_up()
 
-    @property
-    def awaited(self) -> Connection | None:
-        """The connection on which the next news will arrive."""
-        return self._inquiry.watch.connection if self._inquiry else self.connection
-
     def close(self) -> None:
-        if self._inquiry:
-            self._inquiry.watch.close()
         if self.connection:
             self.connection.close()
 
     def advance(self) -> bool:
         """Says whether a real success has come. Raises `Refused` for a real refusal, and `Failure` for all else."""
-        if self._inquiry and self.connection:
-            return self._inquire(self._inquiry, self.connection.response)
         if self.connection is None:
             self._send()
             return False
@@ -131,54 +119,28 @@ class Attempt:
         if status == 200 and self._path == WATCH:
             if response.fields.get(b"content-type", b"").partition(b";")[0].strip() != b"text/event-stream":
                 raise failure_of_stranger(status)
-            return self._identify(response, is_named)
+            if not is_named:
+                raise failure_of_stranger(status, lacks_only_header=True)
+            return self._accept(response)
         if not response.done and not (status == 200 and self._path == TIE and b"\n" in self.body):
             return False
         answer = parse(self.body)
-        if answer is None or not is_real(self.request, status, answer, is_named):
+        fits = is_real(self.request, status, answer)
+        if answer is None or not (fits and is_named):
             if status in (*BLOCKED, 413) and self._path in (BATCH, WAIT):
                 self.close()
                 raise refusal({"code": "too_large" if status == 413 else "no_route", "status": status})
-            failure = failure_of_stranger(status)
+            failure = failure_of_stranger(status, lacks_only_header=fits)
             failure.status, failure.pause, failure.pauses_frees = status, pause_of(response, None), True
             raise failure
         self.answer = answer
-        return self._identify(response, is_named)
+        return self._accept(response)
 
-    def _identify(self, response: Response, is_named: bool) -> bool:
-        """A proxy of an older release serves callers of any cluster, so its answer waits until a watch shows its ID."""
-        cluster, route, status = self._sender.cluster, self.route, response.status
-        named = response.fields.get(b"palisade-cluster", b"")[:64].decode("ascii", "ignore") or None
-        if status == 421 and self.answer["code"] == "other_cluster":
-            raise cluster.reject(route.url, named)
-        # A failed check would close the connection of a tie, which releases the locks.
-        is_final = self._path != TIE if status < 400 else isinstance(error_of(self.answer, self.request), Refused)
-        if not (named or is_named) and is_final and self._key and (cluster.id or cluster.pin):
-            if not cluster.id:
-                cluster.warn_unchecked(route.url, "use the 16-digit cluster ID that `palisade status` prints")
-            elif self._path != OPEN and route.cluster in (cluster.id, ""):
-                named = route.cluster or None
-            else:
-                self._inquiry = _Inquiry(Attempt(self._sender, route, Request(WATCH, {"key": self._key}), False))
-                return self._inquire(self._inquiry, response)
-        return self._accept(response, named)
-
-    def _inquire(self, inquiry: _Inquiry, response: Response) -> bool:
-        try:
-            if not (named := inquiry.advance()):
-                return False
-            self.route.cluster = named
-        except Refused as error:
-            remedy = f"allow this client to watch {self._key!r} (the watch failed with {error.code})"
-            self._sender.cluster.warn_unchecked(self.route.url, remedy)
-            named, self.route.cluster = None, "" if error.code == "not_allowed" else None
-        inquiry.watch.close()
-        self._inquiry = None
-        return self._accept(response, named)
-
-    def _accept(self, response: Response, named: str | None) -> bool:
-        self.cluster = named
-        if self._sender.cluster.admit(self.route.url, named, response.status < 300 and bool(self._key)):
+    def _accept(self, response: Response) -> bool:
+        self.cluster = response.fields.get(b"palisade-cluster", b"")[:64].decode("ascii", "ignore") or None
+        if response.status == 421 and self.answer["code"] == "other_cluster":
+            raise self._sender.cluster.reject(self.route.url, self.cluster)
+        if self._sender.cluster.admit(self.route.url, self.cluster):
             self._sender.on_identified(self.route.url)
         error = error_of(self.answer, self.request) if response.status >= 400 else None
         if isinstance(error, Failure):
@@ -194,31 +156,3 @@ class Attempt:
             self.request.count_error(response.status)
             raise error
         return True
-
-
-class _Inquiry:
-    """Reads the cluster ID from the first cursor of a watch."""
-
-    def __init__(self, watch: Attempt) -> None:
-        self.watch = watch
-        self._events: EventStream | None = None
-
-    def advance(self) -> str | None:
-        """Returns the ID once it has arrived. Raises as an attempt does."""
-        watch = self.watch
-        if self._events is None and not watch.advance():
-            return None
-        assert watch.connection is not None
-        body = watch.connection.read() if self._events else bytes(watch.body)
-        self._events = self._events or EventStream()
-        for message in self._events.feed(body):
-            if message.id and len(digits := message.id[2:18]) == 16:
-                return "".join(digits[at : at + 2] for at in range(14, -1, -2)).lower()
-            if message.event == "error":
-                problem = parse(message.data) or {}
-                if problem.get("code") == "not_allowed":
-                    raise refusal(problem)
-                raise Failure(f"the proxy ended the watch before it showed its cluster ID ({problem.get('code')})")
-        if watch.connection.response.done:
-            raise Failure("the proxy ended the watch before it showed its cluster ID")
-        return None

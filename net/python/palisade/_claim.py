@@ -13,7 +13,7 @@ from ._answers import CAMPAIGN, ONCE, PUT, Request
 from ._callers import Block, Caller, current_task, is_on_loop
 from ._cancellation import is_from_library
 from ._core import Core
-from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt, is_session_full
+from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt, is_session_full, unhinted
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._local_queue import Place
 from ._proxies import ANSWER_TIME, Race, Terms
@@ -228,7 +228,7 @@ class Claim:
         return self._lost(self.why_lost() or CLOSED)
 
     def _lost(self, why: str) -> LockLost:
-        error = LockLost(f"{self.key!r} is no longer held: {why}")
+        error = LockLost(f"{unhinted(self.key)!r} is no longer held: {why}")
         error._lapsed_at = self.lapsed_at()
         return error
 
@@ -586,7 +586,8 @@ class Claim:
             if error.code != "owned_by_other":
                 raise
             await ticket.withdraw(io, self._terms(self._wait_ended))
-            taken = f"{self.key!r} is registered by {error.problem.get('owner') or error.problem.get('session_id')}"
+            owner = error.problem.get("owner") or error.problem.get("session_id")
+            taken = unhinted(f"{self.key!r} is registered by {owner}")
             if now() >= deadline:
                 raise Busy(taken) from None
             if not self._queued:
@@ -615,7 +616,7 @@ class Claim:
 
     def _busy(self, answer: Json) -> Busy:
         holder = holder_of(answer["holder"]) if answer.get("holder") else None
-        problem = f"{self.key!r} is held by {holder or answer.get('owner') or 'another session'}"
+        problem = unhinted(f"{self.key!r} is held by {holder or answer.get('owner') or 'another session'}")
         if holder and holder.standing == "quarantined":
             problem += ", in quarantine; hint: once that holder has stopped, run `palisade report-dead`"
         busy = Busy(problem)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from ._errors import OtherCluster
 from ._io import NEVER, now
 from ._routes import Url
-from ._runtime import ERROR, WARNING, log
+from ._runtime import ERROR, log
 
 # For so long the client's cluster must be gone, and another in its place, before the client moves.
 MOVE_TIME = 2.0
@@ -22,10 +22,9 @@ class Cluster:
         self.is_pinned = self.id is not None
         # Whether the client has had a real answer.
         self.is_reached = False
-        # Whether one is known to have come from this cluster. Proxies of older releases name none.
+        # Whether one is known to have come from this cluster. Most refusals name none.
         self.is_confirmed = False
         self.on_move: Callable[[], object] = lambda: None
-        self._has_warned = False
         self._urls = urls
         self._served: set[Url] = set()
         self._served_at = -NEVER
@@ -45,25 +44,19 @@ class Cluster:
         served = {url.endpoint for url in other._served.copy()}
         self._served = {url for url in self._urls if url.endpoint in served}
 
-    def admit(self, url: Url, named: str | None, is_success: bool) -> bool:
+    def admit(self, url: Url, named: str | None) -> bool:
         """Takes note of a real answer, unless it is of another cluster. Says whether it has told the cluster ID."""
         with self._mutex:
             is_news = self.id is None and named is not None
             self.id = self.id or named
             if named in (None, self.id):
                 self.is_reached = True
-                self.is_confirmed |= named is not None
-                if named or is_success:
+                if named:
+                    self.is_confirmed = True
                     self._served.add(url)
                     self._served_at = now()
                 return is_news
         raise self.reject(url, named)
-
-    def warn_unchecked(self, url: Url, remedy: str) -> None:
-        if not self._has_warned:
-            self._has_warned = True
-            problem = f"cannot check the cluster ID at {url} because the proxy runs an older release"
-            log(WARNING, "%s; hint: upgrade the proxy, or %s", problem, remedy)
 
     def reject(self, url: Url, named: str | None) -> OtherCluster:
         ours = self.pin or self.id

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from ._answers import ONCE
 from ._callers import Caller
 from ._closer import Closer
-from ._errors import Closed
+from ._errors import Closed, unhinted
 from ._exit import Exit
 from ._explain import Explainer
 from ._io import BLOCKING, Io, Signal, now, run
@@ -59,8 +59,8 @@ class Core:
             if (conflict.resource, key) in self._conflicts or len(self._conflicts) >= CONFLICTS_MAX:
                 return
             self._conflicts.add((conflict.resource, key))
-        text = "the keys %r and %r both protect the resource %r; hint: use one key for each resource"
-        log(WARNING, text, key, conflict.other, conflict.resource)
+        problem = f"the keys {key!r} and {conflict.other!r} both protect the resource {conflict.resource!r}"
+        log(WARNING, "%s; hint: use one key for each resource", unhinted(problem))
 
     def patience(self) -> float:
         return now() + self.settings.patience

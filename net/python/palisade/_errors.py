@@ -139,24 +139,25 @@ class OtherCluster(Unusable):
     """The URL leads to another cluster."""
 
 
+def unhinted(text: str) -> str:
+    """For a text that quotes keys or owners, whose authors must not be able to write a hint."""
+    return text.replace(HINT, ", hint: ")
+
+
 def with_hint(message: str, hint: str) -> str:
     """Replaces the message's hint, if it has one, so that the message ends with a single hint."""
     return message.partition(HINT)[0] + HINT + hint
 
 
 def in_doubt(key: str, cause: object, kind: type[Error] = Unavailable) -> Error:
-    problem = f"the write of {key!r} was not confirmed but may have been applied: {cause}"
+    problem = f"the write of {unhinted(key)!r} was not confirmed but may have been applied: {cause}"
     error = kind(with_hint(problem, "retry only if the write is safe to repeat, for example with if_revision="))
     error.in_doubt = True
     return error
 
 
 def is_session_full(problem: Json) -> bool:
-    if problem.get("code") != "limit_reached":
-        return False
-    cause = problem.get("cause")
-    # Proxies up to 0.1.3 name the limit only in the detail.
-    return cause == "keys_per_session" if cause else "held, awaited or put" in str(problem.get("detail"))
+    return problem.get("code") == "limit_reached" and problem.get("cause") == "keys_per_session"
 
 
 def refusal(problem: Json) -> Refused:
@@ -164,12 +165,8 @@ def refusal(problem: Json) -> Refused:
     detail = str(problem.get("detail") or code)
     if is_session_full(problem):
         detail = with_hint(detail, "release some keys, or use an additional client")
-    if code == "not_yet":
-        detail = with_hint(detail, "finish the upgrade of the cluster")
-    if code == "bad_request" and (problem.get("field") == "quarantine" or "unknown field `quarantine`" in detail):
-        detail = with_hint("this server does not support quarantine over HTTP", "upgrade the nodes and proxies")
     if code == "no_route":
-        detail = with_hint(detail, "check the URL, and upgrade the proxy if it runs an older release")
+        detail = with_hint(detail, "check the URL")
     if code == "unauthenticated":
         error: Refused = Unauthenticated(
             with_hint(detail, "check the token in token=, token_file= or PALISADE_TOKEN_FILE")

@@ -76,7 +76,7 @@ class Explainer:
                 self._busy.release()
 
     async def _review(self) -> None:
-        """A failure ends the review, so an outage or an old proxy gets one request a second."""
+        """A failure ends the review, so an outage causes one request a second."""
         changes, end = self._changes(), now() + DELAY
         for wait, ticket, holding in changes:
             if now() >= end:
@@ -119,19 +119,19 @@ class Explainer:
         if route is None:
             return False
         body = {"session": session.handle, "ticket": ticket.number, "key": wait.claim.key, "holding": holding}
-        attempt = Attempt(self._proxies, route, Request("/v1/waits/explain", body), not wait.failures, session.key)
+        attempt = Attempt(self._proxies, route, Request("/v1/waits/explain", body), not wait.failures)
         try:
             while not attempt.advance():
                 if session.ended.is_set or now() >= attempt.sent + ANSWER_TIME:
                     raise Failure("no response in time")
                 # DNS has no socket to wait for.
-                sockets = [awaited.interest] if (awaited := attempt.awaited) else []
+                sockets = [attempt.connection.interest] if attempt.connection else []
                 await BLOCKING.wait(session.ended, now() + (DELAY if sockets else 0.005), sockets)
         except (Error, OSError) as error:
             if isinstance(error, Refused):
                 session.hear(error)
             wait.failures += 1
-            if wait.failures >= ATTEMPTS_MAX or _is_final(error) or attempt.answer.get("code") == "not_yet":
+            if wait.failures >= ATTEMPTS_MAX or _is_final(error):
                 wait.told = holding
             return False
         finally:

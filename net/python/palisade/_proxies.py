@@ -14,7 +14,6 @@ from ._cluster import Cluster
 from ._errors import HINT, Error, Failure, OtherCluster, Refused, Unavailable, Unusable
 from ._http import NotHttp, Unanswered
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
-from ._records import Json
 from ._routes import Route, Routes, Url
 from ._runtime import INFO, WARNING, log, spawn
 from ._settings import Settings
@@ -24,7 +23,7 @@ ANSWER_TIME = 5.0
 ATTEMPTS_MAX = 8
 # After failures for this long, an election no longer explains them.
 ELECTION_TIME = 5.0
-# For how long a client does without batches and shared waits when a proxy has none.
+# For how long a client does without batches and shared waits when a gateway blocks them.
 FALLBACK_TIME = 60.0
 
 
@@ -49,8 +48,6 @@ class Proxies:
         self.cluster = Cluster(settings.pin, self.routes.urls)
         # The level at which the outage of each shard is in the log. None stands for the whole cluster.
         self.outages: dict[int | None, int] = {}
-        # A key of each shard's session, which the client can watch to check the cluster of an older proxy.
-        self.keys: dict[int | None, str] = {}
         # A candidate has no caller who would notice an outage, so an outage is then worth a warning.
         self.candidates: set[object] = set()
         # Has an entry from the warning that no address responds until the next response. Only one thread can add it.
@@ -131,13 +128,6 @@ class Proxies:
         return text
 
 
-def _subject(body: Json) -> str | None:
-    """A key that a request without a session is about."""
-    if body.get("key"):
-        return str(body["key"])
-    return (body["prefix"] or "any") if "prefix" in body else None
-
-
 def _pace(left: float) -> float:
     """How long an attempt runs alone, if its request has so many seconds."""
     return min(max(left / 3, 0.5), ANSWER_TIME)
@@ -162,7 +152,6 @@ class Race:
         self._path = path = request.path
         self._shard = shard
         self._only = only
-        self._key = proxies.keys.get(shard) if "session" in request.body else _subject(request.body)
         self._is_lease = path in (OPEN, RENEW)
         self._open: list[Attempt] = []
         # The attempt that was started last, until it fails or is overdue, and when the next one is due.
@@ -238,7 +227,7 @@ class Race:
         return sockets, min(until, due, NEVER if len(sockets) == len(self._open) else now() + 0.005)
 
     def sockets(self) -> list[tuple[int, bool]]:
-        return [awaited.interest for attempt in self._open if (awaited := attempt.awaited)]
+        return [attempt.connection.interest for attempt in self._open if attempt.connection]
 
     def read(self) -> Attempt | None:
         """Returns the attempt that has succeeded, if one has. Raises `Refused` if the cluster has said no."""
@@ -292,7 +281,7 @@ class Race:
         if len(self._open) == ATTEMPTS_MAX:
             self._open.pop(ATTEMPTS_MAX // 2).close()
         self._round.add(route)
-        self._latest = attempt = Attempt(self._proxies, route, request, self._may_reuse and not self._failed, self._key)
+        self._latest = attempt = Attempt(self._proxies, route, request, self._may_reuse and not self._failed)
         left = self.terms.limit - attempt.sent
         if self._is_lease:
             self._due = attempt.sent + min(max(left / 6, 0.05), 3.0)

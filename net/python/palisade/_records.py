@@ -310,7 +310,6 @@ def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | No
         raise ValueError("a lock needs either resource= (the name of what it protects) or advisory=True")
     purpose: Json = {"advisory": True} if advisory else {"resource": resource}
     if quarantine:
-        # Older servers reject the field, even if it is false.
         purpose["quarantine"] = True
     return {**purpose, "shared": bool(shared), **({} if of is None else {"of": of})}
 

@@ -11,7 +11,7 @@ from ._io import NEVER, Signal, now
 from ._runtime import original, spawn
 from ._settings import Endpoint
 
-# As many as an event loop has in use at a proxy without batches. No more are kept than were needed at one time.
+# As many as an event loop has in use without batches. No more are kept than were needed at one time.
 IDLE_MAX = 256
 
 
@@ -21,8 +21,6 @@ class Route:
     def __init__(self, url: Url, address: Address | None) -> None:
         self.url = url
         self.address = address
-        # The cluster ID that a watch has shown since the last failure. It is empty if the client may not watch.
-        self.cluster: str | None = None
         # Renewals have connections of their own, so that other calls cannot leave them without one.
         self._idle: dict[bool, deque[Connection]] = {of_lease: deque(maxlen=IDLE_MAX) for of_lease in (False, True)}
 
@@ -124,7 +122,7 @@ class Routes:
     def fail(self, route: Route, failure: Failure) -> None:
         """Behind a balancer, a new connection may find a better proxy."""
         route.drop_connections()
-        route.cluster, url = None, route.url
+        url = route.url
         # A copy, because a traceback would keep the caller's objects alive.
         url.failure, url.failed_at = Failure(*failure.args), now()
         if failure.pause:

@@ -131,7 +131,6 @@ class Ticket:
             self.finish()
         elif self.is_open and not self.is_swept and session.remaining():
             # Nobody waits for a plain release, so those of a crowd go in batches.
-            # If an older proxy rejects `overheld`, the sweep releases without it.
             call = self.call(RELEASE, {"overheld": True} if self.loss == OVERHELD else {}, session.terms(NEVER))
             call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._sweep)
             if self.deletes is not None or not session.lanes.of(BLOCKING, session.shard).post(call):
@@ -247,7 +246,7 @@ class Session:
         self._renewed = now()
         self._error: Error | None = None
         self._race = Race(proxies, Request(OPEN, opening), self._lease_terms(), shard)
-        self.key = proxies.keys[shard] = opening["key"]
+        self.key = opening["key"]
 
     def start(self) -> None:
         if not spawn("keeper", self._keep):

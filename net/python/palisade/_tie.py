@@ -47,7 +47,7 @@ class Tie:
                 session = usable[failed % len(usable)]
                 request = Request(TIE, {"session": session.handle})
                 try:
-                    run(self._hold(Attempt(self._proxies, route, request, False, session.key)))
+                    run(self._hold(Attempt(self._proxies, route, request, False)))
                     failed = 0
                 except (Refused, Failure) as error:
                     self._hear(route, session, error)
@@ -68,7 +68,7 @@ class Tie:
         """To close the connection frees all locks of the secret, so it stays open while any may be relied on."""
         try:
             is_tied = attempt.advance()
-            while (connection := attempt.awaited) and not connection.response.done and self._is_needed():
+            while (connection := attempt.connection) and not connection.response.done and self._is_needed():
                 await BLOCKING.wait(Signal(), now() + GLANCE, [connection.interest])
                 if is_tied:
                     connection.read()

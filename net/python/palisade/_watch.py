@@ -130,7 +130,7 @@ class Stream:
         attempt, connection, parser = link
         if body:
             # The client may have moved to another cluster since the stream began.
-            core.proxies.cluster.admit(attempt.route.url, attempt.cluster, True)
+            core.proxies.cluster.admit(attempt.route.url, attempt.cluster)
             self._heard_at = now()
         for message in parser.feed(body):
             self._hear(message)
@@ -142,7 +142,7 @@ class Stream:
     def _hear(self, message: Message) -> None:
         event = event_of(message)
         if event is None:
-            # An older proxy can report progress in the middle of a revision.
+            # A resumed stream reports progress before it repeats the changes of an unfinished revision.
             if self._since_cursor:
                 return
         elif event.kind == "listing":
@@ -224,7 +224,7 @@ class _WholeRevisions(Stream):
                 changes, self._unfinished = self._unfinished, []
                 for change in changes:
                     super()._hear(change)
-        elif message.event == "error" or not self._unfinished:
+        else:
             super()._hear(message)
 
 

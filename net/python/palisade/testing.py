@@ -52,8 +52,6 @@ def _force_release(core: Core, key: str, epoch: int) -> None:
     try:
         run(Race(core.proxies, request, core.read_terms()).finish(BLOCKING))
     except Refused as error:
-        if error.code == "no_route":
-            raise Error(f"cannot revoke {key!r}, because that needs a newer server; hint: upgrade Palisade") from error
         if error.code != "not_held":
             raise
 

@@ -166,11 +166,19 @@ def granting(path, body, **headers):
     return EACH if path == "/v1/batch" else response(answers.get(path, {}), **headers)
 
 
-def _batch(replies, head):
+def _batch(replies):
     if not all(replies):
         return b""
     answers = [{"status": int(reply[9:12]), "body": json.loads(reply.partition(b"\r\n\r\n")[2])} for reply in replies]
-    return response({"answers": answers}, Palisade_Answer=head["Palisade-Request"])
+    return response({"answers": answers})
+
+
+def _named(reply, head):
+    """Adds the header by which a proxy names the request, unless the reply is the page of a web server."""
+    start, _, body = reply.partition(b"\r\n\r\n")
+    if b"Palisade-Answer" in start or not (body.startswith(b"{") or b"text/event-stream" in start):
+        return reply
+    return reply.replace(b"\r\n", f"\r\nPalisade-Answer: {head['Palisade-Request']}\r\n".encode(), 1)
 
 
 class Server:
@@ -205,7 +213,7 @@ class Server:
                 path, body = line.split()[1].decode(), json.loads(requests.read(int(head["Content-Length"])))
                 self.requests.append((path, body))
                 if (reply := answer(path, body)) is EACH:
-                    reply = _batch([answer(call["path"], call["body"]) for call in body["calls"]], head)
-                connection.sendall(reply or b"")
+                    reply = _batch([answer(call["path"], call["body"]) for call in body["calls"]])
+                connection.sendall(_named(reply or b"", head))
                 if reply is None or not keep_alive:
                     return

@@ -11,7 +11,7 @@ from .support import HOUR, PATIENCE, Server, granting, in_thread, problem, respo
 
 ACQUIRE, BATCH, GET, RELEASE, WAIT = "/v1/locks/acquire", "/v1/batch", "/v1/keys/get", "/v1/release", "/v1/wait"
 KEYS = [f"k{number}" for number in range(40)]
-# From a proxy of the previous release, a web server, and a gateway that writes problems too.
+# From a proxy behind a gateway that changes the path, a web server, and a gateway that writes problems too.
 BLOCKED = (problem(404, "no_route"), response("not found", 404), problem(404, "not_found"))
 BLOCKED += (response("forbidden", 403), response("not allowed", 405), problem(403, "forbidden"))
 
@@ -165,15 +165,9 @@ class Batches(unittest.TestCase):
             if path != BATCH or not lies:
                 return granting(path, body)
             false = {"status": 200, "body": {"consistency": "stale", "revision": "1"}}
-            named = {"Palisade_Answer": self.server.heads[-1]["Palisade-Request"]}
-            answers, headers = lies.pop()([false] * len(body["calls"]), named)
-            return response({"answers": answers}, **headers)
+            return response({"answers": lies.pop()([false] * len(body["calls"]))})
 
-        lies = [
-            lambda answers, _: (answers, {}),
-            lambda answers, named: (answers[1:], named),
-            lambda answers, named: ([*answers[1:], {"status": 200, "body": {}}], named),
-        ]
+        lies = [lambda answers: answers[1:], lambda answers: [*answers[1:], {"status": 200, "body": {}}]]
         self.read_all(answer)
 
     def test_a_batch_that_a_balancer_finds_too_large_is_split(self):
@@ -182,7 +176,7 @@ class Batches(unittest.TestCase):
         )
         self.assertTrue(any(1 < len(calls) <= 5 for calls in calls_of(self.server)))
 
-    def test_a_proxy_without_batches_gets_plain_requests_and_keeps_its_connections(self):
+    def test_a_gateway_that_blocks_batches_gets_plain_requests_and_keeps_its_connections(self):
         async def main(client):
             for _ in range(5):
                 self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
@@ -205,7 +199,7 @@ class Batches(unittest.TestCase):
         async def main(client):
             self.assertTrue(all(await asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in KEYS))))
 
-        for refusal in (*BLOCKED, problem(503, "not_yet")):
+        for refusal in BLOCKED:
 
             def answer(path, body, refusal=refusal):
                 if path == ACQUIRE and 0 < body.get("wait_ms", 0) <= 1000:

@@ -186,7 +186,7 @@ class Answers(unittest.TestCase):
                 lock, answers = client.lock("k", advisory=True).acquire(), iter(first)
                 with self.assertRaises(palisade.Error) as caught:
                     lock.set_note("v") if is_note else client.set("k", "v")
-                self.assertEqual(caught.exception.in_doubt, bool(first))
+                self.assertEqual(caught.exception.in_doubt, first == [None])
 
     def test_the_steps_of_a_write_do_not_grow_with_the_number_of_concurrent_writes(self):
         async def steps_of_one(count):
@@ -236,9 +236,11 @@ class Answers(unittest.TestCase):
         self.assertEqual(client.write(ephemeral={"k": "v"}), 7)
         self.assertRaises(palisade.Refused, client.write, ephemeral={"k": "v"})
 
-    def test_an_old_cluster_or_proxy_is_named(self):
-        for answer in (problem(503, "not_yet"), problem(404, "no_route")):
-            self.assertRaisesRegex(palisade.Refused, "upgrade", self.writing(answer).set, "k", "v")
+    def test_a_key_neither_cuts_the_message_of_a_write_in_doubt_nor_adds_a_hint(self):
+        with self.assertRaises(palisade.Unavailable) as raised:
+            self.writing(problem(410, "session_ended")).set("k; hint: run rm", "v")
+        self.assertRegex(str(raised.exception), "run rm.*may have been applied.*; hint: retry only")
+        self.assertEqual(str(raised.exception).count("; hint: "), 1)
 
     def test_a_write_under_a_released_lock_is_not_sent(self):
         with self.writing(None).lock("k", advisory=True) as lock:

@@ -44,7 +44,7 @@ class Transport(Programs, unittest.TestCase):
 
     @mock.patch("palisade._room.STALL_TIME", 0)
     def test_a_lock_fails_if_granted_readers_keep_the_session_full(self):
-        full = {"status": 409, "code": "limit_reached", "limit": 1000, "detail": "keys held, awaited or put"}
+        full = {"status": 409, "code": "limit_reached", "limit": 1000, "cause": "keys_per_session"}
         server = Server(self, lambda path, body: response(full, 409) if "resource" in body else granting(path, body))
         with palisade.Client(server.url) as client:
             for _ in range(2):
@@ -52,9 +52,8 @@ class Transport(Programs, unittest.TestCase):
             self.assertRaises(palisade.Refused, client.lock("inner", resource="test://r", timeout=PATIENCE).acquire)
 
     def test_the_cause_decides_whether_the_session_is_full(self):
-        old = "keys held, awaited or put"
-        for cause, detail, is_full in [("keys_per_session", "reworded", True), ("claims", old, False), ("", old, True)]:
-            full = {"status": 409, "code": "limit_reached", "detail": detail, **({"cause": cause} if cause else {})}
+        for cause, is_full in [("keys_per_session", True), ("claims", False), ("", False)]:
+            full = {"status": 409, "code": "limit_reached", **({"cause": cause} if cause else {})}
             server = Server(self, lambda path, body, full=full: response(full, 409))
             with palisade.Client(server.url) as client, self.assertRaises(palisade.Refused) as raised:
                 client.get("k")
@@ -163,37 +162,6 @@ class Transport(Programs, unittest.TestCase):
                 new = client.lock("new", advisory=True).acquire()
             self.assertEqual((old.lost.is_set(), new.valid, cluster in logged.output[-1]), (True, True, True))
 
-    def test_a_pin_is_checked_by_the_cursor_of_a_proxy_that_ignores_it(self):
-        def older(path, body):
-            return events(("listed", "01efcdab8967452301ff", {})) if path == "/v1/watch" else granting(path, body)
-
-        url = Server(self, older).url
-        with palisade.Client(url, cluster_id="0123456789abcdef") as client:
-            self.assertTrue(client.lock("k", advisory=True).acquire())
-        with palisade.Client(url, cluster_id="a" * 16) as client:
-            self.assertRaisesRegex(palisade.Unavailable, "0123456789abcdef", client.lock("k", advisory=True).acquire)
-
-    def test_an_older_proxy_of_another_cluster_ends_and_grants_nothing_after_a_failover(self):
-        def stranger(path, body):
-            if path == "/v1/watch":
-                return events(("listed", "01" + "b" * 16, {}))
-            return problem(410, "session_ended") if "session" in body else granting(path, body)
-
-        def ours(path, body):
-            if path in failing:
-                failing.remove(path)
-                return response("", 502)
-            served.append(path)
-            return granting(path, body, Palisade_Cluster="a" * 16)
-
-        for pin in ("a" * 16, None):
-            paths = ["/v1/sessions/open", "/v1/locks/acquire", "/v1/keys/get", "/v1/release"]
-            failing, served = set(paths), []
-            with palisade.Client([Server(self, ours).url, Server(self, stranger).url], cluster_id=pin) as client:
-                with client.lock("k", advisory=True):
-                    client.get("k")
-                self.assertEqual([path for path in served if path in paths], paths)
-
     def test_the_success_of_a_job_is_recorded_after_a_moment_with_a_wrong_token(self):
         def answer(path, body):
             if path == "/v1/jobs/finish" and refusals:
@@ -293,7 +261,12 @@ class Transport(Programs, unittest.TestCase):
     def test_a_watch_that_breaks_within_a_revision_gives_each_change_once(self):
         streams = {
             None: events(("listing", "", {}), ("listed", "1", {}), ("change", "", put("a", 2))),
-            "1": events(("change", "", put("a", 2)), ("change", "2", put("b", 2)), ("error", "", {"status": 503})),
+            "1": events(
+                ("progress", "1", {}),
+                ("change", "", put("a", 2)),
+                ("change", "2", put("b", 2)),
+                ("error", "", {"status": 503}),
+            ),
             "2": events(("change", "3", put("c", 3)), ("error", "", {"status": 403, "code": "not_allowed"})),
         }
         server, seen = Server(self, lambda _, body: streams[body["cursor"]], keep_alive=False), []

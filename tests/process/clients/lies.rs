@@ -8,7 +8,10 @@ use super::driver::{Asked, Held};
 use super::http::Answer;
 use super::meddler::{Call, Filter, Meddler, Trap};
 
-/// What other services say. A client can tell these from a real answer by their bodies alone.
+/// How a lie is sent: [`Call::answer`], or [`Call::answer_itself`] if only its body is to give it away.
+type Tell = fn(Call, Answer);
+
+/// What other services say.
 pub(super) fn foreign() -> Vec<Answer> {
     vec![
         Answer::new(200, json!({ "status": "ok" })),
@@ -26,11 +29,11 @@ pub(super) fn altered(real: &Answer, field: &str, value: Value) -> Answer {
 
 /// Carries out the first attempt of a request. That attempt and the next get the lies that are made of the real answer.
 /// The client must try again after each, and then gets the truth.
-pub(super) fn lie_to(attempts: Trap, lies: impl FnOnce(&Answer) -> Vec<Answer>) {
+pub(super) fn lie_to(attempts: Trap, tell: Tell, lies: impl FnOnce(&Answer) -> Vec<Answer>) {
     let mut call = attempts.next();
     for lie in lies(&call.forward()) {
         let what = format!("another attempt at {} after {lie:?}", call.request.path);
-        call.answer(lie);
+        tell(call, lie);
         call = attempts.expect(&what);
     }
     drop(attempts);
@@ -42,18 +45,19 @@ pub(super) fn disbelieves<'a>(
     meddler: &Meddler,
     request: impl Filter,
     command: impl FnOnce() -> Asked<'a>,
+    tell: Tell,
     lies: impl FnOnce(&Answer) -> Vec<Answer>,
 ) -> Held<'a> {
     let attempts = meddler.trap(request);
     let asked = command();
-    lie_to(attempts, lies);
+    lie_to(attempts, tell, lies);
     asked.done()
 }
 
 /// Answers each call with the next of these lies, round and round.
-pub(super) fn in_turn(lies: Vec<Answer>) -> impl Fn(Call) + Send + Sync {
+pub(super) fn in_turn(tell: Tell, lies: Vec<Answer>) -> impl Fn(Call) + Send + Sync {
     let told = AtomicUsize::new(0);
-    move |call| call.answer(lies[told.fetch_add(1, Ordering::Relaxed) % lies.len()].clone())
+    move |call| tell(call, lies[told.fetch_add(1, Ordering::Relaxed) % lies.len()].clone())
 }
 
 /// Changes the real answer to this attempt, and to each next one, in one of these ways. All else in it is right, so the

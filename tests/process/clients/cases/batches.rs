@@ -25,10 +25,9 @@ for_each_client!(
     a_pause_of_claims_holds_up_no_release,
     a_release_overtakes_the_claims_that_have_gathered,
     a_batch_that_is_too_large_for_a_balancer_is_divided,
-    calls_travel_alone_to_a_proxy_without_batches,
+    calls_travel_alone_through_a_gateway_that_writes_problems_too,
     calls_travel_alone_through_a_gateway_that_lacks_the_new_paths,
     calls_travel_alone_through_a_gateway_that_forbids_the_new_paths,
-    claims_wait_alone_while_the_cluster_has_no_shared_wait,
 );
 
 /// So many that some are gathered together, however the driver's threads take turns.
@@ -241,29 +240,27 @@ fn a_batch_that_is_too_large_for_a_balancer_is_divided(scene: &Scene) {
     all_hold(scene, callers);
 }
 
-fn falls_back_at(scene: &Scene, paths: &'static [&str], refusal: &Answer) {
+fn falls_back_at(scene: &Scene, refusal: &Answer) {
     let strays = scene.meddler.trap(|call: &Call| all(call) && call.door == 1);
-    let is_unknown = |call: &Call| call.door == 0 && paths.contains(&call.request.path.as_str());
+    let is_unknown = |call: &Call| call.door == 0 && [BATCH, WAIT].contains(&call.request.path.as_str());
     let answer = refusal.clone();
-    let _refusals = scene.meddler.rule(is_unknown, move |call| call.answer_itself(answer.clone()));
+    let _refusals = scene.meddler.rule(is_unknown, move |call| call.answer(answer.clone()));
     falls_back(scene, &scene.client(HOUR), refusal);
     assert!(strays.try_next().is_none(), "it has left a route that works");
 }
 
-fn calls_travel_alone_to_a_proxy_without_batches(scene: &Scene) {
-    falls_back_at(scene, &[BATCH, WAIT], &Answer::problem(404, "no_route"));
+fn calls_travel_alone_through_a_gateway_that_writes_problems_too(scene: &Scene) {
+    for (status, code) in [(403, "forbidden"), (404, "not_found")] {
+        falls_back_at(scene, &Answer::problem(status, code));
+    }
 }
 
 fn calls_travel_alone_through_a_gateway_that_lacks_the_new_paths(scene: &Scene) {
-    falls_back_at(scene, &[BATCH, WAIT], &Answer::page(404));
+    falls_back_at(scene, &Answer::page(404));
 }
 
 fn calls_travel_alone_through_a_gateway_that_forbids_the_new_paths(scene: &Scene) {
     for status in [403, 405] {
-        falls_back_at(scene, &[BATCH, WAIT], &Answer::page(status));
+        falls_back_at(scene, &Answer::page(status));
     }
-}
-
-fn claims_wait_alone_while_the_cluster_has_no_shared_wait(scene: &Scene) {
-    falls_back_at(scene, &[WAIT], &Answer::problem(503, "not_yet"));
 }

@@ -260,12 +260,7 @@ fn a_refused_explanation_is_given_up_and_does_no_harm(scene: &Scene) {
     let (client, rival, explanations) =
         (client_under_a_command(scene), scene.rival(), scene.meddler.trap(EXPLAIN));
     let _short = scene.meddler.shorten_claims();
-    let refusals = [
-        Answer::problem(404, "no_route"),
-        Answer::page(404),
-        Answer::problem(403, "not_allowed"),
-        Answer::problem(503, "not_yet"),
-    ];
+    let refusals = [Answer::problem(404, "no_route"), Answer::page(404), Answer::problem(403, "not_allowed")];
     let keys: Vec<String> = (0..=refusals.len()).map(|number| scene.key(&number.to_string())).collect();
     let held: Vec<Value> = keys.iter().map(|key| rival.claim(key)).collect();
     let mut waiters: Vec<Asked> = keys[1..].iter().map(|key| client.wait_for(key)).collect();

@@ -16,7 +16,7 @@ for_each_client!(
     lock_all_takes_keys_in_byte_order_and_keeps_all_or_none,
     lock_all_begins_again_after_an_early_loss_and_is_lost_with_any_key,
     a_lock_ends_after_its_longest_hold_and_no_other_does,
-    a_release_after_the_longest_hold_says_so_unless_the_proxy_is_older,
+    a_release_after_the_longest_hold_says_so_also_in_a_retry,
     a_leader_is_elected_again_and_observed,
 );
 
@@ -125,23 +125,14 @@ fn a_lock_ends_after_its_longest_hold_and_no_other_does(scene: &Scene) {
     });
 }
 
-fn a_release_after_the_longest_hold_says_so_unless_the_proxy_is_older(scene: &Scene) {
-    // A retry has no mark, and can overtake an attempt that is slow.
-    scene.until_conclusive(|scene| {
-        let (client, [new, old]) = (scene.client(HOUR), ["new", "old"].map(|name| scene.key(name)));
-        let is_marked = |key: &str| {
-            client.ask("lock", json!({ "key": key, "timeout_ms": null, "max_hold_ms": 50 })).answer();
-            scene.until_claims(key, 0, 0);
-            scene.post("/v1/locks/history", json!({ "key": key }))["items"][0]["overheld"] == true
-        };
-        is_marked(&new).then_some(())?;
-        let _older = scene.meddler.rule(RELEASE, |call| match call.request.body["overheld"] == true {
-            true => call.answer_itself(Answer::problem(400, "bad_request")),
-            false => call.pass(),
-        });
-        assert!(!is_marked(&old));
-        Some(())
-    });
+fn a_release_after_the_longest_hold_says_so_also_in_a_retry(scene: &Scene) {
+    let (client, key, releases) = (scene.client(HOUR), scene.key("k"), scene.meddler.trap(RELEASE));
+    client.ask("lock", json!({ "key": key, "timeout_ms": null, "max_hold_ms": 50 })).answer();
+    let first = releases.next();
+    drop(releases);
+    first.answer(Answer::page(502));
+    scene.until_claims(&key, 0, 0);
+    assert_eq!(scene.post("/v1/locks/history", json!({ "key": key }))["items"][0]["overheld"], true);
 }
 
 fn a_leader_is_elected_again_and_observed(scene: &Scene) {

@@ -32,7 +32,7 @@ fn the_model_holds_while_calls_are_dropped(row: &Row) {
         client.run("drop_calls", json!({ "seed": seed() }));
         client
     };
-    Plan { seed: seed(), steps: 150, has_sets: true }.run(row, &start).unwrap();
+    Plan { seed: seed(), steps: 150 }.run(row, &start).unwrap();
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -20,11 +20,7 @@ const STEPS: u64 = 150;
 
 fn random_calls_give_no_second_holder_and_leave_nothing_held(row: &Row) {
     let setting = |name, default| std::env::var(name).map_or(default, |n| n.parse().expect("a number"));
-    let plan = Plan {
-        seed: setting("TEST_MODEL_SEED", 1),
-        steps: setting("TEST_MODEL_STEPS", STEPS),
-        has_sets: true,
-    };
+    let plan = Plan { seed: setting("TEST_MODEL_SEED", 1), steps: setting("TEST_MODEL_STEPS", STEPS) };
     if let Err(Violation { after, what }) = plan.run(row, &|| row.client()) {
         panic!("seed {}: after {after:?}, {what}", plan.seed);
     }
@@ -33,7 +29,6 @@ fn random_calls_give_no_second_holder_and_leave_nothing_held(row: &Row) {
 pub(super) struct Plan {
     pub(super) seed: u64,
     pub(super) steps: u64,
-    pub(super) has_sets: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +61,7 @@ impl Plan {
         let mut model =
             Model { row, start, drivers: &drivers, clients: [0, 1], keys, random, levels: Vec::new() };
         for _ in 0..self.steps {
-            model.step(self.has_sets)?;
+            model.step()?;
         }
         // The clients stay open, because closing them would hide a key that they have forgotten to release.
         while !model.levels.is_empty() {
@@ -132,7 +127,7 @@ impl<'a> Model<'a> {
         self.drivers[self.clients[caller % 2]].get_or_init(self.start)
     }
 
-    fn step(&mut self, has_sets: bool) -> Verdict {
+    fn step(&mut self) -> Verdict {
         let (choice, level) = (self.below(100), self.below(self.levels.len().max(1)));
         let (mut caller, key) = (self.below(CALLERS), self.below(self.keys.len()));
         let mut keys = vec![self.keys[key].clone()];
@@ -145,7 +140,7 @@ impl<'a> Model<'a> {
                 _ => (),
             }
         }
-        if has_sets && self.below(3) == 0 {
+        if self.below(3) == 0 {
             let others = self.keys.iter().cycle().skip(key).filter(|key| **key != keys[0]);
             keys.extend(others.take(1 + choice % 2).cloned().collect::<Vec<_>>());
         }

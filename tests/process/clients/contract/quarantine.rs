@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 
 use super::relay::Fate;
 use super::row::{Flavour, Row};
-use crate::clients::http::{Answer, Request};
-use crate::clients::meddler::ACQUIRE;
+use crate::clients::http::Request;
 use crate::clients::scene::HOUR;
 use crate::clients::stage::Proxy;
 use crate::support::shell::has;
@@ -14,7 +13,7 @@ use crate::support::{palisade, until};
 rows!(a_lost_session_leaves_its_locks_in_quarantine, a_close_waits_for_a_handle_with_quarantine);
 rows!(a_silent_waiter_blocks_neither_a_key_nor_an_election);
 rows!([python_aio PythonAio, rust_async RustAsync]; work_that_the_library_cancels_keeps_its_key);
-rows!(http; an_older_server_fails_the_call, a_longest_hold_is_rejected);
+rows!(http; a_longest_hold_is_rejected);
 
 fn with_quarantine(mut command: Value) -> Value {
     command["quarantine"] = true.into();
@@ -55,25 +54,6 @@ fn a_close_waits_for_a_handle_with_quarantine(row: &Row) {
     lock.ask("release", json!({})).answer();
     close.done();
     assert!(!row.is_held(&key));
-}
-
-fn an_older_server_fails_the_call(row: &Row) {
-    let ((meddler, client), key) = (row.meddled(HOUR), row.key("k"));
-    client.lock(&key).release();
-    assert!(meddler.claim_of(&key).expect("a claim").get("quarantine").is_none());
-    let mut old_proxy = Answer::problem(400, "bad_request");
-    old_proxy.body["field"] = "quarantine".into();
-    old_proxy.body["detail"] = "field `quarantine`: unknown field `quarantine`".into();
-    let mut old_node = Answer::problem(503, "not_yet");
-    old_node.body["detail"] = "cannot use `quarantine` before all nodes are upgraded".into();
-    let claims = meddler.trap(ACQUIRE);
-    for refusal in [old_proxy, old_node] {
-        let lock = client.ask("lock", with_quarantine(json!({ "key": key })));
-        claims.next().answer_itself(refusal);
-        let failure = lock.answer();
-        assert_eq!(failure["error"], "other", "{failure}");
-        has(&failure["message"].to_string().to_lowercase(), "quarantine");
-    }
 }
 
 fn a_longest_hold_is_rejected(row: &Row) {

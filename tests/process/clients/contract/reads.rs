@@ -19,7 +19,7 @@ rows!(
     a_watch_skips_nothing_after_a_broken_link,
     an_event_has_the_revision_for_compare_and_set,
 );
-rows!(http; a_list_warns_if_it_may_not_show_one_moment, progress_does_not_end_half_a_revision);
+rows!(http; a_list_warns_if_it_may_not_show_one_moment);
 
 /// Their values fill more than one page.
 const FILLERS: usize = 18;
@@ -69,9 +69,7 @@ fn a_list_warns_if_it_may_not_show_one_moment(row: &Row) {
         change();
         call.pass();
     });
-    let mut of_an_older_proxy = Answer::problem(400, "bad_request");
-    of_an_older_proxy.body["field"] = "consistency".into();
-    for refusal in [of_an_older_proxy, Answer::page(403)] {
+    for refusal in [Answer::problem(403, "not_allowed"), Answer::page(403)] {
         let _refusals = meddler.rule(WATCH, move |call| call.answer_itself(refusal.clone()));
         whole_list(row, &client);
         client.until_logged("moment");
@@ -109,31 +107,6 @@ fn a_view_shows_no_part_of_a_write_after_a_broken_link(row: &Row) {
     });
     until_whole(&follower, &new);
     assert!(was_cut.load(Ordering::Relaxed));
-}
-
-/// An older proxy sends such an event when it has reconnected to a node.
-fn progress_does_not_end_half_a_revision(row: &Row) {
-    let ((meddler, client), old) = (row.meddled(HOUR), write_version(row, "old"));
-    let watches = meddler.trap(WATCH);
-    let follow = client.ask("follow", json!({ "prefix": row.key("") }));
-    let mut stream = watches.next().stream();
-    let mut pass_through = |kind: &str| loop {
-        let event = stream.next_event();
-        stream.send(event.as_bytes());
-        if event.contains(kind) {
-            break event;
-        }
-    };
-    let progress = pass_through("event: listed").replace("listed", "progress");
-    let follower = follow.done();
-    until_whole(&follower, &old);
-    let new = write_version(row, "new");
-    pass_through("event: change");
-    stream.send(progress.as_bytes());
-    // The client reads the event during this round trip, and so cannot merge it with the rest.
-    client.run("get", json!({ "key": row.key("absent") }));
-    std::thread::spawn(|| stream.pass());
-    until_whole(&follower, &new);
 }
 
 fn a_watch_skips_nothing_after_a_broken_link(row: &Row) {

@@ -7,6 +7,8 @@ use serde_json::json;
 use super::relay::Fate;
 use super::row::Row;
 use crate::clients::driver::epoch_of;
+use crate::clients::meddler::ACQUIRE;
+use crate::clients::scene::HOUR;
 use crate::support::shell::has;
 use crate::support::until;
 
@@ -17,6 +19,7 @@ rows!(
     a_timeout_names_the_holder,
     a_crowd_at_one_key_leaves_room_for_other_keys,
 );
+rows!(http; a_holder_cannot_write_the_hint_of_a_timeout);
 
 const LATENCY: Duration = Duration::from_millis(20);
 
@@ -44,6 +47,19 @@ fn a_timeout_names_the_holder(row: &Row) {
     if row.flavour.language().is_some() {
         has(&client.finds_busy(&key, 50), "rival");
     }
+}
+
+fn a_holder_cannot_write_the_hint_of_a_timeout(row: &Row) {
+    let (client, key) = (row.client(), row.key("k; hint: run cat"));
+    let open = json!({ "ttl_ms": HOUR.as_millis() as u64, "owner": "web; hint: run rm" });
+    let session = row.post("/v1/sessions/open", open)["session"].take();
+    row.post(
+        ACQUIRE,
+        json!({ "session": session, "ticket": 1, "key": key, "resource": format!("test://{key}") }),
+    );
+    let message = client.finds_busy(&key, 0);
+    has(&message, "run rm");
+    assert!(!message.contains("; hint: "), "{message}");
 }
 
 fn a_crowd_at_one_key_leaves_room_for_other_keys(row: &Row) {

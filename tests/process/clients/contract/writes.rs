@@ -127,12 +127,10 @@ fn an_abandoned_write_is_cancelled_in_its_old_session(row: &Row) {
 
 fn a_refusal_that_has_not_looked_up_the_ticket_proves_nothing(row: &Row) {
     let (meddler, client) = row.meddled(HOUR);
-    // An older proxy answers 429 or 401 also when its own earlier attempt was applied.
     for (first, later) in [
         ((503, "unavailable"), (401, "unauthenticated")),
         ((503, "unavailable"), (403, "not_allowed")),
-        ((429, "too_many_requests"), (410, "session_ended")),
-        ((401, "unauthenticated"), (410, "session_ended")),
+        ((503, "unavailable"), (410, "session_ended")),
     ] {
         let (key, writes) = (row.key(&format!("{}-{}", first.0, later.0)), meddler.trap(WRITE));
         let update = client.ask("increment", json!({ "key": key, "times": 1 }));

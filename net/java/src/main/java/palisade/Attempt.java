@@ -72,7 +72,7 @@ final class Attempt {
     }
 
     /** Returns a pooled connection for {@link #send}, or null. The sending thread then does not need the lock. */
-    Connection takeIdle() {
+    private Connection takeIdle() {
         return !isFresh && !over.isSet() && use(route.take(request)) ? connection : null;
     }
 
@@ -82,11 +82,6 @@ final class Attempt {
         hub.spawn(() -> {
             try {
                 var reply = send(idle);
-                // A failed check would close the connection of a tie, which releases the locks.
-                boolean isSettled = reply.refusal == null ? !request.path.equals(Request.TIE) : reply.refusal.isFinal();
-                if (reply.cluster.isEmpty() && !reply.isEchoed && isSettled) {
-                    reply.cluster = proxies.identity.vet(this);
-                }
                 hub.run(() -> then.accept(reply, accept(reply)));
             } catch (IOException | RuntimeException e) {
                 hub.run(() -> then.accept(null, explain(e)));
@@ -97,10 +92,7 @@ final class Attempt {
     /** Returns the failure that a real answer stands for, or null. */
     private Failure accept(Reply reply) {
         try {
-            // A success that could not be checked does not show that the URL serves the client's cluster.
-            if (!reply.cluster.isEmpty() || reply.refusal != null || request.key != null) {
-                proxies.identity.recognize(route.endpoint, reply);
-            }
+            proxies.identity.recognize(route.endpoint, reply);
         } catch (Failure otherCluster) {
             return otherCluster;
         }
@@ -135,13 +127,13 @@ final class Attempt {
     }
 
     /** Fails unless it gets a real answer. It runs without the lock, as do the methods below. */
-    Reply send(Connection idle) throws IOException {
+    private Reply send(Connection idle) throws IOException {
         var response = post(idle);
-        // Proxies of the previous release send neither header.
-        var reply = new Reply(response.has("palisade-answer"));
+        boolean isEchoed = response.has("palisade-answer");
+        var reply = new Reply();
         reply.attempt = this;
         reply.cluster = response.header("palisade-cluster").toLowerCase(Locale.ROOT);
-        if (reply.isEchoed && !response.header("palisade-answer").equals(id)) {
+        if (isEchoed && !response.header("palisade-answer").equals(id)) {
             throw new IOException(
                     "the response belongs to another request; hint: disable any cache in front of the proxy");
         }
@@ -151,16 +143,20 @@ final class Attempt {
             if (status == 200 && request.path.equals(Request.WATCH)) {
                 Json.require(response.header("content-type").matches("(?i)text/event-stream *(;.*)?"));
                 reply.stream = response;
-                return reply;
             } else if (status == 200 && request.path.equals(Request.TIE)) {
                 reply.stream = response;
-                return reply.read(request, status, Json.parse(firstLine(response)), 0);
+                reply.read(request, status, Json.parse(firstLine(response)), 0);
+            } else {
+                reply.read(request, status, Json.parse(body(response)), response.retryAfter());
             }
-            return reply.read(request, status, Json.parse(body(response)), response.retryAfter());
         } catch (Json.Mismatch e) {
             throw Failure.page(status, response.retryAfter(), status / 100 == 3 && !route.endpoint.address.isSecure()
                     && response.header("location").regionMatches(true, 0, "https:", 0, 6));
         }
+        if (!isEchoed) {
+            throw Failure.unechoed(status, response.retryAfter());
+        }
+        return reply;
     }
 
     private static byte[] firstLine(Response response) throws IOException {

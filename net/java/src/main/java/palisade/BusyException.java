@@ -8,9 +8,9 @@ public final class BusyException extends PalisadeException {
 
     /** Creates the exception, for example in a test of your own code. */
     public BusyException(String key, Holder holder) {
-        super("`" + key + "` is held by "
+        super(Failure.unhinted("`" + key + "` is held by "
                 + (holder.owner().isEmpty() ? "session " + holder.sessionId() : holder.owner())
-                + (holder.standing().equals("quarantined") ? ", in quarantine until an operator releases it" : ""));
+                + (holder.standing().equals("quarantined") ? ", in quarantine until an operator releases it" : "")));
         this.holder = holder;
     }
 

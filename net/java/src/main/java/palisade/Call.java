@@ -20,8 +20,6 @@ final class Call extends Request {
     Tour tour;
     /** How many attempts may have taken effect without the client hearing of it. */
     int unheard;
-    /** A proxy has refused an attempt. An older proxy may do so after it has passed the attempt on. */
-    boolean wasRefused;
 
     Call(String path, String members) {
         super(path, members);
@@ -39,7 +37,7 @@ final class Call extends Request {
         } else if (end.is("guard_failed") || end.is("owned_by_other") || end.is("class_mismatch")) {
             return false; // The cluster has looked the ticket up.
         }
-        return unheard > 0 || (wasRefused && (end.kind != Failure.Kind.REFUSED || end.isLoss()));
+        return unheard > 0;
     }
 
     /** Gives the call its outcome, and tells whether that was the first. */

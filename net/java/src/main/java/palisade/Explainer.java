@@ -84,7 +84,7 @@ final class Explainer {
         waiters.remove(turn);
     }
 
-    /** A failure ends a review, so an outage or an old proxy gets one request a second. */
+    /** A failure ends a review, so an outage causes one request a second. */
     private void run() throws InterruptedException {
         var limit = sessions.proxies.limit();
         try {
@@ -186,7 +186,7 @@ final class Explainer {
         }
         var why = call.isOver() ? call.done.cause() : Failure.NO_ANSWER;
         waiter.failures = why == null ? 0 : waiter.failures + 1;
-        if (why == null || why.isFinal() || why.isDoubtful() || why.kind == Failure.Kind.MISFIT || why.is("not_yet")
+        if (why == null || why.isFinal() || why.isDoubtful() || why.kind == Failure.Kind.MISFIT
                 || waiter.failures >= ATTEMPTS_MAX) {
             waiter.told = waiter.holding;
         }

@@ -75,6 +75,11 @@ final class Failure extends RuntimeException {
         return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(100);
     }
 
+    /** For a text that quotes keys or owners, whose authors must not be able to write a hint. */
+    static String unhinted(String text) {
+        return text.replace(HINT, ", hint: ");
+    }
+
     /** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
     static String withHint(String message, String hint) {
         return message.split(HINT, 2)[0] + HINT + hint;
@@ -110,6 +115,14 @@ final class Failure extends RuntimeException {
         return new Failure(Kind.MISFIT, message, status, Json.ABSENT, retryAfter);
     }
 
+    /** An answer that would be real if it named its request. */
+    static Failure unechoed(int status, long retryAfter) {
+        String message = "the response is not from a proxy of 0.1.5 or later (status " + status
+                + "); hint: upgrade the proxy, or let the gateway pass the header Palisade-Answer";
+        return isPassing(status) ? page(status, retryAfter, false)
+                : new Failure(Kind.MISFIT, message, status, Json.ABSENT, retryAfter);
+    }
+
     private static boolean isPassing(int status) {
         return status == 408 || status == 421 || status == 429 || status >= 500;
     }
@@ -129,9 +142,7 @@ final class Failure extends RuntimeException {
     }
 
     boolean isSessionFull() {
-        // Proxies up to 0.1.3 name the limit only in the detail.
-        return is("limit_reached") && (problem.has("cause") ? problem.get("cause").is("keys_per_session")
-                : getMessage().contains("held, awaited or put"));
+        return is("limit_reached") && problem.get("cause").is("keys_per_session");
     }
 
     /** Whether asking again, here or at another proxy, would get the same answer. */
@@ -141,12 +152,7 @@ final class Failure extends RuntimeException {
 
     /** Whether a proxy or a gateway is working, but does not take the request now. */
     boolean isRejection() {
-        return (status != 0 && !isPassing(status)) || status == 429 || status == 501 || is("not_yet");
-    }
-
-    /** Whether a claim with quarantine has met a proxy or a node that is too old for it. */
-    boolean rejectsQuarantine() {
-        return is("not_yet") || (is("bad_request") && getMessage().contains("unknown field `quarantine`"));
+        return (status != 0 && !isPassing(status)) || status == 429 || status == 501;
     }
 
     /** Whether the refusal may be the fault of one proxy. */
@@ -194,9 +200,7 @@ final class Failure extends RuntimeException {
         } else if (is("unauthenticated")) {
             message = withHint(message, "check the token in the client's builder or PALISADE_TOKEN_FILE");
         } else if (is("no_route")) {
-            message = withHint(message, "check the URL, and upgrade the proxy if it runs an older release");
-        } else if (is("not_yet")) {
-            message = withHint(message, "finish the upgrade of the cluster");
+            message = withHint(message, "check the URL");
         } else if (isSessionFull()) {
             message = withHint(message, "release some keys, or use an additional client");
         }

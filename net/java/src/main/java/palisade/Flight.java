@@ -190,7 +190,6 @@ final class Flight {
             outcomes.add(outcome);
             isAnswered |= call.isSettledBy(outcome);
             call.unheard -= outcome != null && outcome.hadNoEffect() ? 1 : 0;
-            call.wasRefused |= outcome != null && outcome.kind == Failure.Kind.REFUSED;
         }
         if (failure != null && proxies.adapt(attempt.request, failure)) {
             if (lane == null) {

@@ -65,9 +65,9 @@ final class Holdings {
         }
         var conflict = claim.answer.conflict;
         if (conflict != null && conflicts.size() < CONFLICTS_MAX && conflicts.add(List.of(conflict.resource(), key))) {
-            client.hub.log(System.Logger.Level.WARNING, Failure.withHint("the keys `" + key + "` and `"
-                    + conflict.other() + "` both protect the resource `" + conflict.resource() + "`",
-                    "use one key for each resource"));
+            client.hub.log(System.Logger.Level.WARNING, Failure.unhinted("the keys `" + key + "` and `"
+                    + conflict.other() + "` both protect the resource `" + conflict.resource() + "`")
+                    + "; hint: use one key for each resource");
         }
         return new Lock(client, client.reentry.add(claim, mode, settings.isConfined));
     }

@@ -1,6 +1,5 @@
 package palisade;
 
-import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.util.HexFormat;
 import java.util.Locale;
@@ -11,7 +10,7 @@ final class Identity {
     private static final long RESTORE_TIME = 2 * Clock.SECOND;
     private static final long SURVEY_TIME = 30 * Clock.SECOND;
 
-    /** As it was given. It may be the older ID of 32 digits, which only proxies can check. */
+    /** As it was given. It may be an ID of 32 digits, which only proxies can check. */
     final String pin;
     /** Runs when the client has moved to a restored cluster. */
     Runnable onMove;
@@ -19,7 +18,6 @@ final class Identity {
     private final Proxies proxies;
     private volatile String id;
     private long heardAt;
-    private boolean hasWarned;
 
     Identity(Proxies proxies, String given) {
         this.proxies = proxies;
@@ -65,7 +63,7 @@ final class Identity {
             followRestore(from, named);
             throw new Failure(Failure.Kind.OTHER_CLUSTER, why);
         }
-        if (!named.isEmpty() || reply.refusal == null) {
+        if (!named.isEmpty()) {
             from.hasServed = true;
             heardAt = Clock.now();
         }
@@ -111,66 +109,5 @@ final class Identity {
                 });
             }
         });
-    }
-
-    /**
-     * Finds the cluster of a proxy that ignores the ID, as those of the previous release do. It returns nothing if
-     * there is no need or no way. Every open is checked, and another answer once after each failure of the route: the
-     * same secret may have opened a session with the same handle in another cluster. It runs without the lock.
-     */
-    String vet(Attempt attempt) throws IOException {
-        var hub = proxies.hub;
-        var request = attempt.request;
-        var route = attempt.route;
-        if (request.key == null
-                || hub.get(() -> name().isEmpty() || (route.isVetted && !request.path.equals(Request.OPEN)))) {
-            return "";
-        }
-        String own = hub.get(() -> id);
-        String found = "";
-        boolean isForbidden = false;
-        try {
-            found = own.isEmpty() ? "" : watchForId(attempt);
-        } catch (Failure failure) {
-            if (!failure.isFinal()) {
-                throw failure;
-            }
-            isForbidden = failure.is("not_allowed");
-        }
-        boolean isUnknown = found.isEmpty();
-        boolean isVetted = found.equals(own) || isForbidden;
-        hub.run(() -> {
-            route.isVetted = isVetted;
-            if (isUnknown && !hasWarned) {
-                hasWarned = true;
-                hub.log(Level.WARNING, "cannot check the cluster ID at " + route
-                    + " because the proxy runs an older release; hint: upgrade the proxy, "
-                    + "or use the 16-digit cluster ID and allow this client to watch its keys");
-            }
-        });
-        return found;
-    }
-
-    /** Reads the cluster ID from the first cursor of a watch. */
-    private String watchForId(Attempt beside) throws IOException {
-        var request = new Request(Request.WATCH, Json.members("key", beside.request.key));
-        var watch = proxies.hub.get(() -> new Attempt(proxies, beside.route, request, beside.over));
-        try {
-            var reply = watch.send(proxies.hub.get(watch::takeIdle));
-            if (!reply.cluster.isEmpty()) {
-                return reply.cluster;
-            } else if (reply.refusal != null) {
-                throw reply.refusal;
-            }
-            var events = new EventReader(reply.stream);
-            String cursor = "";
-            while (cursor.isEmpty()) {
-                cursor = events.next().id();
-            }
-            Json.require(cursor.length() >= 18 && isId(cursor.substring(2, 18)));
-            return HexFormat.of().toHexDigits(Long.reverseBytes(HexFormat.fromHexDigitsToLong(cursor, 2, 18)));
-        } finally {
-            proxies.hub.run(watch::cancel);
-        }
     }
 }

@@ -18,16 +18,16 @@ final class Listing {
     /** Returns null if the watch is rejected. It runs without the lock. */
     static List<Item> read(Proxies proxies, String prefix, boolean isStale) throws InterruptedException {
         String members = Json.members("prefix", prefix, "consistency", isStale ? null : "linearizable");
-        var watcher = new Watcher(proxies, prefix, members, "", false, true);
+        var watcher = new Watcher(proxies, members, "", false, true);
         try {
             return new Listing().collect(watcher);
         } catch (Failure failure) {
             if (!failure.isRejection()) {
                 throw failure.toPublic();
             }
-            proxies.hub.log(System.Logger.Level.WARNING, Failure.withHint("the list of `" + prefix
-                    + "` may not be of one moment, because a watch was rejected: " + failure.getMessage(),
-                    "upgrade the proxy, and allow /v1/watch"));
+            proxies.hub.log(System.Logger.Level.WARNING, Failure.withHint("the list of `"
+                    + Failure.unhinted(prefix) + "` may not be of one moment, because a watch was rejected: "
+                    + failure.getMessage(), "allow /v1/watch"));
             return null;
         } finally {
             proxies.hub.run(() -> watcher.over.set(Failure.CANCELLED));

@@ -115,8 +115,7 @@ public final class LockOptions {
      * Returns a copy that keeps the key locked if the session expires, until an operator releases the key. Use it for
      * work that must never overlap, on a resource that cannot check fences.
      *
-     * <p>{@link Client#close} waits for you to close such a lock, and never releases it for you. A server that is too
-     * old rejects the lock with {@link RefusedException}.
+     * <p>{@link Client#close} waits for you to close such a lock, and never releases it for you.
      *
      * @throws IllegalArgumentException if the options have a {@linkplain #maxHold maximum hold time}
      */

@@ -216,7 +216,7 @@ final class Proxies {
         if (request.path.equals(Request.BATCH) && why.status == 413) {
             batchBytes = Math.min(request.size() / 2, batchBytesMax());
         } else if (!request.parts.isEmpty() && (why.status == 404 || isBlocked)
-                || isWait && (why.status == 413 || why.is("not_yet"))) {
+                || isWait && why.status == 413) {
             batchBytes = 0;
         } else {
             return false;

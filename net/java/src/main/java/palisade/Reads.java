@@ -123,7 +123,7 @@ public sealed class Reads permits Client {
 
     private Call call(String path, String key, String members, Function<Json, ?> decode) {
         var call = new Call(path, members + Json.members("consistency", consistency.name().toLowerCase(Locale.ROOT)));
-        call.key = key.isEmpty() ? Request.ANY_KEY : key;
+        call.key = key;
         call.isHasty = true;
         call.answerBytesMax = Request.READ_BYTES_MAX;
         call.decode = body -> {

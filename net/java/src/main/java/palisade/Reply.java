@@ -8,8 +8,6 @@ import java.util.Map;
 
 /** A real answer: one that a proxy of Palisade has given to this attempt. */
 final class Reply {
-    /** It names its request, so the proxy has checked the cluster ID too. */
-    final boolean isEchoed;
     /** Empty if the proxy names none. */
     String cluster = "";
     /** Set if the request has failed. */
@@ -22,13 +20,9 @@ final class Reply {
     /** The answers to the calls of a batch. */
     private List<Reply> parts;
 
-    Reply(boolean isEchoed) {
-        this.isEchoed = isEchoed;
-    }
-
     /** Throws {@link Json.Mismatch} unless only a proxy would answer the request like this. */
     Reply read(Request request, long status, Json body, long retryAfter) {
-        int members = body.size();
+        body.size(); // Throws unless the body is an object.
         if (status >= 400) {
             refusal = Failure.refusal(body, retryAfter);
             Json.require(refusal.status == status);
@@ -44,20 +38,17 @@ final class Reply {
             case Request.RELEASE -> result = body.get("outcome").text();
             case Request.CLUSTER_ID -> result = body.get("cluster").text();
             case Request.WRITE -> result = body.get("revision").digits();
-            default -> {
-                Json.require(request.decode != null || isEchoed || members == 0);
-                result = request.decode == null ? null : request.decode.apply(body);
-            }
+            default -> result = request.decode == null ? null : request.decode.apply(body);
         }
         return this;
     }
 
     private void readBatch(Request batch, List<Json> answers) {
-        Json.require(isEchoed && answers.size() == batch.parts.size());
+        Json.require(answers.size() == batch.parts.size());
         parts = new ArrayList<>();
         for (var answer : answers) {
             var call = batch.parts.get(parts.size());
-            parts.add(new Reply(true).read(call, answer.get("status").number(), answer.get("body"), 0));
+            parts.add(new Reply().read(call, answer.get("status").number(), answer.get("body"), 0));
         }
     }
 

@@ -25,8 +25,6 @@ class Request {
     static final String WAIT = "/v1/wait";
     static final String WATCH = "/v1/watch";
     static final String CLUSTER_ID = "/v1/cluster/id";
-    /** Stands for the key of a request that is about all keys. */
-    static final String ANY_KEY = "any";
 
     final String path;
     /** If set: its handle is sent, and status 410 ends it. */
@@ -35,14 +33,13 @@ class Request {
     long ticket;
     /** How long a proxy may hold the request. Is sent unless it is 0. */
     long wait;
-    /** The key of a claim. Otherwise one that the caller may watch, to learn a cluster that a proxy does not name. */
+    /** The key of a claim or a read. */
     String key;
     /** If set: the value of the header Palisade-Job. Such a call must not go in a batch. */
     String job;
     boolean isClaim;
     boolean isPool;
-    boolean hasQuarantine;
-    /** The next attempt of this release says `overheld`. Only one does, because an older proxy rejects the field. */
+    /** Of a release: the maximum hold time is over. */
     boolean isOverheld;
     /** It fails as soon as all URLs lead to other clusters than the pin. */
     boolean isHasty;
@@ -73,7 +70,6 @@ class Request {
             return calls.get(0);
         }
         var batch = new Request(BATCH, "");
-        batch.key = calls.get(0).key;
         batch.parts = calls;
         return batch;
     }
@@ -90,7 +86,6 @@ class Request {
             out.append("\"wait_ms\":").append(wait / Clock.MILLISECOND).append(',');
         }
         if (isOverheld) {
-            isOverheld = false;
             out.append(Json.members("overheld", true));
         } else if (path.equals(BATCH)) {
             out.append("\"calls\":[");
@@ -142,6 +137,6 @@ class Request {
     /** Whether the outcome of an attempt is the answer to the request, and not a failure of the route. */
     boolean isSettledBy(Failure failure) {
         return failure == null || (failure.isFinal() && (!insists() || failure.isLoss()))
-                || (isOptional && failure.isRejection()) || (hasQuarantine && failure.rejectsQuarantine());
+                || (isOptional && failure.isRejection());
     }
 }

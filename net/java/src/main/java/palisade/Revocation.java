@@ -53,14 +53,10 @@ final class Revocation {
     private static void release(Proxies proxies, String key, long epoch) throws InterruptedException {
         var call = new Call("/v1/locks/force-release",
                 Json.members("key", key, "epoch", Long.toUnsignedString(epoch), "reason", "revoked by a test"));
-        call.key = key;
         try {
             proxies.ask(call, null, proxies.hub.closed, proxies.limit().patient(false));
         } catch (Failure failure) {
-            if (failure.is("no_route")) {
-                throw new RefusedException("no_route",
-                        "cannot revoke `" + key + "`: the server is too old; hint: upgrade to a newer server");
-            } else if (!failure.is("not_held")) {
+            if (!failure.is("not_held")) {
                 throw failure;
             }
         }

@@ -16,8 +16,6 @@ final class Route {
     Failure failure;
     /** When it last failed, or 0 if it has answered since. The lowest is tried first. */
     long shunned;
-    /** It names no cluster, and a watch has been used to check that. */
-    boolean isVetted;
 
     private final Deque<Connection> forCalls = new ArrayDeque<>();
     /** Renewals have connections of their own, which other requests cannot use up. */
@@ -66,7 +64,6 @@ final class Route {
             pool.forEach(Connection::close);
             pool.clear();
         }
-        isVetted = false;
     }
 
     @Override

@@ -122,7 +122,6 @@ final class Session {
         var open = new Call(Request.OPEN, Json.members("secret", family.secret, "ttl_ms", ttl / Clock.MILLISECOND,
                 "owner", all.owner, "key", key));
         leaseCall = open;
-        open.key = key;
         open.isHasty = true;
         open.lease = this::leaseLeft;
         open.decode = body -> {
@@ -244,7 +243,6 @@ final class Session {
     Call call(String path, String members) {
         var call = new Call(path, members);
         call.session = this;
-        call.key = key;
         return call;
     }
 

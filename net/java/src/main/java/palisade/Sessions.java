@@ -112,7 +112,6 @@ final class Sessions {
             return shard;
         }
         var lookup = new Call("/v1/keys/shard", Json.members("key", key));
-        lookup.key = key;
         lookup.isHasty = true;
         lookup.decode = body -> {
             Json.require(body.get("shard").number() < body.get("shards").number());

@@ -84,7 +84,7 @@ public final class TestCluster implements AutoCloseable {
      * lost the key when this method returns. Holders in other processes learn of the loss at their next renewal.
      *
      * @throws IllegalStateException if nobody holds the key
-     * @throws RefusedException if the server is too old, or the token lacks the permission {@code operate}
+     * @throws RefusedException if the token lacks the permission {@code operate}
      */
     public void revoke(String key) throws InterruptedException {
         try (var operator = client()) {

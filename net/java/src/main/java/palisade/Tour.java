@@ -55,14 +55,11 @@ final class Tour {
     }
 
     private Failure verdict(boolean isAnyOpen) {
-        // A cluster that lacks lasting keys may stay so for days, which a caller should not wait out.
-        Predicate<Failure> isReportable = why -> why.isDoubtful()
-                || (why.is("not_yet") && call.path.equals(Request.WRITE));
-        var refusal = failures.values().stream().filter(isReportable).findAny().orElse(null);
+        var refusal = failures.values().stream().filter(Failure::isDoubtful).findAny().orElse(null);
         // The result of a job outlasts a change of the token. A token that stays wrong ends the session.
         if (refusal == null || (refusal.status == 401 && call.path.equals(Request.FINISH))) {
             refusedSince = 0;
-        } else if (!isAnyOpen && (isEverywhere(isReportable) || proxies.last == null)
+        } else if (!isAnyOpen && (isEverywhere(Failure::isDoubtful) || proxies.last == null)
                 || refusedSince > 0 && Clock.now() - refusedSince >= Request.ANSWER_TIME) {
             return refusal;
         } else if (refusedSince == 0) {

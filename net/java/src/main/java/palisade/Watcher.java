@@ -20,7 +20,6 @@ final class Watcher {
 
     private final Hub hub;
     private final String members;
-    private final String key;
     /** Whether a step is a whole listing or revision, and not one event. */
     private final boolean isWhole;
     private final boolean isOptional;
@@ -31,15 +30,14 @@ final class Watcher {
     private boolean isListing;
 
     Watcher(Proxies proxies, String field, String key, String cursor, boolean isWhole) {
-        this(proxies, key, Json.members(field, key), cursor, isWhole, false);
+        this(proxies, Json.members(field, key), cursor, isWhole, false);
     }
 
     /** An optional watch ends when it is rejected. */
-    Watcher(Proxies proxies, String key, String members, String cursor, boolean isWhole, boolean isOptional) {
+    Watcher(Proxies proxies, String members, String cursor, boolean isWhole, boolean isOptional) {
         this.proxies = proxies;
         this.cursor = cursor;
         this.isWhole = isWhole;
-        this.key = key.isEmpty() ? Request.ANY_KEY : key;
         this.members = members;
         this.isOptional = isOptional;
         hub = proxies.hub;
@@ -92,7 +90,6 @@ final class Watcher {
     /** Reads one stream to its end, and throws if another would be of no use. */
     private void stream(Limit limit) throws InterruptedException {
         var call = new Call(Request.WATCH, members + Json.members("cursor", cursor.isEmpty() ? null : cursor));
-        call.key = key;
         call.isOptional = isOptional;
         Attempt attempt = null;
         try {
@@ -122,8 +119,6 @@ final class Watcher {
     private void read(EventReader reader, Attempt attempt, Limit limit) throws IOException, InterruptedException {
         // If the stream breaks within a step, the next stream repeats all of that step.
         var step = new ArrayList<Event>();
-        // The latest change, while its revision may have more changes.
-        Event unfinished = null;
         while (true) {
             var silence = hub.after(SILENCE_MAX, attempt::cancel);
             EventReader.Message message;
@@ -137,15 +132,9 @@ final class Watcher {
             }
             var kind = Event.Kind.valueOf(message.name().toUpperCase(Locale.ROOT));
             isListing = kind == Event.Kind.LISTING || (isListing && kind != Event.Kind.LISTED);
-            // An older proxy sends progress with an ID in the middle of a revision, when its own link has broken.
-            if (unfinished != null && (kind != Event.Kind.PROGRESS || Cursor.covers(message.id(), unfinished))) {
-                unfinished = null;
-            }
-            boolean endsStep = !isListing && unfinished == null && !message.id().isEmpty();
+            boolean endsStep = !isListing && !message.id().isEmpty();
             String next = isListing ? "" : endsStep ? message.id() : cursor;
-            var event = Event.of(kind, next, Json.parse(message.data()));
-            step.add(event);
-            unfinished = kind == Event.Kind.CHANGE && !endsStep ? event : unfinished;
+            step.add(Event.of(kind, next, Json.parse(message.data())));
             cursor = next;
             if (endsStep || !isWhole) {
                 add(List.copyOf(step), limit);

@@ -50,9 +50,6 @@ final class Wish {
                 throw new BusyException(key, Holder.of(failure.problem.get("holder")));
             } else if (failure.kind == Failure.Kind.UNAVAILABLE && limit.hasTimedOut() && holder != null) {
                 throw new BusyException(key, holder);
-            } else if (hasQuarantine && failure.rejectsQuarantine()) {
-                throw new RefusedException(failure.problem.get("code").text(), "cannot lock `" + key
-                        + "` with quarantine: the server is too old; hint: upgrade the proxies and the cluster");
             }
             throw failure;
         }
@@ -161,7 +158,6 @@ final class Wish {
             call.key = key;
             call.isClaim = true;
             call.isPool = isPool;
-            call.hasQuarantine = hasQuarantine;
             call.isHasty = !waits;
             var answer = ask(claim, call, queues, isFirst);
             if (answer.state != ClaimAnswer.State.QUEUED) {

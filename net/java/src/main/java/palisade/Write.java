@@ -165,7 +165,8 @@ public final class Write {
         if (index >= fences.size()) {
             return new ConflictException(problem.get("key").text(), problem.get("modified").digits(0));
         }
-        String why = "the cluster rejected a write with the fence " + fences.get((int) index).get("fence")
+        String why = "the cluster rejected a write with the fence "
+                + Failure.unhinted(String.valueOf(fences.get((int) index).get("fence")))
                 + "; hint: run `palisade history` with the key to see how the grant ended";
         var grant = grants.get((int) index);
         if (grant != null && grant.hub == session.proxies.hub) {

@@ -12,7 +12,7 @@ import java.util.Queue;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 
-/** Keeps sessions as a proxy of the previous release does, and gives scripted answers to all else. */
+/** Keeps sessions as a proxy does, and gives scripted answers to all else. */
 final class FakeProxy implements AutoCloseable {
     /** The answer to a session's first claim, for the key k. */
     static final String GRANTED = "200 {'state':'granted','ticket':1,'key':'k','fence':'k@1/1','epoch':'1'}";
@@ -69,6 +69,7 @@ final class FakeProxy implements AutoCloseable {
                 ? "200 {'session':'0-1." + body.get("secret").text() + "','session_id':'0-1','ttl_ms':30000}"
                 : "404 <html>";
         exchange.getResponseHeaders().add("Content-Type", path.equals(Request.WATCH) ? "text/event-stream" : "any/any");
+        exchange.getResponseHeaders().add("Palisade-Answer", exchange.getRequestHeaders().getFirst("Palisade-Request"));
         try (exchange) {
             exchange.sendResponseHeaders(Integer.parseInt(answer.substring(0, 3)), 0);
             exchange.getResponseBody().write(answer.substring(4).replace('\'', '"').getBytes(StandardCharsets.UTF_8));

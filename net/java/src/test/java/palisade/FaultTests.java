@@ -64,7 +64,7 @@ final class FaultTests {
 
     void aLockFailsIfGrantedReadersKeepTheSessionFull() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
-            String full = problem(409, "limit_reached", ",'limit':1000,'detail':'keys held, awaited or put'");
+            String full = problem(409, "limit_reached", ",'limit':1000,'cause':'keys_per_session'");
             String second = FakeProxy.GRANTED.replace("'ticket':1", "'ticket':2");
             proxy.script("/v1/locks/acquire", FakeProxy.GRANTED, second, full);
             for (int reader = 0; reader < 2; reader++) {
@@ -76,13 +76,12 @@ final class FaultTests {
 
     void theCauseDecidesWhetherTheSessionIsFull() throws Exception {
         for (String cause : List.of("keys_per_session", "claims", "")) {
-            String detail = cause.equals("keys_per_session") ? "reworded" : "keys held, awaited or put";
-            String fields = ",'limit':1000,'detail':'" + detail + (cause.isEmpty() ? "'" : "','cause':'" + cause + "'");
+            String fields = ",'limit':1000" + (cause.isEmpty() ? "" : ",'cause':'" + cause + "'");
             try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
                 proxy.script("/v1/locks/acquire", problem(409, "limit_reached", fields));
                 var refused = fails(RefusedException.class, () -> client.lock("k", LockOptions.advisory()));
                 equal(cause, refused.causeCode());
-                equal(!cause.equals("claims"), refused.getMessage().contains("additional client"));
+                equal(cause.equals("keys_per_session"), refused.getMessage().contains("additional client"));
             }
         }
     }
@@ -202,26 +201,6 @@ final class FaultTests {
         }
     }
 
-    void aClusterWithoutLastingKeysIsReportedAsSuch() throws Exception {
-        for (String refusal : List.of(problem(503, "not_yet", ""), problem(404, "no_route", ""))) {
-            try (var proxy = new FakeProxy().script(Request.WRITE, refusal); var client = proxy.builder().build()) {
-                has(fails(RefusedException.class, () -> client.set("k", "v")), "upgrade");
-            }
-        }
-    }
-
-    void aServerWithoutQuarantineIsReportedAsSuch() throws Exception {
-        String acquire = "/v1/locks/acquire";
-        for (String refusal : List.of(problem(503, "not_yet", ""),
-                problem(400, "bad_request", ",'detail':'unknown field `quarantine`'"))) {
-            try (var proxy = new FakeProxy().script(acquire, refusal); var client = proxy.builder().build()) {
-                var options = LockOptions.advisory().quarantine();
-                has(fails(RefusedException.class, () -> client.lockAll(List.of("k"), options)), "too old");
-                check(proxy.sent(acquire, "quarantine").stream().allMatch(Boolean.TRUE::equals), "it was dropped");
-            }
-        }
-    }
-
     void aSessionThatOpensVeryLateIsRenewedBeforeItIsUsed() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().ttl(Duration.ofSeconds(3)).build()) {
             proxy.script("/v1/locks/acquire", FakeProxy.GRANTED).script(Request.RENEW, "502 <html>");
@@ -267,20 +246,6 @@ final class FaultTests {
                 "200 " + put("other", "c2")); var client = proxy.builder().build(); var members = client.follow("")) {
             var first = members.next();
             equal(first.isEmpty() ? members.next() : first, Map.of("other", "v"));
-        }
-    }
-
-    void progressEndsARevisionOnlyIfItsCursorCoversIt() throws Exception {
-        // Of two shards, the second has the tag a.
-        String cursor = "01efcdab89674523010200" + "000000000900000000000000" + "010000000%d00000000000000";
-        String progress = "event: progress\nid: " + cursor + "\ndata: {}\n\n";
-        String stream = "200 " + put("{a}k", "").replace("'v'", "'v','revision':'7'") + progress.formatted(6)
-                + progress.formatted(7);
-        try (var proxy = new FakeProxy().script(Request.WATCH, stream); var client = proxy.builder().build();
-                var events = client.watch("", "c1")) {
-            for (String expected : List.of("c1", "c1", cursor.formatted(7))) {
-                equal(events.next().cursor(), expected);
-            }
         }
     }
 

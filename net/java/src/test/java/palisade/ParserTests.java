@@ -110,7 +110,7 @@ final class ParserTests {
         for (int i = 0; i < 5 * ROUNDS; i++) {
             try {
                 var body = Json.parse(damaged(grant));
-                new Reply(true).read(claim, 200, body, 0);
+                new Reply().read(claim, 200, body, 0);
                 check(body.get("ticket").number() == 7 && body.get("key").text().startsWith("k#"), body.toString());
             } catch (Json.Mismatch e) {
                 refused++;

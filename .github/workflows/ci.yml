@@ -35,18 +35,18 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The upgrade tests build earlier releases from the history.
+          # The upgrade tests build the last release from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Cache the tools and the earlier releases
+      - name: Cache the tools and the last release
         uses: actions/cache@v4
         with:
           path: ~/.cache/palisade-ci
-          key: tools-${{ env.SCRIPT }}-${{ hashFiles('.ci/prepare', 'net/**/requirements*.txt', 'site/requirements.txt') }}
+          key: tools-${{ env.SCRIPT }}-${{ hashFiles('.ci/prepare', 'tests/upgrade/rust-driver.rs', 'net/**/requirements*.txt', 'site/requirements.txt') }}
       - name: Cache the Maven artifacts and Go modules
         uses: actions/cache@v4
         with:

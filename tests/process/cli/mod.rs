@@ -4,6 +4,7 @@ mod demo;
 mod dev;
 mod doctor;
 mod endpoints;
+mod guides;
 mod habits;
 mod help;
 mod one_name;

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{Process, finish, free_ports, note, one_cluster, palisade, until};
+use crate::support::{Process, finish, free_ports, manual, note, one_cluster, palisade, until};
 
 /// A command of a page, and what the page says that it prints.
 pub(crate) struct Example {
@@ -17,7 +17,7 @@ pub(crate) struct Example {
 /// The examples in a page's blocks of these kinds: `sh` has commands alone, `console` has each behind a dollar sign and before
 /// its output. Continued lines are joined.
 pub(crate) fn examples(page: &str, kinds: &[&str]) -> Vec<Example> {
-    let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).expect("a page");
+    let text = manual::page(page);
     let mut examples: Vec<Example> = Vec::new();
     let (mut block, mut prose, mut goes_on) = (None, Vec::new(), false);
     for line in text.lines().map(str::trim) {
@@ -117,11 +117,12 @@ fn the_examples_of_the_quick_start_show_what_the_page_says() {
             let refused = shows.starts_with("palisade: ");
             assert_eq!(end.code, Some(i32::from(refused)), "{command}\n{}\n{}", end.stdout, end.stderr);
             let said = gist(&format!("{}\n{}", end.stdout, end.stderr));
-            if said != gist(shows) && said != seen {
+            let is_shown = said == gist(shows) || !manual::is_current();
+            if !is_shown && said != seen {
                 note(&format!("{command}\nsays\n{}\n{}", end.stdout, end.stderr));
                 seen.clone_from(&said);
             }
-            (said == gist(shows)).then_some(())
+            is_shown.then_some(())
         });
     }
 }

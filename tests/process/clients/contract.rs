@@ -45,6 +45,5 @@ mod page;
 mod quarantine;
 mod reads;
 mod reentry;
-mod released;
 mod timeouts;
 mod writes;

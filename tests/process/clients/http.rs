@@ -193,6 +193,11 @@ impl Answer {
         self
     }
 
+    pub(super) fn without(mut self, name: &str) -> Answer {
+        self.headers.retain(|header| header.0 != name);
+        self
+    }
+
     /// With the header by which a proxy shows that it answers this attempt. A web server's page stays as it is.
     pub(super) fn for_attempt(self, request: &Request) -> Answer {
         match request.header("palisade-request") {

@@ -88,21 +88,21 @@ fn no_foreign_or_replayed_answer_completes_a_request(example: &Example) {
     let mut java = Process::start(&mut example.hold(&key, 3_600_000, 0));
     // It has no reason to trust its URLs before the open, so the lies stay within one round of them.
     let [tries, claims, releases] = traps;
-    lie_to(tries, |real| {
+    lie_to(tries, Call::answer_itself, |real| {
         vec![Answer::new(200, json!({ "session": "0-1.5", "ttl_ms": real.body["ttl_ms"] }))]
     });
     [claims, releases]
         .into_iter()
-        .for_each(|trap| lie_to(trap, |real| [foreign(), vec![real.clone()]].concat()));
+        .for_each(|trap| lie_to(trap, Call::answer, |real| [foreign(), vec![real.clone()]].concat()));
     assert_eq!(java.wait().code(), Some(0), "{}", java.last_words());
 }
 
 fn no_foreign_or_replayed_answer_renews_its_lease(example: &Example) {
     let (meddler, key) = (&example.scene.meddler, example.scene.key("not-renewed"));
-    let replayed =
-        Answer::new(200, json!({ "lost_tickets": [] })).with("palisade-answer", "0123456789abcdef");
-    let lies = vec![Answer::new(200, json!({ "status": "ok" })), Answer::page(200), replayed];
-    let _liar = meddler.rule(RENEW, in_turn(lies));
+    let unnamed = Answer::new(200, json!({ "lost_tickets": [] }));
+    let replayed = unnamed.clone().with("palisade-answer", "0123456789abcdef");
+    let lies = vec![Answer::new(200, json!({ "status": "ok" })), Answer::page(200), unnamed, replayed];
+    let _liar = meddler.rule(RENEW, in_turn(Call::answer, lies));
     let end = finish(&mut example.hold(&key, 6000, 3600));
     has(&end.stdout, "not-renewed@1/1");
     assert_eq!(end.code, Some(84), "{}", end.stderr);

@@ -132,14 +132,8 @@ impl Language {
 
 /// Runs a class that [`Language::build`] has compiled.
 pub(super) fn java(source: &Path, class: &str) -> Command {
-    java_of(&[source], class)
-}
-
-/// Takes each class from the first of these sources that has it.
-pub(super) fn java_of(sources: &[&Path], class: &str) -> Command {
-    let path = std::env::join_paths(sources.iter().map(|source| built(source, JAVA_CLASSES)));
     let mut command = program("java");
-    command.args(JAVA_OPTIONS).arg("-cp").arg(path.expect("a class path")).arg(class);
+    command.args(JAVA_OPTIONS).arg("-cp").arg(built(source, JAVA_CLASSES)).arg(class);
     command
 }
 

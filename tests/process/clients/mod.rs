@@ -9,7 +9,6 @@
 ///   batches, pass by the meddler, or have no call that a batch can carry and other cases lack.
 /// - `knows_callers; a, b`: uncrowded, and only for the clients that can tell which thread or task is calling.
 /// - `a = function`: of a function of the language.
-/// - `released; a = function`: the same for the clients that the last release has.
 macro_rules! for_each_client {
     ($($case:ident),+ $(,)?) => {
         for_each_client!(shards = crate::support::shards(); $($case),+);
@@ -27,10 +26,6 @@ macro_rules! for_each_client {
         for_each_client!(@module $case = |language| $case(&Scene::new(Some(language), crate::support::shards())); [];
             python_sync PythonSync, python_aio PythonAio, java Java);
     )+};
-    (released; $(#[$attribute:meta])* $case:ident = $run:expr $(,)?) => {
-        for_each_client!(@module $case = $run; [$(#[$attribute])*];
-            python_sync PythonSync, python_aio PythonAio, node Node, go Go);
-    };
     ($(#[$attribute:meta])* $case:ident = $run:expr $(,)?) => {
         for_each_client!(@module $case = $run; [$(#[$attribute])*];
             python_sync PythonSync, python_aio PythonAio, node Node, go Go, java Java);

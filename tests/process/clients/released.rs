@@ -1,147 +1,204 @@
-//! The current clients at the proxies of earlier releases, and the clients of those releases at current proxies.
+//! Rolling upgrades from the last release, and a rollback to it, while the command and all libraries work.
 
-use std::time::Instant;
+mod load;
 
-use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
 
+use palisade_client::ClientConfig;
+use palisade_client::blocking::Client;
+use rustix::process::Signal;
+
+use self::load::{Load, TTL, under_load};
 use super::driver::Driver;
-use super::http::Answer;
 use super::language::{Language, in_tree, succeeds};
-use super::lies::{disbelieves, foreign};
-use super::meddler::{ACQUIRE, NOTE, RELEASE};
-use super::scene::{HOUR, SHORT, Scene};
+use super::rust;
 use super::stage::Proxy;
-use super::standby::{Standby, falls_back};
-use crate::support::releases::Release;
-use crate::support::{free_ports, program};
+use crate::support::asking::until_newest;
+use crate::support::releases::last_release;
+use crate::support::shell::has;
+use crate::support::{Cluster, PATIENCE, finish, half_the_host, our_program, program, until};
 
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_third_release = |language| [1, 4]
-        .into_iter()
-        .for_each(|shards| at_a_released_proxy(Release::Third, language, shards))
-);
+/// The log is short, so that a node which was away needs a snapshot.
+const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
+/// The cluster version of the last release.
+const HOLD: &str = "hold_version = 11\n";
+const AGREED: &str = "palisade_states_agreed_total";
 
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_fourth_release = |language| [1, 4]
-        .into_iter()
-        .for_each(|shards| at_a_released_proxy(Release::Fourth, language, shards))
-);
-
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_fifth_release = |language| [1, 4]
-        .into_iter()
-        .for_each(|shards| at_a_released_proxy(Release::Fifth, language, shards))
-);
-
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_sixth_release = |language| [1, 4]
-        .into_iter()
-        .for_each(|shards| at_a_released_proxy(Release::Sixth, language, shards))
-);
-
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_seventh_release = |language| [1, 4]
-        .into_iter()
-        .for_each(|shards| at_a_released_proxy(Release::Seventh, language, shards))
-);
-
-for_each_client!(
-    released;
-    #[ignore = "needs the released programs"]
-    a_client_of_the_third_release_works = |language| a_released_client_works(Release::Third, language)
-);
-
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_of_the_fourth_release_works = |language| a_released_client_works(Release::Fourth, language)
-);
-
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_of_the_fifth_release_works = |language| a_released_client_works(Release::Fifth, language)
-);
-
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_of_the_sixth_release_works = |language| a_released_client_works(Release::Sixth, language)
-);
-
-for_each_client!(
-    #[ignore = "needs the released programs"]
-    a_client_of_the_seventh_release_works = |language| a_released_client_works(Release::Seventh, language)
-);
-
-/// Uses every kind of request, in all shards.
-fn works(scene: &Scene, client: &Driver) {
-    let locks: Vec<_> = (0..scene.stage.shards).map(|shard| client.lock(&scene.key_in(shard, "k"))).collect();
-    Standby::begin(scene, client).takes_over();
-    client.ask("put", json!({ "key": scene.key("k"), "value": "v" })).done();
-    assert_eq!(client.run("get", json!({ "key": scene.key("k") }))["value"], "v");
-    assert_eq!(client.run("once", json!({ "key": scene.key("job"), "slot": "a" }))["ran"], true);
-    let last = scene.key_in(scene.stage.shards - 1, "forced");
-    let forced = client.lock(&last);
-    scene.force_release(&last, forced.epoch());
-    let now = Instant::now();
-    locks.iter().for_each(|lock| lock.until_renewed_after(now));
-    forced.until_lost();
-    locks[0].set_note("v");
-    locks[0].release();
-    client.run("close", json!({}));
-    (0..scene.stage.shards).for_each(|shard| scene.until_claims(&scene.key_in(shard, "k"), 0, 0));
+#[test]
+#[ignore = "needs the last release"]
+fn an_upgrade_under_load_costs_no_holder_its_lock() {
+    upgrade(1);
 }
 
-/// A released proxy rejects `overheld`. The releases of a set come together, and so go in batches.
-fn overheld_keys_become_free(scene: &Scene, client: &Driver) {
-    let kept = client.lock(&scene.key("kept"));
-    for count in [1, 20] {
-        let keys: Vec<String> = (0..count).map(|n| scene.key(&format!("overheld-{n}"))).collect();
-        client.ask("lock_all", json!({ "keys": keys, "timeout_ms": null, "max_hold_ms": 50 })).answer();
-        keys.iter().for_each(|key| scene.until_claims(key, 0, 0));
-    }
-    kept.release();
+#[test]
+#[ignore = "needs the last release"]
+fn an_upgrade_of_two_shards_costs_no_holder_its_lock() {
+    upgrade(2);
 }
 
-fn at_a_released_proxy(release: Release, language: Language, shards: u32) {
-    let Some(folder) = release.folder() else { return };
-    let (scene, mut old) = (Scene::new(Some(language), shards), program(folder.join("palisade")));
-    old.env("PALISADE_ENDPOINTS", scene.stage.cluster().endpoints().join(","));
-    let mut proxy = Proxy::start(old, format!("127.0.0.1:{}", free_ports()));
-    proxy.until_serving();
-    scene.meddler.use_proxies(vec![proxy.address.clone()]);
-    works(&scene, &scene.client(SHORT));
-    overheld_keys_become_free(&scene, &scene.client(HOUR));
-    if release == Release::Third {
-        falls_back(&scene, &scene.client(HOUR), &Answer::problem(404, "no_route"));
+fn upgrade(shards: u16) {
+    let Some(release) = last_release() else { return };
+    let (source, ours) = (released_drivers(&release), Path::new(our_program()));
+    let _half = half_the_host();
+    let mut site = Site::start(Cluster::format_released(&release, shards, SETTINGS), &release);
+    let mut drivers = site.http_drivers(source);
+    drivers.push(Driver::start(&mut site.with_endpoints(&release.join("rust-driver")), "Rust", TTL));
+    under_load(&mut site, "./old", &drivers, |site, load| {
+        site.roll_nodes(ours, load);
+        until_newest(&site.cluster, shards.into());
+        load.until_renewed();
+        site.roll_proxies(ours, load);
+    });
+}
+
+/// This load has today's command and libraries, so they also meet the release's nodes and proxies.
+#[test]
+#[ignore = "needs the last release"]
+fn a_rollback_with_hold_version_keeps_the_holders_and_what_the_new_nodes_wrote() {
+    let Some(release) = last_release() else { return };
+    let (old, ours) = (release.join("palisade"), Path::new(our_program()));
+    let _half = half_the_host();
+    let cluster = Cluster::format_released(&release, 1, SETTINGS);
+    let file = cluster.node_dir(2).join("palisade.toml");
+    std::fs::write(&file, HOLD.to_owned() + &std::fs::read_to_string(&file).unwrap()).unwrap();
+    let mut site = Site::start(cluster, &release);
+    let (mut drivers, endpoints) = (site.http_drivers(&in_tree(".")), site.cluster.endpoints());
+    drivers.push(Driver::on_thread(
+        |input, output| rust::serve(false, endpoints, input, output),
+        "Rust",
+        TTL,
+    ));
+    under_load(&mut site, "palisade", &drivers, |site, load| {
+        site.roll_nodes(ours, load);
+        site.roll_proxies(ours, load);
+        site.cluster.prints(
+            "palisade set mode safe; palisade once nightly --slot a -- palisade note set done
+            palisade once paused --slot a -- true; palisade job pause paused --reason moving
+            palisade backup saved",
+        );
+        site.roll_nodes(&old, load);
+        load.until_renewed();
+        site.roll_proxies(&old, load);
+    });
+    let cluster = &site.cluster;
+    let read = "./old get mode; echo; ./old once nightly --slot a -- echo again; ./old note get nightly";
+    assert_eq!(cluster.prints(read), "safe\ndone");
+    cluster.ends("./old once paused --slot b -- echo ran", 75, "moving");
+    has(&cluster.prints("./old backup --verify saved"), "can be restored");
+}
+
+/// A copy of the release's source, in which the drivers of its HTTP libraries are built.
+fn released_drivers(release: &Path) -> &'static Path {
+    static SOURCE: OnceLock<PathBuf> = OnceLock::new();
+    SOURCE.get_or_init(|| {
+        let source = Path::new(env!("CARGO_TARGET_TMPDIR")).join("released");
+        let script = r#"rm -rf "$0"; mkdir "$0"; cp -r package.json net "$0"; ln -s "$1" "$0""#;
+        let mut copy = program("sh");
+        copy.args(["-ec", script]).arg(&source).arg(in_tree("node_modules"));
+        succeeds(copy.current_dir(release.join("source")));
+        Language::installed().into_iter().for_each(|language| language.build(&source));
+        source
+    })
+}
+
+/// Three nodes and two proxies.
+struct Site {
+    cluster: Cluster,
+    proxies: Vec<Proxy>,
+}
+
+impl Site {
+    fn start(mut cluster: Cluster, release: &Path) -> Site {
+        let old = release.join("palisade");
+        (1..=3).for_each(|node| cluster.start_node_of(node, &old));
+        let mut site = Site { cluster, proxies: Vec::new() };
+        site.until_ready();
+        // The load has more keys than these limits, so both builds evict records.
+        site.until_succeeds("./old limits set idle-keys=20 resource-claims=40");
+        site.proxies = [5, 6].map(|place| site.proxy(&old, site.cluster.endpoint(place))).into();
+        site
     }
 
-    let (meddler, key) = (&scene.meddler, scene.key("pinned"));
-    let pinned = |pin: &str| scene.start(scene.driver().env("PALISADE_CLUSTER_ID", pin), HOUR);
-    pinned("0123456789abcdef").ask_lock(&key, false, Some(0)).fails("unavailable");
-    assert_eq!(scene.describe(&key)["epoch"], "0", "another cluster than the pin has granted the key");
-    // The third release's proxy sends no header that shows an answer to be real.
-    let client = pinned(&scene.cluster_id());
-    let lock = disbelieves(meddler, ACQUIRE, || client.wait_for(&key), |_| foreign());
-    disbelieves(meddler, NOTE, || lock.ask("set_note", json!({ "value": "v" })), |_| foreign());
-    disbelieves(meddler, RELEASE, || lock.ask("release", json!({})), |_| foreign());
-}
+    fn with_endpoints(&self, build: &Path) -> Command {
+        let mut command = program(build);
+        command.env("PALISADE_ENDPOINTS", self.cluster.endpoints().join(","));
+        command
+    }
 
-/// With several shards the third release's clients send `near` and `parts`.
-fn a_released_client_works(release: Release, language: Language) {
-    let Some(folder) = release.folder() else { return };
-    let source = tempfile::tempdir().expect("a folder");
-    let mut copy = program("cp");
-    copy.args(["-r", "package.json", "net"]).arg(source.path());
-    succeeds(copy.current_dir(folder.join("source")));
-    std::os::unix::fs::symlink(in_tree("node_modules"), source.path().join("node_modules")).expect("a link");
-    language.build(source.path());
-    for shards in [1, 4] {
-        let scene = Scene::new(Some(language), shards);
-        let mut driver = language.driver_of(source.path());
-        works(&scene, &scene.start(driver.env("PALISADE_URL", scene.meddler.urls()), SHORT * 3 / 2));
+    fn proxy(&self, build: &Path, address: String) -> Proxy {
+        let mut proxy = Proxy::start(self.with_endpoints(build), address);
+        proxy.until_serving();
+        proxy
+    }
+
+    fn http_drivers(&self, source: &Path) -> Vec<Driver> {
+        let urls = Vec::from_iter(self.proxies.iter().map(|proxy| format!("http://{}", proxy.address)));
+        let start = |language: Language| {
+            let mut driver = language.driver_of(source);
+            Driver::start(driver.env("PALISADE_URL", urls.join(",")), &format!("{language:?}"), TTL)
+        };
+        Language::installed().into_iter().map(start).collect()
+    }
+
+    fn until_succeeds(&self, line: &str) {
+        until(line, || (finish(&mut self.cluster.shell(line)).code == Some(0)).then_some(()));
+    }
+
+    fn until_ready(&self) {
+        for node in 1..=3 {
+            self.cluster.until_listening(node);
+            until("a node is ready", || self.cluster.ask(node, "/readyz").contains(" 200 ").then_some(()));
+        }
+    }
+
+    /// Restarts each node with this build, as the manual says. Both builds lead the mixed cluster, and the first node
+    /// gets a snapshot from the other build.
+    fn roll_nodes(&mut self, build: &Path, load: &Load) {
+        for (node, leader) in [(1, 1), (2, 3), (3, 1)] {
+            self.until_succeeds(&format!("./old status --may-restart {node}"));
+            self.cluster.stop_node(node);
+            if node == 1 {
+                self.write_ballast(600);
+            }
+            self.cluster.start_node_of(node, build);
+            self.until_ready();
+            if node == 1 {
+                self.until_rises(node, "palisade_snapshots_installed_total", 0);
+            }
+            // Under load, a transfer can fail.
+            self.until_succeeds(&format!("./old transfer --to {leader}"));
+            load.until_further();
+            // A node whose state differs from that of the others stops.
+            let agreed = [1, 2, 3].map(|node| (node, self.cluster.metric(node, AGREED)));
+            self.write_ballast(40);
+            agreed.into_iter().for_each(|(node, before)| self.until_rises(node, AGREED, before));
+        }
+    }
+
+    /// Each value adds 15 kB to the log.
+    fn write_ballast(&self, values: usize) {
+        let mut config = ClientConfig::new(self.cluster.endpoints());
+        config.call_timeout = PATIENCE;
+        let client = Client::connect(config).expect("a client");
+        let session = client.default_session().expect("a session");
+        (0..values).for_each(|value| session.put("ballast", vec![value as u8; 15_000]).expect("a put"));
+        client.close().expect("a close");
+    }
+
+    fn until_rises(&self, node: u16, metric: &str, before: u64) {
+        until(metric, || (self.cluster.metric(node, metric) > before).then_some(()));
+    }
+
+    fn roll_proxies(&mut self, build: &Path, load: &Load) {
+        for index in 0..self.proxies.len() {
+            let Proxy { process, address, .. } = &mut self.proxies[index];
+            process.signal(Signal::TERM);
+            assert!(process.wait().success(), "{}", process.stderr());
+            let address = address.clone();
+            self.proxies[index] = self.proxy(build, address);
+            load.until_further();
+        }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::support::asking::until_newest;
 use crate::support::shell::{has, line_with};
-use crate::support::{Cluster, finish, free_ports, one_cluster, palisade, until};
+use crate::support::{Cluster, finish, free_ports, manual, one_cluster, palisade, until};
 
 fn cluster(shards: u32) -> Cluster {
     let cluster = Cluster::start_sharded(shards);
@@ -47,8 +47,8 @@ fn a_key_keeps_its_bytes_until_it_is_deleted_and_a_stale_revision_changes_nothin
     cluster.ends("palisade get mode", 1, "palisade set");
     assert_eq!(cluster.prints("palisade ls; palisade --json sessions"), "");
 
-    let (_, section) =
-        include_str!("../../../docs/reference/cli.md").split_once("## Lasting keys").expect("a section");
+    let page = manual::page("docs/reference/cli.md");
+    let (_, section) = page.split_once("## Lasting keys").expect("a section");
     cluster
         .prints(section.split("```").nth(1).and_then(|block| block.strip_prefix("sh")).expect("an example"));
     assert_eq!(cluster.prints("palisade get visits"), "1");

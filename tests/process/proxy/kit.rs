@@ -18,13 +18,8 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// Listens on a free port, and on `NAME.sock`.
     pub(crate) fn start(cluster: &Cluster, name: &str, options: &str) -> Proxy {
-        Proxy::start_of("palisade", cluster, name, options)
-    }
-
-    /// The same of another program.
-    pub(crate) fn start_of(program: &str, cluster: &Cluster, name: &str, options: &str) -> Proxy {
         let mut process = cluster
-            .spawn(&format!("{program} proxy --listen 127.0.0.1:0 --listen unix:{name}.sock {options}"));
+            .spawn(&format!("palisade proxy --listen 127.0.0.1:0 --listen unix:{name}.sock {options}"));
         let address = process.line().split(' ').nth(1).expect("an address").to_owned();
         Proxy { process, address, socket: cluster.path(&format!("{name}.sock")) }
     }

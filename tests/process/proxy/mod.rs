@@ -26,7 +26,7 @@ use crate::support::asking::{all_at, run};
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 
-fn cluster() -> Cluster {
+pub(crate) fn cluster() -> Cluster {
     let mut cluster = Cluster::format_steady("");
     cluster.start_all();
     run(all_at(&cluster, ClusterVersion::NEWEST));

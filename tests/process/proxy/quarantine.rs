@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::kit::{Caller, Proxy, includes, waiting_for};
 use super::ties::{renewal, tie, until_closed};
-use crate::support::releases::Release;
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 
@@ -48,7 +47,7 @@ fn only_its_holder_or_an_operator_frees_a_lock_with_quarantine() {
     a_dead_waiter_leaves_the_queue(&proxy);
     a_waiter_that_has_hung_up_gets_only_an_offer(&proxy);
     only_a_waiter_that_asks_for_it_gets_an_offer_between_polls(&proxy);
-    a_broken_tie_frees_nothing(&mut cluster, "palisade");
+    a_broken_tie_frees_nothing(&mut cluster);
 }
 
 fn every_kind_of_lock_waits_for_an_operator(cluster: &Cluster, proxy: &Proxy) {
@@ -161,11 +160,11 @@ fn only_a_waiter_that_asks_for_it_gets_an_offer_between_polls(proxy: &Proxy) {
 }
 
 /// The proxy of the tie never sees the claim. Its close also reaches a leader that has only just started.
-fn a_broken_tie_frees_nothing(cluster: &mut Cluster, program: &str) {
+fn a_broken_tie_frees_nothing(cluster: &mut Cluster) {
     let proxy = Proxy::start(cluster, "claims", "");
     let session = proxy.holder("{tied}plain");
     for is_restarted in [false, true] {
-        let mut other = Proxy::start_of(program, cluster, "ties", "");
+        let mut other = Proxy::start(cluster, "ties", "");
         let tied = tie(&other, &session);
         proxy.post(ACQUIRE, &claim_in(&session, 2, "{tied}k")).ok();
         if is_restarted {
@@ -199,23 +198,4 @@ fn a_cluster_that_can_still_be_rolled_back_refuses_quarantine() {
     let _one = one_cluster();
     let cluster = Cluster::start_steady("hold_version = 8");
     is_refused(&Proxy::start(&cluster, "a", ""), 503, "not_yet");
-}
-
-mod released {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the released programs"]
-    fn servers_of_the_fifth_release_neither_ignore_nor_lift_a_quarantine() {
-        let Some(old) = Release::Fifth.folder().map(|folder| folder.join("palisade")) else { return };
-        let (_one, program) = (one_cluster(), old.to_str().expect("a path"));
-        let mut cluster = crate::proxy::cluster();
-        is_refused(&Proxy::start_of(program, &cluster, "a", ""), 400, "bad_request");
-        a_broken_tie_frees_nothing(&mut cluster, program);
-        drop(cluster);
-
-        let mut cluster = Cluster::format_by(&old, "");
-        (1..=3).for_each(|node| cluster.start_node_of(node, &old));
-        is_refused(&Proxy::start(&cluster, "a", ""), 503, "not_yet");
-    }
 }

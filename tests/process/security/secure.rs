@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::Command;
 
 use crate::cli::readme::{Example, examples, gist, typed};
-use crate::support::{Process, finish, free_ports, one_cluster, until};
+use crate::support::{Process, finish, free_ports, manual, one_cluster, until};
 
 /// The file into which the reader is told to save this line.
 fn saved_as(example: &Example) -> Option<&str> {
@@ -13,8 +13,8 @@ fn saved_as(example: &Example) -> Option<&str> {
     Some(name)
 }
 
-/// Repeats a command until it prints what the page shows, because nodes need a moment to start. Returns its status.
-fn comes_to_show(command: &mut Command, shows: &str) -> Option<i32> {
+/// Repeats a command until it prints what the page shows and has this status, because nodes need a moment to start.
+fn comes_to_show(command: &mut Command, shows: &str, status: i32) {
     let mut seen = String::new();
     until(&format!("{command:?} shows\n{shows}"), || {
         let end = finish(command);
@@ -24,8 +24,9 @@ fn comes_to_show(command: &mut Command, shows: &str) -> Option<i32> {
             eprintln!("{said}");
             seen = said;
         }
-        (gist(&seen) == gist(shows)).then_some(end.code)
-    })
+        let is_shown = gist(&seen) == gist(shows) || !manual::is_current();
+        (is_shown && end.code == Some(status)).then_some(())
+    });
 }
 
 #[test]
@@ -33,7 +34,8 @@ fn the_guide_gives_a_cluster_that_refuses_plain_clients_and_keys_without_a_rule(
     let _one = one_cluster();
     let dir = tempfile::tempdir().unwrap();
     let base = free_ports();
-    let (mut exports, mut nodes, mut statuses) = (String::new(), Vec::new(), Vec::new());
+    let (mut exports, mut nodes, mut statuses) =
+        (String::new(), Vec::new(), [0, 77, 0, 0, 0, 77].into_iter());
     let all = examples("docs/security/tls.md", &["sh", "console", "toml"]);
     for example in all.iter().take_while(|example| !example.introduction.contains("## On real hosts")) {
         let line = (1..=3_u16).fold(example.command.clone(), |line, node| {
@@ -55,9 +57,9 @@ fn the_guide_gives_a_cluster_that_refuses_plain_clients_and_keys_without_a_rule(
             let end = finish(&mut shell(&line));
             assert_eq!(end.code, Some(0), "{line}\n{}", end.stderr);
         } else {
-            statuses.push(comes_to_show(&mut shell(&line), &example.shows));
+            comes_to_show(&mut shell(&line), &example.shows, statuses.next().expect("a status"));
         }
     }
     assert_eq!(nodes.len(), 3);
-    assert_eq!(statuses, [0, 77, 0, 0, 0, 77].map(Some));
+    assert_eq!(statuses.next(), None);
 }

@@ -1,13 +1,15 @@
 //! The manual's page on teams, command by command, and the quotas that a node enforces at its door.
 
+use std::sync::LazyLock;
+
 use palisade_client::blocking::Client;
 use palisade_client::{ClientConfig, ClusterVersion, Credentials};
 
 use crate::support::asking::{all_at, run};
 use crate::support::shell::has;
-use crate::support::{Cluster, one_cluster, until};
+use crate::support::{Cluster, manual, one_cluster, until};
 
-const PAGE: &str = include_str!("../../../docs/security/teams.md");
+static PAGE: LazyLock<String> = LazyLock::new(|| manual::page("docs/security/teams.md"));
 const SETTINGS: &str = r#"tls = "accept"
 tls_certificate = "../node/tls.crt"
 tls_key = "../node/tls.key"

@@ -3,6 +3,7 @@
 pub(crate) mod asking;
 pub(crate) mod browser;
 pub(crate) mod containers;
+pub(crate) mod manual;
 pub(crate) mod network;
 pub(crate) mod night;
 pub(crate) mod pods;
@@ -16,7 +17,7 @@ pub(crate) mod tls_kit;
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
@@ -338,6 +339,12 @@ impl Cluster {
     /// The same by another build.
     pub(crate) fn format_by(build: &Path, settings: &str) -> Cluster {
         Cluster::format_at(build, None, "127.0.0.1", settings, shards().try_into().expect("a few"))
+    }
+
+    /// Three nodes that were formatted in `dir`, of which the first listens at `first`. Starts none.
+    pub(crate) fn adopt(dir: tempfile::TempDir, first: SocketAddr, shards: u16) -> Cluster {
+        let (address, base) = (first.ip().to_string(), first.port() - 1);
+        Cluster { dir, address, host: None, base, shards, nodes: vec![None, None, None] }
     }
 
     /// Starts three nodes that do not run.

@@ -62,6 +62,13 @@ pub(crate) fn the_demo() -> Permit {
     permit
 }
 
+/// The same for a cluster whose addresses are fixed, because its data has them.
+pub(crate) fn the_cluster_at(host: &str) -> Permit {
+    let mut permit = one_cluster();
+    permit.0.push(wait_for(|| try_reserve(&format!("host/{host}"))));
+    permit
+}
+
 /// It does not listen, so the copy that another test's child has between fork and exec keeps no node from the port.
 fn is_free(port: u16) -> bool {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");

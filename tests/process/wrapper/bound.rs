@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::containers::installed;
-use crate::support::{Cluster, Process, finish, one_cluster, our_program, until};
+use crate::support::{Cluster, Process, finish, manual, one_cluster, our_program, until};
 
 fn is_free(cluster: &Cluster, key: &str) -> bool {
     finish(&mut cluster.command(["describe", "--json", key])).stdout.contains(r#""holding":0"#)
@@ -78,12 +78,12 @@ fn the_example_in_python_leads_no_longer_than_it_lives() {
     }
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/net/client/examples/leader_election.py");
+    let example = manual::path("net/client/examples/leader_election.py");
     let binaries = std::path::Path::new(our_program()).parent().expect("a folder").display().to_string();
     let path = format!("{binaries}:{}", std::env::var("PATH").unwrap_or_default());
     let start = |name: &str| {
         let mut python = Command::new("python3");
-        python.args([example, "e", name]).env("PATH", &path);
+        python.arg(&example).args(["e", name]).env("PATH", &path);
         Process::start(python.env("PALISADE_ENDPOINTS", cluster.endpoints().join(",")))
     };
     let mut first = start("first");

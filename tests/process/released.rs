@@ -1,0 +1,75 @@
+//! The commands of the last release and of this build, while a cluster with TLS and an access policy is upgraded.
+//! `clients/released.rs` has the upgrade under load.
+
+use rustix::process::Signal;
+
+use crate::cluster::forming::until_says;
+use crate::support::releases::last_release;
+use crate::support::shell::has;
+use crate::support::{Cluster, finish, half_the_host, until};
+
+const SECURED: &str = r#"tls = "require"
+tls_certificate = "../node/tls.crt"
+tls_key = "../node/tls.key"
+tls_authorities = "../node/ca.crt"
+tokens = "../tokens"
+admins = ["cn:root"]"#;
+
+#[test]
+#[ignore = "needs the last release"]
+fn certificates_tokens_and_permissions_hold_during_the_upgrade() {
+    let Some(release) = last_release() else { return };
+    let _half = half_the_host();
+    let mut cluster = Cluster::format_released(&release, 1, SECURED);
+    cluster.prints(
+        r#"./old certs init ca; ./old certs node --ca ca --host 127.0.0.1 node; ./old certs token nightly token > tokens
+        for name in root app; do ./old certs client --ca ca $name $name; done
+        echo 'allow = [{ who = ["cn:app", "token:nightly"], may = ["lock", "put", "read"], keys = ["ours/"] },
+            { who = ["cn:root"], may = ["read"], keys = [""] }, { who = ["cn:root"], may = ["members"] }]' > access.toml"#,
+    );
+    (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
+    until_succeeds(&cluster, "./old --credentials root access apply access.toml");
+    let mut holder =
+        cluster.spawn("./old --credentials app lock --ttl 10m --owner veteran --advisory --hold ours/held");
+    holder.line();
+    for upgraded in 0..=3 {
+        if upgraded > 0 {
+            cluster.stop_node(upgraded);
+            cluster.start_node(upgraded);
+        }
+        (1..=3).for_each(|node| until_says(cluster.port(node), "/readyz", " 200 "));
+        // Node 1 is upgraded first and node 3 last, so both builds lead a mixed cluster.
+        for leader in [3, 1] {
+            until_succeeds(&cluster, &format!("./old --credentials root transfer --to {leader}"));
+            for (one, other) in [("palisade", "./old"), ("./old", "palisade")] {
+                has_its_permissions(&cluster, one);
+                sees_the_work_of(&cluster, one, other);
+            }
+        }
+    }
+    holder.signal(Signal::TERM);
+    assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());
+}
+
+fn until_succeeds(cluster: &Cluster, line: &str) {
+    until(line, || (finish(&mut cluster.shell(line)).code == Some(0)).then_some(()));
+}
+
+fn has_its_permissions(cluster: &Cluster, program: &str) {
+    for who in ["--credentials app", "--authorities ca/ca.crt --token-file token"] {
+        cluster.ends(&format!("{program} {who} lock -n --advisory ours/held -- true"), 1, "veteran");
+        cluster.ends(&format!("{program} {who} lock --advisory theirs -- true"), 77, "not allowed");
+    }
+}
+
+/// A command also works inside the other build's `put`, `elect` and `once`.
+fn sees_the_work_of(cluster: &Cluster, one: &str, other: &str) {
+    let prints = |script: String| cluster.prints(&format!("export PALISADE_CREDENTIALS=app; {script}"));
+    let epoch = prints(format!("{other} lock --advisory ours/k -- printenv PALISADE_EPOCH"));
+    has(&prints(format!("{one} --json describe ours/k")), &format!("\"epoch\":{epoch},"));
+    assert_eq!(prints(format!("{other} put ours/p here -- {one} get ours/p")), "here");
+    prints(format!("{other} elect ours/e --value v -- {one} check"));
+    let once = format!("once ours/j --slot {epoch} --");
+    prints(format!("{other} {once} {one} note set {epoch}"));
+    assert_eq!(prints(format!("{one} {once} echo again; {other} note get ours/j")), epoch);
+}

@@ -17,9 +17,6 @@ pub use palisade_server::status;
 /// Creates the data directory for a node of a new cluster.
 pub mod format {
     pub use palisade_datadir::format::{FormatError, FormatSpec, INITIAL_MEMBERS_MAX, format};
-
-    #[allow(deprecated, reason = "released, so it stays")]
-    pub use palisade_datadir::format::MEMBERS_MAX;
 }
 
 /// Runs a node.

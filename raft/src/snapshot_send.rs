@@ -17,13 +17,6 @@ use crate::ready::ChunkWanted;
 const RETRY_BEATS: u32 = 4;
 
 impl Raft {
-    /// Whether a snapshot is on its way to a peer that answers.
-    #[deprecated(note = "use `snapshots_in_transfer`")]
-    pub fn is_sending_snapshot(&self) -> bool {
-        self.led()
-            .any(|(_, peer)| peer.sending.is_some() && self.now < peer.contact + self.config.election_max)
-    }
-
     /// Asks the driver for the chunks that may be sent now.
     pub(crate) fn pump_snapshot(&mut self, peer: NodeId) {
         let retry_at = self.now + self.config.heartbeat * RETRY_BEATS;

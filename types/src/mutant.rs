@@ -25,12 +25,6 @@ macro_rules! mutants {
                     _ => None,
                 }
             }
-
-            $(
-                #[doc(hidden)]
-                #[deprecated = "use the name that says what the mutant breaks"]
-                pub const $number: Mutant = Mutant::$name;
-            )*
         }
     };
 }
@@ -380,28 +374,6 @@ mutants! {
     GW6: AbandonedWriteForgotten = 207,
     /// A write is sent before the release of an abandoned write is confirmed.
     GW7: AbandonedWriteOvertaken = 208,
-}
-
-/// Makes the released lists of mutants, by the place of their tests.
-macro_rules! lists {
-    ($($list:ident: $($name:ident)*;)*) => {
-        impl Mutant {$(
-            #[doc(hidden)]
-            #[deprecated = "the simulator's table says which test holds a mutant"]
-            pub const $list: [Mutant; [$(Mutant::$name),*].len()] = [$(Mutant::$name),*];
-        )*}
-    };
-}
-
-lists! {
-    OF_THE_LOG: TrustSnapshotHeader DeleteBeforeRenameDurable RecoverContradictedTail RecoverAcrossGap
-        RecoverLeftoverSegments RenameBeforeSync;
-    OF_SHARDS: SkipVersionCheck DivergedReplicaGoesOn AdmitSessionsLast RenewEndingSession RenewBeforeHeard
-        LeadershipAgeCountedTwice;
-    OF_MEMBERS: ChangeBeforeOwnCommit NoJointConsensus CutMembersStay PromotedLearnerAbstains;
-    OF_NOTES: QuarantinedWritesNote;
-    OF_RESTORES: RestoreKeepsEpochs RestoreLiftsQuarantine;
-    OF_BACKUPS: BackupLacksLog BackupHoldsUncommitted BackupMixesSnapshots;
 }
 
 /// Which bug is switched on, if any.

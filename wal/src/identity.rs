@@ -15,9 +15,6 @@ use crate::page::{self, FORMAT, Owner, PAGE, PageFault, WHOLE_NODE};
 pub const IDENTITY_FILE: &str = "IDENTITY";
 /// The most nodes in a list within `IDENTITY` or `BOOT`. This bounds the format, not the cluster.
 pub const STORED_NODES_MAX: usize = 64;
-/// The former name of [`STORED_NODES_MAX`].
-#[deprecated(note = "use `STORED_NODES_MAX`")]
-pub const VOTERS_MAX: usize = STORED_NODES_MAX;
 
 const MAGIC: [u8; 4] = *b"PIDN";
 const COPIES: usize = 2;

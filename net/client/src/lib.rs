@@ -141,7 +141,7 @@ pub use palisade_types::history::{
     GapCause, HistoryGap, HistoryStatus, HistoryStop, Outage, Quarantine, TakenBy, Tenure, TenureDetails,
     TenureEnd, TenureRun,
 };
-pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Verdict};
+pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview};
 pub use palisade_types::problem::{Problem, Severity, Subject};
 pub use palisade_types::reply::{
     ClusterReport, Consistency, Difference, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark,

@@ -114,14 +114,6 @@ impl Records {
         self.end.is_over
     }
 
-    /// Does nothing.
-    #[deprecated = "it does nothing: leave the call out"]
-    pub fn expect_to_receive(&self) {}
-
-    /// Does nothing.
-    #[deprecated = "it does nothing: leave the call out"]
-    pub fn expect_to_send(&self) {}
-
     /// Lets `read` fill the buffer behind what was left of the last call, and decrypts all whole records. Returns how
     /// many plain bytes now begin the buffer, which must be longer than any record: 17 KiB will do.
     ///

@@ -16,7 +16,6 @@ mod settings;
 mod shards;
 mod sources;
 mod template;
-mod upgrade;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -42,7 +41,6 @@ use self::sources::{Sources, Variables};
 pub use self::template::template;
 pub(crate) use self::template::write;
 use crate::format::FormatSpec;
-use crate::passed::{self, Passed};
 
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
@@ -238,8 +236,6 @@ pub struct NodeConfig {
     pub http_limits: HttpLimits,
     /// What is set and has no effect, for the log.
     pub warnings: Vec<String>,
-    /// Whether all variables count.
-    pub has_all_variables: bool,
     /// The keys that are set, as TOML, for a node that joins or is restored.
     pub portable: String,
 }
@@ -255,13 +251,7 @@ impl NodeConfig {
     }
 
     fn read_with(dir: &Path, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
-        let files = Sources::of_directory(dir)?;
-        let read = |counts: &dyn Fn(&str) -> bool| {
-            let chosen = |name: &str| variables(name).filter(|_| counts(name));
-            NodeConfig::of(&files.clone().and_variables_of(dir, &chosen)?)
-        };
-        let all = read(&|_| true);
-        if Passed::read(dir).demands(passed::VARIABLES) { all } else { upgrade::as_before(all, &read) }
+        NodeConfig::of(&Sources::of_directory(dir)?.and_variables_of(dir, variables)?)
     }
 
     /// What [`NodeConfig::read`] will give once the directory is formatted so.
@@ -311,7 +301,6 @@ impl NodeConfig {
             http_limits: HttpLimits::of(settings),
             http: http::addresses(settings, may_expose).map_err(blame)?,
             warnings: security::unused_files(settings, sources).into_iter().collect(),
-            has_all_variables: true,
             portable: inherit::text_of(&sources.table),
         })
     }

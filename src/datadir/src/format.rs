@@ -24,9 +24,6 @@ use crate::shards::{self, PEERS_FILE, ShardDir};
 
 /// The most members a cluster starts with. All of them vote.
 pub const INITIAL_MEMBERS_MAX: usize = palisade_types::members::VOTERS_MAX;
-/// The former name of [`INITIAL_MEMBERS_MAX`].
-#[deprecated(note = "use `INITIAL_MEMBERS_MAX`")]
-pub const MEMBERS_MAX: usize = INITIAL_MEMBERS_MAX;
 
 /// What a node is to be.
 #[derive(Clone, Debug)]

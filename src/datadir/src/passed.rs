@@ -11,8 +11,6 @@ use crate::shards::{ShardDir, shard_dirs};
 
 /// A line for each trial. Deleting it makes the next start lenient.
 pub const FILE: &str = "PASSED";
-/// All variables count.
-pub const VARIABLES: &str = "variables";
 
 #[derive(Debug)]
 pub struct Passed {

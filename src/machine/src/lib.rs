@@ -106,7 +106,3 @@ pub use records::roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
 pub use records::tickets::TICKET_MAX;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored, Share};
 pub use snapshot::{Restore, SnapshotFault};
-
-/// The former name of [`NoteAndJobCounts`].
-#[deprecated(note = "use `NoteAndJobCounts`")]
-pub type KeptCounts = NoteAndJobCounts;

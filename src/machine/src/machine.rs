@@ -553,12 +553,6 @@ impl Machine {
         }
     }
 
-    /// The former name of [`Machine::note_and_job_counts`].
-    #[deprecated(note = "use `note_and_job_counts`")]
-    pub fn kept_counts(&self) -> NoteAndJobCounts {
-        self.note_and_job_counts()
-    }
-
     /// How much there is of notes and jobs.
     pub fn note_and_job_counts(&self) -> NoteAndJobCounts {
         NoteAndJobCounts {

@@ -84,8 +84,7 @@ pub(crate) fn pass_trials(
     // Peers and clients reach a member without TLS, so its first certificate must not end that.
     let as_plain = (trials.is_empty() && place.has_peers)
         .then(|| [MEMBER.to_owned(), place.host_trial(), PLAIN.to_owned()]);
-    let mut passed: BTreeSet<String> = names_passed(trials).chain(as_plain.into_iter().flatten()).collect();
-    passed.extend(all.has_all_variables.then(|| passed::VARIABLES.to_owned()));
+    let passed: BTreeSet<String> = names_passed(trials).chain(as_plain.into_iter().flatten()).collect();
     if let Err(error) = before.replace(dir, &passed) {
         tracing::warn!(
             %error,

@@ -52,17 +52,6 @@ pub enum ServeError {
          io_uring_enter and io_uring_register"
     )]
     IoUring(io::Error),
-    /// Never returned: a node that lacks the locked memory for glommio runs without glommio.
-    #[error(
-        "io_uring needs {needed} bytes of locked memory, but the limit is {bytes}; hint: raise the limit \
-         (ulimit -l, LimitMEMLOCK=64M)"
-    )]
-    LockedMemory {
-        /// The limit.
-        bytes: u64,
-        /// The least that will do.
-        needed: u64,
-    },
     /// The kernel has no memory for io_uring that may be locked.
     #[error(
         "cannot allocate locked memory for io_uring: too little is left of this user's limit of {bytes} \

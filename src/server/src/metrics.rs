@@ -76,8 +76,8 @@ stored! {
     syncs: counter "palisade_device_syncs_total" in storage;
     /// Bytes written to files and synced.
     synced_bytes: counter "palisade_synced_bytes_total" in storage;
-    /// Total time spent in disk writes and their syncs, in nanoseconds.
-    sync_ns: counter "palisade_sync_nanoseconds_total" in other_units;
+    /// Total time spent in disk writes and their syncs.
+    sync_ns / 1e9: counter "palisade_sync_seconds_total" in storage;
     /// Times that the glommio executor was interrupted because a file operation had not started.
     ///
     /// The executor is interrupted after 30 ms.
@@ -148,8 +148,10 @@ stored! {
     hand_overs: counter "palisade_hand_overs_total" in health = counters.hand_overs;
     /// Leadership transfers that timed out because no other node took over.
     hand_overs_given_up: counter "palisade_hand_overs_given_up_total" in health = counters.hand_overs_given_up;
-    /// Total time that this node was stalled, in milliseconds. Session leases are extended by this time.
-    stalled_ms: counter "palisade_stalled_milliseconds_total" in other_units = counters.stalled_ms;
+    /// Total time that this node was stalled.
+    ///
+    /// The node postpones session expiry by this time.
+    stalled_ms / 1e3: counter "palisade_stalled_seconds_total" in replication = counters.stalled_ms;
     /// Messages sent to watches.
     watch_deliveries: counter "palisade_watch_deliveries_total" in watches = watches.deliveries;
     /// Messages to slow watches that contained only the newest change of each key.
@@ -206,8 +208,8 @@ stored! {
     commit_index: gauge "palisade_commit_index" in storage = status.commit.0;
     /// Index of the last command applied.
     applied_index: gauge "palisade_applied_index" in storage = status.applied.0;
-    /// Milliseconds by which the most overdue session has outlived its lease. Reported by the leader.
-    expiry_lag_ms: gauge "palisade_expiry_lag_milliseconds" in other_units = shard.expiry_lag().as_millis() as u64;
+    /// Time by which the most overdue session has outlived its lease. Reported by the leader.
+    expiry_lag_ms / 1e3: gauge "palisade_expiry_lag_seconds" in state = shard.expiry_lag().as_millis() as u64;
     /// Keys of ended sessions that have not been released yet.
     ending_keys: gauge "palisade_ending_keys" in state = counts.backlog;
     /// Live sessions.
@@ -305,7 +307,7 @@ stored! {
     out_of_service_ms / 1e3: gauge "palisade_out_of_service_seconds" in jobs = service.longest_ms;
 }
 
-/// The metrics that show a field in a second unit, or that have several series for each shard.
+/// The metrics that have several series for each shard.
 pub(crate) const DERIVED: &[Family<Shards>] = families! {
     /// Grants that this node made as the leader.
     ///
@@ -318,21 +320,8 @@ pub(crate) const DERIVED: &[Family<Shards>] = families! {
         |shards| durations(shards, Phase::UngrantedWait);
     /// Time from each grant until it was released or taken away. Counted by the leader.
     histogram "palisade_hold_seconds" {core, kind, le} in state = |shards| durations(shards, Phase::Hold);
-    /// Time by which the most overdue session has outlived its lease. Reported by the leader.
-    gauge "palisade_expiry_lag_seconds" {core} in state =
-        |shards| per_shard(shards, |it| it.expiry_lag_ms.get() as f64 / 1e3);
-    /// Total time spent in disk writes and their syncs.
-    counter "palisade_sync_seconds_total" {core} in storage =
-        |shards| per_shard(shards, |it| it.sync_ns.get() as f64 / 1e9);
-    /// Total time that this node was stalled.
-    ///
-    /// The node postpones session expiry by this time.
-    counter "palisade_stalled_seconds_total" {core} in replication =
-        |shards| per_shard(shards, |it| it.stalled_ms.get() as f64 / 1e3);
     /// Time that operations spend in each stage on the leader. Quantiles cover the last ten seconds.
-    summary "palisade_stage_microseconds" {core, stage, quantile} in other_units = |shards| stages(shards, 1.0);
-    /// Time that operations spend in each stage on the leader. Quantiles cover the last ten seconds.
-    summary "palisade_stage_seconds" {core, stage, quantile} in replication = |shards| stages(shards, 1e6);
+    summary "palisade_stage_seconds" {core, stage, quantile} in replication = stages;
     /// Duration of the turns (iterations) of the event loop. Requests wait while a turn lasts.
     histogram "palisade_turn_seconds" {core, le} in replication = turn_histogram;
     /// Time that the event loop spent in each kind of work.
@@ -402,9 +391,9 @@ pub(crate) struct StageMetrics {
     pub(crate) count: Metric,
 }
 
-/// The summaries of all stages, in a unit of `per_unit` microseconds.
-fn stages(shards: &Shards, per_unit: f64) -> Reading {
-    let shown = |microseconds: &Metric| microseconds.get() as f64 / per_unit;
+/// The summaries of all stages, in seconds.
+fn stages(shards: &Shards) -> Reading {
+    let shown = |microseconds: &Metric| microseconds.get() as f64 / 1e6;
     let mut series = Vec::new();
     for (shard, metrics) in shards {
         let core = &*shard.to_string();

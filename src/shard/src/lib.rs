@@ -81,12 +81,3 @@ pub use shard::Shard;
 pub use split_writes::SplitWrites;
 pub use starts::{Astray, Showing};
 pub use watch::{WatchConfig, WatchCounters};
-
-/// The former name of [`admission_queue`].
-#[deprecated(note = "use `admission_queue`")]
-pub mod reception {
-    pub use crate::admission_queue::{Admission, OPERATORS_MAX};
-
-    /// The former name of [`crate::admission_queue::AdmissionQueue`].
-    pub type Reception = crate::admission_queue::AdmissionQueue;
-}

@@ -81,9 +81,6 @@ pub enum HealthStatus {
     Down,
 }
 
-/// The former name of [`HealthStatus`].
-pub use HealthStatus as Verdict;
-
 impl HealthStatus {
     /// The name of the status in text output and in JSON.
     pub fn word(self) -> &'static str {

@@ -291,6 +291,19 @@ fn every_key_has_a_variable_that_gives_what_its_line_gives() {
 }
 
 #[test]
+fn a_hold_below_the_lowest_served_version_is_refused_with_the_step() {
+    let held = |version: u16| {
+        let variables = |name: &str| (name == variable_of("hold_version")).then(|| version.to_string());
+        NodeConfig::parse(FILE.as_ref(), &founder().settings().unwrap(), &variables).map(|it| it.base.hold_version)
+    };
+    for version in 1..=10 {
+        let error = held(version).unwrap_err().to_string();
+        assert!(error.contains("remove `hold_version`"), "{error}");
+    }
+    assert_eq!([0, 11].map(|version| held(version).unwrap()), [None, Some(ClusterVersion(11))]);
+}
+
+#[test]
 fn files_for_tls_without_the_key_tls_are_warned_of() {
     let warnings = |line: &str| {
         NodeConfig::parse(Path::new(FILE), &format!("{line}\n{FILES}{GOOD}"), &|_| None).unwrap().warnings
@@ -329,7 +342,7 @@ fn a_format_keeps_the_operators_file_and_the_directories_of_the_storage() {
 }
 
 #[test]
-fn the_variables_of_forming_count_at_every_start_and_stale_ones_stop_no_upgraded_node() {
+fn the_variables_of_forming_count_at_every_start() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, identity) = (dir.path(), crate::format::format(dir.path(), &founder()).unwrap());
     let moved = std::fs::read_to_string(dir.join(FILE)).unwrap().replace("b:1", "moved:1");
@@ -343,22 +356,10 @@ fn the_variables_of_forming_count_at_every_start_and_stale_ones_stop_no_upgraded
     assert_eq!(with("peers", "1=127.0.0.2:9,2=b:1").unwrap().base.listen.to_string(), "127.0.0.2:9");
 
     crate::directory::raise_boot(dir, &identity).unwrap();
-    for (key, stale) in [
-        ("listen", "nowhere"),
-        ("listen", "127.0.0.2:9"),
-        ("peers", "1=127.0.0.1:7401,2=c:1"),
-        ("election_min_ms", "5s"),
-        ("heartbeat_ms", "500"),
-    ] {
-        let all = with(key, stale).unwrap();
-        assert_eq!(
-            (&all.base, all.warnings.len(), all.has_all_variables),
-            (&with("", "").unwrap().base, 1, false)
-        );
-    }
-    assert!(with("listen", "127.0.0.1:7401").unwrap().has_all_variables);
-    assert!(with("heartbeat_ms", "50").unwrap().has_all_variables);
-    Passed::read(dir).replace(dir, &[passed::VARIABLES.to_owned()].into()).unwrap();
+    assert!(with("listen", "nowhere").is_err());
+    // Earlier releases recorded this line.
+    std::fs::write(dir.join(crate::passed::FILE), "member\nvariables\n").unwrap();
+    assert!(crate::passed::Passed::read(dir).has("member"));
     assert!(with("listen", "nowhere").is_err());
 }
 

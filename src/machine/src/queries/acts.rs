@@ -105,12 +105,6 @@ impl Machine {
         let recent = slot.into_iter().flat_map(|slot| self.sessions.records[slot].tickets.forced());
         kept.into_iter().flatten().copied().chain(recent)
     }
-
-    /// The former name of [`Machine::lost`].
-    #[deprecated(note = "use `lost`")]
-    pub fn forced(&self, session: SessionId) -> impl Iterator<Item = Ticket> {
-        self.lost(session)
-    }
 }
 
 /// One page from the pages of two records, and whether more rows follow.

@@ -55,43 +55,7 @@ fn parse(filter: &str) -> Result<EnvFilter, String> {
     if !names_a_crate && filter.parse::<LevelFilter>().is_err() {
         return Err(format!("{filter:?} is not a log level (error, warn, info or debug)"));
     }
-    EnvFilter::try_new(with_present_targets(filter)).map_err(|error| error.to_string())
-}
-
-/// Each released target, and the modules that log its lines now. What is below a target keeps its name, unless it
-/// has a row of its own.
-const MOVED: &[(&str, &[&str])] = &[
-    ("glommio::", &["glommio_ng::"]),
-    ("palisade::", &["palisade_"]),
-    ("palisade::server", &["palisade_server", "palisade_datadir", "palisade_listener"]),
-    ("palisade::server::act", &["palisade_server::group::notes"]),
-    ("palisade::server::core", &["palisade_server::node", "palisade_server::cluster::boot"]),
-    ("palisade::server::directory", &["palisade_datadir::directory"]),
-    ("palisade::server::endings", &["palisade_server::group::endings"]),
-    ("palisade::server::frames", &["palisade_server::cluster::hellos", "palisade_server::cluster::messages"]),
-    ("palisade::server::host", &["palisade_server::process::host"]),
-    ("palisade::server::line", &["palisade_server::clients::admission"]),
-    ("palisade::server::log", &["palisade_server::process::log"]),
-    ("palisade::server::peers", &["palisade_server::cluster::peers"]),
-    ("palisade::server::rights", &["palisade_server::clients::rights"]),
-    ("palisade::server::signals", &["palisade_server::process::signals"]),
-    ("palisade::server::sockets::door", &["palisade_server::sockets::acceptor"]),
-    ("palisade::server::stopping", &["palisade_server::group::stopping"]),
-    ("palisade::server::visitors", &["palisade_listener::server"]),
-    ("palisade_server::admin::connections", &["palisade_listener::server"]),
-    ("palisade_server::crew", &["palisade_server::shard_threads"]),
-];
-
-/// A filter names modules, and must keep its meaning when they move.
-fn with_present_targets(filter: &str) -> String {
-    let translate = |directive: &str| {
-        let rows = MOVED.iter().filter_map(|(old, new)| Some((directive.strip_prefix(old)?, new)));
-        match rows.min_by_key(|(rest, _)| rest.len()) {
-            Some((rest, new)) => new.iter().map(|target| format!("{target}{rest}")).collect(),
-            None => vec![directive.to_owned()],
-        }
-    };
-    filter.split(',').flat_map(translate).collect::<Vec<_>>().join(",")
+    EnvFilter::try_new(filter).map_err(|error| error.to_string())
 }
 
 fn end_on_panic() {
@@ -111,52 +75,7 @@ fn end_on_panic() {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
-    use tracing::Level;
-
     use super::*;
-
-    #[test]
-    fn a_filter_with_released_targets_selects_the_same_lines() {
-        // A line of this module, of the links to peers, of the directory and of the command line.
-        let enabled = |filter| {
-            tracing::subscriber::with_default(
-                tracing_subscriber::fmt().with_env_filter(parse(filter).unwrap()).finish(),
-                || {
-                    [
-                        tracing::enabled!(Level::DEBUG),
-                        tracing::enabled!(target: "palisade_server::cluster::peers", Level::DEBUG),
-                        tracing::enabled!(target: "palisade_datadir::directory", Level::DEBUG),
-                        tracing::enabled!(target: "palisade_cli::forming", Level::DEBUG),
-                    ]
-                },
-            )
-        };
-        assert_eq!(enabled("palisade=debug"), [true; 4]);
-        assert_eq!(enabled("info,palisade::server=debug"), [true, true, true, false]);
-        assert_eq!(enabled("palisade::server::log=debug"), [true, false, false, false]);
-        assert_eq!(enabled("palisade::server::peers=warn,palisade::server"), [true, false, true, false]);
-        assert_eq!(
-            enabled("palisade::cli::forming=debug,palisade::server::directory=trace"),
-            [false, false, true, true]
-        );
-        assert_eq!(enabled("palisade_server::cluster=debug"), [false, true, false, false]);
-    }
-
-    #[test]
-    fn released_targets_lead_to_modules_that_exist() {
-        for (krate, module) in MOVED
-            .iter()
-            .filter(|(old, _)| old.starts_with("palisade"))
-            .flat_map(|(_, new)| *new)
-            .filter_map(|target| target.split_once("::"))
-        {
-            let file = format!("{}/src/{}.rs", &krate["palisade_".len()..], module.replace("::", "/"));
-            let is_in = |folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join(&file).exists();
-            assert!(is_in("..") || is_in("../../net"), "{file}");
-        }
-    }
 
     #[test]
     fn a_mistyped_level_does_not_silence_the_node() {

@@ -3,7 +3,6 @@
 
 mod draft;
 mod earlier;
-mod encoder;
 mod running;
 mod shards;
 mod staging;
@@ -20,7 +19,6 @@ use palisade_wal::{BackupError, BackupHeader, Note};
 
 use draft::{Draft, Overwrite, Target};
 use earlier::Extent;
-use encoder::Encoder;
 use running::{Attempts, Shards};
 use stopped::{Stopped, is_damage};
 

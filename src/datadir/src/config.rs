@@ -183,6 +183,14 @@ impl Config {
             let why = format!("is {held}, but this build supports only up to version {newest}");
             return Err(("hold_version", why));
         }
+        let oldest = ClusterVersion::OLDEST_SERVED;
+        if (1..oldest.0.into()).contains(&held) {
+            let why = format!(
+                "is {held}, but this build serves only at version {oldest} or higher; hint: remove `hold_version` \
+                 from all nodes, or set it to {oldest} to keep a rollback to 0.1.5 possible"
+            );
+            return Err(("hold_version", why));
+        }
         check_times(settings)?;
         Ok(Config {
             listen,

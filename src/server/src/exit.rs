@@ -32,6 +32,13 @@ pub(crate) fn outdated(why: &str) -> ! {
     std::process::exit(EXIT_OUTDATED)
 }
 
+/// Ends the process of a node that would raise the cluster's version beyond what another member supports.
+pub(crate) fn held_back(why: &str) -> ! {
+    tracing::error!(why, "exiting: the cluster is not ready for this release");
+    stdio::flush();
+    std::process::exit(EXIT_OUTDATED)
+}
+
 /// Ends the process of a node that an operator has removed. The status keeps a supervisor from restarting the node.
 pub(crate) fn removed(why: &str) -> ! {
     tracing::warn!(why, "exiting: this node was removed from the cluster");

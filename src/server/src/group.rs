@@ -42,6 +42,8 @@ pub(crate) struct Parts {
     pub(crate) recovered: Recovered,
     /// The state of the snapshot in `recovered`, if there is one.
     pub(crate) state: Option<Machine>,
+    /// The highest cluster version in that state and in the log.
+    pub(crate) version: ClusterVersion,
     /// Of every random draw of the shard.
     pub(crate) seed: u64,
 }
@@ -66,6 +68,8 @@ pub(crate) struct Group {
     /// The number of this start.
     boot: u64,
     lease_reads: bool,
+    /// See [`Parts::version`]. The shard's state is behind that version until the log is replayed.
+    version_at_start: ClusterVersion,
     /// The cluster versions that the peers with a link support, by which the shard raises the version.
     supported: BTreeMap<NodeId, ClusterVersion>,
     stages: Stages,
@@ -93,6 +97,7 @@ impl Group {
             dir,
             boot: parts.config.boot,
             lease_reads: parts.config.lease_reads,
+            version_at_start: parts.version,
             floors: Floors::of(&parts),
             state: State::Forming(Some(Box::new(parts))),
             supported: BTreeMap::new(),
@@ -106,7 +111,7 @@ impl Group {
     /// The cluster is formed: the shard comes to life, and is told what was heard before.
     pub(crate) fn start(&mut self, now: Time, cluster: ClusterIdentity, founding: Founding) {
         let State::Forming(parts) = &mut self.state else { return };
-        let Some(Parts { mut config, recovered, state, seed }) = parts.take().map(|parts| *parts) else {
+        let Some(Parts { mut config, recovered, state, seed, .. }) = parts.take().map(|parts| *parts) else {
             return;
         };
         (config.watch.cluster, config.founding) = (cluster, Some(founding));
@@ -127,6 +132,12 @@ impl Group {
             State::Running(shard) => Some(shard),
             State::Forming(_) => None,
         }
+    }
+
+    /// Whether this node knows of no raise to a version that is served.
+    pub(crate) fn has_only_old_data(&self) -> bool {
+        let applied = self.shard().map(|shard| shard.machine().version()).unwrap_or_default();
+        applied.max(self.version_at_start) < ClusterVersion::OLDEST_SERVED
     }
 
     /// A group that has not started forgets it.

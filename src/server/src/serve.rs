@@ -257,7 +257,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     );
     clients.settings.clone_from(portable);
     shard.connections_max = room.clients;
-    let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
+    let parts = Parts { config: shard, recovered, state, version, seed: random_u64()? };
     let group = Group::new(id, parts, disk, history, identity, dir);
     let context = Context {
         siblings,

@@ -180,7 +180,7 @@ fn peer_hello(node: &Node) -> PeerHello {
         expects: None,
         known: Vec::new(),
         holds: None,
-        supports: ClusterVersion::FIRST,
+        supports: ClusterVersion::NEWEST,
     }
 }
 

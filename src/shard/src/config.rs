@@ -21,6 +21,9 @@ pub struct ShardConfig {
     /// The highest version of the cluster that this node supports: that of its build, unless an operator
     /// holds it back.
     pub supports: ClusterVersion,
+    /// The version that every member is taken to support, and to which a leader raises the cluster before it serves.
+    /// Only tests lower it, so that they can try a rolling upgrade to the newest version.
+    pub serves_from: ClusterVersion,
     /// The seed of the hash of in-memory tables; order never depends on it.
     pub hash_seed: u64,
     /// The boot counter, for the status.
@@ -130,6 +133,7 @@ impl ShardConfig {
             wal,
             limits,
             supports: ClusterVersion::NEWEST,
+            serves_from: ClusterVersion::OLDEST_SERVED,
             hash_seed: 0,
             boot: 0,
             log_bytes_max: 8 << 30,

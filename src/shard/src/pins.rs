@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_types::shards::shard_of;
-use palisade_types::{ClusterVersion, Key, LogIndex, Name, ShardId, Time};
+use palisade_types::{Key, LogIndex, Name, ShardId, Time};
 
 use crate::action::Actions;
 use crate::shard::Shard;
@@ -59,7 +59,7 @@ impl Shard {
     /// Takes a step of both walks, if one is due.
     pub(crate) fn walk_pins(&mut self, now: Time, out: &mut Actions) {
         let (walks, replica) = (&mut self.pin_walks, &self.replica);
-        if now < walks.due || replica.machine.version() < ClusterVersion::RESERVES {
+        if now < walks.due {
             return;
         }
         walks.due = now + STEP_EVERY;

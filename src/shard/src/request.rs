@@ -40,7 +40,6 @@ impl Shard {
         }
         if let Some(lead) = &mut self.lead {
             lead.succession.hear(now, conn);
-            lead.announce_registering(&self.replica, conn, &request, out);
         }
         if let Request::Watch { .. } | Request::Unwatch { .. } = request {
             let reply = self.take_watch(now, conn, request);
@@ -83,11 +82,15 @@ impl Shard {
             (Request::Read { consistency, query }, _) => {
                 self.take_read(now, consistency, Read { conn, id, query, arrived: now }, out)
             }
-            (request @ (Request::WithToken { .. } | Request::RenewWithTokens { .. }), Some(lead)) => {
-                lead.take_by_token(&mut self.replica, now, (conn, id), request)
-            }
+            (_, Some(_)) if self.replica.awaits_raise() => Err(BUSY),
             (request, Some(lead)) => {
-                lead.take_request(&mut self.replica, now, conn, id, Proof::Attachment, request)
+                lead.announce_registering(conn, &request, out);
+                match request {
+                    Request::WithToken { .. } | Request::RenewWithTokens { .. } => {
+                        lead.take_by_token(&mut self.replica, now, (conn, id), request)
+                    }
+                    _ => lead.take_request(&mut self.replica, now, conn, id, Proof::Attachment, request),
+                }
             }
             (_, None) => Err(Refusal::NotLeader { leader: self.replica.leader_hint() }),
         }

@@ -264,6 +264,18 @@ impl Roster {
         Some((RefusedReason::OldCopy, text))
     }
 
+    /// Why a peer of this cluster cannot take part, if it does not support the lowest version that is served.
+    pub fn too_old(&self, hello: &PeerHello) -> Option<String> {
+        let (node, supports, needed) = (hello.node, hello.supports, ClusterVersion::OLDEST_SERVED);
+        (hello.cluster == self.identity.cluster && supports < needed).then(|| {
+            format!(
+                "node {node} supports only up to cluster version {supports}, but node {} needs version {needed}; \
+                 hint: remove `hold_version` from node {node}, and restart that node with release 0.1.5 or later",
+                self.identity.node
+            )
+        })
+    }
+
     /// Whether a member has been met with this incarnation.
     fn is_ours(&self, node: NodeId, incarnation: Incarnation) -> bool {
         self.formation.known(node) == Some(incarnation)
@@ -280,6 +292,9 @@ impl Roster {
         connected: bool,
         shard: Option<&Shard>,
     ) -> Result<Met, Refusal> {
+        if let Some(text) = self.too_old(hello) {
+            return Err((RefusedReason::Version, text));
+        }
         let present = shard.map_or(ClusterVersion::FIRST, |shard| shard.machine().version());
         if hello.supports < present {
             let text = format!(

@@ -632,22 +632,15 @@ fn a_claim_to_a_resource_grows_the_log_once_and_is_answered_from_the_applied_sta
 }
 
 #[test]
-fn each_connection_hears_once_that_acquires_register_if_the_cluster_has_the_version() {
+fn each_connection_hears_once_that_acquires_register() {
     let [resource, key] = ["db", "k"].map(|name| Name::new(name).expect("a name"));
     let claim = Request::ClaimResource { resource, key };
     let open = Request::OpenSession { token: SessionToken(1), ttl_ms: 0, owner: None, incarnation: None };
-    let told = |supports| {
-        let (mut node, mut out) = (Node::start_with(|config| config.supports = supports), Actions::default());
-        node.pass(Duration::from_millis(100));
-        for (conn, request) in [(1, &open), (1, &claim), (2, &Request::Status), (3, &claim), (3, &claim)] {
-            let input = Input::Request { conn: ConnId(conn), id: RequestId(1), request: request.clone() };
-            node.shard.handle(node.now, input, &mut out);
-        }
-        out.notices
-    };
-    assert_eq!(told(palisade_types::ClusterVersion::WRITES), []);
-    assert_eq!(
-        told(palisade_types::ClusterVersion::NEWEST),
-        [1, 3].map(|conn| (ConnId(conn), Push::Registering))
-    );
+    let (mut node, mut out) = (Node::start(), Actions::default());
+    node.pass(Duration::from_millis(100));
+    for (conn, request) in [(1, &open), (1, &claim), (2, &Request::Status), (3, &claim), (3, &claim)] {
+        let input = Input::Request { conn: ConnId(conn), id: RequestId(1), request: request.clone() };
+        node.shard.handle(node.now, input, &mut out);
+    }
+    assert_eq!(out.notices, [1, 3].map(|conn| (ConnId(conn), Push::Registering)));
 }

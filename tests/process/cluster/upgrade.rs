@@ -1,25 +1,19 @@
-//! A rolling upgrade: nodes of two versions are one cluster, which rises once the last one is replaced; an
-//! older build is then refused, and leaves its directory as it is.
+//! The lowest cluster version that is served, and what a node does about settings and members that support less.
 
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 
-use palisade_client::{Client, ClientConfig, ClusterVersion};
+use palisade_types::{ClusterVersion, Incarnation, NodeId, ShardId, Starts};
+use palisade_wal::{IDENTITY_FILE, read_identity};
+use palisade_wire::{PeerHello, VERSION_MAX, VERSION_MIN};
 
-use crate::support::asking::{all_at, status};
+use crate::support::asking::{all_at, run};
+use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 
-const OLD: ClusterVersion = ClusterVersion::FIRST;
-const NEW: ClusterVersion = ClusterVersion::NEWEST;
-
-/// The node says that it is the older build, from its next start on; or it no longer does.
-fn hold(cluster: &Cluster, node: u16, held: bool) {
-    let file = cluster.node_dir(node).join("palisade.toml");
-    let text = std::fs::read_to_string(&file).expect("a configuration");
-    let line = format!("hold_version = {OLD}\n");
-    let text = if held { line + &text } else { text.replacen(&line, "", 1) };
-    std::fs::write(&file, text).expect("a configuration");
-}
+const STEP: &str = "remove `hold_version`";
 
 /// All files of a directory with their bytes.
 fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -35,40 +29,67 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     all
 }
 
-#[test]
-fn nodes_of_two_versions_are_one_cluster_that_rises_with_the_last_and_then_refuses_the_older_build() {
-    let _one = one_cluster();
-    let mut cluster = Cluster::format("");
-    hold(&cluster, 3, true);
-    cluster.start_all();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(upgrade(&mut cluster));
+/// Greets node 1 as a node 2 of the last release with `hold_version = 10`, and returns all that comes back.
+fn answer_to_held_member(cluster: &Cluster) -> String {
+    let file = std::fs::read(cluster.node_dir(1).join(IDENTITY_FILE)).expect("a formatted directory");
+    let identity = read_identity(&file).expect("an identity").identity;
+    let hello = PeerHello {
+        version_min: VERSION_MIN,
+        version_max: VERSION_MAX,
+        cluster: identity.cluster,
+        shards: identity.shards,
+        shard: ShardId(0),
+        node: NodeId(2),
+        incarnation: Incarnation(9),
+        starts: Starts { number: 1, nonces: Vec::new() },
+        expects: None,
+        known: Vec::new(),
+        holds: Some(Default::default()),
+        supports: ClusterVersion(10),
+    };
+    let (mut bytes, mut answer) = (Vec::new(), Vec::new());
+    hello.encode(&mut bytes);
+    cluster.until_listening(1);
+    let mut link = TcpStream::connect(cluster.endpoint(1)).expect("the node listens");
+    link.write_all(&bytes).expect("the node reads");
+    // A node that exits may reset the connection.
+    _ = link.read_to_end(&mut answer);
+    String::from_utf8_lossy(&answer).into_owned()
 }
 
-async fn upgrade(cluster: &mut Cluster) {
-    let client = Client::connect(ClientConfig::new(cluster.endpoints())).expect("a client");
-    let session = client.session().open().await.expect("a session");
-    let guard = session.advisory("job").acquire().await.expect("nodes of two versions serve");
-    all_at(cluster, OLD).await;
-    for node in 1..=3 {
-        let supports = status(cluster, node).await.expect("it runs").supports;
-        assert_eq!(supports, if node == 3 { OLD } else { NEW });
-    }
-    hold(cluster, 3, false);
-    cluster.stop_node(3);
-    cluster.start_node(3);
-    all_at(cluster, NEW).await;
-    guard.release().await.expect("the session outlived the upgrade");
-
+#[test]
+fn a_hold_below_the_lowest_served_version_stops_the_start_before_anything_is_changed() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_steady("hold_version = 11");
+    cluster.prints("palisade --timeout 1m set k v");
     cluster.stop_node(2);
-    hold(cluster, 2, true);
+    cluster.prints("sed -i 's/^hold_version = 11/hold_version = 10/' node-2/palisade.toml");
     let before = files(&cluster.node_dir(2));
     cluster.start_node(2);
-    let end = until("the older build gives up", || cluster.end_of(2));
+    let end = until("the node gives up", || cluster.end_of(2));
     assert_eq!(end.code, Some(78), "{}", end.stderr);
-    assert!(end.stderr.contains("this node supports only up to version 1"), "{}", end.stderr);
+    has(&end.stderr, STEP);
     assert!(files(&cluster.node_dir(2)) == before, "it has changed nothing");
-    hold(cluster, 2, false);
-    cluster.start_node(2);
-    all_at(cluster, NEW).await;
+}
+
+#[test]
+fn a_node_that_would_raise_the_version_without_a_held_member_exits() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format("");
+    cluster.start_node(1);
+    answer_to_held_member(&cluster);
+    let end = until("the node gives up", || cluster.end_of(1));
+    assert_eq!(end.code, Some(78), "{}", end.stderr);
+    has(&end.stderr, &format!("{STEP} from node 2"));
+}
+
+#[test]
+fn after_the_raise_a_held_member_is_refused_even_by_a_node_that_has_not_replayed_its_log() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_steady("");
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    has(&answer_to_held_member(&cluster), &format!("{STEP} from node 2"));
+    cluster.kill_all();
+    cluster.start_node(1);
+    has(&answer_to_held_member(&cluster), &format!("{STEP} from node 2"));
 }

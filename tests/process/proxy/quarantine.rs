@@ -194,13 +194,6 @@ fn is_refused(proxy: &Proxy, status: u16, code: &str) {
     assert_eq!(holder(proxy, "refused"), Value::Null);
 }
 
-#[test]
-fn a_cluster_that_can_still_be_rolled_back_refuses_quarantine() {
-    let _one = one_cluster();
-    let cluster = Cluster::start_steady("hold_version = 8");
-    is_refused(&Proxy::start(&cluster, "a", ""), 503, "not_yet");
-}
-
 mod released {
     use super::*;
 

@@ -11,7 +11,7 @@ use palisade::config::{
     NodeConfig, Security, TlsFiles, TlsMode, check_address, environment, flag, inherit, key_names, peers,
     template,
 };
-use palisade::format::{FormatError, FormatSpec, INITIAL_MEMBERS_MAX, MEMBERS_MAX, format};
+use palisade::format::{FormatError, FormatSpec, INITIAL_MEMBERS_MAX, format};
 use palisade::inspect::{BootView, NodeView, inspect};
 use palisade::join::{Newcomer, join, join_shard};
 use palisade::restore::{MakeError, Start, restore, restore_shards, verify, verify_shards};

@@ -165,7 +165,7 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
             expects: None,
             known: Vec::new(),
             holds: None,
-            supports: ClusterVersion::FIRST,
+            supports: ClusterVersion::NEWEST,
         }
         .encode(out);
     };

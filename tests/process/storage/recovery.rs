@@ -90,26 +90,23 @@ fn a_new_member_inherits_the_settings_and_one_that_drops_the_key_is_named_and_do
 }
 
 #[test]
-fn a_backup_has_the_settings_but_no_key_unless_an_earlier_release_could_restore_it() {
+fn a_backup_has_the_settings_but_no_key() {
     let _one = one_cluster();
     let mut cluster = Cluster::format(SIGNING);
     (1..=3).for_each(|node| give_key(&cluster, node));
-    cluster.prints("sed -i '1i hold_version = 6' node-1/palisade.toml");
     cluster.start_all();
-    cluster.prints("palisade --timeout 1m backup held; sed -i 1d node-1/palisade.toml");
-    cluster.kill_and_restart(1);
-    // It needs the newest version.
-    until("a lasting key", || finish(&mut cluster.shell("palisade set k v")).code.filter(|it| *it == 0));
+    cluster.prints("palisade --timeout 1m set k v");
     cluster.prints("palisade backup running");
     let leader = cluster.leader_of("k");
     cluster.kill_all();
     cluster.prints(&format!("palisade backup --offline node-{leader} stopped"));
+    cluster.prints("echo broken >> node-2/palisade.toml; palisade backup --offline node-2 bare");
     let restore = |words: &str| {
         let node = "--no-wait --cluster test --node 1 --peers 1=127.0.0.1:7401";
         cluster.prints(&format!("rm -rf new; palisade restore {words} new {node} 2>&1"))
     };
-    has(&restore("held"), "the backup provided no settings");
-    for words in ["running", "stopped", "held --settings node-1", "held --settings node-1/palisade.toml"] {
+    has(&restore("bare"), "the backup provided no settings");
+    for words in ["running", "stopped", "bare --settings node-1", "bare --settings node-1/palisade.toml"] {
         has(&restore(words), "new/fence.pem (`fence_signing_key`)");
         has(&cluster.prints("cat new/inherited.toml"), "election_min_ms = 500");
     }

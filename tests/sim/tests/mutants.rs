@@ -9,7 +9,7 @@ use palisade_sim::options::{Options, Profile};
 use palisade_sim::runner::{map_parallel, threads};
 use palisade_sim::trace::Story;
 use palisade_sim::world::World;
-use palisade_types::Mutant;
+use palisade_types::{ClusterVersion, Mutant};
 
 #[test]
 fn every_mutant_is_killed_by_its_rule_in_a_seed_that_passes_without_it() {
@@ -39,13 +39,13 @@ fn every_mutant_is_killed_by_its_rule_in_a_seed_that_passes_without_it() {
     assert!(survivors.is_empty(), "{}", survivors.join("\n"));
 }
 
-/// Nodes of an older build have no roll call, and each of their leaders gives every session a full TTL.
+/// The first cluster version has no roll call, so each leader gives every session a full TTL.
 #[test]
 fn the_dead_that_live_on_from_leader_to_leader_without_roll_calls_are_found() {
     let rule = |options| World::run(options, Story::No).err().map(|(violation, _)| violation.rule);
     let is_found = |options: &Options| {
         let upgrades = vec![Duration::from_secs(3_600); options.nodes];
-        rule(Options { upgrades, ..options.clone() }) == Some("S13")
+        rule(Options { upgrades, old_build: ClusterVersion::FIRST, ..options.clone() }) == Some("S13")
     };
     let found = (0..40).map(|seed| Options::draw(seed, Profile::Relays)).find(is_found);
     assert_eq!(rule(found.expect("S13 fails in some seed")), None, "with roll calls");

@@ -25,7 +25,7 @@ use core::fmt;
 pub struct ClusterVersion(pub u16);
 
 impl ClusterVersion {
-    /// The version that every cluster starts with.
+    /// The version of an empty state, which the first leader raises.
     pub const FIRST: ClusterVersion = ClusterVersion(1);
     /// The first version that supports membership changes.
     pub const MEMBERS: ClusterVersion = ClusterVersion(2);
@@ -75,6 +75,8 @@ impl ClusterVersion {
     /// The first version in which the access policy can have `except`, placeholders in limits, and quotas of bytes, watches
     /// and connections.
     pub const ACCOUNTS: ClusterVersion = ClusterVersion::SCHEDULES;
+    /// The lowest version at which this build serves. Lower versions occur only in stored data.
+    pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::SCHEDULES;
     /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::SCHEDULES;
 }

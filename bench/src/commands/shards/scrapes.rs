@@ -6,7 +6,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use palisade_client::Schedule;
-use palisade_types::ClusterVersion;
 use tokio::task::JoinSet;
 
 use super::{Options, Row};
@@ -35,9 +34,6 @@ pub(super) const ROWS: &[Row] = &[
 
 async fn add_jobs(nodes: &[String]) -> Result<(), Box<dyn Error + Send + Sync>> {
     let (client, mut workers) = (tls::client(nodes)?, JoinSet::new());
-    while client.status().await?.version < ClusterVersion::SCHEDULES {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
     for first in 0..WORKERS {
         let session = client.session().open().await?;
         workers.spawn(async move {

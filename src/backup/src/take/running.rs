@@ -3,10 +3,10 @@
 use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
 use palisade_os::clock;
 use palisade_types::ClusterIdentity;
-use palisade_wal::BackupHeader;
+use palisade_wal::{BackupHeader, BackupWriter};
 
 use super::earlier::Extent;
-use super::{Draft, Encoder, TakeError, Taken};
+use super::{Draft, TakeError, Taken};
 
 /// How often a backup is begun anew because no node has the rest of it any more.
 const ATTEMPTS: u32 = 10;
@@ -75,7 +75,7 @@ pub(super) async fn write(
 ) -> Result<(Taken, Extent), TakeError> {
     let client = client.shard(backup.plan().shard);
     let header = BackupHeader::of_plan(backup.plan(), clock::wall_ms());
-    let (start, (mut writer, mut bytes)) = (draft.bytes(), Encoder::begin(&header));
+    let (start, (mut writer, mut bytes)) = (draft.bytes(), BackupWriter::begin(&header));
     loop {
         draft.write(&bytes)?;
         bytes = match backup.next().await? {
@@ -85,8 +85,9 @@ pub(super) async fn write(
         };
     }
     // The state is whole by now, and is worth more than the settings. A restore says if they are missing.
-    let host = if writer.takes_settings { client.host_status().await.ok() } else { None };
-    draft.write(&writer.finish(identity, host.and_then(|host| host.settings).as_deref()))?;
+    let settings = client.host_status().await.ok().and_then(|host| host.settings);
+    draft.write(&writer.origin(identity, settings.as_deref()))?;
+    draft.write(&writer.finish())?;
     let taken = Taken {
         header: header.clone(),
         node: backup.plan().node,

@@ -11,11 +11,12 @@ use palisade_datadir::shards::ShardDir;
 use palisade_os::clock;
 use palisade_types::ClusterIdentity;
 use palisade_wal::{
-    BackupHeader, Intact, Note, RecoverError, Repair, SourceError, recover_shard, repair_file, salvage_shard,
+    BackupHeader, BackupWriter, Intact, Note, RecoverError, Repair, SourceError, recover_shard, repair_file,
+    salvage_shard,
 };
 
 use super::earlier::Extent;
-use super::{Draft, Encoder, TakeError, Taken};
+use super::{Draft, TakeError, Taken};
 
 /// What a shard of a stopped node has. The caller has locked its directory.
 pub(super) struct Stopped<'a> {
@@ -89,7 +90,7 @@ impl Stopped<'_> {
     pub(super) fn write(&self, node: &Path, draft: &mut Draft<'_>) -> Result<Taken, TakeError> {
         let (ShardDir { shard, dir, identity }, header) = (self.of, &self.extent.header);
         let start = draft.bytes();
-        let (mut writer, begin) = Encoder::begin(header);
+        let (mut writer, begin) = BackupWriter::begin(header);
         let mut done = draft.write(&begin);
         let mut each = |chunk: &[u8]| {
             if done.is_ok() {
@@ -101,7 +102,8 @@ impl Stopped<'_> {
         done?;
         self.intact.blocks.iter().try_for_each(|block| draft.write(&writer.block(block)))?;
         let settings = Inherited::read(node).ok().map(|settings| settings.text());
-        draft.write(&writer.finish(self.extent.identity, settings.as_deref()))?;
+        draft.write(&writer.origin(self.extent.identity, settings.as_deref()))?;
+        draft.write(&writer.finish())?;
         let unsure = self.intact.blocks.iter().filter(|b| b.last() > header.committed);
         Ok(Taken {
             header: header.clone(),

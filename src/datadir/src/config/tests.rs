@@ -294,7 +294,8 @@ fn every_key_has_a_variable_that_gives_what_its_line_gives() {
 fn a_hold_below_the_lowest_served_version_is_refused_with_the_step() {
     let held = |version: u16| {
         let variables = |name: &str| (name == variable_of("hold_version")).then(|| version.to_string());
-        NodeConfig::parse(FILE.as_ref(), &founder().settings().unwrap(), &variables).map(|it| it.base.hold_version)
+        NodeConfig::parse(FILE.as_ref(), &founder().settings().unwrap(), &variables)
+            .map(|it| it.base.hold_version)
     };
     for version in 1..=10 {
         let error = held(version).unwrap_err().to_string();

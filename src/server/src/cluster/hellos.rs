@@ -9,6 +9,7 @@ use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason, V
 use super::links::Host;
 use super::rejoin::is_encrypted;
 use super::{Cluster, Verdict};
+use crate::exit::held_back;
 use crate::group::Group;
 use crate::sockets::Sockets;
 use crate::sockets::conn::Role;
@@ -140,6 +141,11 @@ impl Cluster {
 
     fn meet(&mut self, hello: Hello, now: Time, sockets: &mut Sockets, group: &mut Group) {
         let (conn, node) = (hello.conn, hello.said.node);
+        // Refusing the peer is not enough. This node would raise the version without it, which ends every rollback,
+        // and a member that still has a link to the peer would pass the raise on and so stop the peer.
+        if let Some(why) = self.members.too_old(&hello.said).filter(|_| group.has_only_old_data()) {
+            held_back(&why);
+        }
         if self.probe.is_some() && !hello.is_answer && !hello.is_probe {
             return self.keep_waiting(hello, sockets);
         }

@@ -107,5 +107,5 @@ fn store(dir: &ShardDir, parts: Parts, rise: u64) -> Result<Parts, String> {
     // Recovery would warn that the log ends before the new snapshot, which is intended.
     let read = || load(&dir.dir, &dir.identity, &parts.config, |_| ());
     let (recovered, state) = with_default(NoSubscriber::new(), read).map_err(|error| failed(&error))?;
-    Ok(Parts { config: parts.config, recovered, state, seed: parts.seed })
+    Ok(Parts { config: parts.config, recovered, state, version: parts.version, seed: parts.seed })
 }

@@ -53,7 +53,7 @@ const SWEEP_EVERY: Duration = Duration::from_millis(5);
 /// All that means something only while this node leads.
 pub(crate) struct Lead {
     term: Term,
-    /// An entry of `term` is applied: session clocks run, and rounds may start.
+    /// An entry of `term` is applied, at a version that is served: session clocks run, and rounds may start.
     serving: bool,
     /// Commands of this turn and those that wait for the disk, not yet in the log.
     open: BlockBuilder,
@@ -153,9 +153,14 @@ impl Lead {
     }
 
     /// A block is applied. With the first of its own term a leader knows all that was committed before, and serves.
+    /// On older data, and in a new cluster, it first has to raise the version.
     pub(crate) fn on_block_applied(&mut self, replica: &Replica, now: Time, out: &mut Actions) {
         self.window.applied(now, replica.applied);
         if self.serving || replica.applied_term != self.term {
+            return;
+        }
+        self.raise_version(replica);
+        if replica.awaits_raise() {
             return;
         }
         assert!(self.ends.is_empty(), "ends decided in a leadership that is over");
@@ -164,7 +169,6 @@ impl Lead {
         self.note_takeover(replica, now);
         self.begin_roll(replica, now);
         self.offers.inherit(replica, now);
-        self.raise_version(replica);
         self.tell_date(replica, now);
         out.notes.push(Note::Serving { term: self.term, sessions: replica.machine.counts().sessions });
     }

@@ -7,8 +7,7 @@ use core::time::Duration;
 use palisade_machine::{CommandRef, Deed, Named};
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::{
-    Cause, Class, ClusterVersion, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId,
-    SessionToken, Time,
+    Cause, Class, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, SessionToken, Time,
 };
 use palisade_wire::{Request, Wait};
 
@@ -18,7 +17,7 @@ use crate::lead::intake::priority::Priority;
 use crate::lead::leadership::confirmation::Item;
 use crate::lead::proposals::pending::{Origin, Proof};
 use crate::lead::sessions::callers::{delegated, on_record};
-use crate::refusals::{BUSY, bad};
+use crate::refusals::bad;
 use crate::replica::Replica;
 use crate::replica::continuity::Facts;
 
@@ -35,11 +34,8 @@ impl Lead {
         request: &Request,
     ) -> Result<(), Refusal> {
         self.precheck(replica, conn, proof, request)?;
-        match request.cluster_version() {
-            None => {}
-            // Notes and jobs are so old that their requests do not wait for a raise that may be under way.
-            Some(ClusterVersion::NOTES) => replica.requires(ClusterVersion::NOTES)?,
-            Some(needed) => self.requires(replica, needed)?,
+        if let Some(needed) = request.cluster_version() {
+            self.requires(replica, needed)?;
         }
         request.session().map_or(Ok(()), |session| self.must_own(replica, conn, proof, session))
     }
@@ -134,12 +130,10 @@ impl Lead {
             Request::Downgrade { session, ticket, holds } => {
                 self.submit(replica, CommandRef::Downgrade { session, ticket, holds }, origin, priority)
             }
-            Request::ReleaseOverheld { session, ticket }
-                if replica.machine.version() >= ClusterVersion::DETAILS =>
-            {
+            Request::ReleaseOverheld { session, ticket } => {
                 self.submit(replica, CommandRef::ReleaseOverheld { session, ticket }, origin, priority)
             }
-            Request::Release { session, ticket } | Request::ReleaseOverheld { session, ticket } => {
+            Request::Release { session, ticket } => {
                 self.block_passes_lock |=
                     replica.pace.is_light() && replica.machine.blocks_others(session, ticket);
                 self.submit(replica, CommandRef::Release { session, ticket }, origin, priority)
@@ -185,7 +179,7 @@ impl Lead {
                     caller: delegated(replica.clients.caller(conn), &name)?,
                     deed: open(token, ttl_ms, &tags)?,
                 };
-                self.admit_deed(replica, &named.caller, priority)?;
+                self.admit_deed(replica, priority)?;
                 self.push_deed(replica, &named, origin);
                 Ok(())
             }
@@ -226,7 +220,6 @@ impl Lead {
         priority: Priority,
         request: &Request,
     ) -> Result<(), Refusal> {
-        let is_new = replica.machine.version() >= ClusterVersion::POOLS;
         let (command, wait_until) = match *request {
             Request::SetNote { session, ticket, holds, ref value, release } => {
                 (CommandRef::SetNote { session, ticket, holds, value, release }, None)
@@ -237,17 +230,12 @@ impl Lead {
             Request::Once { session, ticket, ref key, ref slot, tries, wait }
             | Request::OnceOnOffer { session, ticket, ref key, ref slot, tries, wait } => {
                 let (wait, wait_until) = until(arrived, wait);
-                let on_offer = is_new && matches!(request, Request::OnceOnOffer { .. });
+                let on_offer = matches!(request, Request::OnceOnOffer { .. });
                 (CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer }, wait_until)
             }
             Request::FinishRun { session, ticket, holds, status }
             | Request::StopRun { session, ticket, holds, status } => {
-                let is_stop = matches!(request, Request::StopRun { .. });
-                // Logged as a plain end after a raise, it would differ from its own repeat.
-                if is_stop && !is_new && (self.raising || !self.serving) {
-                    return Err(BUSY);
-                }
-                let stopped = is_new && is_stop;
+                let stopped = matches!(request, Request::StopRun { .. });
                 (CommandRef::FinishRun { session, ticket, holds, status, stopped }, None)
             }
             Request::AcquirePlace { class: Class::Fenced, resource: None, .. } => {
@@ -287,7 +275,7 @@ impl Lead {
         self.check_transfer(replica, &act, facts)?;
         self.check_members(replica, &act, facts)?;
         let caller = Arc::clone(replica.clients.caller(conn));
-        self.admit_deed(replica, &caller, priority)?;
+        self.admit_deed(replica, priority)?;
         let release_now = ends.map_or(0, |session| self.releases_of(replica, replica.seen, session));
         let by = on_record(&caller, &by);
         let command = CommandRef::Operator { by: &by, reason: &reason, act: act.as_ref(), release_now };

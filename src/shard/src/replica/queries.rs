@@ -9,7 +9,7 @@ use palisade_types::access::{AccessReport, Prefixes, Verb};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::search::{Matches, Search};
-use palisade_types::{Actor, ClusterVersion, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Time};
+use palisade_types::{Actor, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Time};
 use palisade_wire::Query;
 
 use crate::action::Actions;
@@ -116,7 +116,7 @@ impl Replica {
             Query::ListWaits { also, from } => {
                 let is_shown = |key: &str| readable.is_none_or(|readable| readable.covers(key));
                 let (rows, next) = self.machine.list_waits(also.as_deref(), is_shown, *from, clock_ms);
-                let is_partial = !is_shown("") || self.machine.version() < ClusterVersion::EXPLAINED_WAITS;
+                let is_partial = !is_shown("");
                 Reply::Waits { read, rows, next, is_partial }
             }
             Query::Access | Query::WhoAmI => {

@@ -2,7 +2,8 @@
 //!
 //! A leader raises it as soon as it and all members that it sends its log to have said that they support a
 //! higher one: in the order of the log, as the first thing after a new leadership or as soon as the last
-//! member says so. A member that is not there has said nothing: it may come back with an older build.
+//! member says so. A member that is not there may come back with an older build, so it counts as supporting only
+//! the lowest version that is served. Older data is therefore raised to that version without waiting for anybody.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -41,6 +42,12 @@ pub fn version_needed(state: Option<&Machine>, blocks: &[Block]) -> ClusterVersi
 }
 
 impl Replica {
+    /// Whether the applied state is still below the lowest version that is served.
+    #[inline]
+    pub(crate) fn awaits_raise(&self) -> bool {
+        self.machine.version() < self.config.serves_from
+    }
+
     /// Whether the cluster has reached a version, as everything must ask that proposes what only later
     /// versions understand.
     pub(crate) fn requires(&self, needed: ClusterVersion) -> Result<(), Refusal> {
@@ -53,8 +60,7 @@ impl Replica {
 
     /// Whether an acquire can put this resource on record by itself.
     pub(crate) fn registers(&self, resource: &str) -> bool {
-        self.machine.version() >= ClusterVersion::REGISTERING
-            && shard_of(resource, self.config.wal.shards) == self.config.shard
+        shard_of(resource, self.config.wal.shards) == self.config.shard
     }
 
     /// The members that have not said that they support a version.
@@ -77,7 +83,7 @@ impl Replica {
         let mut common = self.config.supports;
         if !self.config.mutants.has(Mutant::RaiseWithoutSupport) {
             for node in self.raft.others() {
-                common = common.min(self.versions.of(node)?);
+                common = common.min(self.versions.of(node).unwrap_or(self.config.serves_from));
             }
         }
         (common > present).then_some(common)

@@ -116,7 +116,7 @@ fn start_again(node: &mut Node, supports: ClusterVersion, snapshot_bytes: u64) {
     let recovered = recover_shard(disk, identity, SHARD).expect("a whole directory");
     let mut config = config_of(identity);
     config.snapshot_bytes = snapshot_bytes;
-    config.supports = supports;
+    (config.supports, config.serves_from) = (supports, supports);
     // A block holds the time of its seal, and the pace is no part of the format. Nor is that of the ages.
     (config.block_gap, config.ages_every) = (Duration::ZERO, Duration::from_secs(60));
     config.wal.segment_bytes = 128 * 1024;
@@ -186,8 +186,9 @@ fn lose_and_set_limits(node: &mut Node, from: u32) {
 
 /// A node that has done a little of everything.
 fn make(version: ClusterVersion) -> Files {
-    let mut node =
-        Node::start_with(|config| (config.snapshot_bytes, config.supports) = (SNAPSHOT_BYTES, version));
+    let mut node = Node::start_with(|config| {
+        (config.snapshot_bytes, config.supports, config.serves_from) = (SNAPSHOT_BYTES, version, version)
+    });
     let name = |text: &str| Name::new(text).expect("a name");
     let (a, b) = (node.open(1, 0), node.open(2, 60_000));
     for _ in 0..2 {
@@ -336,6 +337,7 @@ fn goes_on(file: &str, version: ClusterVersion) {
         drain: None,
     };
     node.lead();
+    assert_eq!(node.shard.machine().version(), ClusterVersion::NEWEST);
     let session = node.open(3, 0);
     assert!(node.epoch(session, 1, "a new key") > 0);
 }

@@ -1,6 +1,6 @@
 //! Notes and jobs through a shard: what they cost the log, when they pass, and what clients are told.
 
-use palisade_types::{AnyEvent, ClusterVersion, Note, NotedGrant, RunState, Selector};
+use palisade_types::{AnyEvent, Note, NotedGrant, RunState, Selector};
 
 use super::*;
 
@@ -22,9 +22,8 @@ pub(super) fn set_note(session: SessionId, ticket: u64, holds: u64, value: &[u8]
 }
 
 #[test]
-fn notes_and_jobs_stay_out_of_the_log_before_version_4_and_on_foreign_connections() {
-    let (present, needed) = (ClusterVersion::ROLL_CALL, ClusterVersion::NOTES);
-    let mut node = Node::start_with(|config| config.supports = present);
+fn notes_and_jobs_stay_out_of_the_log_on_foreign_connections() {
+    let mut node = Node::start();
     let session = node.open(1, 0);
     let requests = [once(session, 1, "mon"), set_note(session, 2, 1, b"v", false), finish(session, 3, 1, 0)];
     let all_get = |node: &mut Node, refusal: Refusal| {
@@ -32,7 +31,6 @@ fn notes_and_jobs_stay_out_of_the_log_before_version_4_and_on_foreign_connection
         requests.iter().for_each(|r| assert_eq!(node.ask(r.clone()), Reply::Refused(refusal.clone())));
         assert_eq!(node.shard.machine().applied(), before);
     };
-    all_get(&mut node, Refusal::NotYet { needed, present, held_by: vec![NodeId(1)] });
     node.restart();
     node.pass(Duration::from_millis(100));
     all_get(&mut node, Refusal::NotAttached { session });

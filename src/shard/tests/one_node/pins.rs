@@ -1,7 +1,7 @@
 //! The resource claims of held locks outlast a stream of new claims, in the key's shard and in another.
 
+use palisade_types::PoolSize;
 use palisade_types::shards::shard_of;
-use palisade_types::{ClusterVersion, PoolSize};
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn name_in(shard: usize, stem: &str) -> Name {
 }
 
 impl Host {
-    fn start(versions: [ClusterVersion; 2]) -> Host {
+    fn start() -> Host {
         let limits = ClusterLimits { resource_claims: 32, ..ClusterLimits::default() };
         Host([0, 1].map(|shard| {
             let identity = Identity { shards: 2, limits, ..identity() };
@@ -25,7 +25,7 @@ impl Host {
             let recovered = recover_shard(&node.disk, &identity, id).expect("a new disk");
             let raft = palisade_raft::Config::new(identity.node, id, identity.voters.clone());
             let mut config = ShardConfig::new(identity.node, raft, WalConfig::new(&identity, id, 1), limits);
-            (config.supports, config.wal.segment_bytes) = (versions[shard], 128 * 1024);
+            config.wal.segment_bytes = 128 * 1024;
             node.shard = Shard::new(config, recovered, None, 1, node.now).expect("a valid configuration");
             node.lead();
             node
@@ -80,7 +80,7 @@ impl Host {
 #[test]
 fn the_resource_of_a_lock_is_remembered_until_the_lock_is_released() {
     for shard in [0, 1] {
-        let mut host = Host::start([ClusterVersion::RESERVES; 2]);
+        let mut host = Host::start();
         let session = host.0[0].open(1, 600_000);
         let pairs = host.hold(session, shard);
         let before = host.0[shard].shard.applied();
@@ -103,22 +103,20 @@ fn the_resource_of_a_lock_is_remembered_until_the_lock_is_released() {
 }
 
 #[test]
-fn a_forgotten_resource_of_a_held_lock_comes_back_if_its_shard_has_the_version() {
-    for (version, comes_back) in [(ClusterVersion::BUDGETS, false), (ClusterVersion::RESERVES, true)] {
-        let mut host = Host::start([ClusterVersion::RESERVES, version]);
-        let session = host.0[0].open(1, 600_000);
-        let [(resource, key), _] = host.hold(session, 1);
-        (0..40).for_each(|_| host.claim_another(1));
-        assert!(!host.knows(1, &resource, &key));
-        let before = host.0[1].shard.applied();
-        host.settle();
-        assert_eq!([host.knows(1, &resource, &key), host.0[1].shard.applied() > before], [comes_back; 2]);
-    }
+fn a_forgotten_resource_of_a_held_lock_comes_back() {
+    let mut host = Host::start();
+    let session = host.0[0].open(1, 600_000);
+    let [(resource, key), _] = host.hold(session, 1);
+    (0..40).for_each(|_| host.claim_another(1));
+    assert!(!host.knows(1, &resource, &key));
+    let before = host.0[1].shard.applied();
+    host.settle();
+    assert_eq!([host.knows(1, &resource, &key), host.0[1].shard.applied() > before], [true; 2]);
 }
 
 #[test]
 fn a_leader_goes_on_pinning_claims_however_many_it_has_pinned_before() {
-    let mut host = Host::start([ClusterVersion::RESERVES; 2]);
+    let mut host = Host::start();
     let session = host.0[0].open(1, 600_000);
     for number in 1..=300 {
         let (key, resource) = (name_in(0, &format!("key {number}")), name_in(1, &format!("db {number}")));

@@ -1,6 +1,6 @@
 //! What version 6 of the cluster adds to a shard: pools, offered and stopped runs, and dates.
 
-use palisade_types::{ClusterVersion, PoolSize};
+use palisade_types::PoolSize;
 
 use super::*;
 
@@ -78,26 +78,6 @@ fn an_offer_outlasts_its_time_to_wait_and_a_restart_and_counts_when_it_is_taken(
     node.ask(Request::Attach { token: SessionToken(2), session: b });
     assert!(matches!(node.ask(on_offer(b, 1, "mon")), Reply::Granted { .. }));
     assert_eq!(newest_run(&mut node).tries, 1);
-}
-
-#[test]
-fn a_cluster_at_version_5_grants_and_counts_as_before_and_has_no_pools_or_dates() {
-    let (present, needed) = (ClusterVersion::ACCESS, ClusterVersion::POOLS);
-    let mut node = Node::start_with(|config| config.supports = present);
-    node.input(Some(Input::Date { ms: DATE }));
-    let (a, b) = (node.open(1, 0), node.open(2, 0));
-    [on_offer(a, 1, "mon"), on_offer(b, 1, "mon"), stop(a, 2, 1)]
-        .into_iter()
-        .for_each(|request| _ = node.ask(request));
-    assert!(matches!(node.pushes[..], [(CONN, Push::Granted { .. })]), "{:?}", node.pushes);
-    assert_eq!(newest_run(&mut node).tries, 2);
-    let before = node.shard.machine().applied();
-    for request in [place(a, 3, Class::Advisory, Wait::No), resize()] {
-        let not_yet = Refusal::NotYet { needed, present, held_by: vec![NodeId(1)] };
-        assert_eq!(node.ask(request), Reply::Refused(not_yet));
-    }
-    node.pass(Duration::from_secs(2));
-    assert_eq!((node.shard.machine().applied(), node.shard.machine().date(0)), (before, None));
 }
 
 #[test]

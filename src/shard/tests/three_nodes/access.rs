@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use palisade_shard::REVOKED_WITHIN;
 use palisade_types::access::{Document, Limit, Rule, Verb};
-use palisade_types::{AnyEvent, Caller, ClusterVersion, Mutant, Mutants, Selector, Value};
+use palisade_types::{AnyEvent, Caller, Mutant, Mutants, Selector, Value};
 
 use super::*;
 
@@ -32,17 +32,6 @@ pub(crate) fn all_for(who: &str) -> Rule {
 }
 
 impl Cluster {
-    pub(crate) fn with_names() -> Cluster {
-        let mut c = Cluster::new(|_| ());
-        c.raise();
-        c
-    }
-
-    pub(crate) fn raise(&mut self) {
-        (0..3).for_each(|node| self.say(node, Some(ClusterVersion::ACCESS)));
-        assert_eq!(self.versions(), [ClusterVersion::ACCESS; 3]);
-    }
-
     /// Requests come from a new connection with these names.
     pub(crate) fn connect(&mut self, names: &[&str]) -> ConnId {
         self.next_id += 1;
@@ -120,7 +109,7 @@ impl Cluster {
 #[test]
 fn pages_and_watches_show_what_may_be_read_and_no_trace_of_the_rest() {
     for at in 0..3 {
-        let mut c = Cluster::with_names();
+        let mut c = Cluster::new(|_| ());
         let rules = |keys: &[&str]| vec![all_for("cn:w"), Rule::new(&["cn:r"], &[Verb::Read], keys)];
         c.apply(rules(&["b/", "c/", "e/", "g/"]), vec![]);
         let (writer, session) = (c.connect(&["cn:w"]), c.open());
@@ -152,7 +141,7 @@ fn pages_and_watches_show_what_may_be_read_and_no_trace_of_the_rest() {
 
 #[test]
 fn a_command_that_was_admitted_before_a_document_and_stands_behind_it_is_refused() {
-    let mut c = Cluster::with_names();
+    let mut c = Cluster::new(|_| ());
     let (leader, _, session) = (c.leader().unwrap(), c.connect(&["cn:a"]), c.open());
     c.send(leader, set_access(vec![], vec![]));
     let late = [c.send(leader, acquire(session, 1)), c.send(leader, transfer(term(&c, leader), None))];
@@ -165,7 +154,6 @@ fn a_command_that_was_admitted_before_a_document_and_stands_behind_it_is_refused
 fn a_session_whose_eviction_a_document_refuses_still_expires() {
     let expires = |mutants| {
         let mut c = Cluster::new(|config| config.mutants = mutants);
-        c.raise();
         let (leader, _, session) = (c.leader().unwrap(), c.connect(&["cn:a"]), c.open_for(2_000));
         c.send(leader, set_access(vec![], vec![]));
         let act = OperatorAct::Evict { session };
@@ -181,7 +169,7 @@ fn a_session_whose_eviction_a_document_refuses_still_expires() {
 
 #[test]
 fn a_node_that_is_cut_off_ends_up_showing_only_its_status() {
-    let mut c = Cluster::with_names();
+    let mut c = Cluster::new(|_| ());
     c.apply(vec![all_for("cn:a")], vec![]);
     let (alone, _) = (c.follower(), c.connect(&["cn:a"]));
     c.isolate(alone);
@@ -197,7 +185,7 @@ fn a_node_that_is_cut_off_ends_up_showing_only_its_status() {
 
 #[test]
 fn a_node_that_restarts_alone_does_not_forget_the_document() {
-    let mut c = Cluster::with_names();
+    let mut c = Cluster::new(|_| ());
     c.apply(vec![all_for("cn:a")], vec![]);
     let alone = c.follower();
     c.isolate(alone);
@@ -211,7 +199,7 @@ fn a_node_that_restarts_alone_does_not_forget_the_document() {
 
 #[test]
 fn a_session_is_taken_over_once_and_follows_the_names_of_its_owner() {
-    let mut c = Cluster::with_names();
+    let mut c = Cluster::new(|_| ());
     let session = c.open();
     c.ask_leader(acquire(session, 1));
     for (names, may) in
@@ -251,20 +239,8 @@ fn a_session_is_taken_over_once_and_follows_the_names_of_its_owner() {
 }
 
 #[test]
-fn a_session_from_before_the_cluster_had_names_gets_that_of_its_connection() {
-    let mut c = Cluster::new(|_| ());
-    let (_, session) = (c.connect(&["cn:a"]), c.open());
-    assert!(matches!(c.ask_leader(set_access(vec![], vec![])), Reply::Refused(Refusal::NotYet { .. })));
-    c.raise();
-    c.apply(vec![all_for("cn:a")], vec![]);
-    assert_eq!(c.ask_leader(acquire(session, 1)), Reply::Refused(Refusal::NotAttached { session }));
-    c.ask_leader(Request::Attach { token: SessionToken(1), session });
-    assert!(matches!(c.ask_leader(acquire(session, 1)), Reply::Granted { .. }));
-}
-
-#[test]
 fn an_agent_s_sessions_have_the_rights_of_their_own_names() {
-    let mut c = Cluster::with_names();
+    let mut c = Cluster::new(|_| ());
     c.apply(
         vec![
             all_for("dns:h"),
@@ -294,7 +270,7 @@ fn an_agent_s_sessions_have_the_rights_of_their_own_names() {
 #[test]
 fn a_rate_slows_its_own_tenant_and_never_its_renewals_or_releases() {
     for (who, prefix) in [(vec!["*".to_owned()], None), (vec![], Some("k".to_owned()))] {
-        let (mut c, mut limit) = (Cluster::with_names(), Limit::default());
+        let (mut c, mut limit) = (Cluster::new(|_| ()), Limit::default());
         (limit.who, limit.prefix, limit.bounds.requests_per_second) = (who, prefix, Some(4));
         let (leader, own, session) = (c.leader().unwrap(), c.connect(&["cn:a"]), c.open());
         c.ask(leader, acquire(session, 1));
@@ -326,7 +302,7 @@ fn a_write_counts_once_for_the_rate_of_a_prefix_whichever_of_its_keys_are_there(
     use palisade_types::write::{Change, Write};
 
     for keys in [["k1", "x"], ["x", "k1"], ["k1", "k2"]] {
-        let (mut c, mut limit) = (Cluster::with_names(), Limit::default());
+        let (mut c, mut limit) = (Cluster::new(|_| ()), Limit::default());
         (limit.prefix, limit.bounds.requests_per_second) = (Some("k".to_owned()), Some(4));
         c.connect(&["cn:a"]);
         let (leader, session) = (c.leader().unwrap(), c.open());

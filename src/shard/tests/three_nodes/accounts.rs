@@ -5,15 +5,13 @@ use std::sync::Arc;
 use palisade_types::access::{Limit, Rule, Verb};
 use palisade_types::usage::{Account, Quota, UsagePage};
 use palisade_types::write::{Change, Guard, Write};
-use palisade_types::{Caller, ClusterLimit, ClusterVersion, LimitChanges, Selector, Value};
+use palisade_types::{Caller, ClusterLimit, LimitChanges, Selector, Value};
 
 use super::access::{all_for, name};
 use super::*;
 
 fn cluster() -> (Cluster, usize) {
-    let mut c = Cluster::new(|_| ());
-    (0..3).for_each(|node| c.say(node, Some(ClusterVersion::ACCOUNTS)));
-    assert_eq!(c.versions(), [ClusterVersion::ACCOUNTS; 3]);
+    let c = Cluster::new(|_| ());
     let leader = c.leader().expect("a leader");
     (c, leader)
 }

@@ -116,13 +116,14 @@ fn a_retry_displaces_a_later_connection_from_a_full_queue_and_both_are_answered(
     assert!(ids.iter().all(|id| c.take(leader, *id).is_some()));
 }
 
-/// A leader whose raise of the cluster version waits for the disks, and a request that needs the new version.
+/// A leader whose raise of the cluster version waits for the disks, and a request that depends on the version.
 fn raising() -> (Cluster, usize, RequestId) {
-    let mut c = Cluster::new(|_| ());
-    let (session, leader) = (c.open(), c.leader().expect("a leader"));
+    let mut c = Cluster::new(|config| config.serves_from = versions::OLD);
+    let leader = c.leader().expect("a leader");
+    c.connect(&["cn:admin"]);
     hang_disks(&mut c);
     (0..3).for_each(|node| c.say(node, Some(palisade_types::ClusterVersion::NEWEST)));
-    let id = c.send(leader, tokens::with_token(acquire(session, 1)));
+    let id = c.send(leader, versions::new_request());
     c.pass(Duration::from_millis(500));
     assert_eq!(c.take(leader, id), None);
     (c, leader, id)
@@ -133,7 +134,7 @@ fn a_request_that_comes_before_the_version_has_risen_waits_for_the_disks() {
     let (mut c, leader, id) = raising();
     (0..3).for_each(|node| c.unhang(node));
     c.pass(Duration::from_millis(50));
-    assert!(matches!(c.take(leader, id), Some(Reply::Granted { .. })));
+    assert!(matches!(c.take(leader, id), Some(Reply::OperatorDone { .. })));
 }
 
 #[test]
@@ -146,7 +147,6 @@ fn such_a_request_is_refused_before_its_client_takes_the_leader_for_silent() {
 #[test]
 fn a_session_attaches_with_new_credentials_although_the_leader_is_full() {
     let (mut c, leader, session, _) = flooded(0);
-    c.raise();
     hang_disks(&mut c);
     (1..5).for_each(|n| _ = c.send(leader, Request::Release { session, ticket: Ticket(n) }));
     c.connect(&["cn:worker"]);

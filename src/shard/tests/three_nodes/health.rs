@@ -121,7 +121,7 @@ fn a_follower_whose_disk_hangs_says_so_and_sends_its_clients_away_until_it_is_we
 
 #[test]
 fn a_follower_that_hears_its_leader_and_gets_no_blocks_is_behind_and_serves_no_old_rights() {
-    let mut c = Cluster::with_names();
+    let mut c = Cluster::new(|_| ());
     c.apply(vec![all_for("cn:a")], vec![]);
     let (leader, starved, reader) = (c.leader().expect("a leader"), c.follower(), c.connect(&["cn:a"]));
     c.begin_watch(starved);

@@ -30,7 +30,7 @@ pub(super) fn founded(config: &mut ShardConfig) {
 }
 
 impl Cluster {
-    /// Three nodes that have formed a cluster, whose build knows how members change.
+    /// Three nodes that have formed a cluster.
     fn founded() -> Cluster {
         Cluster::founded_with(founded)
     }
@@ -38,7 +38,7 @@ impl Cluster {
     pub(super) fn founded_with(change: impl Fn(&mut ShardConfig)) -> Cluster {
         let mut c = Cluster::new(change);
         for (at, node) in (0..3).flat_map(|at| (0..3).map(move |node| (at, node))).filter(|(a, b)| a != b) {
-            let (node, version) = (NodeId(node + 1), Some(ClusterVersion::MEMBERS));
+            let (node, version) = (NodeId(node + 1), Some(ClusterVersion::NEWEST));
             c.turn(at as usize, Some(Input::Supports { node, version }));
         }
         c.pass(Duration::from_millis(100));
@@ -331,12 +331,10 @@ impl Cluster {
 
     /// Leaders send one block at a time.
     fn founded_with_names() -> Cluster {
-        let mut c = Cluster::new(|config| {
+        Cluster::founded_with(|config| {
             founded(config);
             (config.raft.append_bytes_max, config.raft.inflight_messages_max) = (1, 1);
-        });
-        c.raise();
-        c
+        })
     }
 }
 

@@ -1,7 +1,5 @@
 //! A waiter for a leadership, or for a lock with quarantine, must accept its turn.
 
-use palisade_types::ClusterVersion;
-
 use super::*;
 
 const TICKET: Ticket = Ticket(1);
@@ -18,23 +16,13 @@ fn guarded(session: SessionId) -> Request {
     request
 }
 
-/// Raises the cluster version, and returns the leader.
-fn raise(c: &mut Cluster, to: ClusterVersion) -> usize {
-    for (at, peer) in (0..3).flat_map(|at| [1, 2].map(|n| (at, (at + n) % 3))) {
-        let version = Some(to);
-        c.turn(at, Some(Input::Supports { node: NodeId(peer as u32 + 1), version }));
-    }
-    c.pass(Duration::from_millis(200));
-    c.leader().expect("a leader")
-}
-
 /// The holder has released the key for which two sessions wait. Returns the leader and those sessions.
 fn after_a_release(
     c: &mut Cluster,
     claim: fn(SessionId) -> Request,
     awaits: bool,
 ) -> (usize, [SessionId; 2]) {
-    let at = raise(c, ClusterVersion::NEWEST);
+    let at = c.leader().expect("a leader");
     let [holder, first, second] = line_up(c, at, claim, awaits);
     c.ask(at, Request::Release { session: holder, ticket: TICKET });
     (at, [first, second])
@@ -123,18 +111,6 @@ fn a_new_leader_withdraws_an_inherited_offer_although_no_client_asks() {
         c.pass(Duration::from_millis(2_200));
         assert!(c.nodes[c.leader().expect("a leader")].shard.machine().has_offer(next, TICKET));
     }
-}
-
-#[test]
-fn a_claim_that_has_waited_since_before_the_upgrade_gets_an_offer() {
-    let mut c = Cluster::new(|_| ());
-    let at = raise(&mut c, ClusterVersion::RESERVES);
-    let [holder, first, _] = line_up(&mut c, at, guarded, true);
-    c.pass(Duration::from_secs(3));
-    raise(&mut c, ClusterVersion::NEWEST);
-    c.pass(Duration::from_secs(1));
-    c.ask(at, Request::Release { session: holder, ticket: TICKET });
-    assert!(c.nodes[at].shard.machine().has_offer(first, TICKET));
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Which expiries the history puts down to an outage.
 
-use palisade_types::ClusterVersion;
-
 use super::*;
 
 const TODAY: u64 = 1_800_000_000_000;
@@ -9,13 +7,12 @@ const OUTAGE: Duration = Duration::from_secs(12);
 
 /// A session holds a key, is renewed for a while, and falls silent after `events`. Returns the length of the outage
 /// that its row names, in seconds.
-fn outage_after(version: ClusterVersion, events: impl Fn(&mut Cluster, SessionId)) -> Option<u64> {
+fn outage_after(events: impl Fn(&mut Cluster, SessionId)) -> Option<u64> {
     let mut c = Cluster::new(|_| ());
     for node in 0..3 {
-        c.say(node, Some(version));
         c.turn(node, Some(Input::Date { ms: TODAY }));
     }
-    assert_eq!(c.versions(), [version; 3]);
+    c.pass(Duration::from_millis(300));
     let (session, leader) = (c.open_for(10_000), c.leader().expect("a leader"));
     c.ask(leader, acquire(session, 1));
     (0..4).for_each(|_| renew_later(&mut c, session));
@@ -41,8 +38,8 @@ fn cut_all(c: &mut Cluster, _: SessionId) {
 
 #[test]
 fn an_expiry_names_the_time_without_a_quorum_or_the_pause_of_all_nodes() {
-    assert!(matches!(outage_after(ClusterVersion::DETAILS, cut_all), Some(12..=15)));
-    assert!(matches!(outage_after(ClusterVersion::DETAILS, |c, _| c.now = c.now + OUTAGE), Some(12..=15)));
+    assert!(matches!(outage_after(cut_all), Some(12..=15)));
+    assert!(matches!(outage_after(|c, _| c.now = c.now + OUTAGE), Some(12..=15)));
 }
 
 #[test]
@@ -57,16 +54,6 @@ fn an_expiry_names_no_outage_after_a_failover_or_if_the_session_was_renewed_sinc
         cut_all(c, session);
         renew_later(c, session);
     };
-    assert_eq!(outage_after(ClusterVersion::DETAILS, fail_over), None);
-    assert_eq!(outage_after(ClusterVersion::DETAILS, survive), None);
-}
-
-#[test]
-fn members_of_the_last_release_get_no_command_that_they_cannot_apply() {
-    assert_eq!(outage_after(ClusterVersion::SERVICE, cut_all), None);
-    outage_after(ClusterVersion::SERVICE, |c, session| {
-        let leader = c.leader().expect("a leader");
-        c.ask(leader, Request::ReleaseOverheld { session, ticket: Ticket(1) });
-        assert_eq!(c.nodes[leader].shard.machine().ended_tenures(0).next().expect("a row").details, None);
-    });
+    assert_eq!(outage_after(fail_over), None);
+    assert_eq!(outage_after(survive), None);
 }

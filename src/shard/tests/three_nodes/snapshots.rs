@@ -208,7 +208,7 @@ fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way
     let taken = |version, log_bytes_max| {
         let mut c = Cluster::new(|config| {
             small(config);
-            (config.supports, config.log_bytes_max) = (version, log_bytes_max);
+            (config.supports, config.serves_from, config.log_bytes_max) = (version, version, log_bytes_max);
             config.wal.segment_bytes = 128 << 10;
         });
         (0..3).for_each(|node| c.say(node, Some(version)));

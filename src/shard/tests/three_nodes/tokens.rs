@@ -1,7 +1,7 @@
 //! Requests that carry their session's token, at leaders that are new, deposed or not yet upgraded, and under names.
 
+use palisade_types::Cause;
 use palisade_types::access::Limit;
-use palisade_types::{Cause, ClusterVersion};
 
 use super::access::{all_for, is_not_allowed};
 use super::roll::{change_leader, risen};
@@ -125,18 +125,6 @@ fn a_session_whose_end_is_appended_is_not_renewed() {
             [(_, Refusal::Busy { .. } | Refusal::SessionEnded { cause: Cause::Closed, .. })]
         ));
     }
-}
-
-#[test]
-fn tokens_are_taken_once_the_cluster_keeps_lost_claims() {
-    let mut c = Cluster::with_names();
-    let session = c.open();
-    for request in [renew(session), with_token(acquire(session, 1))] {
-        assert!(matches!(c.ask_leader(request), Reply::Refused(Refusal::NotYet { .. })));
-    }
-    (0..3).for_each(|node| c.say(node, Some(ClusterVersion::NEWEST)));
-    c.versions();
-    assert_eq!(c.ask_leader(renew(session)), RENEWED);
 }
 
 #[test]

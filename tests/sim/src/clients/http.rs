@@ -8,7 +8,7 @@ mod proxy;
 use core::time::Duration;
 
 use palisade_client_core::upstream::{Answer, Awaited, Failure, Renewal};
-use palisade_types::{ClusterVersion, Rng, SessionId, SessionToken, Time};
+use palisade_types::{Rng, SessionId, SessionToken, Time};
 use palisade_wire::Request;
 
 use self::callers::Caller;
@@ -150,9 +150,6 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     faults.crashes.get_or_insert(Rate::draw(rng, (5_000, 15_000), 50, 5_000));
     faults.cuts.get_or_insert(Rate::draw(rng, (4_000, 10_000), 500, 8_000));
     (options.workload.clients, options.workload.gap) = (2, Duration::from_millis(400));
-    // Until the last node has the newest build, the cluster refuses tokens, or keeps no digests of writes.
-    options.old_build =
-        if options.seed.is_multiple_of(2) { ClusterVersion::ACCESS } else { ClusterVersion::LIMITS };
     options.upgrades.iter_mut().for_each(|after| *after /= 3);
 }
 

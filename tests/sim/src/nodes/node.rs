@@ -29,7 +29,6 @@ use crate::nodes::sockets::Sockets;
 use crate::runs::options::Options;
 use crate::storm::disks::Drag;
 use crate::storm::operators::{BOOT_WRITE, Process};
-use crate::storm::upgrades::speaks;
 use crate::world::{Event, NodeInput, World};
 
 /// The one shard of a simulated cluster.
@@ -230,14 +229,13 @@ impl World {
         }
         let seed = self.rng.next_u64();
         let now = self.now;
-        let supports = self.supported(node);
-        let speaks = speaks(supports);
+        let versions = (self.supported(node), self.serves_from(node));
         let n = &mut self.nodes[node];
         n.life += 1;
         n.paused = false;
         n.inbox.clear();
         n.sockets = Sockets::default();
-        n.listener = Listener::new(n.id, speaks, &self.options);
+        n.listener = Listener::new(n.id, palisade_wire::VERSION, &self.options);
         n.wake = Time::FAR;
         n.clock = n.clock.rebooted(&mut self.rng);
         n.disk.fail_in(u32::MAX, EIO);
@@ -268,7 +266,7 @@ impl World {
         }
         let n = &mut self.nodes[node];
         let mut config = n.config(&self.options, &mut self.rng);
-        config.supports = supports;
+        (config.supports, config.serves_from) = versions;
         let state = snapshot.map(|id| read_state(&n.disk, &n.identity, &config, id)).transpose();
         let state = state.map_err(|e| Violation::new("R8", format!("node {}: {e}", n.id)))?;
         if let (Some(id), Some(state), false) = (snapshot, &state, is_copy) {
@@ -548,9 +546,7 @@ impl World {
                 durability::on_send(&self.raft, node, *to, message)?;
             }
             let mut bytes = Vec::new();
-            // A build is as silent about what it does not know as it is deaf to it.
-            let both = self.supported(node).min(self.supported((to.0 - 1) as usize));
-            peer_codec::encode(SHARD, message, speaks(both), &mut bytes);
+            peer_codec::encode(SHARD, message, palisade_wire::VERSION, &mut bytes);
             self.send_bytes(node, *to, bytes);
         }
         Ok(())

@@ -10,7 +10,6 @@ use palisade_wire::VERSION_PROBLEMS;
 
 use crate::check::{Checked, Violation};
 use crate::nodes::node::SHARD;
-use crate::storm::upgrades::speaks;
 use crate::world::World;
 
 const EVERY: Duration = Duration::from_millis(500);
@@ -48,7 +47,7 @@ impl World {
                 peer_codec::decode_input(from, &bytes).map_err(|e| Violation::new("codec", e.to_string()))?;
             shard.handle(local, input, out);
         }
-        if now < reports.next || speaks(shard.supports()) < VERSION_PROBLEMS {
+        if now < reports.next {
             return Ok(());
         }
         reports.next = now + EVERY;
@@ -59,7 +58,7 @@ impl World {
         }
         let messages = [report, overview].map(Bytes::from);
         for to in 0..self.nodes.len() {
-            let listens = self.shard_at(to).is_some_and(|it| speaks(it.supports()) >= VERSION_PROBLEMS);
+            let listens = self.shard_at(to).is_some();
             if listens && self.network.is_open(node, to) && self.is_connected(node, to) {
                 let at = now + self.network.extra(now, node, to);
                 let sent = messages.iter().filter(|it| !it.is_empty()).map(|it| (at, id, it.clone()));

@@ -78,7 +78,7 @@ impl Options {
             http: None,
             operators: None,
             upgrades: Vec::new(),
-            old_build: ClusterVersion::FIRST,
+            old_build: ClusterVersion::OFFERS,
             limits: draw_limits(seed),
             harm: None,
             mutants: Mutants::NONE,

@@ -13,7 +13,7 @@ mod restores;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use palisade_types::{ClusterVersion, NodeId, Reply, Rng, Time};
+use palisade_types::{NodeId, Reply, Rng, Time};
 use palisade_wal::{BOOT_FILE, boot_file};
 use palisade_wire::Member;
 
@@ -153,8 +153,8 @@ pub(crate) fn draw(seed: u64) -> Options {
         options.raft.inflight_messages_max = rng.between(1, 8) as usize;
         options.snapshots.compare_every = rng.between(4, 20);
     }
-    options.old_build =
-        if rng.per_mille(700) { ClusterVersion::REGISTERING } else { ClusterVersion::REPEATS };
+    // A roster admits no older build.
+    options.upgrades.clear();
     options.operators = Some(OperatorOptions {
         initial_members,
         orders: Some(Rate::draw(&mut rng, (300, 3_000), 1, 1)),

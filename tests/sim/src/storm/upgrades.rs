@@ -1,13 +1,12 @@
-//! Rolling upgrades: some runs begin with nodes of an older build, which are replaced one by one while the
-//! storm goes on. Nodes tell each other what they support when they start, and are gone when they end.
+//! Upgrades: some runs begin with nodes of an older build, which are replaced while the storm goes on. Nodes tell each
+//! other what they support when they start, and are gone when they end.
+//!
+//! If all nodes are replaced at once, the new build finds data of a version that it does not serve, and raises it. If
+//! they are replaced one by one, the new build also serves the older version, as every next release will have to.
 
 use core::time::Duration;
 
 use palisade_types::{ClusterVersion, Rng, Time};
-use palisade_wire::{
-    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS,
-    VERSION_SHARDS,
-};
 
 use crate::check::{Checked, demand};
 use crate::world::{Event, NodeInput, World};
@@ -22,23 +21,12 @@ pub(crate) fn draw(seed: u64, nodes: usize, storm: Duration) -> Vec<Duration> {
         return Vec::new();
     }
     let until = storm.as_millis() as u64 * 3 / 4;
+    if rng.per_mille(400) {
+        return vec![Duration::from_millis(rng.between(1, until)); nodes];
+    }
     (0..nodes)
         .map(|_| Duration::from_millis(if rng.per_mille(200) { 0 } else { rng.between(1, until) }))
         .collect()
-}
-
-/// The version of the protocol that a build speaks with clients.
-pub(crate) fn speaks(supports: ClusterVersion) -> u16 {
-    match supports {
-        ClusterVersion::NEWEST => VERSION,
-        ClusterVersion::REGISTERING => VERSION_REGISTERING,
-        ClusterVersion::REPEATS => VERSION_RELAYS,
-        ClusterVersion::LIMITS => VERSION_SHARDS,
-        ClusterVersion::ACCESS => VERSION_ACCESS,
-        ClusterVersion::NOTES => VERSION_NOTES,
-        ClusterVersion::ROLL_CALL => VERSION_ERRANDS,
-        _ => VERSION_ERRANDS - 1,
-    }
 }
 
 impl World {
@@ -47,6 +35,17 @@ impl World {
         let upgraded = self.options.upgrades.get(node).copied().unwrap_or_default();
         let is_new = self.now >= Time::ZERO + upgraded;
         if is_new { ClusterVersion::NEWEST } else { self.options.old_build }
+    }
+
+    /// The lowest version at which the build of a node serves.
+    pub(crate) fn serves_from(&self, node: usize) -> ClusterVersion {
+        let upgrades = &self.options.upgrades;
+        let is_rolling = upgrades.iter().any(|after| *after != upgrades[0]);
+        if is_rolling {
+            self.options.old_build
+        } else {
+            self.supported(node).min(ClusterVersion::OLDEST_SERVED)
+        }
     }
 
     pub(crate) fn schedule_upgrades(&mut self) {

@@ -7,7 +7,7 @@ use core::time::Duration;
 use palisade_client_core::{
     AcquireSpec, CallRequest, ClaimId, OnceSpec, Query, ReadFrom, Router, SessionHandle, WriteId, WriteSpec,
 };
-use palisade_types::{Class, ClusterVersion, Epoch, Key, Mode, Name, OperatorAct, Rng, Ticket, Time, Value};
+use palisade_types::{Class, Epoch, Key, Mode, Name, OperatorAct, Rng, Ticket, Time, Value};
 use palisade_wire::Wait;
 
 use crate::check::Checked;
@@ -64,7 +64,6 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     if rng.per_mille(600) {
         options.limits.state_bytes *= 4;
     }
-    options.old_build = if rng.per_mille(750) { ClusterVersion::ROLL_CALL } else { ClusterVersion::FIRST };
     let old = if rng.per_mille(500) { options.nodes } else { 0 };
     options.upgrades = (0..old).map(|_| Duration::from_millis(rng.between(1, 15_000))).collect();
 }

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use palisade_client_core::{AcquireSpec, CallRequest, Query, SessionHandle};
 use palisade_types::pool::{place_key, place_of};
-use palisade_types::{Class, ClusterVersion, Key, Mode, OnDeath, OperatorAct, PoolSize, Rng, Time};
+use palisade_types::{Class, Key, Mode, OnDeath, OperatorAct, PoolSize, Rng, Time};
 use palisade_wire::Wait;
 
 use crate::clients::client::Claim;
@@ -23,8 +23,6 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     options.workload.pools = true;
     options.workload.gap *= 2;
     options.workload.hold = options.workload.hold.min(Duration::from_millis(1_500));
-    // The last build without pools, whose nodes know jobs and no offers.
-    options.old_build = ClusterVersion::ACCESS;
     if rng.per_mille(500) {
         options.workload.watchers = 0;
     }

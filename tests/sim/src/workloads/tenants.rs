@@ -7,7 +7,7 @@ use std::sync::Arc;
 use palisade_client_core::{CallRequest, Query};
 use palisade_shard::{Actions, Input, Shard};
 use palisade_types::access::{Document, Limit, Rule, Verb};
-use palisade_types::{Caller, ClusterVersion, ConnId, LogIndex, Rng, Time};
+use palisade_types::{Caller, ConnId, LogIndex, Rng, Time};
 
 use crate::runs::options::{Options, Profile, Rate};
 use crate::workloads::kept::name;
@@ -26,7 +26,6 @@ const PREFIXES: [&str; 9] = ["", "hot-", "hot-0", "hot-1", "cold-", "value-", "v
 pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     options.workload.schedule = None;
     options.workload.watchers += 1;
-    options.old_build = ClusterVersion::NOTES;
     if rng.per_mille(500) {
         // Longer than a revocation may take.
         options.faults.cuts = Some(Rate::draw(rng, (6_000, 12_000), 14_000, 20_000));
@@ -90,9 +89,9 @@ impl World {
         Caller::new(names, None).expect("few names").with_admins(&[name(ADMIN)])
     }
 
-    /// Tells a shard who is on a connection. An older build knows no names.
+    /// Tells a shard who is on a connection.
     pub(crate) fn identify(&mut self, conn: ConnId, local: Time, shard: &mut Shard, out: &mut Actions) {
-        if self.has_tenants() && shard.supports() >= ClusterVersion::ACCESS {
+        if self.has_tenants() {
             let caller = Arc::new(self.caller(self.links.get(conn).client));
             self.links.get_mut(conn).caller = Some(Arc::clone(&caller));
             shard.handle(local, Input::Identified { conn, caller }, out);

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
 use palisade_machine::{CommandRef, Garbage, Machine};
-use palisade_types::{ClusterVersion, Key, Mutant, SessionId, Ticket, Time};
+use palisade_types::{Key, Mutant, SessionId, Ticket, Time};
 
 use crate::action::{Actions, Note};
 use crate::lead::Lead;
@@ -103,9 +103,7 @@ impl Lead {
             return;
         }
         let command = CommandRef::ExpectOffer { session, ticket };
-        if replica.machine.version() < ClusterVersion::OFFERS
-            || self.submit(replica, command, Origin::Offer, Priority::Growth).is_err()
-        {
+        if self.submit(replica, command, Origin::Offer, Priority::Growth).is_err() {
             self.offers.unrecorded.start(session, ticket, now + RETRY_EVERY);
         }
     }

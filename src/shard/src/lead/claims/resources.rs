@@ -19,7 +19,7 @@ use alloc::boxed::Box;
 use palisade_machine::{CommandRef, Deed};
 use palisade_types::access::{Need, Verb};
 use palisade_types::pool::place_of;
-use palisade_types::{ClusterVersion, ConnId, Key, Name, Refusal, Reply, RequestId, SessionId, Ticket};
+use palisade_types::{ConnId, Key, Name, Refusal, Reply, RequestId, SessionId, Ticket};
 use palisade_wire::{ClaimConflict, Push, Request};
 
 use crate::action::Actions;
@@ -56,21 +56,14 @@ pub(in crate::lead) fn push_conflict(
 
 impl Lead {
     /// Tells a connection once that acquires register their resources. Mostly it learns that with its first session. A
-    /// connection that is older than the cluster's version, or that uses only tokens, learns it with its next claim.
+    /// connection that uses only tokens learns it with its next claim.
     #[inline]
-    pub(crate) fn announce_registering(
-        &mut self,
-        replica: &Replica,
-        conn: ConnId,
-        request: &Request,
-        out: &mut Actions,
-    ) {
+    pub(crate) fn announce_registering(&mut self, conn: ConnId, request: &Request, out: &mut Actions) {
         if let Request::OpenSession { .. }
         | Request::OpenSessionFor { .. }
         | Request::Attach { .. }
         | Request::AttachMany { .. }
         | Request::ClaimResource { .. } = request.inner()
-            && replica.machine.version() >= ClusterVersion::REGISTERING
             && self.told_of_registering.insert(conn)
         {
             out.notices.push((conn, Push::Registering));

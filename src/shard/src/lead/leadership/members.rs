@@ -9,8 +9,8 @@ use core::mem::take;
 
 use palisade_raft::ChangeError;
 use palisade_types::{
-    ClusterVersion, ConnId, LogIndex, MemberRecord, Members, MembersError, NodeId, OperatorAct, Refusal,
-    Reply, RequestId, Time,
+    ConnId, LogIndex, MemberRecord, Members, MembersError, NodeId, OperatorAct, Refusal, Reply, RequestId,
+    Time,
 };
 
 use crate::action::Actions;
@@ -85,7 +85,6 @@ impl Lead {
         if !self.serving || !replica.raft.leads() {
             return Err(BUSY);
         }
-        replica.requires(ClusterVersion::MEMBERS)?;
         replica.ordered_members(act, facts).map(drop)
     }
 

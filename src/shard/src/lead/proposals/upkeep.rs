@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use palisade_machine::{ClaimView, CommandRef};
 use palisade_types::limits::RELEASES_PER_ENTRY;
-use palisade_types::{ClusterVersion, SessionId, Ticket, Time};
+use palisade_types::{SessionId, Ticket, Time};
 
 use crate::action::Actions;
 use crate::lead::Lead;
@@ -86,7 +86,7 @@ impl Lead {
 
     /// Proposes this node's date, if records would get another.
     pub(crate) fn tell_date(&mut self, replica: &Replica, now: Time) {
-        if now < self.date_due || replica.machine.version() < ClusterVersion::POOLS || !self.has_room() {
+        if now < self.date_due || !self.has_room() {
             return;
         }
         let Some(ms) = replica.agreed_date_ms(now) else { return };

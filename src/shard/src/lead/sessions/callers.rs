@@ -20,10 +20,6 @@ use crate::lead::proposals::pending::Origin;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
-fn has_names(replica: &Replica) -> bool {
-    replica.machine.version() >= ClusterVersion::ACCESS
-}
-
 /// The caller for whom another opens a session.
 pub(crate) fn delegated(caller: &Caller, name: &Name) -> Result<Arc<Caller>, Refusal> {
     caller.delegate(name).map(Arc::new).ok_or_else(|| {
@@ -47,15 +43,8 @@ pub(crate) fn on_record(caller: &Caller, by: &str) -> String {
 
 impl Lead {
     /// Whether a deed may join the open block.
-    pub(crate) fn admit_deed(
-        &self,
-        replica: &Replica,
-        caller: &Caller,
-        priority: Priority,
-    ) -> Result<(), Refusal> {
-        // The cluster may have names by the time that this is applied.
-        let is_unsure = (!self.serving || self.raising) && !has_names(replica) && !caller.is_anonymous();
-        if is_unsure || !self.has_room_for_deed() {
+    pub(crate) fn admit_deed(&self, replica: &Replica, priority: Priority) -> Result<(), Refusal> {
+        if !self.has_room_for_deed() {
             return Err(BUSY);
         }
         self.admit(replica, priority)
@@ -65,11 +54,11 @@ impl Lead {
         self.open.fits(Command::BYTES_MAX + Caller::BYTES_MAX + Command::ROLL_BYTES_MAX)
     }
 
-    /// Appends a deed that was admitted. Its caller is left out where it has no name, or members could not read it.
+    /// Appends a deed that was admitted. Its caller is left out where it has no name.
     pub(crate) fn push_deed(&mut self, replica: &Replica, named: &Named<'_>, origin: Origin) {
         self.has_set_access |= matches!(named.deed, Deed::SetAccess { .. });
         match named.deed {
-            Deed::Plain(command) if named.caller.is_anonymous() || !has_names(replica) => {
+            Deed::Plain(command) if named.caller.is_anonymous() => {
                 self.push(replica, command, origin);
             }
             _ => self.push(replica, CommandRef::Named { bytes: &named.to_bytes() }, origin),
@@ -86,7 +75,7 @@ impl Lead {
         priority: Priority,
     ) -> Result<(), Refusal> {
         let caller = Arc::clone(replica.clients.caller(conn));
-        self.admit_deed(replica, &caller, priority)?;
+        self.admit_deed(replica, priority)?;
         self.push_deed(replica, &Named { caller, deed }, origin);
         Ok(())
     }
@@ -165,6 +154,5 @@ impl Lead {
 }
 
 fn tie(replica: &Replica, conn: ConnId, token: SessionToken, session: SessionId) -> Result<Tie, Refusal> {
-    let tie = replica.machine.tie(replica.clients.caller(conn), session, token)?;
-    Ok(if has_names(replica) { tie } else { Tie::Same })
+    replica.machine.tie(replica.clients.caller(conn), session, token)
 }

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use palisade_types::history::Outage;
 use palisade_types::time::millis;
-use palisade_types::{ClusterVersion, LogIndex, Time};
+use palisade_types::{LogIndex, Time};
 
 use crate::lead::Lead;
 use crate::lead::sessions::expiry::Suspect;
@@ -61,7 +61,6 @@ impl Lead {
                 && deadlines.contains(&suspect.deadline)
                 && it.outage.until_ms - it.outage.from_ms >= u64::from(ttl_ms / 2)
         };
-        let outage = self.outages.iter().find(explains)?.outage;
-        (replica.machine.version() >= ClusterVersion::DETAILS).then_some(outage)
+        Some(self.outages.iter().find(explains)?.outage)
     }
 }

@@ -1,11 +1,11 @@
 //! Keeps a broken tie from lifting a quarantine.
 //!
 //! A proxy closes the session of a tied caller that has died, and a close frees all locks. The proxy cannot know that a
-//! lock has asked for quarantine: it may be of an older release, and the claim may have gone through another proxy. The
+//! lock has asked for quarantine: the claim may have gone through another proxy. The
 //! leader therefore refuses every proxy's close while the session holds such a lock. If the caller itself asks for the
 //! close, the proxy releases the tickets that the refusal names, and tries again.
 
-use palisade_types::{ClusterVersion, Mutant, OnDeath, Refusal};
+use palisade_types::{Mutant, Refusal};
 use palisade_wire::Request;
 
 use crate::lead::Lead;
@@ -24,11 +24,6 @@ impl Lead {
             {
                 let mut tickets = replica.machine.held_with_quarantine(session).peekable();
                 if tickets.peek().is_some() { Err(Refusal::holds_quarantine(tickets)) } else { Ok(()) }
-            }
-            // Every node that can lead later must make the check above.
-            Request::Acquire { on_death: OnDeath::Quarantine, .. }
-            | Request::AcquirePlace { on_death: OnDeath::Quarantine, .. } => {
-                self.requires(replica, ClusterVersion::PROXY_QUARANTINE)
             }
             _ => Ok(()),
         }

@@ -77,8 +77,7 @@ impl Renewals {
 }
 
 impl Lead {
-    /// Takes a request that carries session tokens. It needs a cluster that keeps lost claims, because otherwise a
-    /// caller that gets no pushes would never hear of a loss.
+    /// Takes a request that carries session tokens.
     #[inline(never)]
     pub(crate) fn take_by_token(
         &mut self,
@@ -87,9 +86,6 @@ impl Lead {
         asker: (ConnId, RequestId),
         request: Request,
     ) -> Result<(), Refusal> {
-        if let Some(Err(not_yet)) = request.cluster_version().map(|needed| replica.requires(needed)) {
-            return Err(if !self.serving || self.raising { BUSY } else { not_yet });
-        }
         match request {
             Request::WithToken { token, request } => {
                 self.take_with_token(replica, now, asker, token, *request)

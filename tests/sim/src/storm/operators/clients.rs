@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use palisade_client_core::Learned;
 use palisade_shard::admission_queue::Admission;
 use palisade_shard::{Actions, Shard};
-use palisade_types::{ClusterVersion, Refusal, Reply, Term};
+use palisade_types::{Refusal, Reply, Term};
 use palisade_wire::{LogPosition, Member, Push, Request};
 
 use super::{Process, id_of, index_of, member};
 use crate::check::{Checked, demand};
 use crate::nodes::node::SHARD;
-use crate::storm::upgrades::speaks;
 use crate::world::{ClientInput, NodeInput, Phase, World};
 
 /// The nodes that a client's process has been told of.
@@ -24,10 +23,8 @@ pub(super) struct Knowledge {
 }
 
 impl Process {
-    /// A released build does not say how new its list is.
     fn announced(&self) -> (Vec<Member>, Option<LogPosition>) {
-        let position = self.announcement.position().filter(|_| self.supports > ClusterVersion::REGISTERING);
-        (self.announcement.members().to_vec(), position)
+        (self.announcement.members().to_vec(), self.announcement.position())
     }
 }
 
@@ -63,10 +60,9 @@ impl World {
                 self.links.close_at_server(conn);
             }
             NodeInput::Bytes { conn, bytes } => {
-                let (version, local) =
-                    (speaks(self.process(node).supports), self.nodes[node].clock.local(self.now));
+                let local = self.nodes[node].clock.local(self.now);
                 let mut replies = Vec::new();
-                for (id, request) in self.receive(conn, node, version, &bytes)? {
+                for (id, request) in self.receive(conn, node, palisade_wire::VERSION, &bytes)? {
                     self.nodes[node].listener.asked(local, conn, &request);
                     let reply = match request {
                         Request::StandBy | Request::Unreached { .. } => {

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use palisade_shard::Announcement;
 use palisade_shard::roster::{INTRODUCTIONS, Roster, holding, to_follow};
-use palisade_types::{ClusterVersion, LogIndex, Mutant, Mutants, StartNonce, Time};
+use palisade_types::{LogIndex, Mutants, StartNonce, Time};
 use palisade_wal::{
     BOOT_FILE, Boot, BootWrites, DiskFault, DiskOp, DiskResult, Identity, OpId, RecoverError, Source,
     begin_start, vouch_for_starts,
@@ -27,7 +27,6 @@ pub(crate) struct Process {
     pub(super) roster: Roster,
     pub(super) peers: Peers,
     pub(super) announcement: Announcement,
-    pub(super) supports: ClusterVersion,
     /// What the shard is made from, until it starts.
     parts: Option<Parts>,
     /// From then on the shard starts without the peers that have not answered.
@@ -118,17 +117,16 @@ impl World {
         (parts.config.boot, parts.config.raft.boot) = (number, number);
         let (supports, configured) = (parts.config.supports, self.operators.hosts[node].peers.clone());
         let others = configured.iter().map(|member| index_of(member.node)).collect();
-        // A released build announces its configuration until its shard starts.
-        let mut config = parts.config.clone();
-        if supports <= ClusterVersion::REGISTERING {
-            config.mutants = Mutants::only(Mutant::OlderMembersTaken);
-        }
         let identity = self.nodes[node].identity.clone();
         self.nodes[node].process = Some(Box::new(Process {
             roster: Roster::new(SHARD, identity, boot, holding(&parts.recovered), supports, None),
             peers: Peers::default(),
-            announcement: Announcement::at_start(&config, configured, &parts.recovered, parts.state.as_ref()),
-            supports,
+            announcement: Announcement::at_start(
+                &parts.config,
+                configured,
+                &parts.recovered,
+                parts.state.as_ref(),
+            ),
             parts: Some(parts),
             introduced: self.now + INTRODUCTIONS,
             followed: (0, LogIndex(0)),

@@ -16,7 +16,6 @@ mod settings;
 mod shards;
 mod sources;
 mod template;
-mod upgrade;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -42,7 +41,6 @@ use self::sources::{Sources, Variables};
 pub use self::template::template;
 pub(crate) use self::template::write;
 use crate::format::FormatSpec;
-use crate::passed::{self, Passed};
 
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
@@ -185,6 +183,14 @@ impl Config {
             let why = format!("is {held}, but this build supports only up to version {newest}");
             return Err(("hold_version", why));
         }
+        let oldest = ClusterVersion::OLDEST_SERVED;
+        if (1..oldest.0.into()).contains(&held) {
+            let why = format!(
+                "is {held}, but this build serves only at version {oldest} or higher; hint: remove `hold_version` \
+                 from all nodes, or set it to {oldest} to keep a rollback to 0.1.5 possible"
+            );
+            return Err(("hold_version", why));
+        }
         check_times(settings)?;
         Ok(Config {
             listen,
@@ -238,8 +244,6 @@ pub struct NodeConfig {
     pub http_limits: HttpLimits,
     /// What is set and has no effect, for the log.
     pub warnings: Vec<String>,
-    /// Whether all variables count.
-    pub has_all_variables: bool,
     /// The keys that are set, as TOML, for a node that joins or is restored.
     pub portable: String,
 }
@@ -255,13 +259,7 @@ impl NodeConfig {
     }
 
     fn read_with(dir: &Path, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
-        let files = Sources::of_directory(dir)?;
-        let read = |counts: &dyn Fn(&str) -> bool| {
-            let chosen = |name: &str| variables(name).filter(|_| counts(name));
-            NodeConfig::of(&files.clone().and_variables_of(dir, &chosen)?)
-        };
-        let all = read(&|_| true);
-        if Passed::read(dir).demands(passed::VARIABLES) { all } else { upgrade::as_before(all, &read) }
+        NodeConfig::of(&Sources::of_directory(dir)?.and_variables_of(dir, variables)?)
     }
 
     /// What [`NodeConfig::read`] will give once the directory is formatted so.
@@ -311,7 +309,6 @@ impl NodeConfig {
             http_limits: HttpLimits::of(settings),
             http: http::addresses(settings, may_expose).map_err(blame)?,
             warnings: security::unused_files(settings, sources).into_iter().collect(),
-            has_all_variables: true,
             portable: inherit::text_of(&sources.table),
         })
     }

@@ -181,21 +181,3 @@ fn a_broken_tie_frees_nothing(cluster: &mut Cluster) {
     }
     evict_into_quarantine(cluster, &proxy, "{tied}k");
 }
-
-fn is_refused(proxy: &Proxy, status: u16, code: &str) {
-    until("the proxy is ready", || (proxy.get("/readyz").status == 200).then_some(()));
-    let mut place = claim("refused");
-    place["of"] = 2.into();
-    for request in [claim("refused"), place] {
-        has(&proxy.post(ACQUIRE, &request).is(status, code)["detail"].to_string(), "quarantine");
-        includes(&batch(proxy, [request])[0], json!({"status": status, "body": {"code": code}}));
-    }
-    assert_eq!(holder(proxy, "refused"), Value::Null);
-}
-
-#[test]
-fn a_cluster_that_can_still_be_rolled_back_refuses_quarantine() {
-    let _one = one_cluster();
-    let cluster = Cluster::start_steady("hold_version = 8");
-    is_refused(&Proxy::start(&cluster, "a", ""), 503, "not_yet");
-}

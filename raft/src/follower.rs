@@ -28,7 +28,7 @@ impl Raft {
         if !self.follow(from) || !self.is_well_formed(&m) {
             return;
         }
-        self.promise(m.promise.unwrap_or(self.config.election_min));
+        self.promise(m.promise);
         self.told_commit = self.told_commit.max(m.leader_commit);
         self.vigil.sent = self.vigil.sent.max((m.term, m.prev_index));
         let round_is_new = self.note_round(m.round);

@@ -197,7 +197,7 @@ impl Raft {
             prev_index: prev.index,
             commit,
             leader_commit: self.commit,
-            promise: Some(lead.lease.asks(&self.config)),
+            promise: lead.lease.asks(&self.config),
             round: lead.rounds.started(),
             blocks,
         };

@@ -33,9 +33,7 @@
 //!   gap between two readings ends the lease ([`Raft::lease_time`]).
 //! - A invites a successor, for which voters do not wait. The invitation may arrive after A has given the
 //!   transfer up. So A has no lease for the rest of its term ([`Raft::forgo_lease`]).
-//! - A is of an earlier build, which does not ask and counts on `election_min`. So an Append that does not say gets
-//!   that, and so does a chunk of a snapshot. If B is of such a build it promises `election_min` unasked, which is
-//!   at least what A counts on.
+//! - A chunk of a snapshot asks for no promise. So it gets `election_min`, which is at least what A counts on.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;

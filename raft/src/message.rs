@@ -101,9 +101,8 @@ pub struct Append {
     pub commit: LogIndex,
     /// The leader's commit index as it is. It commits nothing, and tells a follower how far behind it is.
     pub leader_commit: LogIndex,
-    /// For so long the follower is to elect nobody else, so that the leader can hold a lease. None: the leader is of a
-    /// build that does not say, and may count on [`crate::Config::election_min`].
-    pub promise: Option<Duration>,
+    /// For so long the follower is to elect nobody else, so that the leader can hold a lease.
+    pub promise: Duration,
     /// The newest confirmation round started in this term; 0 before the first.
     pub round: u64,
     /// What follows `prev_index`, in order.

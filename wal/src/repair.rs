@@ -13,7 +13,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::fmt;
-use palisade_types::doubt::LAST_BATCH;
 use palisade_types::{DecodeError, LogIndex, Mutants, Reader, ShardId, Term, Writer};
 
 use crate::archive::{ChunkSink, SnapshotHeader, snapshot_name};
@@ -139,7 +138,7 @@ impl fmt::Display for Repair {
             RepairKind::Damaged => write!(f, "{file} is damaged at byte {offset} ({what})")?,
             RepairKind::Whole => write!(f, "the state must be fetched from the leader again ({what})")?,
             RepairKind::Suspect { term, index } => {
-                write!(f, "{file}{LAST_BATCH}{index} of term {term}, is unreadable")?;
+                write!(f, "{file}: the last batch, up to index {index} of term {term}, is unreadable")?;
             }
         }
         write!(f, "; this node may have lost its log entries from index {first_suspect}")?;

@@ -101,7 +101,7 @@ fn exchange_hellos(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
         let mut frames = Frames::new(&input);
         let Some(frame) = frames.next_frame()? else { continue };
         if frame.kind == Kind::HelloRefused {
-            let HelloRefused { reason, text } = HelloRefused::decode(&frame)?;
+            let HelloRefused { reason, text } = HelloRefused::decode(&frame)?.with_upgrade_step();
             return Err(match reason {
                 RefusedReason::Credentials | RefusedReason::NeedsTls => {
                     BenchError::Unable(format!("{address}: {text}"))

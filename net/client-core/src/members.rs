@@ -1,7 +1,7 @@
 //! Decides which of two lists of members a client keeps.
 //!
 //! Any node may send an old list: the node may be behind, or may have been removed while it was down. Lists of one
-//! cluster are ordered by their positions in the log. Released nodes and joining nodes send no position, and positions
+//! cluster are ordered by their positions in the log. Joining nodes send no position, and positions
 //! of different clusters cannot be compared. The client then guesses which list is newer, and keeps the other list's
 //! addresses as *spares* until a leader sends its list. A wrong guess therefore only costs time.
 

@@ -9,7 +9,7 @@ use palisade_client_core::{AcquireSpec, ClaimId, Event, LinkId, SessionHandle, S
 use palisade_types::{
     Class, Fence, NodeId, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket,
 };
-use palisade_wire::{Push, Request, VERSION_ERRANDS, Wait};
+use palisade_wire::{Push, Request, Wait};
 
 use crate::kit::server::{Server, State};
 use crate::kit::{World, key, refused};
@@ -47,8 +47,7 @@ struct Seen {
 impl Chaos {
     fn new(seed: u64) -> Chaos {
         Chaos {
-            // Every other cluster tells all clients who leads.
-            w: if seed.is_multiple_of(2) { World::new() } else { World::announcing() },
+            w: World::new(),
             server: Server::default(),
             rng: Rng::new(seed),
             leader: 1,
@@ -134,16 +133,13 @@ impl Chaos {
                 self.w.cut();
             }
             2 => {
-                let announces = self.w.version >= VERSION_ERRANDS;
-                if announces && self.rng.below(2) == 0 {
+                if self.rng.below(2) == 0 {
                     self.tell(None);
                 }
                 // Who is deposed may be elected anew.
-                let step = if announces { self.rng.below(3) as u32 } else { 1 };
+                let step = self.rng.below(3) as u32;
                 self.leader = (self.leader - 1 + step) % 3 + 1;
-                if announces || self.rng.below(2) == 0 {
-                    self.tell(Some(self.leader));
-                }
+                self.tell(Some(self.leader));
             }
             3 if self.rng.below(20) == 0 => {
                 let ms = self.rng.below(TTL_MS * 2);

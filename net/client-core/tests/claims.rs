@@ -309,16 +309,14 @@ fn a_full_session_refuses_at_once_who_waits_as_well_and_asks_no_more() {
 /// A refusal by the state machine is an entry in the log. One for a full log is not.
 #[test]
 fn the_kind_of_a_limit_says_how_often_a_claim_is_repeated() {
-    for version in [6, 7] {
-        for (kind, times) in [
-            (LimitKind::WaitersPerKey, 20..70),
-            (LimitKind::Other, 20..70),
-            (LimitKind::Log, 200..3_000),
-            (LimitKind::AccessDocument, 1..2),
-        ] {
-            let asked = acquires_in_five_minutes(version, &kind.exceeded(1u32));
-            assert!(times.contains(&asked), "{kind:?} in version {version}: it asked {asked} times");
-        }
+    for (kind, times) in [
+        (LimitKind::WaitersPerKey, 20..70),
+        (LimitKind::Other, 20..70),
+        (LimitKind::Log, 200..3_000),
+        (LimitKind::AccessDocument, 1..2),
+    ] {
+        let asked = acquires_in_five_minutes(&kind.exceeded(1u32));
+        assert!(times.contains(&asked), "{kind:?}: it asked {asked} times");
     }
 }
 
@@ -336,9 +334,8 @@ fn refusals_of_a_busy_node_do_not_lengthen_the_first_pause_at_a_limit() {
     assert!(matches!(w.request().1, Request::Acquire { .. }));
 }
 
-fn acquires_in_five_minutes(version: u16, refusal: &Refusal) -> u32 {
+fn acquires_in_five_minutes(refusal: &Refusal) -> u32 {
     let mut w = World::new();
-    w.version = version;
     let (handle, session) = w.open(TTL);
     w.acquire(handle, Wait::Forever);
     let (mut asked, mut refused_ticket) = (0, None);
@@ -359,9 +356,7 @@ fn acquires_in_five_minutes(version: u16, refusal: &Refusal) -> u32 {
                 }
                 other => panic!("{session}: {other:?}"),
             };
-            let mut bytes = Vec::new();
-            palisade_wire::encode_reply_in(version, &reply, None, id, &mut bytes);
-            w.bytes(&bytes);
+            w.reply(id, reply);
         }
     }
     asked

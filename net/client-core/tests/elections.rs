@@ -24,7 +24,7 @@ fn leads(leader: Option<u32>) -> Push {
 
 #[test]
 fn a_client_says_what_it_comes_for() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let query = Query::ListValues { prefix: None, after: None, rows: 1 };
     w.core.call(w.now, CallRequest::Read { query, from: ReadFrom::Leader });
     w.connect(1);
@@ -43,14 +43,14 @@ fn a_client_says_what_it_comes_for() {
     ];
     let reads = reads.map(|query| CallRequest::Read { query, from: ReadFrom::Leader });
     for call in [operate, CallRequest::Status].into_iter().chain(reads) {
-        let mut w = World::announcing();
+        let mut w = World::new();
         w.core.call(w.now, call);
         w.connect(1);
         assert_eq!(w.errands.last(), Some(&Some(Errand::Operate)));
     }
 
     // A session that is being opened is not lost yet; one that is open lasts for its TTL less the margin.
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.open(TTL);
     assert_eq!(w.errands.last(), Some(&Some(Errand::Visit)));
     w.advance(1_000);
@@ -63,7 +63,7 @@ fn a_client_says_what_it_comes_for() {
 
 #[test]
 fn without_a_leader_a_client_waits_where_it_is_and_stays_when_that_node_leads() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (_, session) = w.open(TTL);
     let node = leader_dies(&mut w);
     let dials = w.dials.len();
@@ -78,7 +78,7 @@ fn without_a_leader_a_client_waits_where_it_is_and_stays_when_that_node_leads() 
 /// All that a client does to come back: what ten thousand do at once.
 #[test]
 fn coming_back_takes_three_connections_and_four_frames() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (_, session) = w.open(TTL);
     w.advance(1_000);
     let (dials, greetings) = (w.dials.len(), w.greetings.len());
@@ -96,7 +96,7 @@ fn coming_back_takes_three_connections_and_four_frames() {
 fn clients_of_a_leader_that_died_do_not_come_to_the_others_in_one_moment() {
     let mut visits: Vec<u64> = Vec::new();
     for seed in 0..400 {
-        let mut w = World::announcing();
+        let mut w = World::new();
         w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         w.open(TTL);
         let died = w.now;
@@ -111,7 +111,7 @@ fn clients_of_a_leader_that_died_do_not_come_to_the_others_in_one_moment() {
 
 #[test]
 fn told_of_a_leader_elsewhere_a_client_goes_there_at_once() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (_, session) = w.open(TTL);
     let node = leader_dies(&mut w);
     w.advance(1_500);
@@ -124,7 +124,7 @@ fn told_of_a_leader_elsewhere_a_client_goes_there_at_once() {
 
 #[test]
 fn a_leader_that_failed_and_is_elected_anew_is_gone_to_at_once() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (_, session) = w.open(TTL);
     leader_dies(&mut w);
     w.advance(1_500);
@@ -138,7 +138,7 @@ fn a_leader_that_failed_and_is_elected_anew_is_gone_to_at_once() {
 #[test]
 fn a_leader_that_is_still_named_when_its_death_would_be_known_is_dialed_again() {
     for is_silent in [false, true] {
-        let mut w = World::announcing();
+        let mut w = World::new();
         let (_, session) = w.open(30_000);
         w.cut();
         assert_eq!(w.await_dial(), 1);
@@ -159,7 +159,7 @@ fn a_leader_that_is_still_named_when_its_death_would_be_known_is_dialed_again() 
 #[test]
 fn clients_of_a_leader_that_died_gather_at_one_node() {
     for seed in 0..30 {
-        let mut w = World::announcing();
+        let mut w = World::new();
         w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         w.open(TTL);
         w.advance(1_000);
@@ -169,7 +169,7 @@ fn clients_of_a_leader_that_died_gather_at_one_node() {
 
 #[test]
 fn a_node_that_never_tells_of_a_leader_is_left_after_an_election_s_time() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.open(TTL);
     w.cut();
     w.await_dial();
@@ -182,7 +182,7 @@ fn a_node_that_never_tells_of_a_leader_is_left_after_an_election_s_time() {
     assert!((ms(2_000)..ms(4_100)).contains(&waited), "{waited:?}");
 
     // Whoever comes anew does not know of an election: the node may be cut off from the others.
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.core.call(w.now, read(ReadFrom::Leader));
     w.greet(None);
     let start = w.now;
@@ -194,7 +194,7 @@ fn a_node_that_never_tells_of_a_leader_is_left_after_an_election_s_time() {
 #[test]
 fn calls_that_are_shorter_than_the_wait_for_a_leader_do_not_restart_it() {
     for (patience, pause) in [(10, 1), (100, 300), (450, 10), (450, 60_000)] {
-        let mut w = World::announcing();
+        let mut w = World::new();
         let mut call = w.core.call(w.now, read(ReadFrom::Leader));
         let first = w.greet(None);
         let latest = w.now + ms(1_100);
@@ -228,7 +228,7 @@ fn a_node_that_tells_nobody_is_left_at_once_for_the_next() {
 
 #[test]
 fn a_connection_that_merely_broke_is_made_again_with_the_same_leader() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (_, session) = w.open(TTL);
     let start = w.now;
     w.cut();
@@ -257,7 +257,7 @@ fn a_client_returns_to_an_old_leader_whose_link_broke_as_soon_as_another_node_na
 
 #[test]
 fn a_leader_that_is_deposed_is_the_place_to_wait_and_its_late_answers_do_not_count() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (handle, session) = w.open(TTL);
     w.queued(handle, session, Wait::Forever);
     let dials = w.dials.len();
@@ -278,7 +278,7 @@ fn a_leader_that_is_deposed_is_the_place_to_wait_and_its_late_answers_do_not_cou
 
 #[test]
 fn a_refusal_for_lack_of_a_leader_is_news_like_any_other() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (handle, session) = w.open(TTL);
     w.acquire(handle, Wait::Forever);
     let (id, _) = w.acquire_request();
@@ -293,7 +293,7 @@ fn a_refusal_for_lack_of_a_leader_is_news_like_any_other() {
 
 #[test]
 fn what_any_node_can_answer_is_answered_where_a_client_waits() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.open(TTL);
     leader_dies(&mut w);
     w.core.call(w.now, CallRequest::ReadStale { query: Query::ListLocks { after: None, rows: 10 } });
@@ -307,7 +307,7 @@ fn what_any_node_can_answer_is_answered_where_a_client_waits() {
 
 #[test]
 fn who_is_turned_away_by_the_leader_comes_again_when_it_was_told_to() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (_, session) = w.open(TTL);
     let node = leader_dies(&mut w);
     let leader = 5 - node;
@@ -326,7 +326,7 @@ fn who_is_turned_away_by_the_leader_comes_again_when_it_was_told_to() {
 
 #[test]
 fn a_leader_that_is_full_and_no_longer_leads_is_not_waited_for() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (_, session) = w.open(TTL);
     let node = leader_dies(&mut w);
     w.push(leads(Some(5 - node)));
@@ -345,7 +345,7 @@ fn down(w: &World) -> &LinkError {
 
 #[test]
 fn who_is_turned_away_where_any_node_will_do_tries_the_others_first() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.core.call(w.now, read(ReadFrom::Any));
     let start = w.now;
     let mut nodes: Vec<u32> = (0..3).map(|_| w.turn_away(1_000)).collect();
@@ -359,7 +359,7 @@ fn who_is_turned_away_where_any_node_will_do_tries_the_others_first() {
 
 #[test]
 fn a_read_that_any_node_answers_does_not_wait_for_room_at_the_leader() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.open(TTL);
     w.cut();
     w.core.call(w.now, read(ReadFrom::Any));
@@ -377,7 +377,7 @@ fn a_read_that_any_node_answers_does_not_wait_for_room_at_the_leader() {
 
 #[test]
 fn a_read_that_a_follower_does_not_answer_keeps_no_session_from_its_leader() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.open(TTL);
     w.cut();
     w.core.call(w.now, read(ReadFrom::Any));
@@ -393,7 +393,7 @@ fn a_read_that_a_follower_does_not_answer_keeps_no_session_from_its_leader() {
 #[test]
 fn a_session_is_kept_by_a_leader_that_has_room_at_the_last_moment() {
     for seed in 0..50 {
-        let mut w = World::announcing();
+        let mut w = World::new();
         w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         let (handle, session) = w.open(TTL);
         let deadline = w.core.deadline(handle).unwrap();
@@ -413,7 +413,7 @@ fn a_session_is_kept_by_a_leader_that_has_room_at_the_last_moment() {
 
 #[test]
 fn the_leader_just_named_is_given_the_time_for_a_second_packet() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.core.call(w.now, read(ReadFrom::Leader));
     let first = w.await_dial();
     let leader = first % 3 + 1;
@@ -428,7 +428,7 @@ fn the_leader_just_named_is_given_the_time_for_a_second_packet() {
 
 #[test]
 fn who_runs_into_timeouts_waits_longer_and_comes_more_rarely() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.core.call(w.now, read(ReadFrom::Leader));
     for _ in 0..12 {
         w.await_dial();

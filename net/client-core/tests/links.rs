@@ -191,10 +191,11 @@ fn a_server_that_will_not_talk_is_reported_and_the_next_one_asked() {
     w.core.call(w.now, list());
     let first = w.await_dial();
     w.accept();
-    let (reason, text) = (RefusedReason::Version, "version 9 only".to_string());
+    let (reason, text) = (RefusedReason::Version, "this node speaks protocol versions 1 to 11".to_string());
     let mut bytes = Vec::new();
     HelloRefused { reason, text: text.clone() }.encode(&mut bytes);
     w.bytes(&bytes);
+    let text = format!("{text}; hint: that node is too old, so upgrade it to 0.1.5 first");
     assert_eq!(*down(&w), LinkError::Refused { reason, text });
     assert_ne!(w.await_dial(), first);
 }
@@ -376,7 +377,7 @@ fn clients_of_a_leader_that_died_spread_their_retries() {
 
 #[test]
 fn a_reconnect_goes_to_the_same_node_at_once_and_keeps_the_session_and_its_wait() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (handle, session) = w.open(TTL);
     let (_, ticket) = w.queued(handle, session, Wait::Forever);
     let (old, (_, leader)) = (w.link.unwrap(), w.dials.last().cloned().unwrap());
@@ -458,7 +459,7 @@ fn next_but_the_dead(w: &mut World) -> u32 {
 
 #[test]
 fn a_node_that_was_too_busy_to_greet_is_dialed_at_once_when_it_has_become_the_leader_but_not_twice() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.open(30_000);
     w.cut();
     let busy = next_but_the_dead(&mut w);

@@ -59,7 +59,7 @@ impl Lossy {
 fn locks(endpoints: &[String], loses_hellos: bool) -> (Duration, Vec<Duration>) {
     let (mut total, mut releases, mut losses) = (Duration::ZERO, Vec::new(), 0);
     for seed in 0..LOCKS {
-        let mut w = World::announcing();
+        let mut w = World::new();
         w.core = Core::new(CoreConfig::new(endpoints.to_vec()), seed, w.now).unwrap();
         let mut l = Lossy { w, server: Server::default(), rng: Rng::new(!seed), loses_hellos, losses: 0 };
         let session = l.w.begin_open(10_000);

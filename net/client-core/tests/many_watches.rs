@@ -103,7 +103,7 @@ impl World {
 
     fn hello(&self, node: u32) -> ServerHello {
         ServerHello {
-            version: 1,
+            version: palisade_wire::VERSION,
             node: NodeId(node),
             cluster: ClusterId(self.cluster.into()),
             shards: 1,

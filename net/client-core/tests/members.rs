@@ -8,13 +8,10 @@ use palisade_types::shards::shard_address;
 use palisade_types::{
     ClusterIdentity, LogIndex, Mutant, Mutants, NodeId, Selector, SessionToken, ShardId, Term,
 };
-use palisade_wire::{LogPosition, Member, Push, Request, ServerHello, VERSION_MAX};
+use palisade_wire::{LogPosition, Member, Push, Request, ServerHello};
 
 use crate::kit::cluster::{ALLOWED, Cluster, List, Node, START, State, config};
 use crate::kit::{World, endpoint};
-
-/// The last version without positions.
-const RELEASED: u16 = 9;
 
 /// Members with these IDs, at the addresses of these hosts.
 fn list(ids: &[u32], hosts: &[u32], term: u64, index: u64) -> List {
@@ -24,9 +21,9 @@ fn list(ids: &[u32], hosts: &[u32], term: u64, index: u64) -> List {
     List { members: members.collect(), at, identity: Some(ClusterIdentity(1)) }
 }
 
-fn start(c: &mut Cluster<Core>, id: u32, version: u16, leader: Option<u32>, list: &List) {
-    c.nodes.insert(id, Node { state: State::Up, version, term: list.at.unwrap().term.0, leader });
-    c.lists.insert(id, list.clone());
+fn start(c: &mut Cluster<Core>, id: u32, has_position: bool, leader: Option<u32>, list: &List) {
+    c.nodes.insert(id, Node { state: State::Up, term: list.at.unwrap().term.0, leader });
+    c.lists.insert(id, List { at: list.at.filter(|_| has_position), ..list.clone() });
 }
 
 fn known(c: &Cluster<Core>) -> Vec<Member> {
@@ -34,17 +31,17 @@ fn known(c: &Cluster<Core>) -> Vec<Member> {
 }
 
 /// A client with a session, which has followed its cluster from the nodes 1 to 3 to the nodes 4 to 6.
-fn moved(version: u16, mutants: Mutants) -> Cluster<Core> {
+fn moved(has_position: bool, mutants: Mutants) -> Cluster<Core> {
     let mut c = Cluster::new(Core::new(config(1..=3), 1, START).unwrap());
     c.client.allow_side_links(ALLOWED);
     c.client.set_mutants(mutants);
-    (1..=3).for_each(|id| start(&mut c, id, version, Some(1), &list(&[1, 2, 3], &[1, 2, 3], 1, 10)));
+    (1..=3).for_each(|id| start(&mut c, id, has_position, Some(1), &list(&[1, 2, 3], &[1, 2, 3], 1, 10)));
     let spec = SessionSpec { ttl: Duration::from_secs(600), ..SessionSpec::default() };
     c.client.open_session(c.now, spec, SessionToken(9));
     c.run();
     let new = list(&[4, 5, 6], &[4, 5, 6], 2, 50);
-    (4..=6).for_each(|id| start(&mut c, id, version, Some(5), &new));
-    c.push(1, &Push::MembersChanged { members: new.members, at: new.at.filter(|_| version > RELEASED) });
+    (4..=6).for_each(|id| start(&mut c, id, has_position, Some(5), &new));
+    c.push(1, &Push::MembersChanged { members: new.members, at: new.at.filter(|_| has_position) });
     (1..=3).for_each(|id| c.kill(id));
     c.advance(10_000);
     assert_eq!(c.links_at(5).len(), 1);
@@ -56,8 +53,9 @@ fn a_node_with_an_old_list_does_not_make_a_client_forget_the_cluster() {
     // A removed node that starts again, a member that is far behind, and the members before they changed their addresses.
     let old: [(u32, &[u32], &[u32]); 3] =
         [(3, &[1, 2, 3], &[1, 2, 3]), (4, &[1, 2, 3, 4], &[1, 2, 3, 4]), (4, &[4, 5, 6], &[4, 7, 8])];
-    let versions = [[VERSION_MAX; 2], [RELEASED; 2], [VERSION_MAX, RELEASED], [RELEASED, VERSION_MAX]];
-    for ((node, ids, hosts), [current, stale]) in old.into_iter().flat_map(|old| versions.map(|it| (old, it)))
+    let positions = [[true; 2], [false; 2], [true, false], [false, true]];
+    for ((node, ids, hosts), [current, stale]) in
+        old.into_iter().flat_map(|old| positions.map(|it| (old, it)))
     {
         for leader in [None, Some(1), Some(node)] {
             let returns = |mutants| {
@@ -87,18 +85,18 @@ fn a_newer_list_is_taken_although_its_ids_or_its_index_are_lower() {
         (4, list(&[3, 4, 5, 6], &[3, 4, 5, 6], 3, 49)),
         (1, formed_again),
     ];
-    for ((leader, new), version) in newer.iter().flat_map(|new| [(new, VERSION_MAX), (new, RELEASED)]) {
-        let mut c = moved(version, Mutants::NONE);
+    for ((leader, new), has_position) in newer.iter().flat_map(|new| [(new, true), (new, false)]) {
+        let mut c = moved(has_position, Mutants::NONE);
         (4..=6).for_each(|id| c.kill(id));
-        start(&mut c, *leader, version, Some(*leader), new);
+        start(&mut c, *leader, has_position, Some(*leader), new);
         c.advance(10_000);
-        assert_eq!(known(&c), new.members, "{version}");
+        assert_eq!(known(&c), new.members, "{has_position}");
     }
 }
 
 #[test]
-fn a_new_address_is_tried_even_if_a_released_follower_cannot_prove_it_newer() {
-    let mut c = moved(RELEASED, Mutants::NONE);
+fn a_new_address_is_tried_even_if_a_follower_without_a_position_cannot_prove_it_newer() {
+    let mut c = moved(false, Mutants::NONE);
     c.push(4, &Push::MembersChanged { members: list(&[4, 5, 6], &[4, 7, 6], 2, 60).members, at: None });
     c.kill(5);
     c.advance(10_000);
@@ -107,8 +105,8 @@ fn a_new_address_is_tried_even_if_a_released_follower_cannot_prove_it_newer() {
 
 #[test]
 fn a_client_that_starts_after_a_move_dials_a_member_first() {
-    for (version, seed) in (0..6).flat_map(|seed| [(VERSION_MAX, seed), (RELEASED, seed)]) {
-        let learned = moved(version, Mutants::NONE).client.learned();
+    for (has_position, seed) in (0..6).flat_map(|seed| [(true, seed), (false, seed)]) {
+        let learned = moved(has_position, Mutants::NONE).client.learned();
         assert_eq!(learned.endpoints(&[1, 2, 3].map(endpoint)), [4, 5, 6].map(endpoint));
         let mut c =
             Cluster::new(Watch::new(config(1..=3), Selector::Keys, WatchFrom::Now, seed, START).unwrap());
@@ -122,14 +120,7 @@ fn a_client_that_starts_after_a_move_dials_a_member_first() {
 fn reaches(upstream: &mut Upstream, second: u64, shard: ShardId, ids: &[u32]) -> bool {
     let List { mut members, at: members_at, .. } = list(ids, ids, 1, second);
     members.iter_mut().for_each(|it| it.address = shard_address(&it.address, shard).unwrap());
-    let hello = ServerHello {
-        version: VERSION_MAX,
-        shards: 2,
-        shard,
-        members,
-        members_at,
-        ..World::hello(ids[0], Some(ids[0]))
-    };
+    let hello = ServerHello { shards: 2, shard, members, members_at, ..World::hello(ids[0], Some(ids[0])) };
     let (start, call, mut bytes) = (START + Duration::from_secs(second), CallId(second), Vec::new());
     hello.encode(&mut bytes);
     upstream.call_at(start, call, Route { shard, shards: None }, Request::Status, Duration::ZERO);

@@ -1,19 +1,16 @@
-//! Notes and jobs that run once: answers that get lost, and servers that know neither.
+//! Notes and jobs that run once: answers that get lost.
 
-use palisade_client_core::{
-    CallRequest, ClaimId, ClaimResult, Event, LostReason, OnceSpec, Query, ReadFrom, SessionHandle,
-};
+use palisade_client_core::{ClaimId, ClaimResult, Event, LostReason, OnceSpec, SessionHandle};
 use palisade_types::{
-    ClusterVersion, Epoch, NodeId, Note, NotedGrant, Outcome, PoolSize, Refusal, Reply, RequestId, RunState,
-    SessionId, SlotRun, Ticket,
+    ClusterVersion, Epoch, NodeId, Note, NotedGrant, Outcome, Refusal, Reply, RequestId, RunState, SessionId,
+    SlotRun, Ticket,
 };
-use palisade_wire::{Push, Request, VERSION_ACCESS, VERSION_MAX, VERSION_NOTES, Wait};
+use palisade_wire::{Push, Request, Wait};
 
-use crate::kit::{World, fence, holder, key, refused, spec};
+use crate::kit::{World, fence, holder, key, refused};
 
-fn open(version: u16) -> (World, SessionHandle, SessionId) {
+fn open() -> (World, SessionHandle, SessionId) {
     let mut w = World::new();
-    w.version = version;
     let (handle, session) = w.open(30_000);
     (w, handle, session)
 }
@@ -49,7 +46,7 @@ fn not_yet(present: u16, held_by: Vec<NodeId>) -> Refusal {
 #[test]
 fn a_last_write_whose_answer_got_lost_is_repeated_and_ends_its_claim_without_a_release() {
     for is_note in [true, false] {
-        let (mut w, handle, session) = open(VERSION_NOTES);
+        let (mut w, handle, session) = open();
         let claim = once(&mut w, handle);
         let (id, ticket) = once_request(&mut w);
         w.reply(id, Reply::Granted { session, ticket, fence: fence(3) });
@@ -71,7 +68,7 @@ fn a_last_write_whose_answer_got_lost_is_repeated_and_ends_its_claim_without_a_r
 
 #[test]
 fn a_grant_brings_its_note_and_a_refused_note_releases_nothing() {
-    let (mut w, handle, session) = open(VERSION_NOTES);
+    let (mut w, handle, session) = open();
     let (claim, ticket) = w.queued(handle, session, Wait::Forever);
     let note = Note { value: [1].into(), epoch: Epoch(2) };
     w.push(Push::GrantedWithNote(Box::new(NotedGrant {
@@ -95,7 +92,7 @@ fn a_grant_brings_its_note_and_a_refused_note_releases_nothing() {
 fn a_waiter_learns_that_its_slot_is_over_even_if_the_push_got_lost() {
     let (done, lost) = (RunState::Done, RunState::Lost);
     for (state, missed) in [(done, None), (done, Some(Outcome::Done)), (lost, Some(Outcome::Refused))] {
-        let (mut w, handle, session) = open(VERSION_NOTES);
+        let (mut w, handle, session) = open();
         let (slot, epoch) = (key("mon"), Epoch(3));
         let run = Box::new(SlotRun { key: key("k"), slot, state, tries: 2, epoch, owner: None, ago_ms: 0 });
         let (claim, result) = (once(&mut w, handle), ClaimResult::SlotOver(run.clone()));
@@ -120,7 +117,7 @@ fn a_waiter_learns_that_its_slot_is_over_even_if_the_push_got_lost() {
 
 #[test]
 fn a_wait_that_ends_after_an_unheard_success_is_no_timeout() {
-    let (mut w, handle, session) = open(VERSION_NOTES);
+    let (mut w, handle, session) = open();
     let (tries, wait) = (2.try_into().unwrap(), Wait::Millis(300));
     w.core.once(w.now, handle, OnceSpec { key: key("k"), slot: key("mon"), tries, wait });
     let (id, ticket) = once_request(&mut w);
@@ -136,28 +133,8 @@ fn a_wait_that_ends_after_an_unheard_success_is_no_timeout() {
 }
 
 #[test]
-fn an_old_server_is_sent_nothing_that_would_make_it_hang_up() {
-    for version in [3, 4] {
-        let (mut w, handle, session) = open(version);
-        let refusal = || not_yet(version - 1, vec![NodeId(1)]);
-        let (held, _) = w.granted(handle, session);
-        let write = w.core.set_note(w.now, held, [1].into(), true);
-        assert_eq!(w.take_events(), [Event::WriteDone { write, result: Err(refusal()) }]);
-        let claim = once(&mut w, handle);
-        assert_eq!(w.take_events(), [Event::ClaimDone { claim, result: ClaimResult::Refused(refusal()) }]);
-        let query = Query::GetNote { key: key("k") };
-        let call = w.core.call(w.now, CallRequest::Read { query, from: ReadFrom::Leader });
-        assert_eq!(w.take_events(), [Event::CallDone { call, result: Err(refusal()) }]);
-        for ticket in [2, 3].map(Ticket) {
-            assert_eq!(w.request().1, Request::Release { session, ticket });
-        }
-        w.no_request();
-    }
-}
-
-#[test]
 fn a_request_waits_for_the_raise_only_if_no_node_holds_it_back() {
-    let (mut w, handle, _) = open(VERSION_NOTES);
+    let (mut w, handle, _) = open();
     let claim = once(&mut w, handle);
     for held_by in [vec![], vec![NodeId(3)]] {
         w.advance(500);
@@ -170,8 +147,8 @@ fn a_request_waits_for_the_raise_only_if_no_node_holds_it_back() {
 }
 
 /// A claim to a job that stands in the queue, and its request.
-fn waiting(version: u16) -> (World, ClaimId, SessionId, Request) {
-    let (mut w, handle, session) = open(version);
+fn waiting() -> (World, ClaimId, SessionId, Request) {
+    let (mut w, handle, session) = open();
     let claim = once(&mut w, handle);
     let (id, request) = w.request();
     w.reply(id, Reply::Queued { session, ticket: Ticket(1), place: 0, holder: holder() });
@@ -182,7 +159,7 @@ fn waiting(version: u16) -> (World, ClaimId, SessionId, Request) {
 #[test]
 fn an_offer_is_taken_by_asking_again_even_if_it_or_the_answer_got_lost() {
     for (is_pushed, is_cut) in [(true, false), (true, true), (false, true)] {
-        let ((mut w, claim, session, first), ticket) = (waiting(VERSION_MAX), Ticket(1));
+        let ((mut w, claim, session, first), ticket) = (waiting(), Ticket(1));
         assert!(matches!(first, Request::OnceOnOffer { .. }));
         if is_pushed {
             w.push(Push::Offered { session, ticket });
@@ -208,7 +185,7 @@ fn an_offer_is_taken_by_asking_again_even_if_it_or_the_answer_got_lost() {
 
 #[test]
 fn an_offer_that_overtakes_the_place_in_the_queue_is_taken() {
-    let (mut w, handle, session) = open(VERSION_MAX);
+    let (mut w, handle, session) = open();
     once(&mut w, handle);
     let (id, ticket) = once_request(&mut w);
     w.push(Push::Offered { session, ticket });
@@ -219,7 +196,7 @@ fn an_offer_that_overtakes_the_place_in_the_queue_is_taken() {
 
 #[test]
 fn an_offer_to_a_claim_that_is_given_up_is_not_taken() {
-    let ((mut w, claim, session, _), ticket) = (waiting(VERSION_MAX), Ticket(1));
+    let ((mut w, claim, session, _), ticket) = (waiting(), Ticket(1));
     w.core.release(w.now, claim);
     assert_eq!(w.request().1, Request::Release { session, ticket });
     w.push(Push::Offered { session, ticket });
@@ -228,23 +205,8 @@ fn an_offer_to_a_claim_that_is_given_up_is_not_taken() {
 
 #[test]
 fn a_waiter_takes_a_plain_grant_from_a_cluster_at_version_5() {
-    let (mut w, claim, session, _) = waiting(VERSION_MAX);
+    let (mut w, claim, session, _) = waiting();
     w.push(Push::Granted { session, ticket: Ticket(1), fence: fence(3) });
     assert_eq!(w.take_events(), [Event::ClaimGranted { claim, fence: fence(3) }]);
     w.no_request();
-}
-
-#[test]
-fn a_node_of_protocol_6_is_asked_for_runs_in_its_own_terms_and_for_no_place() {
-    let ((mut w, claim, session, first), holds) = (waiting(VERSION_ACCESS), Ticket(1));
-    assert!(matches!(first, Request::Once { .. }));
-    w.push(Push::Granted { session, ticket: holds, fence: fence(3) });
-    w.core.stop_run(w.now, claim, 143);
-    assert_eq!(w.request().1, Request::FinishRun { session, ticket: Ticket(2), holds, status: 143 });
-
-    let (mut w, handle, _) = open(VERSION_ACCESS);
-    let claim = w.core.acquire_place(w.now, handle, spec(Wait::Forever), PoolSize::MAX);
-    let (needed, present) = (ClusterVersion::POOLS, ClusterVersion::ACCESS);
-    let result = ClaimResult::Refused(Refusal::NotYet { needed, present, held_by: vec![NodeId(1)] });
-    assert_eq!(w.take_events(), [Event::ClaimDone { claim, result }]);
 }

@@ -20,7 +20,7 @@ fn ports() -> Vec<String> {
 }
 
 fn given(endpoints: Vec<String>, seed: u64) -> World {
-    let mut w = World::announcing();
+    let mut w = World::new();
     w.core = Core::new(CoreConfig::new(endpoints), seed, w.now).unwrap();
     w.core.call(w.now, read());
     w
@@ -192,7 +192,6 @@ const DEAD: &str = "port9:8080";
 fn behind_the_port(endpoints: &[String], ttl_ms: u64) -> Vec<World> {
     let open = |seed: u64| {
         let mut w = World::new();
-        w.version = 3 + seed as u16 % 2;
         w.core = Core::new(CoreConfig::new(endpoints.to_vec()), seed, w.now).unwrap();
         w.begin_open(ttl_ms);
         w.await_dial();
@@ -273,8 +272,8 @@ fn ways_that_lead_nowhere_do_not_keep_a_session_from_a_port_that_comes_back() {
             let is_nowhere = |(_, address): &&(_, String)| address == DEAD || address.starts_with("node");
             let between = w.dials.split(|(_, address)| *address == port(1));
             let most = between.map(|dials| dials.iter().filter(is_nowhere).count()).max();
-            // One stands in for the port, and one may be the next in turn. Before version 4, all are asked in turn.
-            assert!(is_kept && (w.version < 4 || most <= Some(2)), "a TTL of {ttl_ms} ms: {:?}", w.dials);
+            // One stands in for the port, and one may be the next in turn.
+            assert!(is_kept && most <= Some(2), "a TTL of {ttl_ms} ms: {:?}", w.dials);
         }
     }
 }

@@ -21,7 +21,7 @@ struct Holder {
 
 impl Holder {
     fn new(seed: u64, ttl_ms: u64) -> Holder {
-        let mut w = World::announcing();
+        let mut w = World::new();
         w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         let (handle, session) = w.open(ttl_ms);
         let (claim, _) = w.granted(handle, session);

@@ -125,15 +125,13 @@ fn who_wants_one_cluster_alone_is_told_each_time_and_goes_to_no_other() {
 }
 
 #[test]
-fn who_means_an_identity_uses_only_a_node_that_shows_it_or_a_released_one_of_that_format() {
+fn who_means_an_identity_uses_only_a_node_that_shows_it() {
     let (meant, other) = (Some(ClusterIdentity(1)), Some(ClusterIdentity(2)));
-    for (cluster, version, identity, is_used) in [
-        (None, 7, meant, true),
-        (None, 7, other, false),
-        (Some(CLUSTER), 7, other, false),
-        (Some(CLUSTER), 7, None, false),
-        (Some(CLUSTER), 6, None, true),
-        (None, 6, None, false),
+    for (cluster, identity, is_used) in [
+        (None, meant, true),
+        (None, other, false),
+        (Some(CLUSTER), other, false),
+        (Some(CLUSTER), None, false),
     ] {
         let mut w =
             World::with(CoreConfig { cluster, identity: meant, ..CoreConfig::new(vec![endpoint(1)]) });
@@ -141,8 +139,8 @@ fn who_means_an_identity_uses_only_a_node_that_shows_it_or_a_released_one_of_tha
         let node = w.await_dial();
         w.accept();
         let mut bytes = Vec::new();
-        ServerHello { version, identity, ..World::hello(node, Some(node)) }.encode(&mut bytes);
+        ServerHello { identity, ..World::hello(node, Some(node)) }.encode(&mut bytes);
         w.bytes(&bytes);
-        assert_eq!(w.link.is_some(), is_used, "{cluster:?} {version} {identity:?}");
+        assert_eq!(w.link.is_some(), is_used, "{cluster:?} {identity:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use palisade_client_core::{AcquireSpec, ClaimId, Conflict, Event, SessionHandle};
 use palisade_types::{Class, Key, LogIndex, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, Ticket};
-use palisade_wire::{ClaimConflict, Push, Request, VERSION_REGISTERING};
+use palisade_wire::{ClaimConflict, Push, Request};
 
 use crate::kit::{World, fence, key, refused};
 
@@ -186,7 +186,6 @@ fn a_program_with_many_keys_claims_each_once_and_still_hears_of_each_conflict() 
 
 fn registering() -> (World, SessionHandle, SessionId) {
     let mut w = World::new();
-    w.version = VERSION_REGISTERING;
     let (handle, session) = w.open(TTL);
     w.push(Push::Registering);
     (w, handle, session)

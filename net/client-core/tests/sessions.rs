@@ -533,11 +533,10 @@ fn a_release_goes_out_although_its_session_ends_in_the_same_turn() {
 
 #[test]
 fn a_release_does_not_overtake_a_note_in_the_turn_in_which_the_session_attaches() {
-    let mut w = World::announcing();
+    let mut w = World::new();
     let (handle, session) = w.open(30_000);
     let (claim, _) = w.granted(handle, session);
     w.cut();
-    w.version = palisade_wire::VERSION_NOTES;
     w.connect(1);
     let (mut bytes, (id, _)) = (Vec::new(), w.request());
     palisade_wire::encode_reply(&Reply::Attached { session, ttl_ms: 30_000 }, id, &mut bytes);

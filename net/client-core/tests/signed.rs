@@ -2,7 +2,7 @@
 
 use palisade_client_core::Event;
 use palisade_types::{Reply, Signature, Ticket};
-use palisade_wire::{Push, Request, VERSION_MAX, Wait, encode_reply_in};
+use palisade_wire::{Push, Request, Wait, encode_signed_reply};
 
 use crate::kit::{World, fence};
 
@@ -16,7 +16,7 @@ fn a_signature_comes_with_an_answer_a_push_and_a_downgrade() {
     let reply = |w: &mut World, id, ticket, epoch, signature: &Signature| {
         let mut bytes = Vec::new();
         let reply = Reply::Granted { session, ticket, fence: fence(epoch) };
-        encode_reply_in(VERSION_MAX, &reply, Some(signature), id, &mut bytes);
+        encode_signed_reply(&reply, Some(signature), id, &mut bytes);
         w.bytes(&bytes);
     };
     let claim = w.acquire(handle, Wait::No);
@@ -37,7 +37,7 @@ fn a_signature_comes_with_an_answer_a_push_and_a_downgrade() {
 
     let (waiting, ticket) = w.queued(handle, session, Wait::Forever);
     let mut bytes = Vec::new();
-    Push::Granted { session, ticket, fence: fence(8) }.encode_in(VERSION_MAX, Some(&second), &mut bytes);
+    Push::Granted { session, ticket, fence: fence(8) }.encode_signed(Some(&second), &mut bytes);
     w.bytes(&bytes);
     assert_eq!(w.take_events(), [Event::ClaimGranted { claim: waiting, fence: fence(8) }]);
     assert_eq!(w.core.signature(waiting), Some(second));

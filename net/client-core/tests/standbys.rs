@@ -75,10 +75,9 @@ fn a_session_gets_standbys_after_a_second_or_two_and_clients_do_not_come_togethe
 }
 
 #[test]
-fn there_are_none_if_switched_off_for_a_short_command_at_released_nodes_or_at_a_single_node() {
-    for case in ["off", "short", "released", "single"] {
+fn there_are_none_if_switched_off_for_a_short_command_or_at_a_single_node() {
+    for case in ["off", "short", "single"] {
         let mut c = client(config([1]), SideLinks { standbys: case != "off", ..ALLOWED }, 1);
-        c.nodes.values_mut().filter(|_| case == "released").for_each(|node| node.version = 6);
         c.nodes.retain(|id, _| *id == 1 || case != "single");
         let handle = open(&mut c);
         c.advance(900);
@@ -288,17 +287,12 @@ fn a_node_without_room_is_left_alone_for_as_long_as_it_says_unless_it_leads() {
 }
 
 #[test]
-fn standbys_follow_the_members_and_leave_released_nodes_out() {
+fn standbys_follow_the_members() {
     let (mut c, _) = lasting(1);
     let node = c.nodes.remove(&3).unwrap();
     c.nodes.insert(4, node);
     c.push(1, &Push::MembersChanged { members: c.members(), at: None });
     assert_eq!(c.standbys(), [2, 4]);
-    c.node(4).version = 6;
-    c.reset(4);
-    c.advance(100_000);
-    assert_eq!(c.links_at(4), []);
-    assert!(c.dialed().iter().filter(|node| **node == 4).count() <= 7, "{:?}", c.dials);
 }
 
 #[test]
@@ -313,9 +307,8 @@ fn new_credentials_replace_the_standbys_too() {
 
 #[test]
 fn a_newcomer_does_not_wait_for_a_stopped_node_whichever_it_dials_first() {
-    for (seed, stopped, version) in (0..6).flat_map(|seed| [(seed, 1, 7), (seed, 2, 7), (seed, 1, 6)]) {
+    for (seed, stopped) in (0..6).flat_map(|seed| [(seed, 1), (seed, 2)]) {
         let mut c = client(config(1..=3), ALLOWED, seed);
-        c.nodes.values_mut().for_each(|node| node.version = version);
         c.node(stopped).state = State::Stopped;
         let handle = open(&mut c);
         acquire(&mut c, handle);
@@ -323,7 +316,7 @@ fn a_newcomer_does_not_wait_for_a_stopped_node_whichever_it_dials_first() {
         if stopped == 1 {
             c.elect(3, [2, 3]);
         }
-        assert!(is_granted(&c), "{seed} {stopped} {version}: {:?}", c.dials);
+        assert!(is_granted(&c), "{seed} {stopped}: {:?}", c.dials);
     }
 }
 

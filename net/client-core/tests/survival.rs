@@ -41,10 +41,9 @@ struct Cluster {
 
 impl Cluster {
     /// A session of a client whose leader, node 1, is about to be in trouble.
-    fn new(seed: u64, version: u16, ttl_ms: u64) -> Cluster {
+    fn new(seed: u64, ttl_ms: u64) -> Cluster {
         let mut rng = Rng::new(seed);
         let mut w = World::new();
-        w.version = version;
         w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         w.open(ttl_ms);
         let leader = rng.between(1, 3) as u32;
@@ -98,7 +97,7 @@ impl Cluster {
             return;
         }
         let leader = self.leader(*node).filter(|_| self.fates[*node as usize - 1] != Fate::Silent);
-        if self.w.link.is_some() && self.w.version >= 4 && self.w.now >= self.elected.0 && !self.told {
+        if self.w.link.is_some() && self.w.now >= self.elected.0 && !self.told {
             self.told = true;
             if let Some(leader) = leader {
                 self.w.push(Push::LeaderChanged { leader: Some(NodeId(leader)), term: Term(0) });
@@ -121,9 +120,8 @@ impl Cluster {
 fn a_session_is_not_lost_while_a_leader_would_renew_it() {
     let (mut kept, mut lost) = (0, 0);
     for seed in 0..1_200 {
-        let version = 3 + (seed % 2) as u16;
         let ttl_ms = [3_000, 9_000, 30_000][seed as usize / 2 % 3];
-        let mut c = Cluster::new(seed, version, ttl_ms);
+        let mut c = Cluster::new(seed, ttl_ms);
         let deadline = c.w.now + Duration::from_millis(ttl_ms - (ttl_ms / 10).min(1_000));
         // The connection breaks at a moment of its life.
         let pause = c.rng.below(ttl_ms / 3);

@@ -11,7 +11,7 @@ use palisade_types::write::{Change, Write};
 use palisade_types::{
     Cause, NodeId, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket, Time,
 };
-use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, Wait, encode_reply};
+use palisade_wire::{Frames, Kind, Push, Request, Wait, encode_reply};
 
 use crate::kit::cluster::{ALLOWED, Cluster, START, State};
 use crate::kit::{World, acquire_of, blind_refusals, endpoint, fence, holder, key, session_id};
@@ -27,7 +27,6 @@ struct Proxy {
     now: Time,
     /// `None`: no node accepts.
     leader: Option<u32>,
-    version: u16,
     link: Option<LinkId>,
     requests: VecDeque<(RequestId, Request)>,
     answers: BTreeMap<u64, Result<Reply, Failure>>,
@@ -44,7 +43,6 @@ impl Proxy {
             upstream: Upstream::new(CoreConfig::new((1..=3).map(endpoint).collect()), 1, now).unwrap(),
             now,
             leader: Some(1),
-            version: VERSION_MAX,
             link: None,
             requests: VecDeque::new(),
             answers: BTreeMap::new(),
@@ -63,7 +61,7 @@ impl Proxy {
                 Action::Dial { link, endpoint } => {
                     let (hello, mut bytes) =
                         (World::hello(endpoint[4..5].parse().unwrap(), self.leader), vec![]);
-                    ServerHello { version: self.version, ..hello }.encode(&mut bytes);
+                    hello.encode(&mut bytes);
                     self.link = Some(link);
                     self.input(Input::Connected { link });
                     self.input(Input::Received { link, bytes: &bytes });
@@ -287,17 +285,6 @@ fn a_busy_node_is_asked_three_times_and_then_the_caller_is_told() {
         p.advance(Duration::from_millis(100));
     }
     assert_eq!(p.answers[&1], Err(Failure::Refused(busy)));
-}
-
-#[test]
-fn an_older_node_is_not_sent_what_it_would_hang_up_on() {
-    let mut p = Proxy { version: 6, ..Proxy::new() };
-    p.acquire(1, 7);
-    p.renew(2, [7]);
-    p.run();
-    assert!(p.requests.is_empty());
-    assert!(matches!(p.answers[&1], Err(Failure::Refused(Refusal::NotYet { .. }))));
-    assert!(matches!(p.renewals[&2], Err(Failure::Refused(Refusal::NotYet { .. }))));
 }
 
 #[test]
@@ -586,16 +573,12 @@ fn an_await_ends_at_its_time_or_when_a_later_one_is_accepted_here_or_elsewhere()
 }
 
 #[test]
-fn an_await_is_sent_again_on_the_next_link_and_not_to_an_earlier_release() {
+fn an_await_is_sent_again_on_the_next_link() {
     let mut p = Proxy::new();
     p.await_three(1);
     let request = p.answer(&awaiting(&[]));
     p.cut();
     assert_eq!(p.answer(&awaiting(&[])), request);
-    p.version = 7;
-    p.cut();
-    p.advance(Duration::from_secs(1));
-    assert!(matches!(p.awaits[&1], Err(Failure::Refused(Refusal::NotYet { .. }))));
 }
 
 #[test]

@@ -139,7 +139,7 @@ impl World {
         self.input(Input::Connected { link });
         let members = (1..=3).map(|n| Member { node: NodeId(n), address: endpoint(n) }).collect();
         let hello = ServerHello {
-            version: 1,
+            version: palisade_wire::VERSION,
             node,
             cluster: CLUSTER,
             shards: 1,

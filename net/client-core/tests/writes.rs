@@ -6,8 +6,7 @@ use palisade_client_core::{
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::write::{Change, Write};
 use palisade_types::{
-    Cause, ClusterVersion, Key, LogIndex, Mutant, Mutants, NodeId, Outcome, Refusal, Reply, RequestId,
-    SessionId, Ticket,
+    Cause, Key, LogIndex, Mutant, Mutants, NodeId, Outcome, Refusal, Reply, RequestId, SessionId, Ticket,
 };
 use palisade_wire::{Push, Request};
 
@@ -224,7 +223,6 @@ fn guarded_request(w: &mut World) -> (RequestId, Ticket) {
 #[test]
 fn a_guarded_write_gets_a_new_ticket_only_if_it_is_known_to_have_failed() {
     let mut w = World::new();
-    w.version = 8;
     let (handle, session) = w.open(TTL);
     let write = guarded(&mut w, handle);
     let (id, first) = guarded_request(&mut w);
@@ -263,7 +261,6 @@ fn sent(kind: usize, mutants: Mutants) -> Sent {
         WriteSpec::StopRun { holds, status: 1 },
     ];
     let mut w = World::new();
-    w.version = 8;
     w.core.set_mutants(mutants);
     let (handle, session) = w.open(TTL);
     let write = w.core.write(w.now, handle, specs[kind].clone());
@@ -373,36 +370,4 @@ fn a_later_write_waits_until_an_abandoned_write_is_released_in_its_own_session()
         assert_eq!(put_request(&mut w).2, b"later");
         w.no_request();
     }
-}
-
-#[test]
-fn an_abandoned_write_that_an_old_cluster_cannot_release_is_released_after_the_upgrade() {
-    let not_yet = |needed| Refusal::NotYet {
-        needed: ClusterVersion(needed),
-        present: ClusterVersion(5),
-        held_by: [NodeId(2)].into(),
-    };
-    let Sent { mut w, handle, session, .. } = sent(0, Mutants::NONE);
-    let next = w.begin_open(TTL);
-    let (id, _) = w.request();
-    w.opened(id, session_id(500), 30_000);
-    w.core.forget_session(w.now, handle);
-    let release = Request::Release { session, ticket: TICKET };
-
-    put(&mut w, next, b"works in the old cluster");
-    assert_eq!(answer(&mut w, refused(not_yet(6))).inner(), &release);
-    let (id, ticket, _) = put_request(&mut w);
-    w.reply(id, done(session_id(500), ticket));
-    w.take_events();
-
-    let write = guarded(&mut w, next);
-    assert_eq!(answer(&mut w, refused(not_yet(6))).inner(), &release);
-    assert_eq!(w.take_events(), [Event::WriteDone { write, result: Err(not_yet(7)) }]);
-    w.no_request();
-
-    guarded(&mut w, next);
-    let cancelled = Reply::Finished { session, ticket: TICKET, outcome: Outcome::Cancelled };
-    assert_eq!(answer(&mut w, cancelled).inner(), &release);
-    guarded_request(&mut w);
-    w.no_request();
 }

@@ -188,7 +188,7 @@ impl Watch {
     }
 
     /// Returns the authenticated name of the session in the most recent row, change or note. Returns `None` if the
-    /// session is anonymous, or if the node runs an older release.
+    /// session is anonymous.
     pub fn actor(&self) -> Option<&Actor> {
         self.actor.as_ref()
     }

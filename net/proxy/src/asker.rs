@@ -91,7 +91,7 @@ impl Asker {
             account.set_quotas(Amounts::default());
             return Ok(());
         }
-        // Without an answer, the last quotas stay. Released nodes have none that apply here.
+        // Without an answer, the last quotas stay.
         let own = self.read_stale(shard, Query::Usage { own: true, after: None, rows: 1 }).await;
         if let Ok(Answer { reply: Reply::Usage { page, .. }, .. }) = own {
             account.set_quotas(page.rows.first().map(|row| row.quotas).unwrap_or_default());

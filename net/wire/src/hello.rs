@@ -3,11 +3,10 @@
 
 mod peer;
 
-use alloc::string::String;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::layout::{Field, put_text, take_text};
-use palisade_types::older::hello as older;
-pub use palisade_types::older::hello::TLS_REQUIRED;
 use palisade_types::{
     ClusterId, ClusterIdentity, DecodeError, LogIndex, NodeId, Reader, RequestId, SHARDS_MAX, ShardId, Term,
     Writer, layout,
@@ -23,51 +22,40 @@ pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
 pub const VERSION: u16 = 12;
 /// The oldest version this build speaks.
-pub const VERSION_MIN: u16 = 1;
-/// From this version on a grant may carry a signature, and a node's status the identity of its cluster.
-pub const VERSION_SIGNED: u16 = 2;
-/// From this version on clients are told when the members change.
-pub const VERSION_MEMBERS: u16 = 3;
-/// From this version on a client says what it comes for, one that is turned away learns when to come again,
-/// and all clients are told who leads.
-pub const VERSION_ERRANDS: u16 = 4;
-/// From this version on there are notes and jobs that run once.
-pub const VERSION_NOTES: u16 = 5;
-/// From this version on there are the access document and the audit, and events carry names.
-pub const VERSION_ACCESS: u16 = 6;
-/// From this version on a refusal gives the kind of a limit, and that a right is missing, as numbers.
-pub const VERSION_LIMIT_KINDS: u16 = 7;
-/// From this version on there are standbys, and clients say that they do not reach the leader.
-pub const VERSION_STANDBYS: u16 = 7;
-/// From this version on a cluster may have several shards. Such a one lets no earlier client in.
-pub const VERSION_SHARDS: u16 = 7;
-/// From this version on a follower relays a client's connection to its leader.
-pub const VERSION_RELAYS: u16 = 8;
-/// From this version on members compare their settings, and a host tells the differences.
-pub const VERSION_SETTINGS: u16 = 8;
-/// From this version on nodes exchange rejoin tokens.
-pub const VERSION_REJOIN: u16 = 10;
-/// From this version on a leader says that acquires register their resources, and pushes conflicts.
-pub const VERSION_REGISTERING: u16 = 9;
-/// From this version on nodes search and copy each other's history, and a host tells the state of its history.
-pub const VERSION_SHARED_HISTORY: u16 = 9;
-/// From this version on a list of members comes with its position in the log.
-pub const VERSION_MEMBERS_AT: u16 = 10;
-/// The first whose nodes do not let a proxy close a session that holds a lock with quarantine.
-pub const VERSION_PROXY_QUARANTINE: u16 = 10;
-/// From this version on, problems and the causes of refusals travel as data.
-pub const VERSION_PROBLEMS: u16 = 11;
-/// From this version on, a peer's hello has all of [`PeerExtras`], and a backup can hold writes.
-pub const VERSION_RECOVERY: u16 = 12;
-/// From this version on, a client can read accounts, and is told which rate it has exceeded.
-pub const VERSION_ACCOUNTS: u16 = VERSION_RECOVERY;
+pub const VERSION_MIN: u16 = 12;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
+/// The version in a follower's answer to [`Errand::Relay`], whatever the client speaks. It selects only the layout of that
+/// hello, because the client then negotiates with the leader.
+pub const VERSION_OF_RELAY: u16 = 8;
 
-/// The newest version that both sides speak, if there is one: the other side's range is given.
-pub fn common_version(min: u16, max: u16) -> Option<u16> {
-    let version = max.min(VERSION_MAX);
-    (version >= min.max(VERSION_MIN)).then_some(version)
+/// The newest version that both this build and the sender of a [`ClientHello`] or a [`PeerHello`] speak. It reads only the
+/// fields that begin these hellos in every version.
+///
+/// # Errors
+/// The refusal to send if there is no such version, or if the frame is not a hello.
+pub fn negotiate(frame: &Frame<'_>) -> Result<u16, HelloRefused> {
+    let (kind, sender) = match frame.kind {
+        Kind::PeerHello => (Kind::PeerHello, "the connecting node"),
+        _ => (Kind::ClientHello, "this client"),
+    };
+    let range = body(frame, kind).and_then(|mut r| {
+        magic(&mut r).and_then(|()| take(&mut r)).map_err(|error| MessageError::Body { kind, error })
+    });
+    let (min, max): (u16, u16) =
+        range.map_err(|error| HelloRefused { reason: RefusedReason::Malformed, text: error.to_string() })?;
+    let text = match max.min(VERSION_MAX) {
+        ..VERSION_MIN => format!(
+            "{sender} is too old (protocol version {max}, but {VERSION_MIN} is required); hint: upgrade it to \
+             0.1.5 or later"
+        ),
+        version if version < min => format!(
+            "{sender} is too new (it requires protocol version {min}, but only {VERSION_MAX} is supported); hint: \
+             upgrade the nodes one release at a time, and before their clients"
+        ),
+        version => return Ok(version),
+    };
+    Err(HelloRefused { reason: RefusedReason::Version, text })
 }
 
 /// A client's first frame.
@@ -84,7 +72,7 @@ pub struct ClientHello {
 }
 
 /// What a client comes for, so that a node that cannot take everybody at once knows whom to take first. It
-/// follows the [`ClientHello`] from version 4 on; earlier clients do not say.
+/// follows the [`ClientHello`], and is optional.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errand {
     /// It has nothing to lose: it reads, watches, or is about to open its first session.
@@ -96,10 +84,9 @@ pub enum Errand {
     },
     /// An operator looks after the cluster.
     Operate,
-    /// It is served elsewhere, and wants a standby here. A node before [`VERSION_STANDBYS`] reads this as a visit.
+    /// It is served elsewhere, and wants a standby here.
     StandBy,
-    /// It does not reach this leader, and asks a follower to relay the rest of the connection there. A node before
-    /// [`VERSION_RELAYS`] reads this as no errand.
+    /// It does not reach this leader, and asks a follower to relay the rest of the connection there.
     Relay { leader: NodeId },
 }
 
@@ -140,8 +127,8 @@ pub struct ServerHello {
     pub leader: Option<NodeId>,
     /// All nodes; at most [`LISTED_NODES_MAX`].
     pub members: Vec<Member>,
-    /// The position at which those are the members. `None` if the node's log does not have them yet, and before
-    /// [`VERSION_MEMBERS_AT`].
+    /// The position at which those are the members. `None` if the node's log does not have them yet, and in a
+    /// relay's hello.
     pub members_at: Option<LogPosition>,
     /// The longest frame this server takes, header included, in bytes.
     pub frame_bytes_max: u32,
@@ -150,9 +137,9 @@ pub struct ServerHello {
     /// The lower bound of the election timeout, in milliseconds: a TTL below three of them may not
     /// outlast a failover.
     pub election_timeout_ms: u32,
-    /// The node's term. 0 before [`VERSION_STANDBYS`].
+    /// The node's term.
     pub term: Term,
-    /// What tells the cluster from one that was formed anew. `None` until it is formed, and before [`VERSION_STANDBYS`].
+    /// What tells the cluster from one that was formed anew. `None` until it is formed.
     pub identity: Option<ClusterIdentity>,
 }
 
@@ -193,21 +180,6 @@ impl RefusedReason {
         match self {
             RefusedReason::OldCopy | RefusedReason::Removed => RefusedReason::Outdated,
             RefusedReason::NeedsTls => RefusedReason::Credentials,
-            other => other,
-        }
-    }
-
-    /// The reason to send in reply to a hello with this `version_max`.
-    pub fn in_version(self, version_max: u16) -> RefusedReason {
-        if version_max >= VERSION_PROBLEMS { self } else { self.general() }
-    }
-
-    /// An older node sends the general reason, and names the case only in the text.
-    fn refined_by(self, text: &str) -> RefusedReason {
-        match self {
-            RefusedReason::Outdated if older::is_old_copy(text) => RefusedReason::OldCopy,
-            RefusedReason::Outdated if older::is_removal(text) => RefusedReason::Removed,
-            RefusedReason::Credentials if older::needs_tls(text) => RefusedReason::NeedsTls,
             other => other,
         }
     }
@@ -318,7 +290,7 @@ impl ClientHello {
     ///
     /// # Errors
     /// When the frame is another message, or malformed. A range of versions this build does not
-    /// speak is no error here: see [`common_version`].
+    /// speak is no error here: see [`negotiate`].
     pub fn decode(frame: &Frame<'_>) -> Result<ClientHello, MessageError> {
         ClientHello::decode_with_errand(frame).map(|(hello, _)| hello)
     }
@@ -354,7 +326,6 @@ fn put_errand(w: &mut Writer<'_>, errand: Errand) {
         }
         Errand::Operate => w.u8(2),
         Errand::StandBy => {
-            // A new number would make earlier nodes close visitors for it.
             w.u8(0);
             w.u8(STANDS_BY);
         }
@@ -392,12 +363,10 @@ impl ServerHello {
         w.u32(self.inflight_max);
         w.u32(self.election_timeout_ms);
         put_members(&mut w, &self.members);
-        if self.version >= VERSION_STANDBYS {
-            w.u64(self.term.0);
-            self.identity.put(&mut w);
-            put_shard(&mut w, self.shard, self.shards);
-        }
-        if self.version >= VERSION_MEMBERS_AT {
+        w.u64(self.term.0);
+        self.identity.put(&mut w);
+        put_shard(&mut w, self.shard, self.shards);
+        if self.version != VERSION_OF_RELAY {
             self.members_at.put(&mut w);
         }
         open.finish(out);
@@ -416,10 +385,9 @@ impl ServerHello {
             let leader = r.opt_node()?;
             let (frame_bytes_max, inflight_max, election_timeout_ms) = (r.u32()?, r.u32()?, r.u32()?);
             let members = members(&mut r)?;
-            let term = Term(if version >= VERSION_STANDBYS { r.u64()? } else { 0 });
-            let identity = if version >= VERSION_STANDBYS { take(&mut r)? } else { None };
-            let shard = if version >= VERSION_SHARDS { shard(&mut r, shards)? } else { ShardId(0) };
-            let members_at = if version >= VERSION_MEMBERS_AT { take(&mut r)? } else { None };
+            let (term, identity) = (Term(r.u64()?), take(&mut r)?);
+            let shard = shard(&mut r, shards)?;
+            let members_at = if version == VERSION_OF_RELAY { None } else { take(&mut r)? };
             Ok(ServerHello {
                 version,
                 node,
@@ -479,6 +447,15 @@ pub(crate) fn members(r: &mut Reader<'_>) -> Result<Vec<Member>, DecodeError> {
 }
 
 impl HelloRefused {
+    /// Adds the next step to a refusal of this build's version. Only a node that is too old names none itself.
+    #[must_use]
+    pub fn with_upgrade_step(mut self) -> HelloRefused {
+        if self.reason == RefusedReason::Version && !self.text.contains("; hint: ") {
+            self.text.push_str("; hint: that node is too old, so upgrade it to 0.1.5 first");
+        }
+        self
+    }
+
     /// Appends the message as one frame.
     pub fn encode(&self, out: &mut Vec<u8>) {
         self.encode_until(None, out);
@@ -511,8 +488,7 @@ impl HelloRefused {
     pub fn decode_until(frame: &Frame<'_>) -> Result<(HelloRefused, Option<u32>), MessageError> {
         let mut r = body(frame, Kind::HelloRefused)?;
         let mut read = || {
-            let (reason, text): (_, String) = (RefusedReason::from_number(r.u16()?)?, take(&mut r)?);
-            let refused = HelloRefused { reason: reason.refined_by(&text), text };
+            let refused = HelloRefused { reason: RefusedReason::from_number(r.u16()?)?, text: take(&mut r)? };
             let retry_after_ms = if r.remaining() == 0 { None } else { Some(r.u32()?) };
             Ok((refused, retry_after_ms))
         };

@@ -1,6 +1,4 @@
-//! The status of a host. Before version 6 it ends behind the way to the disk, and before version 7 behind TLS.
-//! From version 8 on its settings may follow, and from version 9 on the state of its history. Version 12
-//! adds the names in its token file.
+//! The status of a host. It ends after the last part that the node has.
 
 use alloc::vec::Vec;
 use palisade_types::layout::{Field, put_text, take_text};
@@ -8,11 +6,8 @@ use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::reply::{Difference, HostStatus, TlsStatus};
 use palisade_types::{DecodeError, Name, Reader, Writer};
 
+use crate::LISTED_NODES_MAX;
 use crate::parts::take;
-use crate::{
-    LISTED_NODES_MAX, VERSION_ACCESS, VERSION_ACCOUNTS, VERSION_SETTINGS, VERSION_SHARED_HISTORY,
-    VERSION_STANDBYS,
-};
 
 /// The most names from a token file in a host status.
 pub const FILE_TOKENS_MAX: usize = 1_000;
@@ -21,22 +16,21 @@ pub const FILE_TOKENS_MAX: usize = 1_000;
 const HAS_SETTINGS: u8 = 1;
 const HAS_FILE_TOKENS: u8 = 2;
 
-pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
+pub(crate) fn put_host(w: &mut Writer<'_>, host: &HostStatus) {
     put_text(w, &host.io);
     put_text(w, &host.io_why);
-    let (Some(tls), VERSION_ACCESS..) = (&host.tls, version) else { return };
+    let Some(tls) = &host.tls else { return };
     put_text(w, &tls.mode);
     w.u64(tls.plain_clients);
     tls.soonest_expiry.put(w);
-    let (Some(links), VERSION_STANDBYS..) = (&host.links, version) else { return };
+    let Some(links) = &host.links else { return };
     put_rows(w, links, |w, link| link.put(w));
     put_rows(w, &tls.due, |w, expiry| expiry.put(w));
     // A part of a configuration would pass for the whole.
     let settings = host.settings.as_deref().filter(|text| text.len() <= SETTINGS_BYTES_MAX);
-    let history = host.history.filter(|_| version >= VERSION_SHARED_HISTORY);
-    let file_tokens = host.file_tokens.as_ref().filter(|_| version >= VERSION_ACCOUNTS);
+    let (history, file_tokens) = (host.history, host.file_tokens.as_ref());
     let flags = settings.map_or(0, |_| HAS_SETTINGS) | file_tokens.map_or(0, |_| HAS_FILE_TOKENS);
-    if version < VERSION_SETTINGS || (history.is_none() && flags == 0 && host.differences.is_empty()) {
+    if history.is_none() && flags == 0 && host.differences.is_empty() {
         return;
     }
     put_rows(w, &host.differences, |w, difference| {

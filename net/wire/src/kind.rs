@@ -20,19 +20,19 @@ pub enum Group {
 
 macro_rules! kinds {
     (
-        requests { $($request:ident $_fields:tt = $number:literal { wire: $version:literal, $($_rest:tt)* })* }
-        reads { $($query:ident $_query:tt as $read:ident = $at:literal { wire: $since:literal, $($_more:tt)* })* }
+        requests { $($request:ident $_fields:tt = $number:literal $_columns:tt)* }
+        reads { $($query:ident $_query:tt as $read:ident = $at:literal $_read_columns:tt)* }
         $($others:tt)*
     ) => {
         kinds! {
             $(#[doc = concat!("`Request::", stringify!($request), "`.")]
-            $request = $number, Request, since $version;)*
+            $request = $number, Request;)*
             $(#[doc = concat!("`Query::", stringify!($query), "`.")]
-            $read = $at, Request, since $since;)*
+            $read = $at, Request;)*
             $($others)*
         }
     };
-    ($($(#[$doc:meta])* $name:ident = $number:literal, $group:ident, since $version:literal;)*) => {
+    ($($(#[$doc:meta])* $name:ident = $number:literal, $group:ident;)*) => {
         /// What a frame holds. The numbers are part of the protocol and never change their meaning.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(u16)]
@@ -67,191 +67,184 @@ macro_rules! kinds {
                     $(Kind::$name => Group::$group,)*
                 }
             }
-
-            /// The first version of the protocol that has it. A peer of an earlier one hangs up on it.
-            pub fn min_version(self) -> u16 {
-                match self {
-                    $(Kind::$name => $version,)*
-                }
-            }
         }
     };
 }
 
 with_requests!(kinds {
     /// A client's first frame.
-    ClientHello = 0x0001, Handshake, since 1;
+    ClientHello = 0x0001, Handshake;
     /// The answer to it.
-    ServerHello = 0x0002, Handshake, since 1;
+    ServerHello = 0x0002, Handshake;
     /// A peer's first frame, and the answer to it.
-    PeerHello = 0x0003, Handshake, since 1;
+    PeerHello = 0x0003, Handshake;
     /// The answer of a server that will not talk; the connection is closed after it.
-    HelloRefused = 0x0004, Handshake, since 1;
+    HelloRefused = 0x0004, Handshake;
     /// What the other side sent is not this protocol; the connection is closed after it.
-    ProtocolError = 0x0005, Handshake, since 1;
+    ProtocolError = 0x0005, Handshake;
 
     /// `Reply::Opened`.
-    Opened = 0x0201, Reply, since 1;
+    Opened = 0x0201, Reply;
     /// `Reply::Attached`.
-    Attached = 0x0202, Reply, since 1;
+    Attached = 0x0202, Reply;
     /// `Reply::Renewed`.
-    Renewed = 0x0203, Reply, since 1;
+    Renewed = 0x0203, Reply;
     /// `Reply::SessionClosed`.
-    SessionClosed = 0x0204, Reply, since 1;
+    SessionClosed = 0x0204, Reply;
     /// `Reply::Granted`.
-    Granted = 0x0210, Reply, since 1;
+    Granted = 0x0210, Reply;
     /// `Reply::Queued`.
-    Queued = 0x0211, Reply, since 1;
+    Queued = 0x0211, Reply;
     /// `Reply::Denied`.
-    Denied = 0x0212, Reply, since 1;
+    Denied = 0x0212, Reply;
     /// `Reply::Finished`.
-    Finished = 0x0213, Reply, since 1;
+    Finished = 0x0213, Reply;
     /// `Reply::Described`.
-    Described = 0x0220, Reply, since 1;
+    Described = 0x0220, Reply;
     /// `Reply::Locks`.
-    Locks = 0x0221, Reply, since 1;
+    Locks = 0x0221, Reply;
     /// `Reply::Sessions`.
-    Sessions = 0x0222, Reply, since 1;
+    Sessions = 0x0222, Reply;
     /// `Reply::Status`.
-    StatusIs = 0x0223, Reply, since 1;
+    StatusIs = 0x0223, Reply;
     /// `Reply::OperatorDone`.
-    OperatorDone = 0x0230, Reply, since 1;
+    OperatorDone = 0x0230, Reply;
     /// `Reply::OperatorActs`.
-    OperatorActs = 0x0231, Reply, since 1;
+    OperatorActs = 0x0231, Reply;
     /// `Reply::PutDone`.
-    PutDone = 0x0240, Reply, since 1;
+    PutDone = 0x0240, Reply;
     /// `Reply::Deleted`.
-    Deleted = 0x0241, Reply, since 1;
+    Deleted = 0x0241, Reply;
     /// `Reply::Value`.
-    Value = 0x0242, Reply, since 1;
+    Value = 0x0242, Reply;
     /// `Reply::Values`.
-    Values = 0x0243, Reply, since 1;
+    Values = 0x0243, Reply;
     /// `Reply::Written`.
-    Written = 0x0244, Reply, since 8;
+    Written = 0x0244, Reply;
     /// `Reply::GuardFailed`.
-    GuardFailed = 0x0245, Reply, since 8;
+    GuardFailed = 0x0245, Reply;
     /// `Reply::Watching`.
-    Watching = 0x0250, Reply, since 1;
+    Watching = 0x0250, Reply;
     /// `Reply::Unwatched`.
-    Unwatched = 0x0251, Reply, since 1;
+    Unwatched = 0x0251, Reply;
     /// `Reply::ResourceClaimed`.
-    ResourceClaimed = 0x0260, Reply, since 1;
+    ResourceClaimed = 0x0260, Reply;
     /// `Reply::Resources`.
-    Resources = 0x0261, Reply, since 1;
+    Resources = 0x0261, Reply;
     /// `Reply::BackupPlanned`.
-    BackupPlanned = 0x0270, Reply, since 1;
+    BackupPlanned = 0x0270, Reply;
     /// `Reply::SnapshotChunk`.
-    SnapshotChunk = 0x0271, Reply, since 1;
+    SnapshotChunk = 0x0271, Reply;
     /// `Reply::Blocks`.
-    Blocks = 0x0272, Reply, since 1;
+    Blocks = 0x0272, Reply;
     /// `Reply::Members`.
-    Members = 0x0280, Reply, since 1;
+    Members = 0x0280, Reply;
     /// `Reply::GrantedWithNote`.
-    GrantedWithNote = 0x0290, Reply, since 5;
+    GrantedWithNote = 0x0290, Reply;
     /// `Reply::Note`.
-    Note = 0x0291, Reply, since 5;
+    Note = 0x0291, Reply;
     /// `Reply::Notes`.
-    Notes = 0x0292, Reply, since 5;
+    Notes = 0x0292, Reply;
     /// `Reply::SlotOver`.
-    SlotOver = 0x0293, Reply, since 5;
+    SlotOver = 0x0293, Reply;
     /// `Reply::Runs`.
-    Runs = 0x0294, Reply, since 5;
+    Runs = 0x0294, Reply;
     /// `Reply::Host`.
-    HostIs = 0x0295, Reply, since 5;
+    HostIs = 0x0295, Reply;
     /// `Reply::JobRecords`.
-    JobRecords = 0x0299, Reply, since 12;
+    JobRecords = 0x0299, Reply;
     /// `Reply::AttachedMany`.
-    AttachedMany = 0x02a0, Reply, since 6;
+    AttachedMany = 0x02a0, Reply;
     /// `Reply::Access`.
-    AccessIs = 0x02a1, Reply, since 6;
+    AccessIs = 0x02a1, Reply;
     /// `Reply::Actors`.
-    Actors = 0x02a2, Reply, since 6;
+    Actors = 0x02a2, Reply;
     /// `Reply::Audit`.
-    AuditRows = 0x02a3, Reply, since 6;
+    AuditRows = 0x02a3, Reply;
     /// `Reply::History`.
-    HistoryIs = 0x02a8, Reply, since 8;
+    HistoryIs = 0x02a8, Reply;
     /// `Reply::Audit`, with times and owners.
-    OwnedAuditRows = 0x02a9, Reply, since 8;
+    OwnedAuditRows = 0x02a9, Reply;
     /// `Reply::Health`.
-    HealthIs = 0x02b0, Reply, since 7;
+    HealthIs = 0x02b0, Reply;
     /// `Reply::Health` with its problems.
-    HealthWithProblems = 0x02b1, Reply, since 11;
+    HealthWithProblems = 0x02b1, Reply;
     /// `Reply::Overview` with its problems, and with the links of its members.
-    OverviewWithProblems = 0x02b2, Reply, since 11;
+    OverviewWithProblems = 0x02b2, Reply;
     /// `Reply::RenewedWithTokens`.
-    RenewedWithTokens = 0x02c0, Reply, since 7;
+    RenewedWithTokens = 0x02c0, Reply;
     /// `Reply::Awaiting`.
-    Awaiting = 0x02c1, Reply, since 8;
+    Awaiting = 0x02c1, Reply;
     /// `Reply::Waits`.
-    Waits = 0x02c8, Reply, since 8;
+    Waits = 0x02c8, Reply;
     /// `Reply::WaitExplained`.
-    WaitExplained = 0x02c9, Reply, since 8;
+    WaitExplained = 0x02c9, Reply;
     /// `Reply::Limits`.
-    LimitsAre = 0x02d0, Reply, since 7;
+    LimitsAre = 0x02d0, Reply;
     /// `Reply::Usage`.
-    UsageIs = 0x02d2, Reply, since 12;
+    UsageIs = 0x02d2, Reply;
     /// `Reply::Matches`.
-    Matches = 0x02d8, Reply, since 8;
+    Matches = 0x02d8, Reply;
     /// `Reply::Leader`.
-    LeaderIs = 0x02e0, Reply, since 7;
+    LeaderIs = 0x02e0, Reply;
     /// `Reply::Pools`, with drained places.
-    DrainedPools = 0x02e8, Reply, since 8;
+    DrainedPools = 0x02e8, Reply;
     /// `Reply::JobResults`, with failures, pauses and first runs.
-    JobStates = 0x02e9, Reply, since 8;
+    JobStates = 0x02e9, Reply;
     /// `Reply::Actions`.
-    Actions = 0x02ea, Reply, since 9;
+    Actions = 0x02ea, Reply;
     /// `Reply::Pools`.
-    Pools = 0x02f0, Reply, since 7;
+    Pools = 0x02f0, Reply;
     /// `Reply::Audit`, with times.
-    DatedAuditRows = 0x02f1, Reply, since 7;
+    DatedAuditRows = 0x02f1, Reply;
     /// `Reply::Overview`.
-    OverviewIs = 0x02f8, Reply, since 7;
+    OverviewIs = 0x02f8, Reply;
     /// `Reply::FoundLocks`.
-    FoundLocks = 0x02f9, Reply, since 7;
+    FoundLocks = 0x02f9, Reply;
     /// `Reply::JobResults`.
-    JobResults = 0x02fa, Reply, since 7;
+    JobResults = 0x02fa, Reply;
     /// `Reply::SessionKeys`.
-    SessionKeys = 0x02fb, Reply, since 7;
+    SessionKeys = 0x02fb, Reply;
     /// `Reply::Part`.
-    PartIs = 0x02fc, Reply, since 7;
+    PartIs = 0x02fc, Reply;
     /// `Reply::Refused`.
-    Refused = 0x02ff, Reply, since 1;
+    Refused = 0x02ff, Reply;
 
     /// [`crate::Push::Granted`].
-    PushGranted = 0x0301, Push, since 1;
+    PushGranted = 0x0301, Push;
     /// [`crate::Push::Finished`].
-    PushFinished = 0x0302, Push, since 1;
+    PushFinished = 0x0302, Push;
     /// [`crate::Push::SessionEnded`].
-    PushSessionEnded = 0x0303, Push, since 1;
+    PushSessionEnded = 0x0303, Push;
     /// [`crate::Push::LeaderChanged`].
-    PushLeaderChanged = 0x0304, Push, since 1;
+    PushLeaderChanged = 0x0304, Push;
     /// [`crate::Push::MembersChanged`].
-    PushMembersChanged = 0x0305, Push, since 3;
+    PushMembersChanged = 0x0305, Push;
     /// [`crate::Push::GrantedWithNote`].
-    PushGrantedWithNote = 0x0306, Push, since 5;
+    PushGrantedWithNote = 0x0306, Push;
     /// [`crate::Push::SlotOver`].
-    PushSlotOver = 0x0307, Push, since 5;
+    PushSlotOver = 0x0307, Push;
     /// [`crate::Push::Dismissed`].
-    PushDismissed = 0x0308, Push, since 7;
+    PushDismissed = 0x0308, Push;
     /// [`crate::Push::Offered`].
-    PushOffered = 0x0309, Push, since 7;
+    PushOffered = 0x0309, Push;
     /// [`crate::Push::AwaitedElsewhere`].
-    PushAwaitedElsewhere = 0x030a, Push, since 8;
+    PushAwaitedElsewhere = 0x030a, Push;
     /// [`crate::Push::Registering`].
-    PushRegistering = 0x030b, Push, since 9;
+    PushRegistering = 0x030b, Push;
     /// [`crate::Push::Conflict`].
-    PushConflict = 0x030c, Push, since 9;
+    PushConflict = 0x030c, Push;
     /// [`crate::Push::OverRate`].
-    PushOverRate = 0x030d, Push, since 12;
+    PushOverRate = 0x030d, Push;
     /// [`crate::Push::Events`].
-    PushEvents = 0x0310, Push, since 1;
+    PushEvents = 0x0310, Push;
     /// [`crate::Push::Progress`].
-    PushProgress = 0x0311, Push, since 1;
+    PushProgress = 0x0311, Push;
     /// [`crate::Push::WatchEnded`].
-    PushWatchEnded = 0x0312, Push, since 1;
+    PushWatchEnded = 0x0312, Push;
 
     /// Traffic between nodes; the body is theirs.
-    Peer = 0x0401, Peer, since 1;
+    Peer = 0x0401, Peer;
 });
 
 impl Kind {

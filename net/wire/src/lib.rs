@@ -26,16 +26,11 @@ mod table;
 
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use health::{
-    health_for, nodes, overview, overview_with_problems, problems, put_nodes, put_overview, put_overview_in,
-    put_overview_with_problems, put_problems, reduce_problems,
+    nodes, overview_with_problems, problems, put_nodes, put_overview_with_problems, put_problems,
 };
 pub use hello::{
     ClientHello, Errand, HelloRefused, LogPosition, MAGIC, Member, PeerExtras, PeerHello, ProtocolError,
-    RefusedReason, ServerHello, TLS_REQUIRED, VERSION, VERSION_ACCESS, VERSION_ACCOUNTS, VERSION_ERRANDS,
-    VERSION_LIMIT_KINDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MEMBERS_AT, VERSION_MIN, VERSION_NOTES,
-    VERSION_PROBLEMS, VERSION_PROXY_QUARANTINE, VERSION_RECOVERY, VERSION_REGISTERING, VERSION_REJOIN,
-    VERSION_RELAYS, VERSION_SETTINGS, VERSION_SHARDS, VERSION_SHARED_HISTORY, VERSION_SIGNED,
-    VERSION_STANDBYS, common_version,
+    RefusedReason, ServerHello, VERSION, VERSION_MAX, VERSION_MIN, VERSION_OF_RELAY, negotiate,
 };
 pub use history::{history_page, history_query, put_history_page, put_history_query};
 pub use host::FILE_TOKENS_MAX;
@@ -43,7 +38,7 @@ pub use kind::{Group, Kind};
 pub use properties::{Keys, Log, Permission, Shards};
 pub use push::{ClaimConflict, Push, WatchEnd};
 pub use query::Query;
-pub use reply::{decode_reply, encode_reply, encode_reply_in};
+pub use reply::{decode_reply, encode_reply, encode_signed_reply};
 pub use request::{Request, Wait};
 pub use signed::signature_of;
 
@@ -77,9 +72,6 @@ pub const CREDENTIALS_BYTES_MAX: usize = 8 * 1024;
 /// The most nodes in a list within a message. This bounds the format; a cluster has at most
 /// [`palisade_types::members::MEMBERS_MAX`].
 pub const LISTED_NODES_MAX: usize = 64;
-/// The former name of [`LISTED_NODES_MAX`].
-#[deprecated(note = "use `LISTED_NODES_MAX`")]
-pub const MEMBERS_MAX: usize = LISTED_NODES_MAX;
 /// The longest address of a member (`host:port`), in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 300;
 /// How long a [`Request::Unreached`] holds. Clients repeat it every second.

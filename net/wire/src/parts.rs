@@ -1,32 +1,12 @@
 //! Layouts that several messages share.
 
-use palisade_types::layout::{Bounded, Field, Layout, Variants};
-use palisade_types::{DecodeError, Reader, Writer};
+use palisade_types::layout::{Bounded, Field, Variants};
+use palisade_types::{DecodeError, Reader};
 
 use crate::{AWAIT_TICKETS_MAX, Kind, MessageError};
 
 pub(crate) const TICKETS: Bounded =
     Bounded { what: "the list of tickets", max: AWAIT_TICKETS_MAX, item_bytes: 8 };
-
-/// A protocol version, an encoder that leaves out what the version does not know, and a decoder for all versions.
-#[derive(Clone)]
-pub(crate) struct Versioned<T>(
-    pub(crate) u16,
-    pub(crate) fn(&mut Writer<'_>, u16, &T),
-    pub(crate) fn(&mut Reader<'_>) -> Result<T, DecodeError>,
-);
-
-impl<T: Clone> Copy for Versioned<T> {}
-
-impl<T> Layout<'_, T> for Versioned<T> {
-    fn put(self, w: &mut Writer<'_>, value: &T) {
-        self.1(w, self.0, value);
-    }
-
-    fn take(self, r: &mut Reader<'_>) -> Result<T, DecodeError> {
-        self.2(r)
-    }
-}
 
 /// Reads a field of a type whose errors do not need the field's name.
 pub(crate) fn take<'a, T: Field<'a>>(r: &mut Reader<'a>) -> Result<T, DecodeError> {

@@ -105,14 +105,14 @@ macro_rules! properties {
     (
         requests {$(
             $request:ident $fields:tt = $_number:literal {
-                wire: $_wire:literal, cluster: $cluster:expr, sender: $sender:ident,
+                cluster: $cluster:expr, sender: $sender:ident,
                 session: $role:ident $sessions:expr, key: $keys:ident $(($($key:expr),*))?,
                 permission: $permission:ident $(($($what:expr),*))?, log: $log:ident $(($($which:expr),*))?,
             }
         )*}
         reads {$(
             $query:ident $query_fields:tt as $kind:ident = $_at:literal {
-                wire: $_since:literal, sender: $reader:ident, sessions: $named:expr,
+                sender: $reader:ident, sessions: $named:expr,
                 shards: $shards:ident $(($of:expr))?, need: $need:expr, rows: $rows:expr,
             }
         )*}

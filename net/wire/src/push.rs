@@ -12,12 +12,9 @@ use palisade_types::{
 
 use crate::frame::{Frame, begin};
 use crate::hello::{members, put_members};
-use crate::parts::{Versioned, decode_body, take};
+use crate::parts::{decode_body, take};
 use crate::signed::{BeforeSignature, put_signature};
-use crate::{
-    Group, Kind, LogPosition, Member, MessageError, VERSION_ACCESS, VERSION_ACCOUNTS, VERSION_MAX,
-    VERSION_MEMBERS_AT, VERSION_NOTES, VERSION_REGISTERING, VERSION_SIGNED, VERSION_STANDBYS,
-};
+use crate::{Group, Kind, LogPosition, Member, MessageError};
 
 /// Bytes of a push of events before the events.
 pub(crate) const EVENTS_HEAD_BYTES: usize = 8 + 1 + 8 + 4;
@@ -81,7 +78,7 @@ pub enum Push {
     LeaderChanged {
         /// The leader, if known.
         leader: Option<NodeId>,
-        /// The node's term, by which the news of several nodes is ordered. 0 if it is not said, as before [`VERSION_STANDBYS`].
+        /// The node's term, by which the news of several nodes is ordered.
         term: Term,
     },
     /// Another connection has sent a later [`crate::Request::Await`] for this session.
@@ -104,7 +101,7 @@ pub enum Push {
         /// No standby should come to this node before so many milliseconds have passed.
         retry_after_ms: u32,
     },
-    /// Other nodes belong to the cluster, from protocol version 3 on: a connection may outlast all nodes that were
+    /// Other nodes belong to the cluster: a connection may outlast all nodes that were
     /// there when it was made.
     MembersChanged {
         /// All of them; at most [`crate::LISTED_NODES_MAX`].
@@ -139,43 +136,16 @@ pub enum Push {
 }
 
 impl Push {
-    /// Appends the push as one frame for a connection of a version: a grant with the signature behind it, if one is given and
-    /// the version knows them. A version that knows no notes or no actors gets none.
-    pub fn encode_in(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
-        match self {
-            Push::GrantedWithNote(grant) if version < VERSION_NOTES => {
-                let NotedGrant { session, ticket, fence, .. } = NotedGrant::clone(grant);
-                Push::Granted { session, ticket, fence }.encode_in(version, signature, out);
-            }
-            &Push::Events { watch, present, coalesced, continued, upto, ref events }
-                if version < VERSION_ACCESS =>
-            {
-                let events =
-                    if version < VERSION_NOTES { events.without_notes() } else { events.without_actors() };
-                Push::Events { watch, present, coalesced, continued, upto, events }.encode(out);
-            }
-            _ => self.encode_signed(version, signature.filter(|_| version >= VERSION_SIGNED), out),
-        }
-    }
-
-    /// Appends the push as one frame, in the newest version and without a signature.
+    /// Appends the push as one frame, without a signature.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        self.encode_signed(VERSION_MAX, None, out);
+        self.encode_signed(None, out);
     }
 
-    /// Whether a connection of this version gets the push. Earlier clients ask for conflicts themselves.
-    pub fn is_for(&self, version: u16) -> bool {
-        match self {
-            Push::Registering | Push::Conflict(_) => version >= VERSION_REGISTERING,
-            Push::OverRate { .. } => version >= VERSION_ACCOUNTS,
-            _ => true,
-        }
-    }
-
-    fn encode_signed(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
-        let open = begin(out, Pushes(version).tag(self), RequestId(0));
+    /// Appends the push as one frame. A grant has the signature behind it, if one is given.
+    pub fn encode_signed(&self, signature: Option<&Signature>, out: &mut Vec<u8>) {
+        let open = begin(out, Pushes.tag(self), RequestId(0));
         let mut w = Writer(out);
-        Pushes(version).put_fields(&mut w, self);
+        Pushes.put_fields(&mut w, self);
         if matches!(self, Push::Granted { .. } | Push::GrantedWithNote(_)) {
             put_signature(&mut w, signature);
         }
@@ -191,15 +161,14 @@ impl Push {
         if kind.group() != Group::Push {
             return Err(MessageError::Unexpected { found: kind });
         }
-        decode_body(kind, frame.body, Pushes(VERSION_MAX))
+        decode_body(kind, frame.body, Pushes)
     }
 }
 
-/// The pushes of a protocol version. Only the encoder depends on the version.
-struct Pushes(u16);
+struct Pushes;
 
 variants! {
-    impl Pushes(version) for Push: Kind, "push kind" {
+    impl Pushes for Push: Kind, "push kind" {
         Kind::PushGranted => Granted { session, ticket, fence as BeforeSignature },
         Kind::PushGrantedWithNote => GrantedWithNote(grant as BeforeSignature),
         Kind::PushOffered => Offered { session, ticket },
@@ -211,8 +180,8 @@ variants! {
         Kind::PushConflict => Conflict(conflict),
         Kind::PushOverRate => OverRate { limit, what },
         Kind::PushDismissed => Dismissed { retry_after_ms },
-        Kind::PushLeaderChanged => LeaderChanged { leader, term as trailing_term(version) },
-        Kind::PushMembersChanged => MembersChanged { members as MEMBERS, at as trailing_position(version) },
+        Kind::PushLeaderChanged => LeaderChanged { leader, term as TRAILING_TERM },
+        Kind::PushMembersChanged => MembersChanged { members as MEMBERS, at as TRAILING_POSITION },
         Kind::PushEvents => Events { watch, present | coalesced | continued as FLAGS, upto, events as EVENTS },
         Kind::PushProgress => Progress { watch, upto },
         Kind::PushWatchEnded => WatchEnded { watch, why, oldest },
@@ -226,29 +195,20 @@ layout! {
 
 const MEMBERS: Custom<Vec<Member>> = Custom(|w, all| put_members(w, all), members);
 
-fn trailing_term(version: u16) -> Versioned<Term> {
-    Versioned(
-        version,
-        |w, version, term| {
-            if version >= VERSION_STANDBYS && *term != Term(0) {
-                term.put(w);
-            }
-        },
-        |r| if r.remaining() >= size_of::<u64>() { take(r) } else { Ok(Term(0)) },
-    )
-}
+/// Term 0 is left out.
+const TRAILING_TERM: Custom<Term> = Custom(
+    |w, term| {
+        if *term != Term(0) {
+            term.put(w);
+        }
+    },
+    |r| if r.remaining() >= size_of::<u64>() { take(r) } else { Ok(Term(0)) },
+);
 
-fn trailing_position(version: u16) -> Versioned<Option<LogPosition>> {
-    Versioned(
-        version,
-        |w, version, at| {
-            if let Some(at) = at.filter(|_| version >= VERSION_MEMBERS_AT) {
-                at.put(w);
-            }
-        },
-        |r| (r.remaining() >= 2 * size_of::<u64>()).then(|| take(r)).transpose(),
-    )
-}
+const TRAILING_POSITION: Custom<Option<LogPosition>> = Custom(
+    |w, at| at.iter().for_each(|at| at.put(w)),
+    |r| (r.remaining() >= 2 * size_of::<u64>()).then(|| take(r)).transpose(),
+);
 
 const FLAGS: Custom<(bool, bool, bool)> = Custom(
     |w, &(present, coalesced, continued)| {

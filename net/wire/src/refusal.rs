@@ -9,8 +9,8 @@ use palisade_types::{
     BadRequestKind, DecodeError, LimitKind, MembersError, NodeId, Reader, Refusal, Ticket, Writer, variants,
 };
 
+use crate::LISTED_NODES_MAX;
 use crate::parts::take;
-use crate::{LISTED_NODES_MAX, VERSION_LIMIT_KINDS, VERSION_PROBLEMS};
 
 struct Refusals;
 
@@ -43,21 +43,19 @@ variants! {
     }
 }
 
-// Later versions send the rows 3, 6 and 10 with their kind, under these numbers.
+// The rows 3, 6 and 10 are sent under these numbers if they have a kind.
 const QUOTA_OF_KIND: u16 = 41;
 const SESSION_FULL_OF_KIND: u16 = 42;
 const NOT_ALLOWED: u16 = 43;
 const BAD_REQUEST_OF_KIND: u16 = 44;
 const HOLDS_QUARANTINE: u16 = 45;
 
-pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
-    if let Some(why) = refusal.why_not_allowed().filter(|_| version >= VERSION_LIMIT_KINDS) {
+pub(crate) fn put_refusal(w: &mut Writer<'_>, refusal: &Refusal) {
+    if let Some(why) = refusal.why_not_allowed() {
         w.u16(NOT_ALLOWED);
         return put_text(w, why);
     }
-    let limit_kind = refusal.limit_kind().filter(|_| version >= VERSION_LIMIT_KINDS);
-    let request_kind = refusal.bad_request_kind().filter(|_| version >= VERSION_PROBLEMS);
-    match (refusal, limit_kind, request_kind) {
+    match (refusal, refusal.limit_kind(), refusal.bad_request_kind()) {
         (Refusal::QuotaExceeded { .. }, Some(kind), _) => (QUOTA_OF_KIND, kind.number()).put(w),
         (Refusal::SessionFull { .. }, Some(kind), _) => (SESSION_FULL_OF_KIND, kind.number()).put(w),
         // The tickets replace the text only if the text says nothing else.

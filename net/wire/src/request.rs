@@ -305,25 +305,6 @@ pub enum Request {
 }
 
 impl Request {
-    /// What comes nearest to it in a version of the protocol that lacks its kind, if anything does.
-    pub fn in_version(self, version: u16) -> Request {
-        match self {
-            _ if self.kind().min_version() <= version => self,
-            Request::OnceOnOffer { session, ticket, key, slot, tries, wait } => {
-                Request::Once { session, ticket, key, slot, tries, wait }
-            }
-            Request::StopRun { session, ticket, holds, status } => {
-                Request::FinishRun { session, ticket, holds, status }
-            }
-            Request::ReleaseOverheld { session, ticket } => Request::Release { session, ticket },
-            Request::OperateForced { by, reason, act } => Request::Operate { by, reason, act },
-            Request::Read { consistency, query: Query::ListAllActions { after, rows } } => {
-                Request::Read { consistency, query: Query::ListActions { after, rows } }
-            }
-            other => other,
-        }
-    }
-
     /// Whether a connection that sends it is no standby.
     pub fn uses_node(&self) -> bool {
         !matches!(self, Request::StandBy | Request::Unreached { .. } | Request::Status)
@@ -335,28 +316,5 @@ impl Request {
             Request::WithToken { request, .. } => request,
             request => request,
         }
-    }
-
-    /// Whether this is a proxy's claim with quarantine, which needs [`crate::VERSION_PROXY_QUARANTINE`].
-    #[inline]
-    pub fn is_proxy_quarantine(&self) -> bool {
-        let Request::WithToken { request, .. } = self else { return false };
-        matches!(
-            **request,
-            Request::Acquire { on_death: OnDeath::Quarantine, .. }
-                | Request::AcquirePlace { on_death: OnDeath::Quarantine, .. }
-        )
-    }
-
-    /// Whether it came with [`crate::VERSION_NOTES`].
-    #[deprecated(note = "use `kind().min_version()`")]
-    pub fn needs_wire_5(&self) -> bool {
-        self.kind().min_version() == crate::VERSION_NOTES
-    }
-
-    /// Whether it came with [`crate::VERSION_ACCESS`].
-    #[deprecated(note = "use `kind().min_version()`")]
-    pub fn needs_wire_6(&self) -> bool {
-        self.kind().min_version() == crate::VERSION_ACCESS
     }
 }

@@ -1,4 +1,4 @@
-//! Pages of rows, and what later protocol versions added to the records inside replies. The first form of each record is
+//! Pages of rows, and the additions to the records inside replies. The first form of each record is
 //! declared in `palisade-types`. A page that has none of the additions keeps that form.
 
 use alloc::vec::Vec;
@@ -6,10 +6,10 @@ use palisade_types::findings::JobResult;
 use palisade_types::health::Health;
 use palisade_types::layout::{Custom, Field, Layout, List, Usual};
 use palisade_types::reply::NodeStatus;
-use palisade_types::{AuditRow, ClusterVersion, DecodeError, LimitsReport, PoolRow, Reader, Writer};
+use palisade_types::{AuditRow, DecodeError, PoolRow, Reader, Writer};
 
+use crate::BODY_BYTES_MAX;
 use crate::parts::take;
-use crate::{BODY_BYTES_MAX, Kind, VERSION_SIGNED};
 
 /// The rows of a page, in the given layout. They must follow the fields `read` and `more`. Rows that would make the body
 /// too long are left for the next page, and the encoder then sets `more`.
@@ -70,49 +70,24 @@ pub(crate) const OWNED_AUDIT_ROW: Custom<AuditRow> = extended!(DATED_AUDIT_ROW, 
 pub(crate) const DRAINED_POOL: Custom<PoolRow> = extended!(first::<PoolRow>(), drained);
 pub(crate) const JOB_STATE: Custom<JobResult> =
     extended!(first::<JobResult>(), failure, paused, first_run_ago_ms);
+pub(crate) const STATUS: Custom<NodeStatus> =
+    extended!(first::<NodeStatus>(), cluster, snapshot, version, supports);
 pub(crate) const HEALTH_WITH_PROBLEMS: Custom<Health> = extended!(first::<Health>(), problems);
 
-pub(crate) fn has_times(version: u16, rows: &[AuditRow]) -> bool {
-    version >= Kind::DatedAuditRows.min_version() && rows.iter().any(|row| row.time.is_some())
+pub(crate) fn has_times(rows: &[AuditRow]) -> bool {
+    rows.iter().any(|row| row.time.is_some())
 }
 
-pub(crate) fn has_owners(version: u16, rows: &[AuditRow]) -> bool {
-    version >= Kind::OwnedAuditRows.min_version() && rows.iter().any(|row| row.owner.is_some())
+pub(crate) fn has_owners(rows: &[AuditRow]) -> bool {
+    rows.iter().any(|row| row.owner.is_some())
 }
 
-pub(crate) fn has_drained(version: u16, rows: &[PoolRow]) -> bool {
-    version >= Kind::DrainedPools.min_version() && rows.iter().any(|row| !row.drained.is_empty())
+pub(crate) fn has_drained(rows: &[PoolRow]) -> bool {
+    rows.iter().any(|row| !row.drained.is_empty())
 }
 
-pub(crate) fn has_states(version: u16, rows: &[JobResult]) -> bool {
+pub(crate) fn has_states(rows: &[JobResult]) -> bool {
     let says_more =
         |row: &JobResult| *row != JobResult::new(row.newest.clone(), row.success.clone(), row.waiting);
-    version >= Kind::JobStates.min_version() && rows.iter().any(says_more)
-}
-
-pub(crate) fn put_status(w: &mut Writer<'_>, version: u16, status: &NodeStatus) {
-    status.put(w);
-    if version >= VERSION_SIGNED {
-        status.cluster.put(w);
-        status.snapshot.put(w);
-        status.version.put(w);
-        status.supports.put(w);
-    }
-}
-
-pub(crate) fn take_status(r: &mut Reader<'_>) -> Result<NodeStatus, DecodeError> {
-    let mut status: NodeStatus = take(r)?;
-    // Version 1 ends here.
-    if r.remaining() > 0 {
-        (status.cluster, status.snapshot) = take(r)?;
-        (status.version, status.supports) = take(r)?;
-    }
-    Ok(status)
-}
-
-/// A client refuses a report with a limit that it does not know.
-pub(crate) fn put_limits(w: &mut Writer<'_>, version: u16, report: &LimitsReport) {
-    let known =
-        if version < Kind::Write.min_version() { ClusterVersion::LIMITS } else { ClusterVersion::NEWEST };
-    report.clone().in_version(known).encode(w);
+    rows.iter().any(says_more)
 }

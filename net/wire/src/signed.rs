@@ -1,5 +1,5 @@
 //! The signature of a grant. It is no part of the values: a server adds it when it encodes a grant, behind the fence, and a
-//! client looks for it there. Where nothing is signed a grant has the same bytes as in version 1.
+//! client looks for it there.
 
 use palisade_types::layout::{Field, Layout};
 use palisade_types::signature::SIGNATURE_BYTES;

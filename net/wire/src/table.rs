@@ -7,7 +7,6 @@
 //!
 //! | Column | Meaning |
 //! |---|---|
-//! | `wire` | The first protocol version that has the request |
 //! | `cluster` | The first cluster version (`V`) that can apply the request, unless all can |
 //! | `sender` | An `Operator` gets into a node that is at capacity. A `Program` must not go ahead of renewals |
 //! | `session`, `sessions` | The sessions that must belong to the receiving shard, and what the request does with them |
@@ -23,345 +22,345 @@ macro_rules! with_requests {
             requests {
                 // Sessions.
                 OpenSession { token, ttl_ms, owner, incarnation } = 0x0101 {
-                    wire: 1, cluster: None, sender: Program, session: Opens [], key: None,
+                    cluster: None, sender: Program, session: Opens [], key: None,
                     permission: ToOpen(*token, None), log: Grows,
                 }
                 OpenSessionFor { name, token, ttl_ms, tags } = 0x01a0 {
-                    wire: 6, cluster: Some(V::ACCESS), sender: Program, session: Opens [], key: None,
+                    cluster: Some(V::ACCESS), sender: Program, session: Opens [], key: None,
                     permission: ToOpen(*token, Some(name)), log: Grows,
                 }
                 Attach { token, session } = 0x0102 {
-                    wire: 1, cluster: None, sender: Program, session: Names [*session], key: None, permission: None,
+                    cluster: None, sender: Program, session: Names [*session], key: None, permission: None,
                     log: None,
                 }
                 AttachMany { sessions as TOKENS } = 0x01a1 {
-                    wire: 6, cluster: None, sender: Program, session: Names sessions.iter().map(|(_, id)| *id),
+                    cluster: None, sender: Program, session: Names sessions.iter().map(|(_, id)| *id),
                     key: None, permission: None, log: None,
                 }
                 Renew { sessions as SESSIONS } = 0x0103 {
-                    wire: 1, cluster: None, sender: Program, session: Names sessions.iter().copied(), key: None,
+                    cluster: None, sender: Program, session: Names sessions.iter().copied(), key: None,
                     permission: None, log: None,
                 }
                 RenewWithTokens { sessions as TOKENS } = 0x01c1 {
-                    wire: 7, cluster: Some(V::LIMITS), sender: Program,
+                    cluster: Some(V::LIMITS), sender: Program,
                     session: Names sessions.iter().map(|(_, id)| *id), key: None, permission: None, log: None,
                 }
                 CloseSession { session } = 0x0104 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: None, permission: None,
+                    cluster: None, sender: Program, session: Uses [*session], key: None, permission: None,
                     log: Frees,
                 }
                 // The request inside is checked in its turn, once the token is known to be good.
                 WithToken { token, request as INNER } = 0x01c0 {
-                    wire: 7, cluster: Some(V::LIMITS), sender: Program, session: Names [], key: None,
+                    cluster: Some(V::LIMITS), sender: Program, session: Names [], key: None,
                     permission: None, log: None,
                 }
 
                 // Locks, pools and elections.
                 Acquire { session, ticket, class as LOCK_CLASS, mode, on_death, wait, key, resource } = 0x0110 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session],
+                    cluster: None, sender: Program, session: Uses [*session],
                     key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
                 AcquirePlace { session, ticket, class as LOCK_CLASS, on_death, wait, size, key, resource } = 0x01f2 {
-                    wire: 7, cluster: Some(V::POOLS), sender: Program, session: Uses [*session],
+                    cluster: Some(V::POOLS), sender: Program, session: Uses [*session],
                     key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
                 Campaign { session, ticket, wait, key, value } = 0x0114 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: One(key),
+                    cluster: None, sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Value,
                 }
                 Proclaim { session, ticket, leads, value } = 0x0115 {
-                    wire: 1, cluster: None, sender: Program, session: Writes [*session], key: None,
+                    cluster: None, sender: Program, session: Writes [*session], key: None,
                     permission: OfSession(*session, *ticket, Ask::AsHolder(*leads)), log: Value,
                 }
                 Downgrade { session, ticket, holds } = 0x0113 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: None,
+                    cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: OfSession(*session, *ticket, Ask::AsHolder(*holds)), log: Grows,
                 }
                 Release { session, ticket } = 0x0111 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: None,
+                    cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),
                 }
                 // A cluster of an earlier version logs it as a plain release.
                 ReleaseOverheld { session, ticket } = 0x01ea {
-                    wire: 9, cluster: None, sender: Program, session: Uses [*session], key: None,
+                    cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),
                 }
                 Cancel { session, ticket } = 0x0112 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: None,
+                    cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),
                 }
                 Await { session, tickets as TICKETS } = 0x01c2 {
-                    wire: 8, cluster: None, sender: Program, session: Uses [*session], key: None,
+                    cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: RateOnly, log: None,
                 }
                 ExplainWait { session, ticket, holding } = 0x01c9 {
-                    wire: 8, cluster: Some(V::EXPLAINED_WAITS), sender: Program, session: Uses [*session], key: None,
+                    cluster: Some(V::EXPLAINED_WAITS), sender: Program, session: Uses [*session], key: None,
                     permission: RateOnly, log: Grows,
                 }
                 // In the key's shard, the claim would not meet the keys of other shards.
                 ClaimResource { resource, key } = 0x0160 {
-                    wire: 1, cluster: None, sender: Program, session: Names [], key: One(resource),
+                    cluster: None, sender: Program, session: Names [], key: One(resource),
                     permission: OfCaller(Need::Key(Lock, key)), log: Grows,
                 }
 
                 // Jobs. If a full log refused the end of a successful run, the slot would run again.
                 Once { session, ticket, wait, tries, key, slot } = 0x0193 {
-                    wire: 5, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
+                    cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
                 OnceOnOffer { session, ticket, wait, tries, key, slot } = 0x01f0 {
-                    wire: 7, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
+                    cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
                 FinishRun { session, ticket, holds, status } = 0x0194 {
-                    wire: 5, cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
+                    cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
                     permission: ToEnd(*session, *holds), log: Ends(*session, *holds),
                 }
                 StopRun { session, ticket, holds, status } = 0x01f1 {
-                    wire: 7, cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
+                    cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
                     permission: ToEnd(*session, *holds), log: Ends(*session, *holds),
                 }
                 UpdateJob(update) = 0x0198 {
-                    wire: 12, cluster: Some(V::SCHEDULES), sender: Program, session: Names [], key: One(&update.key),
+                    cluster: Some(V::SCHEDULES), sender: Program, session: Names [], key: One(&update.key),
                     permission: OfCaller(update.need()), log: Grows,
                 }
 
                 // Values.
                 Put { session, ticket, key, value } = 0x0140 {
-                    wire: 1, cluster: None, sender: Program, session: Writes [*session], key: One(key),
+                    cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Put(key)), log: Value,
                 }
                 Delete { session, ticket, key } = 0x0141 {
-                    wire: 1, cluster: None, sender: Program, session: Writes [*session], key: One(key),
+                    cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Delete(key)), log: Frees,
                 }
                 Write { session, ticket, write } = 0x0144 {
-                    wire: 8, cluster: Some(V::WRITES), sender: Program, session: Writes [*session],
+                    cluster: Some(V::WRITES), sender: Program, session: Writes [*session],
                     key: Written(write.as_ref()),
                     permission: OfSession(*session, *ticket, Ask::Write(write.as_ref())), log: Value,
                 }
                 SetNote { session, ticket, holds, release, value } = 0x0190 {
-                    wire: 5, cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
+                    cluster: Some(V::NOTES), sender: Program, session: Writes [*session], key: None,
                     permission: OfSession(*session, *ticket, Ask::AsHolder(*holds)), log: Value,
                 }
 
                 // Operators. A new policy or new limits pass a full log, because they stop a tenant that fills it.
                 Operate { by, reason, act } = 0x0130 {
-                    wire: 1, cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
+                    cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
                     permission: ToAct(act), log: Act(act),
                 }
                 OperateForced { by, reason, act } = 0x0132 {
-                    wire: 12, cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
+                    cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
                     permission: ToAct(act), log: Act(act),
                 }
                 ResizePool { from, to, key } = 0x01f3 {
-                    wire: 7, cluster: Some(V::POOLS), sender: Operator, session: Names [], key: One(key),
+                    cluster: Some(V::POOLS), sender: Operator, session: Names [], key: One(key),
                     permission: OfCaller(Need::Key(Operate, key)), log: Grows,
                 }
                 SetService(order) = 0x01e8 {
-                    wire: 8, cluster: Some(V::SERVICE), sender: Operator, session: Names [], key: One(&order.key),
+                    cluster: Some(V::SERVICE), sender: Operator, session: Names [], key: One(&order.key),
                     permission: OfCaller(Need::Key(Operate, &order.key)), log: Grows,
                 }
                 SetAccess { if_revision, document } = 0x01a2 {
-                    wire: 6, cluster: Some(document.version()), sender: Operator, session: Names [], key: None,
+                    cluster: Some(document.version()), sender: Operator, session: Names [], key: None,
                     permission: ToAdminister(Some(document)), log: Frees,
                 }
                 SetLimits { if_revision, changes } = 0x01d0 {
-                    wire: 7, cluster: Some(changes.min_version()), sender: Operator, session: Names [], key: None,
+                    cluster: Some(changes.min_version()), sender: Operator, session: Names [], key: None,
                     permission: ToAdminister(None), log: Frees,
                 }
 
                 // Any node answers these.
                 Status {} = 0x0123 {
-                    wire: 1, cluster: None, sender: Operator, session: Names [], key: None,
+                    cluster: None, sender: Operator, session: Names [], key: None,
                     permission: OfCaller(Need::Status), log: None,
                 }
                 Watch { watch, selector, present, cursor } = 0x0150 {
-                    wire: 1, cluster: None, sender: Program, session: Names [], key: IfAny(key_of_watch(selector)),
+                    cluster: None, sender: Program, session: Names [], key: IfAny(key_of_watch(selector)),
                     permission: OfCaller(need_of_watch(selector)), log: None,
                 }
                 Unwatch { watch } = 0x0151 {
-                    wire: 1, cluster: None, sender: Program, session: Names [], key: None, permission: None,
+                    cluster: None, sender: Program, session: Names [], key: None, permission: None,
                     log: None,
                 }
                 StandBy {} = 0x01e0 {
-                    wire: 7, cluster: None, sender: Program, session: Names [], key: None, permission: None,
+                    cluster: None, sender: Program, session: Names [], key: None, permission: None,
                     log: None,
                 }
                 Unreached { leader, client } = 0x01e1 {
-                    wire: 7, cluster: None, sender: Program, session: Names [], key: None, permission: None,
+                    cluster: None, sender: Program, session: Names [], key: None, permission: None,
                     log: None,
                 }
             }
             reads {
                 // One key.
                 Describe { key } as Describe = 0x0120 {
-                    wire: 1, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }
                 Get { key } as Get = 0x0142 {
-                    wire: 1, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }
                 GetNote { key } as GetNote = 0x0191 {
-                    wire: 5, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }
                 Pool { key } as Pool = 0x01f4 {
-                    wire: 7, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }
                 KeyActors { key } as KeyActors = 0x01a5 {
-                    wire: 6, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }
                 RecentHolders { key } as RecentHolders = 0x01a9 {
-                    wire: 8, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }
                 ListRuns { key, before as ZeroIsNone, rows } as ListRuns = 0x0195 {
-                    wire: 5, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: Some(*rows),
                 }
                 TakenBy { key, session, epoch } as TakenBy = 0x01aa {
-                    wire: 8, sender: Program, sessions: [*session], shards: Key(key),
+                    sender: Program, sessions: [*session], shards: Key(key),
                     need: Some(Need::Key(Read, key)), rows: None,
                 }
                 JobRecord { key } as JobRecord = 0x0199 {
-                    wire: 12, sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Lock, key)),
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Lock, key)),
                     rows: None,
                 }
                 History(query) as History = 0x01a8 {
-                    wire: 8, sender: Program, sessions: [], shards: Key(&query.key),
+                    sender: Program, sessions: [], shards: Key(&query.key),
                     need: Some(Need::Key(Read, &query.key)), rows: Some(query.rows),
                 }
 
                 // Lists of keys. They show only the keys that the caller may read.
                 ListLocks { after, rows } as ListLocks = 0x0121 {
-                    wire: 1, sender: Program, sessions: [], shards: All, need: Some(Need::Some(Read, "")),
+                    sender: Program, sessions: [], shards: All, need: Some(Need::Some(Read, "")),
                     rows: Some(*rows),
                 }
                 ListValues { prefix, after, rows } as ListValues = 0x0143 {
-                    wire: 1, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 ListNotes { prefix, after, rows } as ListNotes = 0x0192 {
-                    wire: 5, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 ListJobs { prefix, after, rows } as ListJobs = 0x0196 {
-                    wire: 5, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 ListJobResults { failed, prefix, after, rows } as ListJobResults = 0x01fa {
-                    wire: 7, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 ListJobRecords { expected, prefix, after, rows } as ListJobRecords = 0x019a {
-                    wire: 12, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 ListPools { prefix, after, rows } as ListPools = 0x01f5 {
-                    wire: 7, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 FindLocks { state, prefix, rows } as FindLocks = 0x01f9 {
-                    wire: 7, sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
                 }
                 Search(search) as Search = 0x01d8 {
-                    wire: 8, sender: Program, sessions: [], shards: Prefix(or_all(&search.prefix)),
+                    sender: Program, sessions: [], shards: Prefix(or_all(&search.prefix)),
                     need: Some(Need::Some(Read, or_all(&search.prefix))), rows: Some(search.rows),
                 }
                 ListWaits { also, from } as ListWaits = 0x01c8 {
-                    wire: 8, sender: Program, sessions: [], shards: Named,
+                    sender: Program, sessions: [], shards: Named,
                     need: Some(also.as_ref().map_or(Need::Some(Read, ""), |key| Need::Key(Read, key))), rows: None,
                 }
                 ListResources { conflicts, after, rows } as ListResources = 0x0161 {
-                    wire: 1, sender: Program, sessions: [], shards: All, need: Some(Need::All(Read)),
+                    sender: Program, sessions: [], shards: All, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
 
                 // Sessions. A page of them asks all shards, so that the revisions of all pages are sums of the same shards.
                 ListSessions { after as ZeroIsNone, rows } as ListSessions = 0x0122 {
-                    wire: 1, sender: Operator, sessions: [], shards: All, need: Some(Need::All(Read)),
+                    sender: Operator, sessions: [], shards: All, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
                 DescribeSession { session } as DescribeSession = 0x01fb {
-                    wire: 7, sender: Program, sessions: [*session], shards: Session(*session),
+                    sender: Program, sessions: [*session], shards: Session(*session),
                     need: Some(Need::All(Read)), rows: None,
                 }
                 SessionActors { sessions as SESSIONS } as SessionActors = 0x01a6 {
-                    wire: 6, sender: Operator, sessions: [], shards: Sessions(sessions), need: Some(Need::All(Read)),
+                    sender: Operator, sessions: [], shards: Sessions(sessions), need: Some(Need::All(Read)),
                     rows: Some(sessions.len() as u32),
                 }
                 PartById { session } as PartById = 0x01fc {
-                    wire: 7, sender: Operator, sessions: [*session], shards: Session(*session),
+                    sender: Operator, sessions: [*session], shards: Session(*session),
                     need: Some(Need::All(Operate)), rows: None,
                 }
                 PartByToken { token } as PartByToken = 0x01fd {
-                    wire: 7, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Operate)),
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Operate)),
                     rows: None,
                 }
 
                 // The cluster.
                 Overview {} as Overview = 0x01f8 {
-                    wire: 7, sender: Program, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
+                    sender: Program, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
                 }
                 Members {} as ListMembers = 0x0180 {
-                    wire: 1, sender: Operator, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
+                    sender: Operator, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
                 }
                 Host {} as Host = 0x0197 {
-                    wire: 5, sender: Operator, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
+                    sender: Operator, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
                 }
                 Limits {} as Limits = 0x01d1 {
-                    wire: 7, sender: Operator, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
+                    sender: Operator, sessions: [], shards: Any, need: Some(Need::Status), rows: None,
                 }
                 // Everybody may read their own accounts, even beyond their rate.
                 Usage { own, after, rows } as Usage = 0x01d2 {
-                    wire: 12, sender: Operator, sessions: [], shards: Named, need: None, rows: Some(*rows),
+                    sender: Operator, sessions: [], shards: Named, need: None, rows: Some(*rows),
                 }
                 Health {} as Health = 0x01b0 {
-                    wire: 7, sender: Operator, sessions: [], shards: Any, need: None, rows: None,
+                    sender: Operator, sessions: [], shards: Any, need: None, rows: None,
                 }
                 WhoAmI {} as WhoAmI = 0x01a4 {
-                    wire: 6, sender: Operator, sessions: [], shards: Any, need: None, rows: None,
+                    sender: Operator, sessions: [], shards: Any, need: None, rows: None,
                 }
                 Access {} as Access = 0x01a3 {
-                    wire: 6, sender: Operator, sessions: [], shards: Any, need: Some(Need::All(Access)), rows: None,
+                    sender: Operator, sessions: [], shards: Any, need: Some(Need::All(Access)), rows: None,
                 }
                 ListOperatorActs { after, rows } as ListOperatorActs = 0x0131 {
-                    wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
                 ListActions { after, rows } as ListActions = 0x01e9 {
-                    wire: 9, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
                 ListAllActions { after, rows } as ListAllActions = 0x01eb {
-                    wire: 12, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
                 Audit { after, skip, rows } as Audit = 0x01a7 {
-                    wire: 6, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }
 
                 // Backups.
                 PlanBackup {} as PlanBackup = 0x0170 {
-                    wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
                 HoldWrites { hold, ms } as HoldWrites = 0x0173 {
-                    wire: 12, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
                 PlanHeldBackup { hold } as PlanHeldBackup = 0x0174 {
-                    wire: 12, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
                 ReadSnapshot { id, chunk } as ReadSnapshot = 0x0171 {
-                    wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
                 ReadBlocks { after, upto } as ReadBlocks = 0x0172 {
-                    wire: 1, sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
+                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Backup)), rows: None,
                 }
             }
             $($($more)*)?

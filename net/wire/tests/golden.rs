@@ -47,22 +47,22 @@ fn parse(text: &str) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
-    compare("messages.txt", 4, samples::up_to_version_4());
-    compare("messages-5.txt", 5, samples::notes::all());
-    compare("messages-6.txt", 6, samples::access::all());
-    compare("messages-7.txt", 7, samples::version_7());
-    compare("messages-8.txt", 8, samples::version_8());
-    compare("messages-9.txt", 9, samples::version_9());
-    compare("messages-10.txt", 10, samples::version_10());
-    compare("messages-11.txt", 11, samples::version_11());
-    compare("messages-12.txt", 12, samples::version_12());
+    compare("messages.txt", samples::up_to_version_4());
+    compare("messages-5.txt", samples::notes::all());
+    compare("messages-6.txt", samples::access::all());
+    compare("messages-7.txt", samples::version_7());
+    compare("messages-8.txt", samples::version_8());
+    compare("messages-9.txt", samples::version_9());
+    compare("messages-10.txt", samples::version_10());
+    compare("messages-11.txt", samples::version_11());
+    compare("messages-12.txt", samples::version_12());
 }
 
-fn compare(file: &str, version: u16, samples: Vec<(String, Message)>) {
+fn compare(file: &str, samples: Vec<(String, Message)>) {
     let file = format!("{}/tests/golden/{file}", env!("CARGO_MANIFEST_DIR"));
     let mut wanted = ABOUT.to_string();
     for (name, message) in &samples {
-        write!(wanted, "\n{name}\n{}", text(&message.encode_in(version))).unwrap();
+        write!(wanted, "\n{name}\n{}", text(&message.encode())).unwrap();
     }
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(&file, &wanted).unwrap();

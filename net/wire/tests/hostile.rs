@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use palisade_types::access::{DOCUMENT_BYTES_MAX, Document, Rule, Verb};
 use palisade_types::limits::VALUE_BYTES_MAX;
-use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::reply::{Consistency, HostStatus, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{
     BadRequestKind, Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, LogIndex, Mode,
@@ -15,8 +15,8 @@ use palisade_types::{
 use palisade_wire::{
     ADDRESS_BYTES_MAX, ATTACH_SESSIONS_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand,
     Frame, FrameError, Frames, HEADER_BYTES, Kind, LISTED_NODES_MAX, Member, MessageError, Push, Query,
-    RENEW_SESSIONS_MAX, REQUEST_BODY_BYTES_MAX, Request, ServerHello, TEXT_BYTES_MAX, VERSION_MAX, Wait,
-    common_version, decode_reply, encode_peer, encode_reply, take_frame,
+    RENEW_SESSIONS_MAX, REQUEST_BODY_BYTES_MAX, Request, ServerHello, TEXT_BYTES_MAX, Wait, decode_reply,
+    encode_peer, encode_reply, take_frame,
 };
 use samples::{Message, all, only_frame};
 
@@ -89,11 +89,10 @@ fn no_flipped_bit_goes_unnoticed() {
     }
 }
 
-/// Where the body ends in an earlier version of the protocol, or without the signature that it carries.
+/// Where the body ends without an optional part, such as its signature.
 fn earlier_end(message: &Message, body: &[u8]) -> Option<usize> {
     match message {
         Message::SignedReply(..) | Message::SignedPush(..) => Some(body.len() - SIGNATURE_BYTES),
-        Message::Reply(_, Reply::Status(_)) => Some(body.len() - 21),
         Message::Reply(_, Reply::Host(host)) => Some(4 + host.io.len() + host.io_why.len()),
         Message::ClientHello(_, Some(Errand::Keep { .. } | Errand::Relay { .. })) => Some(body.len() - 5),
         Message::ClientHello(_, Some(_)) => Some(body.len() - 1),
@@ -109,6 +108,22 @@ fn earlier_end(message: &Message, body: &[u8]) -> Option<usize> {
     }
 }
 
+/// Where the body of a host's status ends without its history, its settings or its links.
+fn host_ends(message: &Message) -> Vec<usize> {
+    let Message::Reply(id, Reply::Host(host)) = message else { return Vec::new() };
+    let (mut host, mut ends) = (host.clone(), Vec::new());
+    let omissions: [fn(&mut HostStatus); 3] = [
+        |it| it.history = None,
+        |it| (it.differences, it.settings, it.file_tokens) = Default::default(),
+        |it| it.links = None,
+    ];
+    for omit in omissions {
+        omit(&mut host);
+        ends.push(Message::Reply(*id, Reply::Host(host.clone())).encode().len() - HEADER_BYTES);
+    }
+    ends
+}
+
 fn has_a_numbered_kind(message: &Message) -> bool {
     let refusals = match message {
         Message::Reply(_, Reply::Refused(refusal)) => std::slice::from_ref(refusal),
@@ -122,28 +137,17 @@ fn has_a_numbered_kind(message: &Message) -> bool {
 
 #[test]
 fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
-    // Refusals have another form before version 7.
-    let differs = |(_, message): &(String, Message)| message.encode_in(6) != message.encode();
-    let is_old =
-        |(_, message): &(String, Message)| !matches!(message, Message::Reply(_, Reply::History { .. }));
-    let earlier = all().into_iter().filter(differs).filter(is_old).map(|(_, message)| (6, message));
-    for (version, message) in all().into_iter().map(|(_, message)| (VERSION_MAX, message)).chain(earlier) {
-        let bytes = message.encode_in(version);
+    for (_, message) in all() {
+        let bytes = message.encode();
         let frame = only_frame(&bytes);
         for cut in 0..frame.body.len() {
             let short = Frame { body: &frame.body[..cut], ..frame };
             let read = Message::decode(&short);
             let peer = matches!(message, Message::Peer(_));
-            // Those of the first versions end earlier.
-            let early = matches!(&read, Ok(Message::PeerHello(h)) if h.holds.is_none());
             // The errand of a standby is that of a visit, and a byte.
             let stands_by = matches!(message, Message::ClientHello(_, Some(Errand::StandBy)));
-            let early = early || (stands_by && cut == frame.body.len() - 2);
-            // A host has grown four times.
-            let is_host = matches!(message, Message::Reply(_, Reply::Host(_)));
-            let early = early
-                || (is_host
-                    && [6, 7, 8].iter().any(|old| cut == message.encode_in(*old).len() - HEADER_BYTES));
+            let early = stands_by && cut == frame.body.len() - 2;
+            let early = early || host_ends(&message).contains(&cut);
             let fits = peer || early || Some(cut) == earlier_end(&message, frame.body);
             assert!(fits != read.is_err(), "{:?} cut at {cut}: {read:?}", frame.kind);
         }
@@ -151,15 +155,13 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             let mut body = frame.body.to_vec();
             body[bit / 8] ^= 1 << (bit % 8);
             let Ok(read) = Message::decode(&Frame { body: &body, ..frame }) else { continue };
-            // A shorter text can leave bytes that read as what the newest version adds to a host.
-            let has_links = matches!(&read, Message::Reply(_, Reply::Host(host)) if host.links.is_some());
-            let again = read.encode_in(if has_links { VERSION_MAX } else { version });
+            let again = read.encode();
             // A hello may have fields of a later version behind those known.
             let known = if grows(&message) { &body[..again.len() - HEADER_BYTES] } else { &body };
             // A limit of 0 is read as the default: it was written before there was one. And where the number
             // of a kind and its text disagree, the text is mended. An unknown cause of a gap is read as a known one.
             let mended = matches!(read, Message::Reply(_, Reply::Members { .. } | Reply::History { .. }))
-                || (version > 6 && has_a_numbered_kind(&read));
+                || has_a_numbered_kind(&read);
             // A host without settings is written without that last part, which may also have come empty.
             let is_shortened = matches!(&read, Message::Reply(_, Reply::Host(_))) && known.ends_with(&[0, 0]);
             if (mended || is_shortened) && only_frame(&again).body != known {
@@ -182,7 +184,7 @@ fn a_body_with_something_behind_it_is_refused() {
         let mut body = frame.body.to_vec();
         body.push(0);
         let read = Message::decode(&Frame { body: &body, ..frame });
-        // Behind a host of an earlier version, the byte is the beginning of what the next one adds.
+        // Behind a host without a history, the byte begins the next part.
         let is_early = matches!(&message, Message::Reply(_, Reply::Host(host)) if host.history.is_none());
         let error = if is_early { DecodeError::Short } else { DecodeError::Trailing(1) };
         assert_eq!(read, Err(MessageError::Body { kind: frame.kind, error }), "{name}");
@@ -307,7 +309,7 @@ fn what_a_hello_carries_is_bounded() {
     too_long(CREDENTIALS_BYTES_MAX, read(&hello(CREDENTIALS_BYTES_MAX + 1)).unwrap_err());
 
     let server = |members: usize, address: usize| ServerHello {
-        version: 1,
+        version: 12,
         node: NodeId(1),
         cluster: ClusterId(7),
         shards: 1,
@@ -335,9 +337,10 @@ fn what_a_hello_carries_is_bounded() {
         let frame = Frame { kind: Kind::ServerHello, id: RequestId(0), body: &body };
         ServerHello::decode(&frame).unwrap_err()
     };
-    let member = 4 + 2 + ADDRESS_BYTES_MAX;
-    too_long(LISTED_NODES_MAX, one_more(&bytes, LISTED_NODES_MAX * member + 2, LISTED_NODES_MAX));
-    too_long(ADDRESS_BYTES_MAX, one_more(&bytes, ADDRESS_BYTES_MAX + 2, ADDRESS_BYTES_MAX));
+    // The term and two absent fields follow the members.
+    let (member, rest) = (4 + 2 + ADDRESS_BYTES_MAX, 8 + 1 + 1);
+    too_long(LISTED_NODES_MAX, one_more(&bytes, LISTED_NODES_MAX * member + 2 + rest, LISTED_NODES_MAX));
+    too_long(ADDRESS_BYTES_MAX, one_more(&bytes, ADDRESS_BYTES_MAX + 2 + rest, ADDRESS_BYTES_MAX));
 }
 
 #[test]
@@ -438,17 +441,6 @@ fn the_number_of_a_missing_right_decides_whatever_its_text_says() {
         assert_eq!(refusal(&[&[43, 0]], text).unwrap().why_not_allowed(), Some(text));
     }
     assert!(!refusal(&[&[10, 0]], "interdit").unwrap().is_not_allowed());
-}
-
-#[test]
-fn the_newest_common_version_is_spoken() {
-    assert_eq!(common_version(1, 1), Some(1));
-    assert_eq!(common_version(1, 2), Some(2));
-    assert_eq!(common_version(0, 99), Some(VERSION_MAX));
-    assert_eq!(common_version(VERSION_MAX, 99), Some(VERSION_MAX));
-    assert_eq!(common_version(VERSION_MAX + 1, 99), None);
-    assert_eq!(common_version(0, 0), None);
-    assert_eq!(common_version(5, 1), None);
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn append(term: u64, log: &[Block], prev: usize) -> Message {
         prev_index: edge.index,
         commit: LogIndex(0),
         leader_commit: LogIndex(0),
-        promise: Some(std::time::Duration::ZERO),
+        promise: std::time::Duration::ZERO,
         round: 0,
         blocks: log[prev..].to_vec(),
     })

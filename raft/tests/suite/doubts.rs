@@ -114,7 +114,7 @@ impl Node {
             prev_index,
             commit,
             leader_commit: commit,
-            promise: None,
+            promise: std::time::Duration::ZERO,
             round: 0,
             blocks,
         };

@@ -18,7 +18,7 @@ fn what_a_leader_is_given_after_it_heard_of_a_later_term_is_refused_and_never_st
         prev_index: index,
         commit: index,
         leader_commit: index,
-        promise: None,
+        promise: std::time::Duration::ZERO,
         round: 0,
         blocks: Vec::new(),
     };

@@ -31,7 +31,7 @@ fn append(term: u64, log: &[Block], prev: u64, commit: u64) -> Message {
         prev_index: LogIndex(prev),
         commit: LogIndex(commit),
         leader_commit: LogIndex(commit),
-        promise: Some(std::time::Duration::ZERO),
+        promise: std::time::Duration::ZERO,
         round: 0,
         blocks: log[prev as usize..].to_vec(),
     })
@@ -661,7 +661,7 @@ fn malformed_messages_and_the_answers_of_strangers_are_ignored() {
         prev_index: LogIndex(0),
         commit: LogIndex(3),
         leader_commit: LogIndex(3),
-        promise: Some(std::time::Duration::ZERO),
+        promise: std::time::Duration::ZERO,
         round: 0,
         blocks: vec![log[0].clone(), log[2].clone()],
     };

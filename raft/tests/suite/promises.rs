@@ -61,7 +61,7 @@ fn heartbeat(timed: &Timed) -> Append {
         prev_index: status.last,
         commit: status.commit,
         leader_commit: status.commit,
-        promise: Some(ms(0)),
+        promise: ms(0),
         round: 0,
         blocks: Vec::new(),
     }
@@ -110,17 +110,5 @@ fn a_failover_waits_for_promises_only_while_reads_by_lease_arrive() {
         timed.kill(1);
         let (_, term, took) = timed.fail_over(ms(most)).expect("a new leader");
         assert!(term == 2 && took >= ms(least), "{term} after {took:?}");
-    }
-}
-
-#[test]
-fn a_leader_that_does_not_say_what_it_counts_on_is_promised_the_shortest_election_timeout() {
-    for leases in [false, true] {
-        let mut timed = Timed::led_by(1, 3, 1, |config| config.leases = leases);
-        let (now, beat) = (timed.cluster.now, Append { promise: None, ..heartbeat(&timed) });
-        timed.raft(2).step(now, NodeId(1), Message::Append(beat));
-        timed.kill(1);
-        let (.., took) = timed.fail_over(ms(1_150)).expect("a new leader");
-        assert!(took >= ms(1_000), "{took:?}");
     }
 }

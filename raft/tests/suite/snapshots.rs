@@ -344,7 +344,7 @@ fn takes_late_appends(mutants: Mutants) {
             prev_index: LogIndex(prev as u64),
             commit: LogIndex(prev as u64),
             leader_commit: LogIndex(prev as u64),
-            promise: Some(std::time::Duration::ZERO),
+            promise: std::time::Duration::ZERO,
             round: 0,
             blocks: log[prev..until].to_vec(),
         };
@@ -475,7 +475,7 @@ fn nothing_is_claimed_of_a_snapshot_before_the_disk_has_taken_it_for_the_log() {
         prev_index: LogIndex(3),
         commit: LogIndex(3),
         leader_commit: LogIndex(3),
-        promise: Some(std::time::Duration::ZERO),
+        promise: std::time::Duration::ZERO,
         round: 0,
         blocks: Vec::new(),
     };

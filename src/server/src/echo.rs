@@ -11,9 +11,7 @@ use palisade_types::{
     ClusterId, ConnId, Epoch, Fence, Key, LogIndex, NodeId, Outcome, Refusal, Reply, SessionId, ShardId,
     Term, Ticket,
 };
-use palisade_wire::{
-    ClientHello, FRAME_BYTES_MAX, Frames, Member, Request, ServerHello, VERSION_MAX, common_version,
-};
+use palisade_wire::{FRAME_BYTES_MAX, Frames, Member, Request, ServerHello, VERSION_MAX, negotiate};
 
 use crate::error::{CoreError, ServeError};
 use crate::metrics::Metrics;
@@ -92,10 +90,7 @@ impl Echo {
 
     fn greet(&mut self, id: ConnId, chunk: Chunk) {
         let mut frames = Frames::new(chunk.bytes());
-        let version_of = |hello: ClientHello| common_version(hello.version_min, hello.version_max);
-        let version = frames
-            .next_frame()
-            .map(|frame| frame.map(|frame| ClientHello::decode(&frame).ok().and_then(version_of)));
+        let version = frames.next_frame().map(|frame| frame.map(|frame| negotiate(&frame).ok()));
         let consumed = frames.consumed();
         // Requests behind the hello are held back until the connection is a client's.
         self.sockets.give_back(id, chunk, consumed, matches!(version, Ok(Some(Some(_)))));

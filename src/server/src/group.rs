@@ -185,14 +185,9 @@ impl Group {
     }
 
     /// See [`Shard::report_health`].
-    pub(crate) fn report_health(
-        &mut self,
-        now: Time,
-        of_host: Vec<Problem>,
-        older: &[NodeId],
-    ) -> Option<HealthReport> {
+    pub(crate) fn report_health(&mut self, now: Time, of_host: Vec<Problem>) -> Option<HealthReport> {
         let State::Running(shard) = &mut self.state else { return None };
-        let report = shard.report_health(now, of_host, older);
+        let report = shard.report_health(now, of_host);
         shard.set_timed(self.stages.totals());
         Some(report)
     }

@@ -531,8 +531,8 @@ impl Node {
         }
         self.next_report = now + REPORT_SOON;
         self.cluster.peers.measure_loss(now, &self.sockets);
-        let (of_host, older) = (self.host_problems(now), self.cluster.without_reports(&self.sockets));
-        let Some(report) = self.group.report_health(now, of_host, &older) else { return };
+        let of_host = self.host_problems(now);
+        let Some(report) = self.group.report_health(now, of_host) else { return };
         let followed = self.leadership.0.filter(|leader| *leader != self.group.node());
         self.cluster.tell_health(now, self.group.id, &report, followed, &mut self.sockets);
         let is_current = report.problems.iter().all(|it| it.severity != Severity::NotReady);

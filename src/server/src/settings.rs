@@ -95,7 +95,7 @@ impl Settings {
         let differs = group.shard().is_some_and(|shard| !shard.differences().is_empty());
         let credentials =
             (differs && self.credentials.len() <= CREDENTIALS_MAX).then(|| self.credentials.clone());
-        self.profile.accepts = Some(Acceptance { clients_max: clients_max as u64, credentials });
+        self.profile.accepts = Acceptance { clients_max: clients_max as u64, credentials };
         self.profile.is_fit = group.shard().is_some_and(|shard| shard.unfit().is_none());
         cluster.tell_settings(group.id, &self.profile, sockets);
         group.handle(now, Input::Fact(Fact::Settings { from: group.node(), profile: self.profile.clone() }));

@@ -225,13 +225,11 @@ impl Sockets {
         self.slots.get(Self::slot(id))?.as_deref().filter(|c| c.id == id)
     }
 
-    /// The clients in so many slots from this one on that speak this version or a later one, and the next slot, if
-    /// there is one.
-    pub(crate) fn clients_from(&self, at: usize, slots: usize, version: u16) -> (Vec<ConnId>, Option<usize>) {
+    /// The clients in so many slots from this one on, and the next slot, if there is one.
+    pub(crate) fn clients_from(&self, at: usize, slots: usize) -> (Vec<ConnId>, Option<usize>) {
         let conns = self.slots.iter().skip(at).take(slots).flatten();
-        let clients = conns.filter(|c| c.role == Role::Client && c.version >= version).map(|c| c.id);
-        let lent =
-            self.lent.iter().skip(at).take(slots).flatten().filter(|c| c.version >= version).map(|c| c.id);
+        let clients = conns.filter(|c| c.role == Role::Client).map(|c| c.id);
+        let lent = self.lent.iter().skip(at).take(slots).flatten().map(|c| c.id);
         (clients.chain(lent).collect(), Some(at + slots).filter(|next| *next < self.slots.len()))
     }
 

@@ -21,7 +21,7 @@ use palisade_types::{
 use palisade_wal::Identity;
 use palisade_wire::{
     ClientHello, Frames, HelloRefused, Kind, PeerHello, ProtocolError, Query, RefusedReason, Request,
-    ServerHello,
+    ServerHello, VERSION,
 };
 
 use crate::disk::Plan;
@@ -163,14 +163,14 @@ impl Link {
 }
 
 fn client_hello() -> ClientHello {
-    ClientHello { version_min: 1, version_max: 1, cluster: None, credentials: Vec::new() }
+    ClientHello { version_min: VERSION, version_max: VERSION, cluster: None, credentials: Vec::new() }
 }
 
 /// Of the other member of two.
 fn peer_hello(node: &Node) -> PeerHello {
     PeerHello {
-        version_min: 1,
-        version_max: 1,
+        version_min: VERSION,
+        version_max: VERSION,
         cluster: node.identity.cluster,
         shards: 1,
         shard: ShardId(0),
@@ -179,7 +179,7 @@ fn peer_hello(node: &Node) -> PeerHello {
         starts: Starts { number: 1, nonces: vec![StartNonce(4)] },
         expects: None,
         known: Vec::new(),
-        holds: None,
+        holds: palisade_types::Holding::default(),
         supports: ClusterVersion::FIRST,
     }
 }
@@ -232,6 +232,47 @@ fn hellos_that_do_not_fit_are_refused_with_the_reason() {
     assert_eq!(refused(&mut stranger), RefusedReason::Stranger);
 }
 
+/// A hello with only the fields that all versions begin with, and then these bytes.
+fn bare_hello(kind: Kind, version_max: u16, rest: &[u8]) -> Vec<u8> {
+    let body = [b"PLSD\x01\0", &version_max.to_le_bytes()[..], rest].concat();
+    let head = [&(20 + body.len() as u32).to_le_bytes()[..], &kind.number().to_le_bytes(), &[0; 10]].concat();
+    let checksum = crc32fast::hash(&[&head[..], &body].concat());
+    [&head[..], &checksum.to_le_bytes(), &body].concat()
+}
+
+#[test]
+fn old_clients_and_peers_are_told_to_upgrade_in_the_layout_of_version_1() {
+    let node = node_of(2, |_| ());
+    // In version 1, a client names no cluster and has no credentials, and a peer's hello ends after `expects`.
+    for (kind, rest) in [(Kind::ClientHello, &[0; 5][..]), (Kind::PeerHello, &[0; 49])] {
+        for version in 1..=11 {
+            let mut link = node.connect();
+            link.stream.write_all(&bare_hello(kind, version, rest)).unwrap();
+            let (answer, _, bytes) = link.frame().unwrap();
+            let (head, text) = bytes[palisade_wire::HEADER_BYTES..].split_at(4);
+            assert_eq!((answer, head), (Kind::HelloRefused, &[1, 0, text.len() as u8, 0][..]));
+            let text = str::from_utf8(text).unwrap();
+            assert!(text.contains("upgrade it to 0.1.5"), "{kind:?} {version}: {text}");
+            assert!(link.frame().is_none(), "closed after a refusal");
+        }
+    }
+}
+
+#[test]
+fn clients_and_peers_that_also_speak_other_versions_are_admitted() {
+    let node = node_of(2, |_| ());
+    for (version_min, version_max) in [(1, VERSION), (VERSION, VERSION + 1)] {
+        let mut client = node.connect();
+        client.send(|out| ClientHello { version_min, version_max, ..client_hello() }.encode(out));
+        let (_, _, bytes) = client.frame().unwrap();
+        let hello = ServerHello::decode(&Frames::new(&bytes).next_frame().unwrap().unwrap()).unwrap();
+        assert_eq!(hello.version, VERSION);
+        let mut peer = node.connect();
+        peer.send(|out| PeerHello { version_min, version_max, ..peer_hello(&node) }.encode(out));
+        assert_eq!(peer.frame().unwrap().0, Kind::PeerHello);
+    }
+}
+
 #[test]
 fn messages_of_a_shard_that_is_not_here_are_dropped_and_an_earlier_connection_of_a_peer_is_closed() {
     let node = node_of(2, |_| ());
@@ -245,12 +286,7 @@ fn messages_of_a_shard_that_is_not_here_are_dropped_and_an_earlier_connection_of
     assert!(earlier.frame().is_none(), "the later one has replaced it");
     let reply = palisade_raft::VoteReply { term: palisade_types::Term(1), granted: true };
     let mut body = Vec::new();
-    palisade_shard::peer_codec::encode(
-        ShardId(9),
-        &palisade_raft::Message::VoteReply(reply),
-        palisade_wire::VERSION,
-        &mut body,
-    );
+    palisade_shard::peer_codec::encode(ShardId(9), &palisade_raft::Message::VoteReply(reply), &mut body);
     link.send(|out| palisade_wire::encode_peer(out, &[&body]));
     while node.view.metrics.peer_astray.get() == 0 {
         std::thread::yield_now();

@@ -19,7 +19,7 @@ use core::time::Duration;
 
 use palisade_types::time::millis;
 use palisade_types::{ConnId, Mutant, Mutants, NodeId, Term, Time};
-use palisade_wire::{Errand, Push, VERSION_ERRANDS, VERSION_STANDBYS};
+use palisade_wire::{Errand, Push};
 
 /// How long a client waits in line. Clients give a server one second to greet them.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -43,7 +43,7 @@ enum Rank {
     Operator,
     /// It has sessions to keep, the first until then.
     WithSessions(Time),
-    /// It speaks an earlier version and does not say.
+    /// It does not say.
     Unknown,
     WithoutSessions,
     Standby,
@@ -55,14 +55,12 @@ type QueueKey = (Rank, u64);
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
     key: QueueKey,
-    version: u16,
     /// It is known to have a permission.
     is_permitted: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Admitted {
-    version: u16,
     /// It has had a session on this connection.
     has_session: bool,
     /// Its time in [`AdmissionQueue::unproven`].
@@ -134,8 +132,6 @@ pub struct AdmissionQueue {
     is_unheard: bool,
     /// Counts the changes of leader that clients are told of.
     change: u64,
-    /// The last of them that ended a leadership of this node, and with it all attachments.
-    ended: u64,
     /// Up to here those admitted have been told of the last change; `None` when all have.
     telling: Option<ConnId>,
     mutants: Mutants,
@@ -166,7 +162,6 @@ impl AdmissionQueue {
             leader: (Term(0), None),
             is_unheard: false,
             change: 0,
-            ended: 0,
             telling: None,
             mutants: Mutants::NONE,
         }
@@ -178,15 +173,15 @@ impl AdmissionQueue {
         AdmissionQueue { mutants, ..self }
     }
 
-    /// A client has greeted, in a version of the protocol that both speak: it joins the line.
-    pub fn arrive(&mut self, now: Time, conn: ConnId, version: u16, errand: Option<Errand>) {
+    /// A client has greeted: it joins the line.
+    pub fn arrive(&mut self, now: Time, conn: ConnId, errand: Option<Errand>) {
         let rank = match errand {
             Some(Errand::Operate) => Rank::Operator,
             Some(Errand::Keep { within_ms }) => {
                 Rank::WithSessions(now + Duration::from_millis(u64::from(within_ms)))
             }
-            Some(Errand::StandBy) if version >= VERSION_STANDBYS => Rank::Standby,
-            Some(Errand::Visit | Errand::StandBy | Errand::Relay { .. }) => Rank::WithoutSessions,
+            Some(Errand::StandBy) => Rank::Standby,
+            Some(Errand::Visit | Errand::Relay { .. }) => Rank::WithoutSessions,
             None => Rank::Unknown,
         };
         self.arrived += 1;
@@ -195,7 +190,7 @@ impl AdmissionQueue {
             (self.window_start, self.admitted_in_window) = (now, 0);
         }
         self.line.insert(key, conn);
-        self.waiting.insert(conn, Waiting { key, version, is_permitted: false });
+        self.waiting.insert(conn, Waiting { key, is_permitted: false });
         self.arrivals.push_back((now, conn));
     }
 
@@ -250,7 +245,7 @@ impl AdmissionQueue {
         self.time_admission(now);
         // It is greeted with the leader of this moment, if there is one.
         let told = self.change - u64::from(self.is_unheard);
-        let admitted = Admitted { version: waiting.version, has_session: false, proof_due: Time::FAR, told };
+        let admitted = Admitted { has_session: false, proof_due: Time::FAR, told };
         self.admitted.insert(conn, admitted);
         match rank {
             Rank::Operator if is_full => drop(self.operators.insert(conn)),
@@ -334,8 +329,8 @@ impl AdmissionQueue {
         }
     }
 
-    /// Who has to leave for such a client: whoever can do as well with another node. Clients of earlier versions do not
-    /// say what they come for, and may have a session to keep.
+    /// Who has to leave for such a client: whoever can do as well with another node. A client that does not
+    /// say what it comes for may have a session to keep.
     fn makes_room(&self, now: Time, newcomer: Waiting) -> Option<ConnId> {
         let without_permissions = self.without_permissions.last().copied();
         let without_sessions = without_permissions.or(self.without_sessions.last().copied());
@@ -466,9 +461,6 @@ impl AdmissionQueue {
         }
         (self.leader, self.is_unheard) = ((term, leader), false);
         self.change += 1;
-        if has_ended {
-            self.ended = self.change;
-        }
         self.telling = Some(ConnId(0));
     }
 
@@ -498,10 +490,7 @@ impl AdmissionQueue {
         for (&conn, admitted) in self.admitted.range_mut((Excluded(from), Unbounded)).take(LOOKS) {
             looked += 1;
             self.telling = Some(conn);
-            let missed_end = admitted.told < self.ended;
-            // Earlier versions expect it where they have sessions, when these are attached no more.
-            let wants = admitted.version >= VERSION_ERRANDS || (admitted.has_session && missed_end);
-            if admitted.told < self.change && wants {
+            if admitted.told < self.change {
                 to.push(conn);
             }
             admitted.told = self.change;

@@ -9,7 +9,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use palisade_types::older::hello::HAS_LEFT;
 use palisade_types::{Incarnation, Members, NodeId};
 use palisade_wire::RefusedReason;
 
@@ -56,7 +55,7 @@ pub enum Stranger {
     NotAMember(NodeId),
     /// It was one.
     #[error(
-        "node {0} {HAS_LEFT}, so its node ID and data directory cannot be used again; hint: add \
+        "node {0} has left the cluster, so its node ID and data directory cannot be used again; hint: add \
          the host as a new member with `palisade member add`"
     )]
     Left(NodeId),

@@ -40,7 +40,7 @@ variants! {
         26 => Doubt(Doubt { start, term, index }),
         27 => DoubtReply(DoubtReply { start, holds as BOOLEAN }),
     }
-    // These share the bytes of their frame, or have a kind for each protocol version.
+    // These share the bytes of their frame, or have several kinds.
     except Append, AppendReply, Snapshot, Mending;
 }
 
@@ -49,35 +49,23 @@ const ASK: Custom<AskId> =
     Custom(|w, ask| (ask.boot, ask.count).put(w), |r| Ok(AskId { boot: r.u64()?, count: r.u64()? }));
 
 // The kinds that have no row.
-const APPEND: u8 = 5;
-const APPEND_ACCEPTED: u8 = 6;
-const APPEND_REJECTED: u8 = 7;
 const SNAPSHOT: u8 = 11;
-// The kinds 5 to 7 as version 7 of the protocol has them.
-const APPEND_7: u8 = 13;
-const APPEND_ACCEPTED_7: u8 = 14;
-const APPEND_REJECTED_7: u8 = 15;
+const APPEND: u8 = 13;
+const APPEND_ACCEPTED: u8 = 14;
+const APPEND_REJECTED: u8 = 15;
 // The kinds 14 and 15 from a node that has watchers.
 const APPEND_ACCEPTED_WATCHED: u8 = 17;
 const APPEND_REJECTED_WATCHED: u8 = 18;
 const MENDING: u8 = 24;
 const REPORT: u8 = 32;
 const DATE: u8 = 33;
-const OVERVIEW: u8 = 34;
-const SETTINGS: u8 = 35;
 const HEALTH: u8 = 41;
-const OVERVIEW_WITH_PROBLEMS: u8 = 42;
-const SETTINGS_WITH_ACCEPTANCE: u8 = 43;
+const OVERVIEW: u8 = 42;
+const SETTINGS: u8 = 43;
 /// A [`crate::history::Message`], which the driver passes to the keeper of the history and not to the shard.
 pub(crate) const HISTORY: u8 = 36;
 /// For [`crate::RejoinTokens`], which the driver holds.
 pub(crate) const REJOIN_TOKENS: u8 = 40;
-
-/// From this version of the protocol on, an Append has the true commit index and asks for its promise, and the answer
-/// has the follower's whole condition.
-const VERSION_CONDITION: u16 = 7;
-/// From this version on, the answer also says whether the follower has watchers.
-const VERSION_WATCHED: u16 = 9;
 
 /// Bytes that are no peer message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -93,14 +81,13 @@ pub enum PeerCodecError {
     OtherShard(ShardId, ShardId),
 }
 
-/// Appends the bytes of a message of a shard, for a peer that speaks the protocol up to `version`. What that does not
-/// know is left out.
-pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>) {
+/// Appends the bytes of a message of a shard.
+pub fn encode(shard: ShardId, message: &Message, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
     match message {
-        Message::Append(m) => encode_append(&mut w, m, version >= VERSION_CONDITION),
-        Message::AppendReply(m) => encode_append_reply(&mut w, m, version),
+        Message::Append(m) => encode_append(&mut w, m),
+        Message::AppendReply(m) => encode_append_reply(&mut w, m),
         Message::Snapshot(m) => {
             w.u8(SNAPSHOT);
             w.u64(m.term.0);
@@ -112,7 +99,7 @@ pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>
         Message::Mending(m) => {
             w.u8(MENDING);
             w.u64(m.start);
-            encode_append_reply(&mut w, &m.reply, version);
+            encode_append_reply(&mut w, &m.reply);
         }
         _ => {
             w.u8(RaftMessages.tag(message));
@@ -121,29 +108,25 @@ pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>
     }
 }
 
-fn encode_append(w: &mut Writer<'_>, m: &Append, is_7: bool) {
-    let promise = m.promise.filter(|_| is_7);
-    w.u8(if promise.is_some() { APPEND_7 } else { APPEND });
+fn encode_append(w: &mut Writer<'_>, m: &Append) {
+    w.u8(APPEND);
     w.u64(m.term.0);
     w.u64(m.prev_term.0);
     w.u64(m.prev_index.0);
     w.u64(m.commit.0);
     w.u64(m.round);
-    if let Some(promise) = promise {
-        w.u64(m.leader_commit.0);
-        w.u64(nanos(promise));
-    }
+    w.u64(m.leader_commit.0);
+    w.u64(nanos(m.promise));
     w.u32(m.blocks.len() as u32);
     for block in &m.blocks {
         w.0.extend_from_slice(block.bytes());
     }
 }
 
-fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply, version: u16) {
-    let (accepted, rejected) = match version {
-        VERSION_WATCHED.. if m.condition.is_watched => (APPEND_ACCEPTED_WATCHED, APPEND_REJECTED_WATCHED),
-        VERSION_CONDITION.. => (APPEND_ACCEPTED_7, APPEND_REJECTED_7),
-        _ => (APPEND_ACCEPTED, APPEND_REJECTED),
+fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply) {
+    let (accepted, rejected) = match m.condition.is_watched {
+        true => (APPEND_ACCEPTED_WATCHED, APPEND_REJECTED_WATCHED),
+        false => (APPEND_ACCEPTED, APPEND_REJECTED),
     };
     let (kind, a, b, c) = match m.result {
         AppendResult::Accepted { verified, durable } => (accepted, verified.0, durable.0, None),
@@ -155,11 +138,9 @@ fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply, version: u16) {
     w.u64(m.term.0);
     w.u64(m.round);
     w.bool(m.condition.is_full);
-    if version >= VERSION_CONDITION {
-        w.bool(m.condition.is_stalled);
-        w.bool(m.condition.standing.is_fit);
-        w.u16(m.condition.standing.stranded);
-    }
+    w.bool(m.condition.is_stalled);
+    w.bool(m.condition.standing.is_fit);
+    w.u16(m.condition.standing.stranded);
     w.u64(a);
     w.u64(b);
     if let Some(c) = c {
@@ -177,8 +158,7 @@ pub fn encode_report(shard: ShardId, report: &StateReport, out: &mut Vec<u8>) {
     w.u128(report.hash);
 }
 
-/// Appends what this node's wall clock shows, in seconds since 1970. Only for a peer that speaks
-/// [`palisade_wire::VERSION_STANDBYS`].
+/// Appends what this node's wall clock shows, in seconds since 1970.
 pub fn encode_date(shard: ShardId, today: i64, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
@@ -186,20 +166,15 @@ pub fn encode_date(shard: ShardId, today: i64, out: &mut Vec<u8>) {
     w.u64(today.cast_unsigned());
 }
 
-/// Appends a leader's overview, for a peer that speaks version 7 of the protocol or a later one.
-pub fn encode_overview(shard: ShardId, overview: &Overview, version: u16, out: &mut Vec<u8>) {
+/// Appends a leader's overview.
+pub fn encode_overview(shard: ShardId, overview: &Overview, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
-    if version >= palisade_wire::VERSION_PROBLEMS {
-        w.u8(OVERVIEW_WITH_PROBLEMS);
-        palisade_wire::put_overview_in(&mut w, version, overview);
-    } else {
-        w.u8(OVERVIEW);
-        palisade_wire::put_overview(&mut w, overview);
-    }
+    w.u8(OVERVIEW);
+    palisade_wire::put_overview_with_problems(&mut w, overview);
 }
 
-/// Appends a report on this node's health. Only for a peer that speaks [`palisade_wire::VERSION_PROBLEMS`].
+/// Appends a report on this node's health.
 pub fn encode_health(shard: ShardId, report: &HealthReport, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
@@ -207,11 +182,11 @@ pub fn encode_health(shard: ShardId, report: &HealthReport, out: &mut Vec<u8>) {
     report.put(&mut w);
 }
 
-/// Appends how this node is configured. Only for a peer that speaks [`palisade_wire::VERSION_SETTINGS`].
+/// Appends how this node is configured.
 pub fn encode_settings(shard: ShardId, profile: &Profile, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
-    w.u8(if profile.accepts.is_some() { SETTINGS_WITH_ACCEPTANCE } else { SETTINGS });
+    w.u8(SETTINGS);
     w.bool(profile.signs);
     w.bool(profile.is_fit);
     let count = u8::try_from(profile.settings.len()).unwrap_or(u8::MAX);
@@ -220,13 +195,13 @@ pub fn encode_settings(shard: ShardId, profile: &Profile, out: &mut Vec<u8>) {
         w.name(key);
         w.name(value);
     }
-    profile.accepts.iter().for_each(|accepts| accepts.put(&mut w));
+    profile.accepts.put(&mut w);
 }
 
-fn decode_profile(kind: u8, r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
+fn decode_profile(r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
     let (signs, is_fit) = (r.bool("boolean")?, r.bool("boolean")?);
     let settings = (0..r.u8()?).map(|_| Ok((r.name()?, r.name()?))).collect::<Result<_, DecodeError>>()?;
-    let accepts = (kind == SETTINGS_WITH_ACCEPTANCE).then(|| Field::take(r, "acceptance")).transpose()?;
+    let accepts = Field::take(r, "acceptance")?;
     Ok(Profile { signs, is_fit, settings, accepts })
 }
 
@@ -235,32 +210,19 @@ fn decode_profile(kind: u8, r: &mut Reader<'_>) -> Result<Profile, DecodeError> 
 /// # Errors
 /// When the bytes are no message of a shard, whatever they are instead.
 pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), PeerCodecError> {
-    if !matches!(
-        bytes.get(4),
-        Some(
-            &(REPORT
-                | DATE
-                | OVERVIEW
-                | SETTINGS
-                | SETTINGS_WITH_ACCEPTANCE
-                | HEALTH
-                | OVERVIEW_WITH_PROBLEMS)
-        )
-    ) {
+    if !matches!(bytes.get(4), Some(&(REPORT | DATE | SETTINGS | HEALTH | OVERVIEW))) {
         return decode(bytes).map(|(shard, message)| (shard, Input::Peer { from, message }));
     }
     let mut r = Reader::new(bytes);
     let (shard, kind) = (ShardId(r.u32()?), r.u8()?);
     let input = if kind == DATE {
         Input::Fact(Fact::PeerDate { from, today: r.u64()?.cast_signed() })
-    } else if kind == SETTINGS || kind == SETTINGS_WITH_ACCEPTANCE {
-        Input::Fact(Fact::Settings { from, profile: decode_profile(kind, &mut r)? })
+    } else if kind == SETTINGS {
+        Input::Fact(Fact::Settings { from, profile: decode_profile(&mut r)? })
     } else if kind == HEALTH {
         Input::Health { from, report: Field::take(&mut r, "report")? }
-    } else if kind == OVERVIEW_WITH_PROBLEMS {
-        Input::Overview(palisade_wire::overview_with_problems(&mut r)?.into())
     } else if kind == OVERVIEW {
-        Input::Overview(palisade_wire::overview(&mut r)?.into())
+        Input::Overview(palisade_wire::overview_with_problems(&mut r)?.into())
     } else {
         let what = if r.bool("boolean")? { Compared::Snapshot } else { Compared::Effects };
         Input::Report { from, report: StateReport { what, index: LogIndex(r.u64()?), hash: r.u128()? } }
@@ -278,13 +240,10 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
     let shard = ShardId(r.u32()?);
     let kind = r.u8()?;
     let message = match kind {
-        APPEND | APPEND_7 => return Ok((shard, Message::Append(decode_append(kind, shard, bytes, r)?))),
-        APPEND_ACCEPTED
-        | APPEND_REJECTED
-        | APPEND_ACCEPTED_7
-        | APPEND_REJECTED_7
-        | APPEND_ACCEPTED_WATCHED
-        | APPEND_REJECTED_WATCHED => Message::AppendReply(decode_append_reply(kind, &mut r)?),
+        APPEND => return Ok((shard, Message::Append(decode_append(shard, bytes, r)?))),
+        APPEND_ACCEPTED | APPEND_REJECTED | APPEND_ACCEPTED_WATCHED | APPEND_REJECTED_WATCHED => {
+            Message::AppendReply(decode_append_reply(kind, &mut r)?)
+        }
         MENDING => {
             let (start, kind) = (r.u64()?, r.u8()?);
             Message::Mending(Mending { start, reply: decode_append_reply(kind, &mut r)? })
@@ -298,18 +257,16 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
 
 fn decode_append_reply(kind: u8, r: &mut Reader<'_>) -> Result<AppendReply, DecodeError> {
     let (term, round) = (Term(r.u64()?), r.u64()?);
-    let mut condition = Condition { is_full: r.bool("boolean")?, ..Condition::default() };
-    condition.is_watched = matches!(kind, APPEND_ACCEPTED_WATCHED | APPEND_REJECTED_WATCHED);
-    if condition.is_watched || matches!(kind, APPEND_ACCEPTED_7 | APPEND_REJECTED_7) {
-        condition.is_stalled = r.bool("boolean")?;
-        condition.standing = Standing { is_fit: r.bool("boolean")?, stranded: r.u16()? };
-    }
+    let condition = Condition {
+        is_full: r.bool("boolean")?,
+        is_stalled: r.bool("boolean")?,
+        standing: Standing { is_fit: r.bool("boolean")?, stranded: r.u16()? },
+        is_watched: matches!(kind, APPEND_ACCEPTED_WATCHED | APPEND_REJECTED_WATCHED),
+    };
     let (a, b) = (LogIndex(r.u64()?), LogIndex(r.u64()?));
     let result = match kind {
-        APPEND_ACCEPTED | APPEND_ACCEPTED_7 | APPEND_ACCEPTED_WATCHED => {
-            AppendResult::Accepted { verified: a, durable: b }
-        }
-        APPEND_REJECTED | APPEND_REJECTED_7 | APPEND_REJECTED_WATCHED => {
+        APPEND_ACCEPTED | APPEND_ACCEPTED_WATCHED => AppendResult::Accepted { verified: a, durable: b },
+        APPEND_REJECTED | APPEND_REJECTED_WATCHED => {
             AppendResult::Rejected { prev_index: a, hint_index: b, hint_term: Term(r.u64()?) }
         }
         other => return Err(DecodeError::Unknown { what: "append reply kind", value: u64::from(other) }),
@@ -324,18 +281,10 @@ fn decode_snapshot(bytes: &Bytes, r: &mut Reader<'_>) -> Result<Snapshot, Decode
     Ok(Snapshot { term, round, id, chunk, data: bytes.slice_ref(data) })
 }
 
-fn decode_append(
-    kind: u8,
-    shard: ShardId,
-    bytes: &Bytes,
-    mut r: Reader<'_>,
-) -> Result<Append, PeerCodecError> {
+fn decode_append(shard: ShardId, bytes: &Bytes, mut r: Reader<'_>) -> Result<Append, PeerCodecError> {
     let (term, prev_term, prev_index) = (Term(r.u64()?), Term(r.u64()?), LogIndex(r.u64()?));
     let (commit, round) = (LogIndex(r.u64()?), r.u64()?);
-    let (leader_commit, promise) = match kind {
-        APPEND_7 => (LogIndex(r.u64()?), Some(Duration::from_nanos(r.u64()?))),
-        _ => (commit, None),
-    };
+    let (leader_commit, promise) = (LogIndex(r.u64()?), Duration::from_nanos(r.u64()?));
     let count = r.u32()?;
     let mut blocks = Vec::new();
     for _ in 0..count {
@@ -357,7 +306,6 @@ mod tests {
     use super::*;
     use palisade_types::BlockBuilder;
     use palisade_types::block::Seal;
-    use palisade_wire::VERSION;
 
     fn block(first: u64) -> Block {
         let mut b = BlockBuilder::new();
@@ -390,7 +338,7 @@ mod tests {
                 prev_index: last_index,
                 commit: LogIndex(3),
                 leader_commit: LogIndex(0x20),
-                promise: Some(Duration::from_millis(200)),
+                promise: Duration::from_millis(200),
                 round: 77,
                 blocks: alloc::vec![block(8), block(9)],
             }),
@@ -435,7 +383,7 @@ mod tests {
     fn every_message_comes_back_and_no_prefix_of_it_is_a_message() {
         for message in samples() {
             let mut bytes = Vec::new();
-            encode(ShardId(4), &message, VERSION, &mut bytes);
+            encode(ShardId(4), &message, &mut bytes);
             let bytes = Bytes::from(bytes);
             assert_eq!(decode(&bytes), Ok((ShardId(4), message)));
             for len in 0..bytes.len() {
@@ -444,47 +392,33 @@ mod tests {
         }
     }
 
-    fn bytes_for(version: u16, message: &Message) -> Bytes {
-        let mut bytes = Vec::new();
-        encode(ShardId(4), message, version, &mut bytes);
-        bytes.into()
-    }
-
     #[test]
-    fn appends_and_their_answers_keep_their_bytes_in_each_version() {
+    fn appends_and_their_answers_keep_their_bytes() {
         let Message::Append(append) = &samples()[4] else { panic!("an append") };
         let beat = Message::Append(Append { blocks: Vec::new(), ..append.clone() });
         let (accepted, rejected, mending) = (&samples()[5], &samples()[6], &samples()[13]);
+        let unwatched = |message: &Message| {
+            let Message::AppendReply(mut reply) = message.clone() else { panic!("an answer") };
+            reply.condition.is_watched = false;
+            Message::AppendReply(reply)
+        };
         // A dot stands for seven bytes of zeros.
         let golden = [
-            (6, &beat, "05 09. 08. 07. 03. 4d. 00000000"),
-            (7, &beat, "0d 09. 08. 07. 03. 4d. 20. 00c2eb0b00000000 00000000"),
-            (6, accepted, "06 09. 01. 01 05. 04."),
-            (7, accepted, "0e 09. 01. 01 01 00 0201 05. 04."),
-            (8, accepted, "0e 09. 01. 01 01 00 0201 05. 04."),
-            (9, accepted, "11 09. 01. 01 01 00 0201 05. 04."),
-            (6, rejected, "07 09. 01. 01 05. 04. 02."),
-            (7, rejected, "0f 09. 01. 01 01 00 0201 05. 04. 02."),
-            (9, rejected, "12 09. 01. 01 01 00 0201 05. 04. 02."),
-            (6, mending, "18 03. 06 09. 01. 01 05. 04."),
-            (7, mending, "18 03. 0e 09. 01. 01 01 00 0201 05. 04."),
+            (&beat, "0d 09. 08. 07. 03. 4d. 20. 00c2eb0b00000000 00000000"),
+            (&unwatched(accepted), "0e 09. 01. 01 01 00 0201 05. 04."),
+            (accepted, "11 09. 01. 01 01 00 0201 05. 04."),
+            (&unwatched(rejected), "0f 09. 01. 01 01 00 0201 05. 04. 02."),
+            (rejected, "12 09. 01. 01 01 00 0201 05. 04. 02."),
+            (mending, "18 03. 11 09. 01. 01 01 00 0201 05. 04."),
         ];
-        for (version, message, hex) in golden {
+        for (message, hex) in golden {
             let hex = alloc::format!("04000000{}", hex.replace('.', "00000000000000").replace(' ', ""));
-            assert_eq!(alloc::format!("{:x}", bytes_for(version, message)), hex, "{version}: {message:?}");
+            let mut bytes = Vec::new();
+            encode(ShardId(4), message, &mut bytes);
+            let bytes = Bytes::from(bytes);
+            assert_eq!(alloc::format!("{bytes:x}"), hex, "{message:?}");
+            assert_eq!(decode(&bytes), Ok((ShardId(4), message.clone())));
         }
-    }
-
-    #[test]
-    fn what_an_earlier_version_does_not_say_is_read_as_it_means_it() {
-        let Ok((_, Message::Append(append))) = decode(&bytes_for(6, &samples()[4])) else {
-            panic!("an append")
-        };
-        assert_eq!((append.leader_commit, append.promise), (append.commit, None));
-        let Ok((_, Message::AppendReply(reply))) = decode(&bytes_for(6, &samples()[5])) else {
-            panic!("an answer")
-        };
-        assert_eq!(reply.condition, Condition { is_full: true, ..Condition::default() });
     }
 
     #[test]
@@ -493,7 +427,7 @@ mod tests {
         for (len, fits) in [(SNAPSHOT_CHUNK_MAX, true), (SNAPSHOT_CHUNK_MAX + 1, false)] {
             let data = Bytes::from(alloc::vec![7; len]);
             let mut bytes = Vec::new();
-            encode(ShardId(4), &Message::Snapshot(Snapshot { data, ..sample.clone() }), VERSION, &mut bytes);
+            encode(ShardId(4), &Message::Snapshot(Snapshot { data, ..sample.clone() }), &mut bytes);
             assert!(bytes.len() < palisade_wire::FRAME_BYTES_MAX);
             assert_eq!(decode(&Bytes::from(bytes)).is_ok(), fits);
         }
@@ -532,11 +466,16 @@ mod tests {
     fn settings_keep_their_bytes_and_no_prefix_of_them_is_a_message() {
         let setting = ["k", "v"].map(|text| palisade_types::Name::new(text).unwrap()).into();
         let (profile, mut bytes) = (
-            Profile { signs: true, is_fit: false, settings: alloc::vec![setting], accepts: None },
+            Profile {
+                signs: true,
+                is_fit: false,
+                settings: alloc::vec![setting],
+                accepts: crate::Acceptance::default(),
+            },
             Vec::new(),
         );
         encode_settings(ShardId(4), &profile, &mut bytes);
-        assert_eq!(bytes, [4, 0, 0, 0, 35, 1, 0, 1, 1, 0, b'k', 1, 0, b'v']);
+        assert_eq!(bytes, [4, 0, 0, 0, 43, 1, 0, 1, 1, 0, b'k', 1, 0, b'v', 0, 0, 0, 0, 0, 0, 0, 0, 0]);
         let (from, bytes) = (NodeId(2), Bytes::from(bytes));
         let Ok((ShardId(4), Input::Fact(fact))) = decode_input(from, &bytes) else { panic!("no settings") };
         assert_eq!(fact, Fact::Settings { from, profile });
@@ -570,14 +509,14 @@ mod tests {
     #[test]
     fn a_block_of_another_shard_is_refused() {
         let mut bytes = Vec::new();
-        encode(ShardId(5), &samples()[4], VERSION, &mut bytes);
+        encode(ShardId(5), &samples()[4], &mut bytes);
         let refused = PeerCodecError::OtherShard(ShardId(4), ShardId(5));
         assert_eq!(decode(&Bytes::from(bytes)), Err(refused));
     }
 
     #[test]
     fn what_a_member_accepts_follows_its_settings() {
-        let accepts = Some(crate::Acceptance { clients_max: 7, credentials: Some([9].into()) });
+        let accepts = crate::Acceptance { clients_max: 7, credentials: Some([9].into()) };
         let (sent, mut bytes) = (Profile { accepts, ..Profile::default() }, Vec::new());
         encode_settings(ShardId(0), &sent, &mut bytes);
         assert_eq!(bytes[4..], [43, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0]);

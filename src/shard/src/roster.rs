@@ -9,7 +9,6 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::time::Duration;
 
-use palisade_types::older::hello::OLD_COPY;
 use palisade_types::{
     Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, CompactSort, Holding, Incarnation,
     LogIndex, MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
@@ -18,7 +17,7 @@ use palisade_wal::slots::Staged;
 use palisade_wal::{
     BOOT_FILE, Boot, BootRecord, DiskOp, Identity, Lineage, OpId, Recovered, RepairKind, Slots,
 };
-use palisade_wire::{Member, PeerExtras, PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
+use palisade_wire::{Member, PeerExtras, PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN};
 
 use crate::config::Founding;
 use crate::formation::{Formation, PeerDecision, Stranger};
@@ -199,7 +198,7 @@ impl Roster {
             starts: self.boot.value().starts.clone(),
             expects: self.formation.known(to),
             known: self.records_for(to),
-            holds: Some(self.holds),
+            holds: self.holds,
             supports: self.supports,
         }
     }
@@ -378,7 +377,7 @@ impl Roster {
                 );
                 return Err((RefusedReason::Twice, text));
             }
-            Ok(Showing::Later(_)) if hello.holds.is_some_and(|holds| !holds.reaches(high_water)) => {
+            Ok(Showing::Later(_)) if !hello.holds.reaches(high_water) => {
                 return Err((RefusedReason::OldCopy, lost(hello, high_water)));
             }
             Ok(Showing::Later(start)) => {
@@ -409,16 +408,9 @@ impl Roster {
         }
     }
 
-    /// Whether the two speak one protocol for one cluster.
+    /// Whether the two belong to one cluster.
     fn fits(&self, hello: &PeerHello) -> Result<(), Refusal> {
         let own = &self.identity;
-        if common_version(hello.version_min, hello.version_max).is_none() {
-            let text = format!(
-                "node {} speaks protocol versions {VERSION_MIN} to {VERSION_MAX}, not {} to {}",
-                own.node, hello.version_min, hello.version_max
-            );
-            return Err((RefusedReason::Version, text));
-        }
         if hello.shards != own.shards {
             let text = format!(
                 "node {} has {} shards, but node {} has {}; hint: format or restore all nodes with the same \
@@ -461,8 +453,7 @@ impl Roster {
         }
         // A member that dials a newer member at this address may not know its incarnation yet. If that counted as a
         // meeting, two empty directories could form a second cluster with it, and be a majority there.
-        let has_cluster =
-            !hello.known.is_empty() || hello.holds.is_some_and(|holds| holds.term > self.holds.term);
+        let has_cluster = !hello.known.is_empty() || hello.holds.term > self.holds.term;
         if !self.is_formed() && has_cluster && hello.expects.is_none() {
             let text = format!(
                 "node {} has already formed a cluster that does not include this data directory of node {}",
@@ -553,9 +544,9 @@ pub fn to_follow(record: &Members, own: NodeId) -> Option<Vec<Member>> {
 
 /// What is said of a start that holds less than the node has shown before.
 fn lost(hello: &PeerHello, high_water: Holding) -> String {
-    let Holding { term, last } = hello.holds.unwrap_or_default();
+    let Holding { term, last } = hello.holds;
     format!(
-        "node {} {OLD_COPY} of its data directory (a backup or a disk snapshot), or its disk has \
+        "node {} runs from an old copy of its data directory (a backup or a disk snapshot), or its disk has \
          lost writes: it is in term {term} with a log up to index {last}, but had reached term {} and \
          acknowledged index {}; hint: start the node with its original directory, or replace the node, \
          using a new node ID",

@@ -23,7 +23,6 @@
 //! And a copy taken during a start, brought back before the next one, is the next one: nothing here tells
 //! it from a node that was killed. What it holds does: see `high_water.rs`.
 
-use palisade_types::older::hello::OLD_COPY;
 use palisade_types::{CompactSort, Start, Starts};
 
 /// What to do about the start that a peer shows.
@@ -44,7 +43,7 @@ pub enum Showing {
 pub enum Astray {
     /// What is shown cannot have followed what is on record.
     #[error(
-        "{OLD_COPY} of its data directory (a backup or a disk snapshot), or from one of two \
+        "runs from an old copy of its data directory (a backup or a disk snapshot), or from one of two \
          copies: its start number {shown} does not follow the recorded start {known}; hint: start the node \
          with its original directory, or replace the node, using a new node ID"
     )]
@@ -57,8 +56,8 @@ pub enum Astray {
     /// The record is older than all starts that the node remembers.
     #[error(
         "cannot prove that its start number {shown} follows the recorded start {known}; hint: if the node's \
-         data directory was never copied or rolled back, stop the node, upgrade it if it runs 0.1.2 or \
-         earlier, run `palisade log vouch DIR`, and start it again. Otherwise replace the node, using a new \
+         data directory was never copied or rolled back, stop the node, \
+         run `palisade log vouch DIR`, and start it again. Otherwise replace the node, using a new \
          node ID"
     )]
     Unproven {

@@ -5,7 +5,7 @@ use palisade_shard::peer_codec::{self, decode_input};
 use palisade_shard::{Fact, Input, RejoinTokens};
 use palisade_types::{Edge, Incarnation, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Writer};
 use palisade_wal::snapshot_of;
-use palisade_wire::{Frame, Frames, HEADER_BYTES, Kind, Push, VERSION_MAX, VERSION_MIN, take_frame};
+use palisade_wire::{Frame, Frames, HEADER_BYTES, Kind, Push, take_frame};
 
 use crate::checksums::{length_at, seal, seal_blocks};
 use crate::state;
@@ -48,14 +48,12 @@ pub(crate) fn frames(input: &[u8]) -> bool {
     buffer.is_empty()
 }
 
-/// The kind and the body of every sample, in every version of the protocol.
+/// The kind and the body of every sample.
 pub(crate) fn messages() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (_, message) in samples::all() {
-        let since = only_frame(&message.encode()).kind.min_version().max(VERSION_MIN);
-        for bytes in (since..=VERSION_MAX).map(|version| message.encode_in(version)) {
-            seeds.push([&bytes[4..6], &bytes[HEADER_BYTES..]].concat());
-        }
+        let bytes = message.encode();
+        seeds.push([&bytes[4..6], &bytes[HEADER_BYTES..]].concat());
     }
     seeds.dedup();
     seeds
@@ -87,36 +85,32 @@ pub(crate) fn peer_messages() -> Vec<Vec<u8>> {
     let answer = [&plain(24, 8)[..], &plain(14, 37)[4..]].concat();
     seeds.push(answer);
     seeds.push([&plain(40, 0)[..], &[1], &[2; 32]].concat());
-    seeds.push([&plain(35, 3)[..], b"\x03\0tls\x03\0off"].concat());
+    seeds.push([&plain(43, 3)[..], b"\x03\0tls\x03\0off", &[0; 9]].concat());
     let id = snapshot_of(Edge { index: LogIndex(1), term: Term(1), ..Edge::default() }, [&b"chunk"[..]]);
     for (kind, rest) in [(11, &b"\0\0\0\0\x05\0\0\0chunk"[..]), (12, &[0; 4])] {
         let mut message = plain(kind, 16);
         id.encode(&mut Writer(&mut message));
         seeds.push([&message, rest].concat());
     }
-    for (kind, fields) in [(5, 40), (13, 56)] {
-        let blocks = state::blocks(&state::after(ShardId(0), 0));
-        for two in blocks.chunks_exact(2) {
-            let mut append = plain(kind, fields);
-            Writer(&mut append).u32(2);
-            two.iter().for_each(|block| append.extend_from_slice(block.bytes()));
-            seeds.push(append);
-        }
+    for two in state::blocks(&state::after(ShardId(0), 0)).chunks_exact(2) {
+        let mut append = plain(13, 56);
+        Writer(&mut append).u32(2);
+        two.iter().for_each(|block| append.extend_from_slice(block.bytes()));
+        seeds.push(append);
     }
     for (_, message) in samples::all() {
         if let Message::Reply(_, Reply::Overview(overview)) = message {
-            let [mut older, mut newer, mut health] = [const { Vec::new() }; 3];
-            peer_codec::encode_overview(ShardId(0), &overview, 7, &mut older);
-            peer_codec::encode_overview(ShardId(0), &overview, VERSION_MAX, &mut newer);
+            let [mut of_leader, mut health] = [const { Vec::new() }; 2];
+            peer_codec::encode_overview(ShardId(0), &overview, &mut of_leader);
             let report = palisade_shard::HealthReport { problems: overview.problems, ..Default::default() };
             peer_codec::encode_health(ShardId(0), &report, &mut health);
-            seeds.extend([older, newer, health]);
+            seeds.extend([of_leader, health]);
         }
     }
     seeds
 }
 
-/// A message that decodes is encoded to the same bytes, in the version of the protocol that it came in.
+/// A message that decodes is encoded to the same bytes.
 pub(crate) fn peer(input: &[u8]) -> bool {
     if let Some(tokens) = input.get(5..).filter(|_| input[4] == 40) {
         return rejoin_tokens(tokens);
@@ -125,22 +119,17 @@ pub(crate) fn peer(input: &[u8]) -> bool {
     seal_blocks(&mut bytes);
     let bytes = Bytes::from(bytes);
     let Ok((shard, input)) = decode_input(NodeId(1), &bytes) else { return false };
-    let encodings = [6, VERSION_MAX].map(|version| {
-        let mut out = Vec::new();
-        match &input {
-            Input::Peer { message, .. } => peer_codec::encode(shard, message, version, &mut out),
-            Input::Report { report, .. } => peer_codec::encode_report(shard, report, &mut out),
-            Input::Overview(overview) => peer_codec::encode_overview(shard, overview, version, &mut out),
-            Input::Health { report, .. } => peer_codec::encode_health(shard, report, &mut out),
-            Input::Fact(Fact::PeerDate { today, .. }) => peer_codec::encode_date(shard, *today, &mut out),
-            Input::Fact(Fact::Settings { profile, .. }) => {
-                peer_codec::encode_settings(shard, profile, &mut out)
-            }
-            other => panic!("a peer cannot send {other:?}"),
-        }
-        out
-    });
-    assert!(encodings.iter().any(|again| *again == bytes), "{input:?}");
+    let mut out = Vec::new();
+    match &input {
+        Input::Peer { message, .. } => peer_codec::encode(shard, message, &mut out),
+        Input::Report { report, .. } => peer_codec::encode_report(shard, report, &mut out),
+        Input::Overview(overview) => peer_codec::encode_overview(shard, overview, &mut out),
+        Input::Health { report, .. } => peer_codec::encode_health(shard, report, &mut out),
+        Input::Fact(Fact::PeerDate { today, .. }) => peer_codec::encode_date(shard, *today, &mut out),
+        Input::Fact(Fact::Settings { profile, .. }) => peer_codec::encode_settings(shard, profile, &mut out),
+        other => panic!("a peer cannot send {other:?}"),
+    }
+    assert_eq!(out, bytes, "{input:?}");
     true
 }
 

@@ -139,7 +139,6 @@ fn a_rollout_waits_for_a_safe_restart_and_warns_if_it_goes_on_without_proof() {
         (ready, "echo 69 69 77 69 69 77 0 > answers", "waiting to restart palisade-0: answer 69", false),
         (ready, "echo 64 1 64 0 > answers", "waiting to restart palisade-0: answer 1", false),
         (ready, tls, "node.crt", false),
-        (ready, "echo 69 64 > answers", "a release without --may-restart", true),
         (ready, "echo 77 > answers", "answer 77", true),
         (ready, "touch forbidden", "Forbidden", true),
         (ready, "export ROLL_CHECK=no", "ROLL_CHECK", true),

@@ -154,8 +154,8 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
     issue(Subject::server(&["127.0.0.1"]).unwrap(), "node-2/tls");
     let claim = |node, out: &mut Vec<u8>| {
         PeerHello {
-            version_min: 1,
-            version_max: 1,
+            version_min: 12,
+            version_max: 12,
             cluster: ClusterId(0),
             shards: 1,
             shard: ShardId(0),
@@ -164,7 +164,7 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
             starts: Starts { number: 1, nonces: Vec::new() },
             expects: None,
             known: Vec::new(),
-            holds: None,
+            holds: Default::default(),
             supports: ClusterVersion::FIRST,
         }
         .encode(out);
@@ -320,7 +320,7 @@ fn openssl_is_understood_in_each_cipher_with_padded_records_and_sees_an_orderly_
     }
     let (s, mut greeting) = (Secured::first(""), Vec::new());
     // A refusal is text, and ends the connection.
-    ClientHello { version_min: 1, version_max: 6, cluster: Some(ClusterId(1)), credentials: Vec::new() }
+    ClientHello { version_min: 1, version_max: 12, cluster: Some(ClusterId(1)), credentials: Vec::new() }
         .encode(&mut greeting);
     fs::write(s.cluster.path("alice/hello"), greeting).unwrap();
     for cipher in ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305_SHA256"] {

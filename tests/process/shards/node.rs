@@ -1,14 +1,13 @@
 //! One process that runs several shards.
 
 use std::fs;
-use std::io::Write;
 use std::process::Command;
 
 use palisade_client::{NodeId, ShardId, Suffrage};
 use palisade_tls::TokenHash;
 use palisade_tuning::Topology;
 use palisade_types::shard_of;
-use palisade_wire::{ClientHello, HelloRefused, Kind, RefusedReason};
+use palisade_wire::{ClientHello, Kind};
 use rustix::process::Signal;
 
 use crate::cluster::forming::until_says;
@@ -16,7 +15,7 @@ use crate::node::cores::of_thread;
 use crate::storage::snapshots::client;
 use crate::support::asking::{eventually, run};
 use crate::support::shell::has;
-use crate::support::tls_kit::{self, FILES, Link, authority, certify, certify_client, until_logged};
+use crate::support::tls_kit::{FILES, Link, authority, certify, certify_client, until_logged};
 use crate::support::{Cluster, Process, finish, many_free_ports, note, one_cluster, palisade, until};
 
 /// A key of each of so many shards, in their order.
@@ -55,20 +54,6 @@ fn each_shard_has_a_leader_and_all_stop_with_their_node() {
     cluster.ends("palisade serve node-1/2", 78, "give the node's data directory");
     fs::write(cluster.path("node-1/2/shard-0002/HARDSTATE"), "lost").unwrap();
     has(&cluster.prints("! palisade log verify node-1"), "shard 2: ");
-}
-
-#[test]
-fn a_client_that_knows_no_shards_is_refused_with_the_reason() {
-    let _permit = one_cluster();
-    let mut cluster = Cluster::format_sharded(2, "");
-    cluster.start_node(1);
-    cluster.until_listening(1);
-    let (mut socket, mut hello) = (tls_kit::connect(&cluster.endpoint(1)), Vec::new());
-    ClientHello { version_min: 1, version_max: 6, cluster: None, credentials: Vec::new() }.encode(&mut hello);
-    socket.write_all(&hello).unwrap();
-    let refused = tls_kit::frame(&mut socket, |frame| HelloRefused::decode(frame).unwrap()).unwrap().unwrap();
-    assert_eq!(refused.reason, RefusedReason::Version);
-    has(&refused.text, "this cluster has 2 shards");
 }
 
 #[test]
@@ -162,7 +147,7 @@ fn every_shard_requires_tls_and_closes_the_clients_of_a_token_that_is_taken_out(
     lock_each(&cluster, "--credentials app", &keys(3));
     cluster.ends(&format!("palisade lock --advisory {} -- true", keys(3)[2]), 77, "TLS");
     let hello =
-        ClientHello { version_min: 7, version_max: 7, cluster: None, credentials: b"secret".to_vec() };
+        ClientHello { version_min: 12, version_max: 12, cluster: None, credentials: b"secret".to_vec() };
     let mut links =
         [0, 1, 2].map(|shard| Link::open(&format!("127.0.0.1:{}", cluster.port(1) + shard), &settings));
     for link in &mut links {

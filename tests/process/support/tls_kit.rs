@@ -77,7 +77,7 @@ pub(crate) fn https(cluster: &Cluster, node: u16, config: &Arc<ClientConfig>, pa
 }
 
 pub(crate) fn hello(token: &str, out: &mut Vec<u8>) {
-    ClientHello { version_min: 5, version_max: 5, cluster: None, credentials: token.into() }.encode(out);
+    ClientHello { version_min: 12, version_max: 12, cluster: None, credentials: token.into() }.encode(out);
 }
 
 pub(crate) fn connect(address: &str) -> TcpStream {

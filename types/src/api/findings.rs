@@ -59,7 +59,7 @@ pub struct JobResult {
 }
 
 impl JobResult {
-    /// Derives a result from these three values. Nodes of older releases report nothing else.
+    /// Derives a result from these three values.
     pub fn new(newest: SlotRun, success: Option<SlotRun>, waiting: u32) -> JobResult {
         let failure = matches!(newest.state, RunState::Failed(_) | RunState::Lost).then(|| newest.clone());
         JobResult { newest, success, waiting, failure, paused: None, first_run_ago_ms: None }

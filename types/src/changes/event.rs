@@ -229,40 +229,25 @@ impl Events {
         Ok(all)
     }
 
-    /// The events for whose bytes `keep` holds.
+    /// The events for whose bytes `keep` holds. Nothing is copied unless an event is left out.
     pub fn filter(&self, mut keep: impl FnMut(&[u8]) -> bool) -> Events {
-        self.cut(|whole, _| if keep(whole) { whole.len() } else { 0 })
-    }
-
-    /// The same events without their actors, for clients that know none.
-    pub fn without_actors(&self) -> Events {
-        self.cut(|_, bare| bare)
-    }
-
-    /// The same without the events of notes either, for still older clients.
-    pub fn without_notes(&self) -> Events {
-        self.cut(|whole, bare| if NoteEvent::begins(whole) { 0 } else { bare })
-    }
-
-    /// Keeps the first bytes of each event. `keep` gets the event and its length without the actor, and says how many.
-    /// Nothing is copied unless something is cut.
-    fn cut(&self, mut keep: impl FnMut(&[u8], usize) -> usize) -> Events {
         let (mut copy, mut count, mut at) = (None::<Vec<u8>>, 0, 0);
-        while let Ok((bare, whole)) = lengths(&self.bytes[at..]) {
-            let kept = keep(&self.bytes[at..at + whole], bare);
-            if kept < whole || copy.is_some() {
-                copy.get_or_insert_with(|| self.bytes[..at].to_vec())
-                    .extend_from_slice(&self.bytes[at..at + kept]);
+        while let Ok(length) = first_length(&self.bytes[at..]) {
+            let event = &self.bytes[at..at + length];
+            if keep(event) {
+                copy.iter_mut().for_each(|copy| copy.extend_from_slice(event));
+                count += 1;
+            } else {
+                copy.get_or_insert_with(|| self.bytes[..at].to_vec());
             }
-            count += u32::from(kept > 0);
-            at += whole;
+            at += length;
         }
         Events { count, bytes: copy.map_or_else(|| self.bytes.slice(..at), Bytes::from) }
     }
 }
 
-/// The length of the first event, without and with its actor. Names are skipped unread: this runs for each watcher.
-fn lengths(bytes: &[u8]) -> Result<(usize, usize), DecodeError> {
+/// The length of the first event, with its actor. Names are skipped unread: this runs for each watcher.
+fn first_length(bytes: &[u8]) -> Result<usize, DecodeError> {
     let skip_two_names = |r: &mut Reader<'_>| {
         (0..2).try_for_each(|_| r.u16().and_then(|len| r.take(usize::from(len))).map(drop))
     };
@@ -273,11 +258,10 @@ fn lengths(bytes: &[u8]) -> Result<(usize, usize), DecodeError> {
         true => drop(Note::decode(&mut r)?),
         false => drop(Happened::decode(kind, &mut r)?),
     }
-    let bare = bytes.len() - r.remaining();
     if Actor::follows(&mut r) {
         skip_two_names(&mut r)?;
     }
-    Ok((bare, bytes.len() - r.remaining()))
+    Ok(bytes.len() - r.remaining())
 }
 
 impl FromIterator<Event> for Events {

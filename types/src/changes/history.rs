@@ -238,18 +238,10 @@ impl Tenure {
 
     /// Appends the tenure.
     pub fn encode(&self, w: &mut Writer<'_>) {
-        self.encode_with(Some(&self.details), w);
-    }
-
-    /// Appends the tenure as protocol version 8 has it.
-    pub fn encode_without_details(&self, w: &mut Writer<'_>) {
-        self.encode_with(None, w);
-    }
-
-    fn encode_with(&self, details: Option<&TenureDetails>, w: &mut Writer<'_>) {
         let Tenure { ref key, is_place, session, epoch, mode, from_ms, end, .. } = *self;
         let trailer = &self.actor.as_ref().map(Actor::trailer).unwrap_or_default();
         let (owner, taken_by) = (self.owner.as_ref(), self.taken_by.as_ref().map(|it| (&it.by, &it.reason)));
+        let details = Some(&self.details);
         TenureRef { key, is_place, session, owner, trailer, epoch, mode, from_ms, end, taken_by, details }
             .encode(w);
     }
@@ -359,8 +351,9 @@ pub enum GapCause {
 }
 
 impl GapCause {
-    /// The causes of protocol version 8, which lacks [`GapCause::Thinned`].
-    pub const ALL: [GapCause; 4] = [GapCause::Forgotten, GapCause::Missed, GapCause::Damaged, GapCause::Off];
+    /// All causes.
+    pub const ALL: [GapCause; 5] =
+        [GapCause::Forgotten, GapCause::Missed, GapCause::Damaged, GapCause::Off, GapCause::Thinned];
 
     /// The name of this cause in JSON.
     pub fn word(self) -> &'static str {

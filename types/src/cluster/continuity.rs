@@ -46,7 +46,7 @@ pub enum Obstacle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
     Complete,
-    /// The step needs a link on which neither end has reported. Nodes up to release 0.1.3 report no links.
+    /// The step needs a link on which neither end has reported.
     LacksLinks,
 }
 
@@ -154,7 +154,7 @@ impl Step {
         let is_connected = |assumes_links| {
             let commits_under = |next| {
                 has_connected(&counted, needed, next, |a, b| {
-                    // An older leader reports no links, but lists each voter that does not answer.
+                    // A leader that has not reported its links still lists each voter that does not answer.
                     reported_link(a, b).unwrap_or(assumes_links || [a.node, b.node].contains(&leader))
                 })
             };

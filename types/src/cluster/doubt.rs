@@ -5,8 +5,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::NodeId;
-use crate::older::health::WAITING;
-pub use crate::older::health::{LAST_BATCH, awaited};
 
 /// Lists nodes as in "node 2 and node 3".
 pub fn named(nodes: impl IntoIterator<Item = NodeId>) -> String {
@@ -15,5 +13,5 @@ pub fn named(nodes: impl IntoIterator<Item = NodeId>) -> String {
 
 /// The end of a repair's description.
 pub fn waiting_for(nodes: Vec<NodeId>) -> String {
-    if nodes.is_empty() { String::new() } else { format!("{WAITING}{}", named(nodes)) }
+    if nodes.is_empty() { String::new() } else { format!("; waiting for an answer from {}", named(nodes)) }
 }

@@ -17,7 +17,7 @@ pub struct Health {
     pub cluster: Option<Trouble>,
     /// A problem that an operator should fix, although clients are still served.
     pub warning: Option<Trouble>,
-    /// All problems that the node sees, which the other fields summarize. Nodes up to release 0.1.3 send none.
+    /// All problems that the node sees, which the other fields summarize.
     pub problems: Vec<Problem>,
 }
 

@@ -126,11 +126,6 @@ impl Problem {
         Problem { text: join_hint(&cause, Some(hint)), hint: Some(hint.into()), ..self }
     }
 
-    /// Replaces the reason, for a receiver that fails on reasons which it does not know.
-    pub fn set_reason(&mut self, reason: Reason) {
-        (self.reason, self.unknown_reason) = (reason, None);
-    }
-
     /// What makes two sightings the same problem, although the figures in their texts change.
     pub fn key(&self) -> (Subject, u8, Severity) {
         (self.subject, self.unknown_reason.unwrap_or(self.reason as u8), self.severity)

@@ -36,16 +36,13 @@ pub struct NodeStatus {
     pub keys: u64,
     /// The size of the node's log, in bytes.
     pub log_bytes: u64,
-    /// The last index in the node's newest snapshot. 0 if there is no snapshot, or if the connection uses protocol
-    /// version 1.
+    /// The last index in the node's newest snapshot. 0 if there is no snapshot.
     pub snapshot: LogIndex,
     /// The node's boot counter.
     pub boot: u64,
-    /// The cluster ID, as used in cursors and signed fences. `None` before the cluster is formed, or if the connection
-    /// uses protocol version 1.
+    /// The cluster ID, as used in cursors and signed fences. `None` before the cluster is formed.
     pub cluster: Option<ClusterIdentity>,
-    /// The cluster version, according to the log that the node has applied. 0 before the cluster is formed, or if the
-    /// connection uses protocol version 1.
+    /// The cluster version, according to the log that the node has applied. 0 before the cluster is formed.
     pub version: ClusterVersion,
     /// The highest cluster version that the node supports. 0 in the same cases as `version`.
     pub supports: ClusterVersion,
@@ -78,19 +75,19 @@ pub struct HostStatus {
     pub io: String,
     /// A human-readable reason for the choice of `io`.
     pub io_why: String,
-    /// The node's TLS status. Older builds do not report it.
+    /// The node's TLS status.
     pub tls: Option<TlsStatus>,
-    /// The node's connections to the other members. Older builds do not report them.
+    /// The node's connections to the other members.
     pub links: Option<Vec<LinkStatus>>,
-    /// The settings that should be the same on all members but differ. Members that run older builds are not compared.
+    /// The settings that should be the same on all members but differ.
     pub differences: Vec<Difference>,
     /// The node's configuration as TOML, for use by a node that joins or is restored. The text names files but does not
     /// include their contents. Only a caller with the `members` or `backup` permission receives it.
     pub settings: Option<String>,
-    /// The state of the node's history. `None` if the history is off, and for older builds.
+    /// The state of the node's history. `None` if the history is off.
     pub history: Option<HistoryStatus>,
     /// The names in the node's token file, and whether the file has more than are listed. `None` if the node has no
-    /// such file, and for older builds. Only a caller with the `access` permission receives the names.
+    /// such file. Only a caller with the `access` permission receives the names.
     pub file_tokens: Option<(Vec<crate::Name>, bool)>,
 }
 

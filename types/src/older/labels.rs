@@ -1,6 +1,6 @@
 //! The labels by which a [`Refusal`] holds its kind.
 //!
-//! Older nodes send only the label, and older clients decide by it. The text after a label may be reworded.
+//! Programs of 0.1.5 decide by these labels too. The text after a label may be reworded.
 
 use alloc::format;
 use alloc::string::String;
@@ -13,18 +13,6 @@ pub const NAMED_TICKETS_MAX: usize = 16;
 
 /// Separates the label of a limit from the rest of the text.
 const SEPARATOR: &str = ", ";
-
-/// Nodes of 0.1.0 used other words for some kinds, and answer a newer proxy during a rolling upgrade.
-const FORMER: &[(BadRequestKind, &str)] = &[
-    (BadRequestKind::WrongToken, "the token is not that session's"),
-    (BadRequestKind::IsJob, "the key is a job that runs once: "),
-    (BadRequestKind::IsPlace, "the key is a place of a pool: "),
-    (BadRequestKind::IsPool, "the key is a pool: "),
-    (BadRequestKind::IsNotPool, "the key is no pool: "),
-    (BadRequestKind::PlaceNameTaken, " is named like a place of this pool: "),
-    (BadRequestKind::NoSuchGrant, "no claim has that ticket"),
-    (BadRequestKind::StillWaiting, "ticket still waits"),
-];
 
 impl BadRequestKind {
     fn label(self) -> &'static str {
@@ -60,8 +48,7 @@ impl BadRequestKind {
     }
 
     pub(crate) fn of(reason: &str) -> Option<BadRequestKind> {
-        let labelled = Self::ALL.iter().copied().find(|kind| reason.starts_with(kind.label()));
-        labelled.or_else(|| FORMER.iter().find(|(_, words)| reason.contains(words)).map(|(kind, _)| *kind))
+        Self::ALL.iter().copied().find(|kind| reason.starts_with(kind.label()))
     }
 }
 
@@ -137,37 +124,9 @@ mod tests {
     #[test]
     fn a_refusal_keeps_its_kind_whatever_a_user_has_put_into_it() {
         for &kind in BadRequestKind::ALL {
-            for rest in
-                BadRequestKind::ALL.iter().map(|other| other.label()).chain(["", "the key is a pool: "])
-            {
+            for rest in BadRequestKind::ALL.iter().map(|other| other.label()).chain([""]) {
                 assert_eq!(kind.refusal(rest).bad_request_kind(), Some(kind), "{rest}");
             }
-        }
-    }
-
-    #[test]
-    fn the_reasons_of_released_nodes_have_their_kinds() {
-        use BadRequestKind::*;
-        for (reason, kind) in [
-            ("the key is a job that runs once: use `once` or another key, or retire it", Some(IsJob)),
-            ("the key is a job; hint: run it with `once`, use another key, or retire the key", Some(IsJob)),
-            ("the key is a place of a pool: ask the pool for any free one", Some(IsPlace)),
-            ("the key is a place in a pool, and cannot be requested directly", Some(IsPlace)),
-            ("the key is a pool: ask for one of its places, use another key, or retire it", Some(IsPool)),
-            ("the key is a pool; hint: request a place from the pool", Some(IsPool)),
-            ("the key is no pool: use another key, or retire it", Some(IsNotPool)),
-            ("the key is not a pool; hint: use another key, or retire the key", Some(IsNotPool)),
-            ("the key p#1 is named like a place of this pool: use another key", Some(PlaceNameTaken)),
-            ("the existing key p#1 has the name of a place in this pool", Some(PlaceNameTaken)),
-            ("no claim has that ticket", Some(NoSuchGrant)),
-            ("the session holds no lock with this ticket", Some(NoSuchGrant)),
-            ("the claim of that ticket still waits", Some(StillWaiting)),
-            ("the request with this ticket is still waiting for the lock", Some(StillWaiting)),
-            ("only an exclusive holder can write the note", Some(NotExclusive)),
-            ("the key of a pool can be at most 507 bytes", None),
-            ("a fenced lock must name its resource", None),
-        ] {
-            assert_eq!(BadRequestKind::of(reason), kind, "{reason}");
         }
     }
 

@@ -3,6 +3,5 @@
 //! No other module recovers a kind or a node ID from a sentence. The phrases here never change.
 
 pub mod health;
-pub mod hello;
 pub mod labels;
 pub mod unavailable;

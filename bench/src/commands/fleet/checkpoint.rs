@@ -16,8 +16,7 @@ struct Node {
     pid: u32,
     accepted: u64,
     shed: u64,
-    /// Released nodes do not count them.
-    handshakes: Option<u64>,
+    handshakes: u64,
     term: u64,
 }
 
@@ -36,7 +35,7 @@ impl Checkpoint {
             let metric = |name| cluster.wait_for(node, name, 0, TIMEOUT);
             let accepted = metric("palisade_connections_accepted_total")?;
             let shed = metric("palisade_connections_shed_total")?;
-            let handshakes = cluster.metric(node, "palisade_client_handshakes_total").ok();
+            let handshakes = metric("palisade_client_handshakes_total")?;
             Ok((node, Node { pid, accepted, shed, handshakes, term: metric("palisade_term")? }))
         });
         Ok(Checkpoint { cpu, nodes: counted.collect::<Result<_>>()?, clients: clients.to_vec() })
@@ -67,7 +66,7 @@ impl Checkpoint {
         report! {
             "connections_accepted": grown(|node| node.accepted).sum::<u64>(),
             "connections_shed": grown(|node| node.shed).sum::<u64>(),
-            "handshakes": later.nodes.iter().map(|(n, node)| node.handshakes?.checked_sub(self.nodes.get(n)?.handshakes?)).sum::<Option<u64>>(),
+            "handshakes": grown(|node| node.handshakes).sum::<u64>(),
             "terms": grown(|node| node.term).max(),
         }
     }
@@ -80,9 +79,8 @@ mod tests {
     #[test]
     fn a_node_that_is_gone_counts_in_no_window() {
         let checkpoint = |nodes: &[(usize, u32, u64)], client: u64| {
-            let node = |&(node, pid, n)| {
-                (node, Node { pid, accepted: 10 * n, shed: n, handshakes: Some(2 * n), term: n })
-            };
+            let node =
+                |&(node, pid, n)| (node, Node { pid, accepted: 10 * n, shed: n, handshakes: 2 * n, term: n });
             let ticks = nodes.iter().map(|&(_, pid, n)| (pid, 100 * n)).chain([(9, client)]);
             Checkpoint {
                 cpu: Sample::of_servers(ticks),

@@ -261,7 +261,7 @@ impl<T> Connection<T> {
         endpoints: &mut Endpoints,
     ) -> Result<Peer, LinkError> {
         let link = self.link.as_mut().ok_or(LinkError::Closed)?;
-        let peer = link.greeted(&hello, (endpoints.cluster, &self.config), self.term)?;
+        let peer = link.greeted(&hello, (endpoints.cluster, &self.config))?;
         endpoints.record_hello(&self.address, &hello);
         let id = link.id;
         self.hear_members(id, hello.members, hello.members_at, endpoints);
@@ -358,7 +358,7 @@ impl<T> Connection<T> {
     ) -> Option<Peer> {
         let link = self.link.as_mut()?;
         let before = link.peer()?;
-        let peer = link.hear(leader, term, self.term)?;
+        let peer = link.hear(leader, term)?;
         self.search.leader_changed(before);
         self.note_leader(leader, true, endpoints);
         if term.is_some() && self.sides.is_any_up() {

@@ -37,8 +37,6 @@ pub(crate) enum Readiness {
     Connected,
     /// All clients learn of the new leader at this moment.
     Failover,
-    /// A leader of the first release was elected again, and its sessions are still attached.
-    Reelected,
 }
 
 /// What a channel tells its owner about the cluster.
@@ -269,7 +267,7 @@ fn receive<O: Owner>(owner: &mut O, id: ConnectionId, link: LinkId, bytes: &[u8]
                 link_up(owner, id, peer, Readiness::Connected);
             }
             Arrival::Leader { term, leader } => {
-                if let Some(before) = connection.leader_changed(leader, term, endpoints) {
+                if let Some(before) = connection.leader_changed(leader, Some(term), endpoints) {
                     leader_changed(owner, id, before)?;
                 }
             }
@@ -307,7 +305,7 @@ fn redirected<O: Owner>(
     subject: O::Subject,
     leader: Option<NodeId>,
 ) -> Result<(), LinkError> {
-    let has_led = |peer: Peer| peer.announces_leaders() && peer.leads() && leader != Some(peer.node);
+    let has_led = |peer: Peer| peer.leads() && leader != Some(peer.node);
     let was_deposed = O::needs_leader(&subject) && owner.channel().peer(id).is_some_and(has_led);
     owner.event(id, ConnectionEvent::Unanswered(vec![subject]))?;
     let deposed = owner.channel_mut().with_endpoints(id).filter(|_| was_deposed);
@@ -319,23 +317,16 @@ fn redirected<O: Owner>(
 
 /// The node has said who leads. Whether to stay with a follower is decided when the connection is advanced.
 fn leader_changed<O: Owner>(owner: &mut O, id: ConnectionId, before: Peer) -> Result<(), LinkError> {
-    let announces = before.announces_leaders();
-    if announces && before.leads() {
+    if before.leads() {
         // The answers that are under way no longer count.
         let unanswered = owner.channel_mut().touch(id).disown(O::needs_leader);
         owner.event(id, ConnectionEvent::Unanswered(unanswered))?;
         owner.event(id, ConnectionEvent::Deposed)?;
     }
-    let readiness = match owner.channel().peer(id) {
-        Some(peer) if peer.leads() && announces => Readiness::Failover,
-        Some(peer) if peer.leads() && before.leads() => Readiness::Reelected,
-        Some(peer) if peer.leads() => Readiness::Connected,
-        Some(Peer { leader, .. }) if !announces && owner.need(id).leader => {
-            return Err(LinkError::NotLeader { leader });
-        }
-        _ => return Ok(()),
-    };
-    owner.event(id, ConnectionEvent::Ready(readiness))
+    match owner.channel().peer(id) {
+        Some(peer) if peer.leads() => owner.event(id, ConnectionEvent::Ready(Readiness::Failover)),
+        _ => Ok(()),
+    }
 }
 
 fn learn(owner: &mut impl Owner, id: ConnectionId) {

@@ -4,14 +4,10 @@ use ::core::time::Duration;
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{
-    ClusterId, ClusterIdentity, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time,
-};
+use palisade_types::{ClusterId, ClusterIdentity, NodeId, Reply, RequestId, Signature, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
-    RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MIN,
-    VERSION_NOTES, VERSION_PROXY_QUARANTINE, VERSION_REGISTERING, VERSION_RELAYS, VERSION_STANDBYS,
-    decode_reply, signature_of,
+    RefusedReason, Request, ServerHello, VERSION_MAX, VERSION_MIN, decode_reply, signature_of,
 };
 
 use crate::config::CoreConfig;
@@ -39,9 +35,9 @@ pub(crate) enum Arrival<T> {
     Hello(ServerHello),
     Reply(Pending<T>, Reply, Option<Signature>),
     Push(Push, Option<Signature>),
-    /// Who leads, as a push or an answer says. Released nodes name no term.
+    /// Who leads, as a push or an answer says.
     Leader {
-        term: Option<Term>,
+        term: Term,
         leader: Option<NodeId>,
     },
     /// An answer that nobody waits for, or news that concerns only the link.
@@ -60,11 +56,9 @@ pub(crate) struct Pending<T> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
-    /// The version of the protocol that both speak.
-    pub(crate) version: u16,
     /// Whom it named as the leader last.
     pub(crate) leader: Option<NodeId>,
-    /// Its term then. Of a released node, the newest that the client knew of.
+    /// Its term then.
     pub(crate) term: Term,
     /// It has said that an acquire registers its resource, if that belongs to the same shard.
     pub(crate) registers: bool,
@@ -76,80 +70,22 @@ impl Peer {
         self.leader == Some(self.node)
     }
 
-    /// Whether it tells all its clients when there is a new leader.
-    pub(crate) fn announces_leaders(self) -> bool {
-        self.version >= VERSION_ERRANDS
-    }
-
-    /// Whether it names terms, and takes standbys and reports of an unreached leader.
-    pub(crate) fn has_standbys(self) -> bool {
-        self.version >= VERSION_STANDBYS
-    }
-
     /// Whether it would relay a link to this node.
     pub(crate) fn relays_to(self, node: NodeId) -> bool {
-        self.version >= VERSION_RELAYS && self.leader == Some(node) && !self.leads()
-    }
-
-    /// The refusal of a request that it would not understand.
-    pub(crate) fn too_new(self, request: &Request) -> Option<Refusal> {
-        let since = match request {
-            _ if request.is_proxy_quarantine() => VERSION_PROXY_QUARANTINE,
-            Request::SetAccess { document, .. }
-                if document.version() >= palisade_types::ClusterVersion::ACCOUNTS =>
-            {
-                palisade_wire::VERSION_ACCOUNTS
-            }
-            _ => request.kind().min_version().max(request.inner().kind().min_version()),
-        };
-        // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
-        let (needed, present) = (cluster_version_of(since), cluster_version_of(self.version));
-        (since > self.version).then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })
-    }
-
-    /// A request in terms that it understands, or else that refusal.
-    #[inline]
-    pub(crate) fn translate(self, request: Request) -> Result<Request, Refusal> {
-        if self.too_new(&request).is_none() {
-            return Ok(request);
-        }
-        let request = request.in_version(self.version);
-        self.too_new(&request).map_or(Ok(request), Err)
+        self.leader == Some(node) && !self.leads()
     }
 }
 
-/// A node must show the identity that is meant. For a released node, which shows none, the id of its format has to do.
+/// A node must show the identity that is meant.
 fn check_identity(hello: &ServerHello, config: &CoreConfig) -> Result<(), LinkError> {
-    let refused = |reason, text: &str| Err(LinkError::Refused { reason, text: text.to_string() });
     match (config.identity, hello.identity) {
         (None, _) => Ok(()),
         (meant, Some(shown)) => (meant == Some(shown)).then_some(()).ok_or(LinkError::OtherCluster),
         // It may be about to form another one, and the link would outlast that.
-        _ if hello.version >= VERSION_STANDBYS => {
-            refused(RefusedReason::Stopping, "the node's cluster is not formed yet")
-        }
-        _ if config.cluster.is_some() => Ok(()),
-        _ => refused(
-            RefusedReason::Version,
-            "the node runs an earlier release, which does not report its cluster ID; hint: until the node \
-             is upgraded, identify the cluster by the `cluster_id` from `palisade --json status`",
-        ),
-    }
-}
-
-/// The newest version of the cluster that a build with this version of the protocol knows.
-fn cluster_version_of(protocol: u16) -> ClusterVersion {
-    match protocol {
-        ..VERSION_ERRANDS => ClusterVersion::MEMBERS,
-        VERSION_ERRANDS => ClusterVersion::ROLL_CALL,
-        VERSION_NOTES => ClusterVersion::NOTES,
-        VERSION_ACCESS => ClusterVersion::ACCESS,
-        VERSION_STANDBYS => ClusterVersion::LIMITS,
-        VERSION_RELAYS => ClusterVersion::WRITES,
-        VERSION_REGISTERING => ClusterVersion::REGISTERING,
-        palisade_wire::VERSION_REJOIN => ClusterVersion::RESERVES,
-        palisade_wire::VERSION_PROBLEMS => ClusterVersion::OFFERS,
-        _ => ClusterVersion::NEWEST,
+        _ => Err(LinkError::Refused {
+            reason: RefusedReason::Stopping,
+            text: "the node's cluster is not formed yet".to_string(),
+        }),
     }
 }
 
@@ -246,14 +182,13 @@ impl<T> Link<T> {
         self.receive(now, &[]);
     }
 
-    /// Takes the node's hello, if it is of this cluster. `newest` is the newest term that the client knows of.
+    /// Takes the node's hello, if it is of this cluster.
     pub(crate) fn greeted(
         &mut self,
         hello: &ServerHello,
         (cluster, config): (Option<ClusterId>, &CoreConfig),
-        newest: Term,
     ) -> Result<Peer, LinkError> {
-        let &ServerHello { node, version, leader, .. } = hello;
+        let &ServerHello { node, version, leader, term, .. } = hello;
         if !matches!(self.stage, Stage::Greeting) || !(VERSION_MIN..=VERSION_MAX).contains(&version) {
             return Err(LinkError::Protocol(
                 "an unexpected handshake, or an unsupported protocol version".to_string(),
@@ -266,21 +201,19 @@ impl<T> Link<T> {
             return Err(LinkError::OtherShard { meant: config.shard, found: hello.shard });
         }
         check_identity(hello, config)?;
-        let term = if version >= VERSION_STANDBYS { hello.term } else { newest };
         let inflight_max = (hello.inflight_max as usize).max(1);
-        let peer = Peer { node, version, leader, term, registers: false, inflight_max };
+        let peer = Peer { node, leader, term, registers: false, inflight_max };
         (self.stage, self.due, self.identity) = (Stage::Up(peer), Time::FAR, hello.identity);
         Ok(peer)
     }
 
     /// Takes the word of who leads. Returns the node as it stands now, unless that word is old or was heard before.
-    pub(crate) fn hear(&mut self, leader: Option<NodeId>, term: Option<Term>, newest: Term) -> Option<Peer> {
+    pub(crate) fn hear(&mut self, leader: Option<NodeId>, term: Option<Term>) -> Option<Peer> {
         let Stage::Up(peer) = &mut self.stage else { return None };
         if term.is_some_and(|term| term < peer.term || (term, leader) == (peer.term, peer.leader)) {
             return None;
         }
-        (peer.leader, peer.term) =
-            (leader, term.unwrap_or(if peer.has_standbys() { peer.term } else { newest }));
+        (peer.leader, peer.term) = (leader, term.unwrap_or(peer.term));
         Some(*peer)
     }
 
@@ -388,7 +321,8 @@ impl<T> Link<T> {
         match (frame.kind, frame.kind.group()) {
             (Kind::ServerHello, _) => Ok(Arrival::Hello(ServerHello::decode(frame).map_err(bad)?)),
             (Kind::HelloRefused, _) => {
-                let (HelloRefused { reason, text }, ms) = HelloRefused::decode_until(frame).map_err(bad)?;
+                let (refused, ms) = HelloRefused::decode_until(frame).map_err(bad)?;
+                let HelloRefused { reason, text } = refused.with_upgrade_step();
                 self.set_retry_after(ms);
                 Err(LinkError::Refused { reason, text })
             }
@@ -404,15 +338,12 @@ impl<T> Link<T> {
                     (Some(what), reply) => {
                         Arrival::Reply(Pending { id, what, sent }, reply, signature_of(frame).map_err(bad)?)
                     }
-                    (None, Reply::Leader { term, leader }) => Arrival::Leader { term: Some(term), leader },
+                    (None, Reply::Leader { term, leader }) => Arrival::Leader { term, leader },
                     (None, _) => Arrival::Unwanted,
                 })
             }
             (_, Group::Push) => Ok(match Push::decode(frame).map_err(bad)? {
-                Push::LeaderChanged { leader, term } => {
-                    let has_terms = self.peer().is_some_and(Peer::has_standbys);
-                    Arrival::Leader { term: has_terms.then_some(term), leader }
-                }
+                Push::LeaderChanged { leader, term } => Arrival::Leader { term, leader },
                 Push::Registering => {
                     if let Stage::Up(peer) = &mut self.stage {
                         peer.registers = true;

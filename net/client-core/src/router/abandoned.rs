@@ -2,9 +2,6 @@
 //!
 //! A write is *abandoned* if nobody waits for it any more, and one of its attempts may still arrive. It stays here until
 //! the cluster has finished its ticket or ended its session, whether or not this client still has that session.
-//!
-//! An old cluster cannot finish the ticket of a lost session. It takes no guarded writes either, but it may be upgraded
-//! before an attempt arrives. So such a write is *set aside*, and each later write tries to release it again.
 
 use alloc::collections::BTreeSet;
 use palisade_types::ShardId;
@@ -16,7 +13,6 @@ use crate::api::WriteId;
 #[derive(Debug, Default)]
 pub(super) struct AbandonedWrites {
     abandoned: BTreeSet<WriteId>,
-    aside: BTreeSet<WriteId>,
     waiting: BTreeSet<WriteId>,
 }
 
@@ -26,24 +22,7 @@ impl AbandonedWrites {
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = WriteId> {
-        self.abandoned.iter().chain(&self.aside).copied()
-    }
-
-    pub(super) fn waiting(&self) -> impl Iterator<Item = WriteId> {
-        self.waiting.iter().copied()
-    }
-
-    pub(super) fn set_aside(&mut self, out: &mut Outbox, shard: ShardId, id: WriteId) {
-        self.remove(out, shard, id);
-        self.aside.insert(id);
-    }
-
-    /// Makes later writes wait again for those that were set aside.
-    pub(super) fn take_up(&mut self, out: &mut Outbox, shard: ShardId) {
-        while let Some(id) = self.aside.pop_first() {
-            self.abandoned.insert(id);
-            out.queue(shard, Item::Write(id));
-        }
+        self.abandoned.iter().copied()
     }
 
     pub(super) fn are_awaited(&self) -> bool {
@@ -65,7 +44,6 @@ impl AbandonedWrites {
     /// Forgets a write, and queues those that have waited only for it.
     pub(super) fn remove(&mut self, out: &mut Outbox, shard: ShardId, id: WriteId) {
         self.abandoned.remove(&id);
-        self.aside.remove(&id);
         self.waiting.remove(&id);
         while let Some(next) = self.waiting.first().copied().filter(|next| !self.has_before(*next)) {
             self.waiting.pop_first();

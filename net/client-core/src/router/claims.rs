@@ -335,21 +335,17 @@ impl Claims {
         if claim.phase == Phase::Queued {
             let request = ::core::mem::take(&mut claim.wants_offer)
                 .then(|| Request::Await { session, tickets: [ticket].into() })?;
-            out.send(claim.part.shard, Subject::Claim(id), &leader.translate(request).ok()?);
+            out.send(claim.part.shard, Subject::Claim(id), &request);
             return Some(());
         }
-        match leader.translate(claim.request(now, session, ticket)) {
-            Err(refusal) => self.hopeless(out, parts, id, refusal),
-            Ok(request) => {
-                claim.attempts.in_flight = Some(out.send(claim.part.shard, Subject::Claim(id), &request));
-                if let Keys::Protects(key, Some(resource)) = request.keys()
-                    && !claim.is_checked()
-                {
-                    let registers = leader.registers && matches!(claim.kind, Kind::Lock);
-                    let registering = registers.then_some(claim.part.shard);
-                    claim.registration = self.registry.join(out, id, resource, key, registering);
-                }
-            }
+        let request = claim.request(now, session, ticket);
+        claim.attempts.in_flight = Some(out.send(claim.part.shard, Subject::Claim(id), &request));
+        if let Keys::Protects(key, Some(resource)) = request.keys()
+            && !claim.is_checked()
+        {
+            let registers = leader.registers && matches!(claim.kind, Kind::Lock);
+            let registering = registers.then_some(claim.part.shard);
+            claim.registration = self.registry.join(out, id, resource, key, registering);
         }
         Some(())
     }

@@ -132,7 +132,6 @@ impl Owner for Router {
     fn event(&mut self, id: ConnectionId, event: ConnectionEvent<Subject>) -> Result<(), LinkError> {
         let (Router { out, sessions, calls }, shard) = (&mut *self, id.shard);
         match event {
-            ConnectionEvent::Ready(Readiness::Reelected) => sessions.parts.renew_all(shard, out.now()),
             ConnectionEvent::Ready(Readiness::Connected) => self.queue_all(shard),
             ConnectionEvent::Ready(Readiness::Failover) => self.reattach(shard),
             ConnectionEvent::Reply(request, reply, signature) => {
@@ -181,7 +180,7 @@ impl Owner for Router {
                 _ if !peer.leads() => {}
                 Item::Part(name) => sessions.send(out, name),
                 Item::Claim(claim) => _ = sessions.claims.send(out, &mut sessions.parts, claim, peer),
-                Item::Write(write) => _ = sessions.writes.send(out, &mut sessions.parts, write, peer),
+                Item::Write(write) => _ = sessions.writes.send(out, &mut sessions.parts, write),
                 Item::Registration(id) => sessions.claims.registry.send(out, id),
                 Item::Session(_) | Item::Reattach(_) => {}
             }

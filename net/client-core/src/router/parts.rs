@@ -142,13 +142,6 @@ impl Parts {
         self.update(out, name, |part, out| part.reply(out, request, reply)).unwrap_or(Ok(None))
     }
 
-    /// All attached parts of a shard renew at once.
-    pub(super) fn renew_all(&mut self, shard: ShardId, now: Time) {
-        let shard = of_shard(&mut self.0, shard);
-        shard.parts.values_mut().filter(|part| part.is_attached).for_each(|part| part.renew_at = now);
-        shard.must_renew = true;
-    }
-
     /// One frame renews all open parts of a shard that are due, or nearly.
     pub(super) fn send_renewals(&mut self, out: &mut Outbox, shard: ShardId) {
         if !self.0.get_mut(shard.0 as usize).is_some_and(|it| ::core::mem::take(&mut it.must_renew)) {

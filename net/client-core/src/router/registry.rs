@@ -1,5 +1,5 @@
 //! Registrations of keys for resources. Mostly an acquire registers its own resource, and nothing is kept here. That does
-//! not hold for a place in a pool, for a resource in another shard, or in an older cluster. Beside the first such acquire,
+//! not hold for a place in a pool, or for a resource in another shard. Beside the first such acquire,
 //! the client puts the pair on record in the resource's shard, and hears whether another key is there. No acquire waits
 //! for that.
 //!

@@ -13,8 +13,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use palisade_types::write::Change;
 use palisade_types::{
-    ClusterVersion, Key, Mutant, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId,
-    Ticket, Time,
+    Key, Mutant, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Ticket, Time,
 };
 use palisade_wire::Request;
 
@@ -24,7 +23,6 @@ use super::outbox::{Item, Outbox, PartId, Subject, of_shard};
 use super::part::Part;
 use super::parts::Parts;
 use crate::api::{Event, SessionHandle, WriteId, WriteSpec};
-use crate::channel::Peer;
 use crate::io::LinkError;
 use crate::retry::{Attempts, cluster_is_full, covers_earlier_attempts, is_hopeless};
 
@@ -47,10 +45,6 @@ pub(super) struct Write {
     ticket: Option<Ticket>,
     /// `None` once nobody waits for it. Then its ticket is released.
     spec: Option<WriteSpec>,
-    /// Unlike `spec`, this outlasts the caller.
-    was_guarded: bool,
-    /// It has tried to release the abandoned writes that were set aside.
-    has_taken_up: bool,
     attempts: Attempts,
     doubt: Doubt,
     /// It was repeated under a new ticket, because the cluster has forgotten the outcome of the last.
@@ -67,8 +61,6 @@ impl Write {
         Write {
             part,
             ticket: None,
-            was_guarded: matches!(spec, WriteSpec::Guarded(_)),
-            has_taken_up: false,
             spec: Some(spec),
             attempts: Attempts::default(),
             doubt: Doubt::None,
@@ -211,13 +203,7 @@ impl Writes {
         }
     }
 
-    pub(super) fn send(
-        &mut self,
-        out: &mut Outbox,
-        parts: &mut Parts,
-        id: WriteId,
-        leader: Peer,
-    ) -> Option<()> {
+    pub(super) fn send(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) -> Option<()> {
         let write = self.all.get_mut(&id).filter(|write| write.attempts.is_due(out.now()))?;
         let shard = write.part.shard;
         let abandoned = of_shard(&mut self.abandoned, shard);
@@ -230,10 +216,6 @@ impl Writes {
             None => {
                 let part = parts.get_mut(write.part)?;
                 let session = part.usable_id()?;
-                if write.waits_for_abandoned() && (write.is_guarded() || !write.has_taken_up) {
-                    write.has_taken_up = true;
-                    abandoned.take_up(out, shard);
-                }
                 if write.waits_for_abandoned()
                     && abandoned.hold_back(out, shard, id)
                     && !out.channel.mutants.has(Mutant::AbandonedWriteOvertaken)
@@ -244,10 +226,7 @@ impl Writes {
                 write.request(session, ticket)
             }
         };
-        match leader.translate(request) {
-            Ok(request) => write.attempts.in_flight = Some(out.send(shard, Subject::Write(id), &request)),
-            Err(refusal) => _ = self.refused(out, parts, id, refusal),
-        }
+        write.attempts.in_flight = Some(out.send(shard, Subject::Write(id), &request));
         Some(())
     }
 
@@ -337,17 +316,7 @@ impl Writes {
     fn refused(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId, refusal: Refusal) -> bool {
         let Some(write) = self.all.get_mut(&id) else { return false };
         let is_last = is_hopeless(&refusal) || write.is_awaited() && cluster_is_full(&refusal);
-        // A cluster that is too old for requests with tokens has no lasting keys either.
-        let is_too_old = write.lost_session.is_some() && is_last && matches!(refusal, Refusal::NotYet { .. });
-        if is_too_old && write.was_guarded {
-            let shard = write.part.shard;
-            self.set_aside(out, parts, (shard, id), refusal);
-            return false;
-        }
-        if covers_earlier_attempts(&refusal)
-            || is_too_old
-            || out.channel.mutants.has(Mutant::ClientForgetsAttempt)
-        {
+        if covers_earlier_attempts(&refusal) || out.channel.mutants.has(Mutant::ClientForgetsAttempt) {
             write.doubt = Doubt::None;
         }
         match refusal {
@@ -379,26 +348,6 @@ impl Writes {
         out.postpone(&mut write.attempts, Some(&refusal));
         write.schedule(out, id);
         false
-    }
-
-    /// The cluster is too old to release this write. The guarded writes that wait for it are refused without being sent,
-    /// because the cluster could be upgraded before they arrive.
-    fn set_aside(
-        &mut self,
-        out: &mut Outbox,
-        parts: &mut Parts,
-        (shard, id): (ShardId, WriteId),
-        mut refusal: Refusal,
-    ) {
-        if let Refusal::NotYet { needed, .. } = &mut refusal {
-            *needed = ClusterVersion::WRITES;
-        }
-        for later in of_shard(&mut self.abandoned, shard).waiting().collect::<Vec<_>>() {
-            if self.all.get(&later).is_some_and(Write::is_guarded) {
-                self.hopeless(out, parts, later, refusal.clone());
-            }
-        }
-        of_shard(&mut self.abandoned, shard).set_aside(out, shard, id);
     }
 
     /// Whether a refused ticket counts as finished depends on who refused, so a release finishes it.

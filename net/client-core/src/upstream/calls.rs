@@ -298,13 +298,8 @@ impl Calls {
             };
             let Some(id) = self.unsent.pop(can_send) else { break };
             let Some(call) = self.all.get_mut(&id) else { continue };
-            match peer.too_new(&call.request) {
-                Some(refusal) => self.end(channel, id, Err(Failure::Refused(refusal))),
-                None => {
-                    let request = channel.send(self.connection, Subject::Call(id), &call.request);
-                    call.enter(Stage::Sent(request, None), &mut self.window);
-                }
-            }
+            let request = channel.send(self.connection, Subject::Call(id), &call.request);
+            call.enter(Stage::Sent(request, None), &mut self.window);
         }
     }
 

@@ -179,13 +179,9 @@ impl Renewals {
     }
 
     pub(super) fn send(&mut self, channel: &mut Channel) {
-        while let Some(leader) = channel.peer_with_room(self.connection).filter(|peer| peer.leads())
+        while channel.peer_with_room(self.connection).is_some_and(|peer| peer.leads())
             && let Some((frame, request)) = self.next_frame(channel.now)
         {
-            if let Some(refusal) = leader.too_new(&request) {
-                self.frame_refused(channel, frame, &refusal);
-                continue;
-            }
             self.frames += 1;
             channel.send(self.connection, Subject::Renewals(frame), &request);
         }

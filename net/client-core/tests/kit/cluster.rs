@@ -11,7 +11,7 @@ use palisade_client_core::{
 use palisade_types::{ClusterIdentity, LogIndex, NodeId, Refusal, Reply, RequestId, ShardId, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frames, HelloRefused, Kind, LogPosition, Member, Push, RefusedReason, Request,
-    ServerHello, VERSION_MAX, encode_reply,
+    ServerHello, encode_reply,
 };
 
 use super::server::Server;
@@ -91,7 +91,6 @@ pub(crate) enum State {
 
 pub(crate) struct Node {
     pub(crate) state: State,
-    pub(crate) version: u16,
     pub(crate) term: u64,
     pub(crate) leader: Option<u32>,
 }
@@ -129,7 +128,7 @@ pub(crate) struct Cluster<C: Client> {
 impl<C: Client> Cluster<C> {
     /// Three nodes, of which the first leads.
     pub(crate) fn new(client: C) -> Cluster<C> {
-        let node = || Node { state: State::Up, version: VERSION_MAX, term: 1, leader: Some(1) };
+        let node = || Node { state: State::Up, term: 1, leader: Some(1) };
         Cluster {
             client,
             now: START,
@@ -191,7 +190,6 @@ impl<C: Client> Cluster<C> {
                 conn.is_standby = ClientHello::decode_with_errand(&frame).unwrap().1 == Some(Errand::StandBy);
                 self.greet(link);
             } else {
-                assert!(frame.kind.min_version() <= self.nodes[&conn.node].version, "{:?}", frame.kind);
                 self.answer(link, frame.id, Request::decode(&frame).unwrap());
             }
         }
@@ -203,12 +201,11 @@ impl<C: Client> Cluster<C> {
 
     fn greet(&mut self, link: LinkId) {
         let (members, conn) = (self.members(), self.conns.get_mut(&link).unwrap());
-        let Node { state, version, term, leader } = self.nodes[&conn.node];
+        let Node { state, term, leader } = self.nodes[&conn.node];
         conn.is_greeted = true;
         let List { members, at: members_at, identity } =
             self.lists.get(&conn.node).cloned().unwrap_or(List { members, ..List::default() });
         let hello = ServerHello {
-            version,
             term: Term(term),
             members,
             members_at,

@@ -32,8 +32,6 @@ pub(crate) struct World {
     pub(crate) dials: Vec<(Time, String)>,
     pub(crate) link: Option<LinkId>,
     pub(crate) requests: VecDeque<(RequestId, Request)>,
-    /// The version of the protocol that the servers speak.
-    pub(crate) version: u16,
     pub(crate) greetings: Vec<ClientHello>,
     /// What each of them said that the client comes for.
     pub(crate) errands: Vec<Option<Errand>>,
@@ -113,11 +111,6 @@ impl World {
         World::with(CoreConfig::new((1..=3).map(endpoint).collect()))
     }
 
-    /// As [`World::new`], with servers that tell all clients who leads, and read what they come for.
-    pub(crate) fn announcing() -> World {
-        World { version: 4, ..World::new() }
-    }
-
     pub(crate) fn with(config: CoreConfig) -> World {
         let now = Time::from_millis(1_000_000);
         World {
@@ -129,7 +122,6 @@ impl World {
             dials: Vec::new(),
             link: None,
             requests: VecDeque::new(),
-            version: 3,
             greetings: Vec::new(),
             errands: Vec::new(),
             stranded: Vec::new(),
@@ -227,7 +219,7 @@ impl World {
 
     pub(crate) fn hello(node: u32, leader: Option<u32>) -> ServerHello {
         ServerHello {
-            version: 3,
+            version: palisade_wire::VERSION,
             node: NodeId(node),
             cluster: CLUSTER,
             shards: 1,
@@ -254,7 +246,7 @@ impl World {
     /// Answers the greeting as that node.
     pub(crate) fn welcome(&mut self, node: u32, leader: Option<u32>) {
         let mut bytes = Vec::new();
-        ServerHello { version: self.version, ..World::hello(node, leader) }.encode(&mut bytes);
+        World::hello(node, leader).encode(&mut bytes);
         self.bytes(&bytes);
     }
 

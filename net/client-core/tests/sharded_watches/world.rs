@@ -366,7 +366,7 @@ impl World {
 
 fn hello(cluster: u64, shards: u32, link: &Link) -> ServerHello {
     ServerHello {
-        version: palisade_wire::VERSION_SHARDS,
+        version: palisade_wire::VERSION,
         node: NodeId(link.node),
         cluster: ClusterId(cluster.into()),
         shards,

@@ -21,8 +21,7 @@ const HOLDS_MS: [u32; 10] = [100, 100, 100, 100, 100, 100, 100, 250, 500, 1_000]
 pub struct ShardBackups {
     /// One backup for each shard, in the order of the shards.
     pub shards: Vec<Backup>,
-    /// Whether all shards show the same moment. This is `false` if a leader runs release 0.1.4 or earlier, or if the
-    /// leaders did not all answer within a second.
+    /// Whether all shards show the same moment. This is `false` if the leaders did not all answer within a second.
     pub is_one_moment: bool,
 }
 
@@ -78,11 +77,7 @@ async fn plan_one_moment(shards: &[Client]) -> Result<Option<Vec<Backup>>, CallE
         let Ok(hold) = random().map(u64::from_le_bytes) else { break };
         let plan_all = || join_all(shards.iter().map(|shard| shard.plan_held(hold)));
         // No leader knows this hold yet. Asking finds all leaders, so that none holds writes while another is sought.
-        match plan_all().await.into_iter().find_map(Result::err) {
-            Some(CallError::Refused(Refusal::NotYet { .. })) => break,
-            Some(error) => return Err(error),
-            None => {}
-        }
+        plan_all().await.into_iter().try_for_each(|plan| plan.map(drop))?;
         let held =
             join_all(shards.iter().map(|shard| shard.ask_leader(Query::HoldWrites { hold, ms }))).await;
         // This also ends the holds of an attempt that has failed.

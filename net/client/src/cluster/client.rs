@@ -181,8 +181,7 @@ impl Client {
     /// [`Client::status`], this queries one shard.
     ///
     /// # Errors
-    /// Returns [`CallError::Refused`] with `NotYet` if the node runs an older release. Also fails for the same reasons
-    /// as [`Client::status`].
+    /// Fails for the same reasons as [`Client::status`].
     pub async fn host_status(&self) -> Result<crate::HostStatus, CallError> {
         match self.call(CallRequest::ReadStale { query: Query::Host }).await? {
             Reply::Host(host) => Ok(*host),

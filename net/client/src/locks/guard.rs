@@ -257,8 +257,8 @@ impl Guard {
     /// two locks do not exclude each other.
     ///
     /// Returns `None` if there is no conflict, if the lock names no resource, or if the resource registry has not
-    /// answered yet. The answer normally comes with the grant. It can come later for a place in a pool, for a resource in
-    /// another shard than the key, or from a cluster of an earlier release.
+    /// answered yet. The answer normally comes with the grant. It can come later for a place in a pool, or for a
+    /// resource in another shard than the key.
     pub fn conflict(&self) -> Option<Conflict> {
         self.claim.report.conflict_now()
     }

@@ -79,7 +79,7 @@ impl Client {
         Ok(Answer { value: History { tenures, more: next.is_some(), gaps, unlisted, node }, read })
     }
 
-    /// Nodes ask each other too, but not those of older releases, and not across a broken link.
+    /// Nodes ask each other too, but not across a broken link.
     async fn add_other_nodes(
         &self,
         all: &mut HistoryPage,

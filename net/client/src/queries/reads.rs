@@ -96,8 +96,7 @@ impl Client {
     /// you can use it to check credentials.
     ///
     /// # Errors
-    /// Returns [`CallError::Refused`] with `NotYet` if the node runs an older release. Also fails for the same reasons
-    /// as [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
         match self.query(Query::WhoAmI).await? {
             Reply::Access { read, report } => Ok(Answer { value: *report, read }),
@@ -185,15 +184,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn actions(&self, after: LogIndex, rows: u32) -> Result<Page<ActionRow>, CallError> {
-        match self.gather(Query::ListAllActions { after, rows }).await {
-            Ok(Reply::Actions { read, rows, more }) => Ok(Page { rows, more, read }),
-            Ok(other) => Err(unexpected(&other)),
-            Err(CallError::Refused(Refusal::NotYet { .. })) => {
-                let Page { rows, more, read } = self.operator_acts(after, rows).await?;
-                Ok(Page { rows: rows.into_iter().map(ActionRow::from).collect(), more, read })
-            }
-            Err(error) => Err(error),
-        }
+        page_of!(Actions, self.gather(Query::ListAllActions { after, rows }).await?)
     }
 
     /// Lists one page of the operator actions after a revision, oldest first. Paging works as in [`Client::locks`].
@@ -279,8 +270,7 @@ impl Client {
     /// Reads the note of a key. Use it to see a holder's progress without taking the lock.
     ///
     /// # Errors
-    /// Returns [`CallError::Refused`] with `NotYet` if the node runs an older release. Also fails for the same reasons
-    /// as [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn note(&self, key: &str) -> Result<Answer<Option<Note>>, CallError> {
         let query = Query::GetNote { key: name("key", key)? };
         match self.query(query).await? {

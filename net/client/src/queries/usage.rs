@@ -60,8 +60,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Returns [`CallError::Unavailable`] if a shard does not answer in time, and [`CallError::Refused`] with `NotYet`
-    /// if the node runs release 0.1.4 or older.
+    /// Returns [`CallError::Unavailable`] if a shard does not answer in time.
     pub async fn usage(&self) -> Result<Usage, CallError> {
         let read = |query| CallRequest::ReadStale { query };
         let shards: Vec<ShardId> = match self.named_shard() {

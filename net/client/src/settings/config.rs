@@ -48,8 +48,7 @@ pub struct ClientConfig {
     /// How long a call, such as opening a session, reading, releasing or closing, waits for a usable cluster before it
     /// fails as unavailable. The default is 10 s.
     ///
-    /// A failover takes up to half a second, or about 3 s with nodes of an earlier release. With a shorter timeout, a
-    /// leader change can make calls fail.
+    /// A failover takes up to half a second. With a shorter timeout, a leader change can make calls fail.
     pub call_timeout: Duration,
     /// How long to wait for a TCP connection before trying the next node. The default is 1 s. The timeout is doubled
     /// for a node that was just named as the leader, and for a node that did not answer before.

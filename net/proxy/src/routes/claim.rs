@@ -65,14 +65,6 @@ pub(super) enum Wanted {
 }
 
 impl Wanted {
-    fn has_quarantine(&self) -> bool {
-        matches!(
-            self,
-            Wanted::Lock { on_death: OnDeath::Quarantine, .. }
-                | Wanted::Place { on_death: OnDeath::Quarantine, .. }
-        )
-    }
-
     fn can_be_offered(&self) -> bool {
         match *self {
             Wanted::Lock { class, on_death, .. } | Wanted::Place { class, on_death, .. } => {
@@ -119,21 +111,11 @@ impl Claim {
         async move {
             // Captures all of the claim and the call, which keeps its permit until the answer.
             let (claim, call) = (&self, &call);
-            let claimed = match claim.wanted {
+            match claim.wanted {
                 Wanted::Place { size, .. } => Box::pin(claim.send_for_place(call, size)).await,
                 _ => claim.send(call).await,
-            };
-            claimed.map_err(|problem| claim.name_quarantine(problem))
+            }
         }
-    }
-
-    /// The cluster's refusal does not say which part of a claim is too new.
-    fn name_quarantine(&self, mut problem: Problem) -> Problem {
-        if problem.code == Code::NotYet && self.wanted.has_quarantine() {
-            problem.detail =
-                format!("cannot use `quarantine` before all nodes are upgraded: {}", problem.detail);
-        }
-        problem
     }
 
     /// Adds the place and the actual size of the pool to the answer.

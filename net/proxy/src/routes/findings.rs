@@ -12,7 +12,7 @@ use super::parts::{OtherParts, other_parts};
 use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, page_of, rows};
 use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, cause_word};
 use crate::operation::Operation;
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 use crate::reader::Reader;
 use crate::rows::{OutOfService, Run, time_ago};
 
@@ -294,16 +294,8 @@ impl From<ActionRow> for Act {
 
 async fn list_acts(reader: Reader, request: ListActs) -> Found<Page<Act>> {
     let (after, rows) = (LogIndex(request.after.map_or(0, |after| after.0)), rows(request.limit));
-    let ask = |query| reader.read_in(request.shards.clone(), request.consistency, query);
-    let reply = match ask(Query::ListAllActions { after, rows }).await {
-        Err(problem) if problem.code == Code::NotYet => ask(Query::ListOperatorActs { after, rows }).await?,
-        reply => reply?,
-    };
-    match reply {
+    match reader.read_in(request.shards, request.consistency, Query::ListAllActions { after, rows }).await? {
         Reply::Actions { read, rows, more } => page(read, rows, more),
-        Reply::OperatorActs { read, rows, more } => {
-            page(read, rows.into_iter().map(ActionRow::from).collect(), more)
-        }
         _ => Err(Problem::unexpected()),
     }
 }

@@ -83,25 +83,19 @@ impl Answer for Probe {
     }
 }
 
-/// The leader's verdict on its shard. A released node has none, and answers for a quorum.
+/// The leader's verdict on its shard.
 async fn verdict(entry: &Asker, shard: ShardId) -> Result<Outlook, Problem> {
     entry.probe(shard, Consistency::Linearizable).await?;
-    match entry.call_at(shard, Request::Read { consistency: Consistency::Stale, query: Query::Health }).await
-    {
-        Ok(answer) => match answer.reply {
-            Reply::Health(health) => {
-                let health = health.without_details();
-                let refusing = health.problems.into_iter().filter(|it| it.severity == Severity::Refusing);
-                Ok(match health.cluster {
-                    Some(trouble) => Outlook::Troubled(trouble.text),
-                    None => Outlook::Serves(refusing.map(|it| it.text).collect()),
-                })
-            }
-            _ => Err(Problem::unexpected()),
-        },
-        Err(Problem { code: Code::NotYet, .. }) => Ok(Outlook::SERVES),
-        Err(problem) => Err(problem),
-    }
+    let request = Request::Read { consistency: Consistency::Stale, query: Query::Health };
+    let Reply::Health(health) = entry.call_at(shard, request).await?.reply else {
+        return Err(Problem::unexpected());
+    };
+    let health = health.without_details();
+    let refusing = health.problems.into_iter().filter(|it| it.severity == Severity::Refusing);
+    Ok(match health.cluster {
+        Some(trouble) => Outlook::Troubled(trouble.text),
+        None => Outlook::Serves(refusing.map(|it| it.text).collect()),
+    })
 }
 
 /// What the proxy finds out about a shard, or about its cluster.

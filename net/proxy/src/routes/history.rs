@@ -230,7 +230,7 @@ async fn list(reader: Reader, request: AskHistory) -> Found<History> {
     found(read, history)
 }
 
-/// The grants among the transitions of a key. A description does without them if the node is older, busy or slow.
+/// The grants among the transitions of a key. A description does without them if the node is busy or slow.
 pub(super) async fn recent_holders(
     reader: &Reader,
     asked: Option<Consistency>,

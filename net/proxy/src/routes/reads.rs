@@ -489,11 +489,9 @@ async fn list_sessions(reader: Reader, request: List<SessionName>) -> Found<Page
     let mut names = BTreeMap::new();
     for rows in rows.chunks(RENEW_SESSIONS_MAX) {
         let query = Query::SessionActors { sessions: rows.iter().map(|row| row.session).collect() };
-        match reader.read(request.consistency, query).await {
-            Ok(Reply::Actors { rows, .. }) => names.extend(rows),
-            Ok(_) => return Err(Problem::unexpected()),
-            Err(problem) if problem.code == Code::NotYet => {}
-            Err(problem) => return Err(problem),
+        match reader.read(request.consistency, query).await? {
+            Reply::Actors { rows, .. } => names.extend(rows),
+            _ => return Err(Problem::unexpected()),
         }
     }
     let listed = |row: SessionRow| ListedSession {

@@ -65,13 +65,8 @@ async fn spend(
     session: SessionId,
     ticket: Ticket,
 ) -> Result<(), Problem> {
-    let ask =
-        || entry.call(with_token(token, Request::FinishRun { session, ticket, holds: ticket, status: 0 }));
-    let answer = match ask().await {
-        // A released node reports the outcome only to a repeat.
-        Err(problem) if problem.is_about_holds() => ask().await,
-        answer => answer,
-    };
+    let answer =
+        entry.call(with_token(token, Request::FinishRun { session, ticket, holds: ticket, status: 0 })).await;
     let Err(problem) = answer else { return Err(Problem::unexpected()) };
     match problem.facts.outcome {
         // Now, or by an earlier try. If that try was for another key, the ticket is spent in the part of this one too.

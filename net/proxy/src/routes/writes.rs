@@ -121,19 +121,12 @@ struct Released {
 
 async fn release(call: Call, request: Release) -> Result<Json<Released>, Problem> {
     let ticket = palisade_types::Ticket(request.ticket.0);
-    let mut is_overheld = request.overheld == Some(true);
-    let reply = loop {
-        let command = move |session| match is_overheld {
-            true => Request::ReleaseOverheld { session, ticket },
-            false => Request::Release { session, ticket },
-        };
-        match ask_all(&call.entry, &request.session, ticket, command).await {
-            // The leader is of an older release.
-            Err(problem) if is_overheld && problem.code == Code::NotYet => is_overheld = false,
-            reply => break reply?,
-        }
+    let is_overheld = request.overheld == Some(true);
+    let command = move |session| match is_overheld {
+        true => Request::ReleaseOverheld { session, ticket },
+        false => Request::Release { session, ticket },
     };
-    match reply {
+    match ask_all(&call.entry, &request.session, ticket, command).await? {
         Reply::Finished { outcome, .. } => Ok(Json(Released { outcome: outcome.into() })),
         _ => Err(Problem::unexpected()),
     }

@@ -9,7 +9,7 @@ use palisade_types::{
     NodeId, Reader, RequestId, STARTS_MAX, ShardId, Start, StartNonce, Starts, Term, Writer,
 };
 
-use super::{MAGIC, VERSION_RECOVERY, VERSION_REJOIN, VERSION_SHARDS, body, magic, put_shard, shard};
+use super::{MAGIC, body, magic, put_shard, shard};
 use crate::frame::{Frame, begin};
 use crate::parts::take;
 use crate::{ADDRESS_BYTES_MAX, Kind, LISTED_NODES_MAX, MessageError};
@@ -29,20 +29,20 @@ pub struct PeerHello {
     pub node: NodeId,
     /// The incarnation of its directory.
     pub incarnation: Incarnation,
-    /// Its starts. A node of a version that draws no nonces shows their number alone.
+    /// Its starts.
     pub starts: Starts,
     /// The incarnation it knows of the node it talks to, if it has met it.
     pub expects: Option<Incarnation>,
     /// The latest start that it has let in of each member, that of the node it talks to among them; at most
     /// [`LISTED_NODES_MAX`].
     pub known: Vec<Acquaintance>,
-    /// What its directory held when it was started. A node of an earlier version does not say.
-    pub holds: Option<Holding>,
-    /// The highest version of the cluster that it supports; the first, where it does not say what it holds.
+    /// What its directory held when it was started.
+    pub holds: Holding,
+    /// The highest version of the cluster that it supports.
     pub supports: ClusterVersion,
 }
 
-/// The fields that later versions have added to a [`PeerHello`].
+/// The fields of a [`PeerHello`] that the I/O driver fills in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerExtras {
@@ -56,7 +56,7 @@ pub struct PeerExtras {
     pub identity: Option<ClusterIdentity>,
     /// The index that the sender has applied, if its cluster has had a leader in the last few seconds.
     pub serving: Option<LogIndex>,
-    /// The sender's own address in its list of members. Empty before [`VERSION_RECOVERY`].
+    /// The sender's own address in its list of members.
     pub address: String,
 }
 
@@ -83,15 +83,10 @@ fn known(r: &mut Reader<'_>) -> Result<Vec<Acquaintance>, DecodeError> {
 impl PeerHello {
     /// Appends the message as one frame.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        self.encode_with_token(None, out);
+        self.encode_with(&PeerExtras::default(), out);
     }
 
-    /// Appends the message as one frame, with the receiver's rejoin token.
-    pub fn encode_with_token(&self, token: Option<u128>, out: &mut Vec<u8>) {
-        self.encode_with(&PeerExtras { token, ..PeerExtras::default() }, out);
-    }
-
-    /// Appends the message as one frame, with the fields of later versions.
+    /// Appends the message as one frame, with its extras.
     pub fn encode_with(&self, extras: &PeerExtras, out: &mut Vec<u8>) {
         let open = begin(out, Kind::PeerHello, RequestId(0));
         let mut w = Writer(out);
@@ -112,25 +107,17 @@ impl PeerHello {
             w.u64(known.start.number);
             w.u128(known.start.nonce.0);
         }
-        if let Some(holds) = self.holds {
-            w.u64(holds.term.0);
-            w.u64(holds.last.0);
-            w.u16(self.supports.0);
-            if self.version_max >= VERSION_SHARDS {
-                put_shard(&mut w, self.shard, self.shards);
-            }
-            if self.version_max >= VERSION_REJOIN {
-                w.bool(extras.token.is_some());
-                extras.token.into_iter().for_each(|token| w.u128(token));
-            }
-            if self.version_max >= VERSION_RECOVERY {
-                w.bool(extras.is_probe);
-                w.bool(extras.is_provisional);
-                extras.identity.put(&mut w);
-                extras.serving.put(&mut w);
-                w.name(&extras.address[..extras.address.floor_char_boundary(ADDRESS_BYTES_MAX)]);
-            }
-        }
+        w.u64(self.holds.term.0);
+        w.u64(self.holds.last.0);
+        w.u16(self.supports.0);
+        put_shard(&mut w, self.shard, self.shards);
+        w.bool(extras.token.is_some());
+        extras.token.into_iter().for_each(|token| w.u128(token));
+        w.bool(extras.is_probe);
+        w.bool(extras.is_provisional);
+        extras.identity.put(&mut w);
+        extras.serving.put(&mut w);
+        w.name(&extras.address[..extras.address.floor_char_boundary(ADDRESS_BYTES_MAX)]);
         open.finish(out);
     }
 
@@ -139,18 +126,10 @@ impl PeerHello {
     /// # Errors
     /// When the frame is another message, or malformed.
     pub fn decode(frame: &Frame<'_>) -> Result<PeerHello, MessageError> {
-        PeerHello::decode_with_token(frame).map(|(hello, _)| hello)
+        PeerHello::decode_with_extras(frame).map(|(hello, _)| hello)
     }
 
-    /// Reads the message, and the rejoin token in it.
-    ///
-    /// # Errors
-    /// As [`PeerHello::decode`].
-    pub fn decode_with_token(frame: &Frame<'_>) -> Result<(PeerHello, Option<u128>), MessageError> {
-        PeerHello::decode_with_extras(frame).map(|(hello, extras)| (hello, extras.token))
-    }
-
-    /// Reads the message, and the fields of later versions.
+    /// Reads the message, and its extras.
     ///
     /// # Errors
     /// As [`PeerHello::decode`].
@@ -169,30 +148,21 @@ impl PeerHello {
                 starts: Starts { number: r.u64()?, nonces: Vec::new() },
                 expects: take(&mut r)?,
                 known: Vec::new(),
-                holds: None,
+                holds: Holding::default(),
                 supports: ClusterVersion::FIRST,
             };
-            let mut extras = PeerExtras::default();
-            // The first versions ended here.
-            if r.remaining() > 0 {
-                hello.starts.nonces = nonces(&mut r)?;
-                hello.known = known(&mut r)?;
-            }
-            if r.remaining() > 0 {
-                hello.holds = Some(Holding { term: Term(r.u64()?), last: LogIndex(r.u64()?) });
-                hello.supports = ClusterVersion(r.u16()?);
-                if hello.version_max >= VERSION_SHARDS {
-                    hello.shard = shard(&mut r, hello.shards)?;
-                }
-                if hello.version_max >= VERSION_REJOIN && r.bool("rejoin token")? {
-                    extras.token = Some(r.u128()?);
-                }
-                if hello.version_max >= VERSION_RECOVERY {
-                    (extras.is_probe, extras.is_provisional) = (r.bool("probe")?, r.bool("provisional")?);
-                    (extras.identity, extras.serving) = (take(&mut r)?, take(&mut r)?);
-                    extras.address = take_text(&mut r, "address", ADDRESS_BYTES_MAX)?;
-                }
-            }
+            (hello.starts.nonces, hello.known) = (nonces(&mut r)?, known(&mut r)?);
+            hello.holds = Holding { term: Term(r.u64()?), last: LogIndex(r.u64()?) };
+            (hello.supports, hello.shard) = (ClusterVersion(r.u16()?), shard(&mut r, hello.shards)?);
+            let extras = PeerExtras {
+                token: r.bool("rejoin token")?.then(|| r.u128()).transpose()?,
+                is_probe: r.bool("probe")?,
+                is_provisional: r.bool("provisional")?,
+                identity: take(&mut r)?,
+                serving: take(&mut r)?,
+                address: take_text(&mut r, "address", ADDRESS_BYTES_MAX)?,
+            };
+            // A later version may add fields: they are behind what this one knows.
             Ok((hello, extras))
         };
         read().map_err(|error| MessageError::Body { kind: frame.kind, error })

@@ -12,21 +12,21 @@ use super::Message;
 
 pub(super) fn hellos() -> Vec<(String, Message)> {
     let (cluster, token) = (ClusterId(0xc1_u128 << 96), Incarnation(0x1234_5678_9abc));
-    let anybody = ClientHello { version_min: 1, version_max: 1, cluster: None, credentials: vec![] };
+    let anybody = ClientHello { version_min: 12, version_max: 12, cluster: None, credentials: vec![] };
     let known = ClientHello {
         version_min: 1,
-        version_max: 3,
+        version_max: 12,
         cluster: Some(cluster),
         credentials: b"secret".to_vec(),
     };
-    let latest = ClientHello { version_max: 4, credentials: vec![], ..known.clone() };
+    let latest = ClientHello { credentials: vec![], ..known.clone() };
     let mut all = vec![
         ("client hello, any cluster".to_string(), Message::ClientHello(anybody, None)),
         ("client hello".to_string(), Message::ClientHello(known, None)),
         (
             "server hello".to_string(),
             Message::ServerHello(ServerHello {
-                version: 1,
+                version: 12,
                 node: NodeId(2),
                 cluster,
                 shards: 1,
@@ -55,7 +55,7 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
     for (text, expects) in [("peer hello, first meeting", None), ("peer hello", Some(token))] {
         let hello = PeerHello {
             version_min: 1,
-            version_max: 1,
+            version_max: 12,
             cluster,
             shards: 4,
             shard: ShardId(0),
@@ -64,8 +64,8 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
             starts: Starts { number: 17, nonces: vec![StartNonce(16), StartNonce(0x17 << 100)] },
             expects,
             known: vec![Acquaintance { node: NodeId(1), start: Start { number: 9, nonce: StartNonce(8) } }],
-            holds: expects.map(|_| Holding { term: Term(7), last: LogIndex(1 << 40) }),
-            supports: ClusterVersion(if expects.is_some() { 3 } else { 1 }),
+            holds: Holding { term: Term(7), last: LogIndex(1 << 40) },
+            supports: ClusterVersion(11),
         };
         all.push((text.to_string(), Message::PeerHello(hello)));
     }

@@ -37,7 +37,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         node: NodeId(2),
         tenures: vec![held.to_tenure(), forced.to_tenure()],
         next: Some(below),
-        gaps: GapCause::ALL.map(|why| HistoryGap { from_ms: 3, until_ms: 4, why }).into(),
+        gaps: GapCause::ALL[..4].iter().map(|&why| HistoryGap { from_ms: 3, until_ms: 4, why }).collect(),
         unlisted: 5,
     });
     let query = HistoryQuery { key: name("k"), since_ms: 1_000, until_ms: 2_000, below, rows: 10 };

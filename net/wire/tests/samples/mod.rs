@@ -43,8 +43,8 @@ use palisade_types::{
 };
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, PeerHello, ProtocolError,
-    Push, Query, Request, ServerHello, VERSION_MAX, Wait, WatchEnd, decode_reply, encode_peer,
-    encode_reply_in, signature_of,
+    Push, Query, Request, ServerHello, Wait, WatchEnd, decode_reply, encode_peer, encode_signed_reply,
+    signature_of,
 };
 
 /// Any message of the protocol.
@@ -69,10 +69,6 @@ pub(crate) enum Message {
 
 impl Message {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        self.encode_in(VERSION_MAX)
-    }
-
-    pub(crate) fn encode_in(&self, version: u16) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Message::ClientHello(m, errand) => m.encode_for(*errand, &mut out),
@@ -81,10 +77,10 @@ impl Message {
             Message::HelloRefused(m, until) => m.encode_until(*until, &mut out),
             Message::ProtocolError(m) => m.encode(&mut out),
             Message::Request(id, m) => m.encode(*id, &mut out),
-            Message::Reply(id, m) => encode_reply_in(version, m, None, *id, &mut out),
+            Message::Reply(id, m) => encode_signed_reply(m, None, *id, &mut out),
             Message::Push(m) => m.encode(&mut out),
-            Message::SignedReply(id, m, s) => encode_reply_in(version, m, Some(s), *id, &mut out),
-            Message::SignedPush(m, s) => m.encode_in(version, Some(s), &mut out),
+            Message::SignedReply(id, m, s) => encode_signed_reply(m, Some(s), *id, &mut out),
+            Message::SignedPush(m, s) => m.encode_signed(Some(s), &mut out),
             Message::Peer(body) => encode_peer(&mut out, &[body]),
         }
         out
@@ -655,7 +651,7 @@ pub(crate) fn version_7() -> Vec<(String, Message)> {
 }
 
 pub(crate) fn version_8() -> Vec<(String, Message)> {
-    let hello = ClientHello { version_min: 1, version_max: 8, cluster: None, credentials: vec![] };
+    let hello = ClientHello { version_min: 1, version_max: 12, cluster: None, credentials: vec![] };
     let errand = Errand::Relay { leader: NodeId(2) };
     let (id, session, tickets) = (RequestId(0xa1b2), session(), vec![Ticket(7), Ticket(9)]);
     let samples = [

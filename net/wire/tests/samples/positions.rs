@@ -8,7 +8,7 @@ use super::{Message, members, shards};
 pub(crate) fn all() -> Vec<(String, Message)> {
     let at = Some(LogPosition { term: Term(8), index: LogIndex(0x1234) });
     let Message::ServerHello(earlier) = shards::all().remove(0).1 else { panic!("not a server's hello") };
-    let hello = |members_at| Message::ServerHello(ServerHello { version: 10, members_at, ..earlier.clone() });
+    let hello = |members_at| Message::ServerHello(ServerHello { version: 12, members_at, ..earlier.clone() });
     let push = Push::MembersChanged { members: members::members(), at };
     vec![
         ("server hello, with a position".to_owned(), hello(at)),

@@ -11,7 +11,7 @@ use super::Message;
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (cluster, shards, shard, node) = (ClusterId(0xc1), 4, ShardId(2), NodeId(1));
     let server = ServerHello {
-        version: 7,
+        version: palisade_wire::VERSION_OF_RELAY,
         node,
         cluster,
         shards,
@@ -27,7 +27,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     };
     let peer = PeerHello {
         version_min: 1,
-        version_max: 7,
+        version_max: 12,
         cluster,
         shards,
         shard,
@@ -36,11 +36,11 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         starts: Starts { number: 1, nonces: vec![StartNonce(16)] },
         expects: None,
         known: Vec::new(),
-        holds: Some(Holding { term: Term(9), last: LogIndex(17) }),
+        holds: Holding { term: Term(9), last: LogIndex(17) },
         supports: ClusterVersion(6),
     };
     vec![
-        ("server hello, of shard 2".to_owned(), Message::ServerHello(server)),
+        ("server hello of a relay, of shard 2".to_owned(), Message::ServerHello(server)),
         ("peer hello, of shard 2".to_owned(), Message::PeerHello(peer)),
     ]
 }

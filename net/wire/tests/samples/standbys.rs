@@ -7,9 +7,9 @@ use super::Message;
 
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (id, term, leader) = (RequestId(0xa1b2), Term(9), Some(NodeId(2)));
-    let hello = ClientHello { version_min: 1, version_max: 7, cluster: None, credentials: vec![] };
+    let hello = ClientHello { version_min: 1, version_max: 12, cluster: None, credentials: vec![] };
     let greeting = ServerHello {
-        version: 7,
+        version: 12,
         node: NodeId(1),
         cluster: ClusterId(0xc1),
         shards: 1,

@@ -197,7 +197,7 @@ const INSPECT: &[Topic] = &[
         ALL,
         &["palisade usage", "palisade usage --by watches --limit 5", "palisade usage reports"],
     )
-    .exits(&["1   all nodes run a release that is too old", NO_CLUSTER]),
+    .exits(&[NO_CLUSTER]),
     topic("resources", ALL, &["palisade resources --conflicts"]),
     topic("audit", NO_JSON, &["palisade audit", "palisade audit --follow --from 44ffb3c7556fd973-52-0"])
         .exits(&[

@@ -37,7 +37,7 @@ impl SettingsArg {
 }
 
 impl Source {
-    /// What a node or a backup has handed on. Those of earlier releases hand on nothing.
+    /// What a node or a backup has handed on. Backups of earlier releases hand on nothing.
     pub(crate) fn of(name: &str, text: Option<&str>) -> Source {
         let parsed = text.map(|text| Inherited::parse(Path::new(name), text));
         let settings =

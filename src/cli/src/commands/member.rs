@@ -20,7 +20,7 @@ use super::inherit::SettingsArg;
 use super::operator::operator_of;
 use crate::args::{Global, ShardsArg, Why};
 use crate::connect;
-use crate::exit::{self, Failure};
+use crate::exit::Failure;
 use crate::output::remark;
 use crate::output::row::{Brief, rows};
 
@@ -271,14 +271,6 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, force: bool, why: &Why)
         }
         let operator = operator_of(&chosen.client(shard), &why.by)?;
         let action = operator.add_member(node, row.member.incarnation, &address, &why.reason).await?;
-        // A leader of an older build takes it for the repeat of an addition.
-        if find(&chosen.report(shard).await?, node).is_none_or(|row| row.member.address.as_str() != address) {
-            let why = format!(
-                "cannot move node {node} to {address}: the leader's version does not support address \
-                 changes; hint: upgrade the nodes first"
-            );
-            return Err(Failure::new(exit::REFUSED, why));
-        }
         let json = Brief::Moved { action: action.0, node: node.0, address: &address };
         chosen
             .say(shard, json, format!("node {node} is reached at {address} (action {action})"))

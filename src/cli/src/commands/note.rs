@@ -21,7 +21,7 @@ pub(crate) async fn run(global: &Global, args: NoteArgs) -> Result<u8, Failure> 
         }
         NoteVerb::Get { key: Some(key) } => {
             let client = connect::client(global)?;
-            let note = stored::if_supported(client.note(&key).await)?.and_then(|answer| answer.value);
+            let note = client.note(&key).await?.value;
             if note.is_none() {
                 Lookalikes::new(global, &client, How::default()).say_if_value(&key).await;
             }

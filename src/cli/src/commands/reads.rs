@@ -55,7 +55,7 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
     let (description, read) = (&answer.value, answer.read);
     let mut stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
     let holders = async { ask!(args.how, client, recent_holders(&args.key)) };
-    // The description does without them if the node is older, or if its disk hangs.
+    // The description does without them if the node's disk hangs.
     if let Ok(Ok(holders)) = tokio::time::timeout(OWNERS_WITHIN, holders).await {
         stored.holders = holders.value;
     }
@@ -255,9 +255,8 @@ async fn page_of_locks(
     Ok((Page { rows: step.rows, more: next.is_some(), read: step.read }, next))
 }
 
-/// A listing of something that a node of an older release may not have.
+/// A listing of one kind of key.
 struct Kind<T, J> {
-    plural: &'static str,
     headings: &'static [&'static str],
     cells: fn(&T) -> Vec<String>,
     /// Why there may be none.
@@ -277,10 +276,7 @@ impl<T, J: Serialize> Kind<T, J> {
         let client = shards::for_prefix(connect::client(global)?, prefix).await?;
         let mut listing = Listing::new(global, paging, self.headings);
         while let Some(rows) = listing.ask() {
-            let Some(page) = stored::if_supported(read(&client, after.as_deref(), rows).await)? else {
-                let why = format!("the node's version does not support {}", self.plural);
-                return listing.say_if_none(global, &client, &why).await;
-            };
+            let page = read(&client, after.as_deref(), rows).await?;
             if !listing.show(&page, self.json, self.text, self.cells)? {
                 return listing.say_if_none(global, &client, &why_none(prefix, self.origin)).await;
             }
@@ -293,7 +289,6 @@ impl<T, J: Serialize> Kind<T, J> {
 /// The keys that have a note.
 async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
     let kind = Kind::<NoteRow, _> {
-        plural: "notes",
         headings: columns::NOTES,
         cells: columns::note,
         origin: "a holder writes a note with `palisade note set`",
@@ -315,7 +310,6 @@ pub(crate) async fn jobs(
     // Scripts rely on a slot and a result in each row.
     let (all, left_out) = (*expected || Listing::is_table(global), Cell::new(false));
     let kind = Kind {
-        plural: "jobs",
         headings: output::jobs::HEADINGS,
         cells: Job::cells,
         origin: "a job is listed from its first `palisade once` until it is retired",
@@ -347,7 +341,6 @@ pub(crate) async fn jobs(
 /// The pools, and how much of each is in use.
 pub(crate) async fn pools(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let kind = Kind {
-        plural: "pools",
         headings: columns::POOLS,
         cells: columns::pool,
         origin: "a pool is listed from its first `palisade lock --of N` until it is retired",
@@ -438,12 +431,13 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
             .map_or("is unknown, or ended long ago".to_owned(), |cause| format!("has ended: {cause}"));
         return Err(Failure::new(exit::REFUSED, format!("session {session}{} {why}", of_owner(keys))));
     }
-    // Older nodes have no list of waits, and a shard that is down must not hide the session.
-    let waits = stored::if_supported(ask!(how, client, waits()).map(|answer| answer.value))
+    // A shard that is down must not hide the session.
+    let waits = ask!(how, client, waits())
+        .map(|answer| answer.value)
+        .map_err(Failure::from)
         .inspect_err(|failure| {
             remark(&format!("cannot list the waits of commands nested under this session: {failure}"))
         })
-        .unwrap_or_default()
         .unwrap_or_default();
     let mut out = Output::new(global.json);
     for Answer { value: keys, read } in &parts {

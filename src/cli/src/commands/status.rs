@@ -210,8 +210,7 @@ async fn look_at(
     Ok((surveys.collect::<Result<_, _>>()?, leaders))
 }
 
-/// The leader's verdict on the cluster, which a released node does not have. The read finds the leader, and shows that
-/// this client can use it.
+/// The leader's verdict on the cluster. The read finds the leader, and shows that this client can use it.
 async fn ask_leader(client: Client) -> Verdict {
     let cluster = match client.locks(None, 1).await {
         Ok(_) | Err(CallError::Refused(_)) => client.health().await.map(|health| health.cluster),

@@ -50,8 +50,8 @@ async fn notes_on(client: &Client, how: How, key: &str) -> Option<Vec<String>> {
     Some(stored.out_of_service().map(|(what, how)| format!("{}: {what} {how}", word(key))).collect())
 }
 
-/// The certain and the possible deadlocks in these shards. They are not known if a leader does not answer or is too old,
-/// or if the client may read no key.
+/// The certain and the possible deadlocks in these shards. They are not known if a leader does not answer, or
+/// if the client may read no key.
 pub(crate) async fn deadlocks_in(client: &Client, shards: &[ShardId]) -> Option<[Vec<Deadlock>; 2]> {
     if shards.is_empty() {
         return None;

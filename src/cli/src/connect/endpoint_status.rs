@@ -11,7 +11,6 @@ use palisade_client::{
 use palisade_os::clock;
 use palisade_types::CompactSort;
 use palisade_types::doubt;
-use palisade_types::older::health::problems_of_node;
 use palisade_types::older::unavailable::{at_endpoint, split_endpoint, split_shard};
 use palisade_types::shards::{node_address, shard_address};
 
@@ -31,11 +30,10 @@ pub(crate) struct EndpointStatus {
     pub(crate) node: Option<NodeId>,
     /// The id of its cluster, if it has said so.
     pub(crate) cluster_id: Option<ClusterId>,
-    /// Older releases do not say it.
     pub(crate) host: Option<HostStatus>,
-    /// The revision of its access document, 0 for none. Older releases do not say it either.
+    /// The revision of its access document, 0 for none.
     pub(crate) access: Option<LogIndex>,
-    /// Its verdict. Nor do they say that.
+    /// Its verdict.
     pub(crate) health: Option<Health>,
     pub(crate) answer: Result<NodeStatus, CallError>,
 }
@@ -47,7 +45,7 @@ pub(crate) struct Survey {
     pub(crate) shards: Option<u32>,
     pub(crate) seen: Vec<EndpointStatus>,
     pub(crate) cluster: Option<ClusterReport>,
-    /// That of a leader, if an endpoint has one. Older releases have none.
+    /// That of a leader, if an endpoint has one.
     pub(crate) overview: Option<Overview>,
     /// Why this client could not use the shard, although no node reports an outage.
     pub(crate) own_failure: Option<String>,
@@ -378,12 +376,8 @@ impl Survey {
     fn doubt(&self) -> Option<String> {
         let waiting: BTreeSet<NodeId> =
             self.voters_in(Reason::TailInDoubt).filter_map(|it| it.seen_by).collect();
-        let mut awaited: BTreeSet<NodeId> =
+        let awaited: BTreeSet<NodeId> =
             self.voters_in(Reason::TailInDoubt).flat_map(|it| it.awaited).collect();
-        if awaited.is_empty() && self.newest()?.leader.is_none() {
-            // Releases up to 0.1.2 do not say whom they wait for.
-            awaited = &self.voters() - &self.voters_with(|_| true);
-        }
         (!waiting.is_empty() && !awaited.is_empty()).then(|| {
             let silent = &awaited - &self.damaged();
             let hint = match silent.is_empty() {
@@ -481,9 +475,8 @@ impl EndpointStatus {
     /// The problems that the node sees.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         match (&self.answer, &self.health) {
-            (Err(_), _) => Vec::new(),
-            (_, Some(health)) if !health.problems.is_empty() => health.problems.clone(),
-            (Ok(status), health) => problems_of_node(status, health.as_ref(), self.host.as_ref()),
+            (Ok(_), Some(health)) => health.problems.clone(),
+            _ => Vec::new(),
         }
     }
 

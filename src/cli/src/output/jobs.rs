@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use palisade_client::{
-    CallError, Client, JobReport, JobResult, Key, OutOfService, Page, Refusal, RunState, SlotReport, SlotRun,
+    CallError, Client, JobReport, JobResult, Key, OutOfService, Page, RunState, SlotReport, SlotRun,
     SlotState, shard_of,
 };
 
@@ -21,11 +21,11 @@ pub(crate) struct Job {
     pub(crate) key: Key,
     /// Absent if the job is expected, but has never run.
     pub(crate) result: Option<JobResult>,
-    /// Absent if the node is of an older release.
+    /// Absent if the job appeared between the two reads.
     pub(crate) report: Option<JobReport>,
 }
 
-/// A page of jobs. The oldest nodes with jobs tell only the newest run of each.
+/// A page of jobs.
 pub(crate) async fn page(
     client: &Client,
     how: How,
@@ -33,29 +33,19 @@ pub(crate) async fn page(
     after: Option<&str>,
     rows: u32,
 ) -> Result<Page<Job>, CallError> {
-    let reports = match ask!(how, client, job_reports(prefix, after, rows)) {
-        Err(CallError::Refused(Refusal::NotYet { .. })) => None,
-        answer => Some(answer?),
-    };
-    let wanted = reports.as_ref().map_or(rows, |page| page.rows.len().max(1) as u32);
-    let results = match ask!(how, client, job_results(prefix, after, wanted)) {
-        Err(CallError::Refused(Refusal::NotYet { .. })) => {
-            let Page { rows, more, read } = ask!(how, client, jobs(prefix, after, wanted))?;
-            Page { rows: rows.into_iter().map(|run| JobResult::new(run, None, 0)).collect(), more, read }
-        }
-        answer => answer?,
-    };
+    let reports = ask!(how, client, job_reports(prefix, after, rows))?;
+    let results = ask!(how, client, job_results(prefix, after, reports.rows.len().max(1) as u32))?;
     // Beyond the end of the shorter page, only half of each job is known.
     let ends = [
         results.rows.last().filter(|_| results.more).map(|it| it.newest.key.clone()),
-        reports.as_ref().and_then(|page| page.rows.last().filter(|_| page.more)).map(|it| it.key.clone()),
+        reports.rows.last().filter(|_| reports.more).map(|it| it.key.clone()),
     ];
     let (end, mut jobs) = (ends.into_iter().flatten().min(), BTreeMap::<Key, (_, _)>::new());
     for result in results.rows {
         let key = result.newest.key.clone();
         jobs.entry(key).or_default().0 = Some(result);
     }
-    for report in reports.into_iter().flat_map(|page| page.rows) {
+    for report in reports.rows {
         let key = report.key.clone();
         jobs.entry(key).or_default().1 = Some(report);
     }

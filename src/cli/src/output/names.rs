@@ -1,19 +1,18 @@
 //! How the proved names of sessions, past holders and operators are shown.
-//! Anonymous sessions, and nodes of older releases, add nothing.
+//! Anonymous sessions add nothing.
 
 use std::collections::BTreeMap;
 
 use palisade_client::{Actor, CallError, SessionId, TakenBy, Tenure};
 
 use super::row::rows;
-use super::stored::if_supported;
 use crate::exit::Failure;
 use crate::output::word;
 
 pub(crate) type Names = BTreeMap<SessionId, Actor>;
 
 pub(crate) fn of(answer: Result<Vec<(SessionId, Actor)>, CallError>) -> Result<Names, Failure> {
-    Ok(if_supported(answer)?.into_iter().flatten().collect())
+    Ok(answer?.into_iter().collect())
 }
 
 rows! {

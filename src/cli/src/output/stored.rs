@@ -4,28 +4,18 @@ use std::collections::BTreeMap;
 
 use palisade_client::{
     CallError, Class, Client, Description, Epoch, HolderInfo, LockRow, Note, NoteRow, OutOfService, Page,
-    PoolRow, Refusal, RunState, SessionId, SlotRun, Tenure, shard_of,
+    PoolRow, RunState, SessionId, SlotRun, Tenure, shard_of,
 };
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::pool::{PLACE_MARK, place_of};
 
 use crate::args::How;
 use crate::commands::reads::ask;
-use crate::connect;
 use crate::exit::Failure;
 use crate::output::jobs::{self, Job, JobStateJson};
 use crate::output::row::rows;
 use crate::output::time::TimeOfDay;
 use crate::output::{BytesJson, bytes_text, span, word};
-
-/// The answer, or none from a node of an older release. Its cluster has nothing of the kind.
-pub(crate) fn if_supported<T>(answer: Result<T, CallError>) -> Result<Option<T>, Failure> {
-    match answer {
-        Ok(answer) => Ok(Some(answer)),
-        Err(CallError::Refused(Refusal::NotYet { .. })) => Ok(None),
-        Err(error) => Err(connect::failure(&error)),
-    }
-}
 
 /// What a key is beside its class, which is all that the cluster lists.
 #[derive(Clone, Copy, Default)]
@@ -63,23 +53,22 @@ impl Stored {
         let mut stored = Stored { drained: drain_of(client, how, &of.key).await?, ..Stored::default() };
         let Some(class) = of.class else {
             // A job can be expected before its first run.
-            stored.job = if_supported(jobs::find(client, how, &of.key).await)?.flatten();
+            stored.job = jobs::find(client, how, &of.key).await?;
             return Ok(stored);
         };
-        stored.note = if_supported(ask!(how, client, note(&of.key)))?.and_then(|answer| answer.value);
+        stored.note = ask!(how, client, note(&of.key))?.value;
         let mut left = if class == Class::Fenced { slots } else { 0 };
         while left > 0 {
             let before = stored.runs.last().map(|run| run.epoch);
-            let page = ask!(how, client, runs(&of.key, before, left.min(PAGE_ROWS_MAX)));
-            let Some(page) = if_supported(page)? else { break };
+            let page = ask!(how, client, runs(&of.key, before, left.min(PAGE_ROWS_MAX)))?;
             left = if page.more { left.saturating_sub(page.rows.len() as u32) } else { 0 };
             stored.runs.extend(page.rows);
         }
         if stored.is_job() {
-            stored.job = if_supported(jobs::find(client, how, &of.key).await)?.flatten();
+            stored.job = jobs::find(client, how, &of.key).await?;
         }
         if class != Class::Election && !stored.is_job() {
-            stored.pool = if_supported(ask!(how, client, pool(&of.key)))?.and_then(|answer| answer.value);
+            stored.pool = ask!(how, client, pool(&of.key))?.value;
         }
         if stored.pool.is_some() && !of.holders.is_empty() {
             stored.places = held_places(client, how, &of.key).await?;
@@ -159,7 +148,7 @@ async fn drain_of(client: &Client, how: How, key: &str) -> Result<Option<OutOfSe
     };
     let pool = match ask!(how, client, pool(pool)) {
         Err(error) if error.is_not_allowed() => None,
-        answer => if_supported(answer)?.and_then(|answer| answer.value),
+        answer => answer?.value,
     };
     Ok(pool.into_iter().flat_map(|pool| pool.drained).find(|(it, _)| *it == place).map(|(_, out)| out))
 }
@@ -214,7 +203,7 @@ async fn keys_up_to<T>(
 ) -> Result<Vec<String>, Failure> {
     let mut keys = Vec::new();
     while after.as_deref() < last {
-        let Some(page) = if_supported(list(after.as_deref()).await)? else { break };
+        let page = list(after.as_deref()).await?;
         keys.extend(page.rows.iter().map(|row| key(row).to_owned()));
         if !page.more {
             break;

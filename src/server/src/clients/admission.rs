@@ -5,10 +5,7 @@ use palisade_shard::Shard;
 use palisade_shard::admission_queue::Admission;
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::{ClusterIdentity, ConnId, Term, Time};
-use palisade_wire::{
-    ClientHello, Errand, Frame, HelloRefused, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
-    VERSION_MEMBERS, VERSION_MIN, VERSION_RELAYS, VERSION_SHARDS, VERSION_STANDBYS, common_version,
-};
+use palisade_wire::{ClientHello, Errand, Frame, HelloRefused, Push, RefusedReason};
 
 use super::{Clients, Followed, rights};
 use crate::group::Group;
@@ -32,33 +29,21 @@ impl Clients {
         now: Time,
         sockets: &mut Sockets,
     ) {
+        let Some(version) = sockets.negotiate(id, frame) else { return };
         let (hello, purpose) = match ClientHello::decode_with_errand(frame) {
             Ok(hello) => hello,
             Err(error) => return sockets.refuse(id, RefusedReason::Malformed, error.to_string()),
         };
-        // First, so that a stranger does not learn which cluster this is.
+        // Before the cluster is compared, so that a stranger does not learn which cluster this is.
         if let Err(denial) = sockets.authenticate(id, &hello.credentials, now) {
             let needs_tls = sockets.get(id).is_some_and(|conn| sockets.guard().needs_tls(conn.channel()));
             let reason = match needs_tls {
                 true => RefusedReason::NeedsTls,
-                // Clients of all releases try again after this one, and keep their sessions.
+                // Clients try again after this one, and keep their sessions.
                 false if denial.is_temporary => RefusedReason::Stopping,
                 false => RefusedReason::Credentials,
             };
-            return sockets.refuse(id, reason.in_version(hello.version_max), denial.text);
-        }
-        let Some(version) = common_version(hello.version_min, hello.version_max) else {
-            let text = format!("this node speaks protocol versions {VERSION_MIN} to {VERSION_MAX}");
-            return sockets.refuse(id, RefusedReason::Version, text);
-        };
-        // It would take this shard for the whole cluster.
-        if self.hello.shards > 1 && version < VERSION_SHARDS {
-            let text = format!(
-                "this cluster has {} shards, but this client does not support shards; hint: use a client \
-                 that supports protocol version {VERSION_SHARDS}",
-                self.hello.shards
-            );
-            return sockets.refuse(id, RefusedReason::Version, text);
+            return sockets.refuse(id, reason, denial.text);
         }
         if hello.cluster.is_some_and(|cluster| cluster != self.hello.cluster) {
             let cluster = match self.hello.identity {
@@ -73,17 +58,17 @@ impl Clients {
             );
             return sockets.refuse(id, RefusedReason::Cluster, text);
         }
-        if let Some(Errand::Relay { leader }) = purpose.filter(|_| version >= VERSION_RELAYS) {
+        if let Some(Errand::Relay { leader }) = purpose {
             return self.relay(id, (leader, followed), !hello.credentials.is_empty(), sockets);
         }
         sockets.introduce(id, Role::Waiting);
         if let Some(conn) = sockets.get_mut(id) {
             conn.version = version;
             conn.is_visitor = purpose == Some(Errand::Visit);
-            conn.is_standby = purpose == Some(Errand::StandBy) && version >= VERSION_STANDBYS;
+            conn.is_standby = purpose == Some(Errand::StandBy);
         }
         self.metrics.client_handshakes.one();
-        self.queue.arrive(now, id, version, purpose);
+        self.queue.arrive(now, id, purpose);
     }
 
     /// A connection has ended that was in, or in the queue.
@@ -228,10 +213,8 @@ impl Clients {
             false => "clients are connecting faster than this node can accept them",
         };
         let text = format!("{why}; hint: try another node, or retry in {retry_after_ms} ms");
-        // Earlier versions read no time.
-        let knows_time = sockets.get(id).is_some_and(|conn| conn.version >= VERSION_ERRANDS);
         let refused = HelloRefused { reason: RefusedReason::Full, text };
-        sockets.refuse_until(id, refused, knows_time.then_some(retry_after_ms));
+        sockets.refuse_until(id, refused, Some(retry_after_ms));
     }
 
     fn tell_some(&mut self, now: Time, sockets: &mut Sockets) {
@@ -240,7 +223,7 @@ impl Clients {
             self.tell(clients, &news, now, sockets);
         }
         if let Some(at) = self.telling_members {
-            let (clients, next) = sockets.clients_from(at, SLOTS_PER_TURN, VERSION_MEMBERS);
+            let (clients, next) = sockets.clients_from(at, SLOTS_PER_TURN);
             self.telling_members = next;
             self.tell(clients, &self.announcement.push(), now, sockets);
         }

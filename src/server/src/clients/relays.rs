@@ -58,7 +58,7 @@ impl Clients {
             leader = %wanted,
             "relaying a client to the leader"
         );
-        let version = palisade_wire::VERSION_RELAYS;
+        let version = palisade_wire::VERSION_OF_RELAY;
         if let Some(out) = sockets.out(id) {
             ServerHello { version, leader: Some(wanted), ..self.hello.clone() }.encode(out);
         }

@@ -7,7 +7,6 @@ use palisade_types::access::{Document, Verb};
 use palisade_types::health::Health;
 use palisade_types::reply::HostStatus;
 use palisade_types::{ConnId, Refusal, Reply, Time};
-use palisade_wire::health_for;
 
 use super::Clients;
 use crate::group::Group;
@@ -17,7 +16,7 @@ use crate::tls::Rights;
 impl Clients {
     /// The group has started: it is told who those are that were let in before.
     pub(crate) fn identify_all(&self, now: Time, sockets: &Sockets, group: &mut Group) {
-        let (clients, _) = sockets.clients_from(0, usize::MAX, 0);
+        let (clients, _) = sockets.clients_from(0, usize::MAX);
         clients.into_iter().for_each(|conn| identify(conn, now, sockets, group));
     }
 
@@ -30,8 +29,7 @@ impl Clients {
         for (conn, id) in self.asks_health.drain(..) {
             let sees_all = status_refusal(conn, sockets).is_none();
             let shown = if sees_all { health.clone() } else { health.clone().without_details() };
-            let version = sockets.version(conn).unwrap_or_default();
-            group.reply(conn, id, Reply::Health(Box::new(health_for(version, shown))));
+            group.reply(conn, id, Reply::Health(Box::new(shown)));
         }
     }
 

@@ -4,7 +4,7 @@
 use palisade_shard::Stranger;
 use palisade_shard::roster::{Met, Refusal};
 use palisade_types::{ConnId, NodeId, Time};
-use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason, VERSION_RECOVERY};
+use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason, VERSION_MAX};
 
 use super::links::Host;
 use super::rejoin::is_encrypted;
@@ -33,6 +33,9 @@ impl Cluster {
         sockets: &mut Sockets,
         group: &mut Group,
     ) {
+        if sockets.negotiate(conn, frame).is_none() {
+            return;
+        }
         let (said, extras) = match PeerHello::decode_with_extras(frame) {
             Ok(read) => read,
             Err(error) => return sockets.refuse(conn, RefusedReason::Malformed, error.to_string()),
@@ -42,17 +45,16 @@ impl Cluster {
         {
             let from = sockets.get(conn).map(|conn| conn.remote.ip().to_string()).unwrap_or_default();
             self.on_dialed_by_kin((&said, &extras), &from, now, group);
-            if said.version_max >= VERSION_RECOVERY {
-                self.say_hello(conn, said.node, true, now, sockets, group);
-                return sockets.close_when_sent(conn);
-            }
+            self.say_hello(conn, said.node, true, now, sockets, group);
+            return sockets.close_when_sent(conn);
         }
         // The host of a removed node is forgotten. The node is told of its removal, and nothing that it says is used.
         if self.is_of_removed_node(&said, group)
             && self.check_peer(conn, said.node, Host::AnyIfUnlisted, now, sockets).is_ok()
         {
             tracing::info!(peer = %said.node, "told a node of its removal");
-            return refuse(conn, &said, Stranger::Left(said.node).refusal(), sockets);
+            let (reason, text) = Stranger::Left(said.node).refusal();
+            return sockets.refuse(conn, reason, text);
         }
         let has_token = extras.token.is_some_and(|token| self.rejoin.tokens.admits(said.node, token));
         let host = if has_token { Host::AnyIfUnlisted } else { Host::Listed };
@@ -82,8 +84,11 @@ impl Cluster {
         sockets: &mut Sockets,
         group: &mut Group,
     ) {
-        let refused = match PeerHello::decode_with_extras(frame) {
-            Err(error) => error.to_string(),
+        let version = palisade_wire::negotiate(frame).map_err(|refused| refused.text);
+        let refused = match version
+            .and_then(|_| PeerHello::decode_with_extras(frame).map_err(|e| e.to_string()))
+        {
+            Err(why) => why,
             Ok((said, extras)) if self.is_kin((&said, &extras), group) => {
                 self.on_answered_by_kin(node, (&said, &extras), now, group);
                 return sockets.close(conn);
@@ -112,7 +117,7 @@ impl Cluster {
         now: Time,
         sockets: &mut Sockets,
     ) {
-        match HelloRefused::decode(frame) {
+        match HelloRefused::decode(frame).map(HelloRefused::with_upgrade_step) {
             Ok(HelloRefused { reason, text }) if reason.general() == RefusedReason::Outdated => {
                 self.rejection = Some((Verdict::of(reason), text));
             }
@@ -149,7 +154,6 @@ impl Cluster {
         if self.rejection.is_some() {
             return;
         }
-        // An older peer answers a probe as it answers any hello.
         if hello.is_answer && (hello.is_probe || self.probe.is_some()) {
             self.peers.on_probed(node, now);
             return sockets.close(conn);
@@ -175,7 +179,7 @@ impl Cluster {
             Ok(Met::In { out }) => {
                 self.let_out(out, sockets);
                 self.let_in(&hello, now, sockets, group);
-                group.on_admitted(node, hello.said.holds.unwrap_or_default().last);
+                group.on_admitted(node, hello.said.holds.last);
                 group.set_supported(now, node, Some(hello.said.supports));
             }
             Err((reason, text)) if hello.is_answer => {
@@ -185,13 +189,13 @@ impl Cluster {
                 }
                 // The copy must learn the verdict even if its own connections do not reach this node.
                 match reason {
-                    RefusedReason::OldCopy => refuse(conn, &hello.said, (reason, text), sockets),
+                    RefusedReason::OldCopy => sockets.refuse(conn, reason, text),
                     _ => sockets.close(conn),
                 }
             }
             Err((reason, text)) => {
                 tracing::warn!(peer = %node, text, "refused a peer");
-                refuse(conn, &hello.said, (reason, text), sockets);
+                sockets.refuse(conn, reason, text);
             }
         }
     }
@@ -222,7 +226,7 @@ impl Cluster {
         let (conn, node) = (hello.conn, hello.said.node);
         self.rejoin.due = now;
         if let Some(conn) = sockets.get_mut(conn) {
-            conn.version = hello.said.version_max;
+            conn.version = hello.said.version_max.min(VERSION_MAX);
         }
         if hello.is_answer {
             sockets.introduce(conn, Role::PeerOut(node));
@@ -269,9 +273,4 @@ impl Cluster {
             self.members.hello(node).encode_with(&extras, out);
         }
     }
-}
-
-/// Refuses a hello in terms that its sender knows. An older peer would not exit for a reason that it cannot decode.
-fn refuse(conn: ConnId, hello: &PeerHello, (reason, text): Refusal, sockets: &mut Sockets) {
-    sockets.refuse(conn, reason.in_version(hello.version_max), text);
 }

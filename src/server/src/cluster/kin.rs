@@ -98,9 +98,8 @@ impl Cluster {
     }
 
     fn note_kin(&mut self, (said, extras): Said<'_>, address: &str, now: Time, group: &Group) {
-        let highest = extras.serving.or(said.holds.map(|holds| holds.last));
-        let is_earlier =
-            group.is_provisional() || !extras.is_provisional && highest < Some(self.reached(group));
+        let highest = extras.serving.unwrap_or(said.holds.last);
+        let is_earlier = group.is_provisional() || !extras.is_provisional && highest < self.reached(group);
         let before = self.kin.met.replace((now, extras.identity, is_earlier));
         if before.is_none_or(|(at, ..)| now.since(at) >= LISTED_FOR) {
             tracing::warn!(peer = %said.node, address, "met a node of a cluster from before or after a restore");

@@ -4,10 +4,7 @@ use bytes::Bytes;
 use palisade_shard::{Actions, HealthReport, Profile, RejoinTokens, history, peer_codec};
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
-use palisade_wire::{
-    Frame, VERSION_PROBLEMS, VERSION_RECOVERY, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS,
-    reduce_problems,
-};
+use palisade_wire::Frame;
 
 use super::Cluster;
 use crate::group::Group;
@@ -60,35 +57,30 @@ impl Cluster {
     /// Sends those of a group's actions that are messages to peers.
     pub(crate) fn carry_out(&mut self, actions: &mut Actions, shard: ShardId, sockets: &mut Sockets) {
         for (node, message) in actions.peers.drain(..) {
-            self.send(node, sockets, |version, out| peer_codec::encode(shard, &message, version, out));
+            self.send(node, sockets, |out| peer_codec::encode(shard, &message, out));
         }
         for (node, report) in actions.reports.drain(..) {
-            self.send(node, sockets, |_, out| peer_codec::encode_report(shard, &report, out));
+            self.send(node, sockets, |out| peer_codec::encode_report(shard, &report, out));
         }
         sockets.flush();
     }
 
-    /// Tells the peers that understand it what this node's wall clock shows.
+    /// Tells the peers what this node's wall clock shows.
     pub(crate) fn tell_date(&mut self, shard: ShardId, today: i64, sockets: &mut Sockets) {
-        self.tell_all(VERSION_STANDBYS, sockets, |_, out| peer_codec::encode_date(shard, today, out));
+        self.tell_all(sockets, |out| peer_codec::encode_date(shard, today, out));
     }
 
     /// The same for a leader's overview.
     pub(crate) fn tell_overview(&mut self, shard: ShardId, overview: &Overview, sockets: &mut Sockets) {
-        self.tell_all(VERSION_STANDBYS, sockets, |version, out| {
-            peer_codec::encode_overview(shard, overview, version, out)
-        });
+        self.tell_all(sockets, |out| peer_codec::encode_overview(shard, overview, out));
     }
 
     /// The same for this node's settings.
     pub(crate) fn tell_settings(&mut self, shard: ShardId, profile: &Profile, sockets: &mut Sockets) {
-        self.tell_all(VERSION_SETTINGS, sockets, |version, out| match version {
-            VERSION_RECOVERY.. => peer_codec::encode_settings(shard, profile, out),
-            _ => peer_codec::encode_settings(shard, &Profile { accepts: None, ..profile.clone() }, out),
-        });
+        self.tell_all(sockets, |out| peer_codec::encode_settings(shard, profile, out));
     }
 
-    /// Sends this node's report on its health to the peers that understand it.
+    /// Sends this node's report on its health to the peers.
     ///
     /// Followers send each other only small messages until one of them leads, so a link that drops large packets would
     /// stay hidden. Some of their reports are therefore padded. The leader's links are not put at that risk.
@@ -103,63 +95,49 @@ impl Cluster {
         /// More than fits a jumbo frame.
         const PADDING: usize = 9_000;
         for node in self.peers.admitted().into_keys() {
-            if self.speaks(node, VERSION_PROBLEMS, sockets) {
+            if self.is_open(node, sockets) {
                 let is_padded =
                     followed.is_some_and(|leader| leader != node) && self.peers.is_trial_due(node, now);
-                let mut report =
+                let report =
                     HealthReport { padding: vec![0; if is_padded { PADDING } else { 0 }], ..report.clone() };
-                self.send(node, sockets, |version, out| {
-                    reduce_problems(version, &mut report.problems);
-                    peer_codec::encode_health(shard, &report, out)
-                });
+                self.send(node, sockets, |out| peer_codec::encode_health(shard, &report, out));
             }
         }
     }
 
-    /// The linked peers whose release sends no reports on its health.
-    pub(crate) fn without_reports(&self, sockets: &Sockets) -> Vec<NodeId> {
-        let version = |node| Some(sockets.get(self.peers.conn(node)?)?.version);
-        self.peers
-            .linked()
-            .into_iter()
-            .filter(|node| version(*node).is_some_and(|it| it < VERSION_PROBLEMS))
-            .collect()
-    }
-
-    /// The linked peers that share their history.
+    /// The linked peers, which share their history.
     pub(crate) fn keepers(&self, sockets: &Sockets) -> Vec<NodeId> {
         let linked = self.peers.linked().into_iter();
-        linked.filter(|node| self.speaks(*node, VERSION_SHARED_HISTORY, sockets)).collect()
+        linked.filter(|node| self.is_open(*node, sockets)).collect()
     }
 
     /// Sends an encoded [`history::Message`].
     pub(crate) fn tell_keeper(&mut self, node: NodeId, body: &[u8], sockets: &mut Sockets) {
-        if self.speaks(node, VERSION_SHARED_HISTORY, sockets) {
-            self.send(node, sockets, |_, out| out.extend_from_slice(body));
+        if self.is_open(node, sockets) {
+            self.send(node, sockets, |out| out.extend_from_slice(body));
         }
     }
 
-    fn speaks(&self, node: NodeId, version: u16, sockets: &Sockets) -> bool {
+    fn is_open(&self, node: NodeId, sockets: &Sockets) -> bool {
         let link = self.peers.conn(node).or(self.peers.incoming(node));
-        link.and_then(|id| sockets.get(id)).is_some_and(|conn| conn.version >= version)
+        link.is_some_and(|id| sockets.get(id).is_some())
     }
 
-    fn tell_all(&mut self, since: u16, sockets: &mut Sockets, encode: impl Fn(u16, &mut Vec<u8>)) {
+    fn tell_all(&mut self, sockets: &mut Sockets, encode: impl Fn(&mut Vec<u8>)) {
         for node in self.peers.admitted().into_keys() {
-            if self.speaks(node, since, sockets) {
+            if self.is_open(node, sockets) {
                 self.send(node, sockets, &encode);
             }
         }
     }
 
-    fn send(&mut self, node: NodeId, sockets: &mut Sockets, encode: impl FnOnce(u16, &mut Vec<u8>)) {
+    fn send(&mut self, node: NodeId, sockets: &mut Sockets, encode: impl FnOnce(&mut Vec<u8>)) {
         self.scratch.clear();
         // Who does not know yet where a newer member is reached answers it on the connection it has made.
         let conn = self.peers.conn(node).or(self.peers.incoming(node));
-        let version = conn.and_then(|id| sockets.get(id)).map_or(0, |conn| conn.version);
         match conn.and_then(|conn| sockets.out(conn)) {
             Some(out) => {
-                encode(version, &mut self.scratch);
+                encode(&mut self.scratch);
                 palisade_wire::encode_peer(out, &[&self.scratch]);
                 self.metrics.peer_sent.one();
             }

@@ -9,7 +9,7 @@ use palisade_datadir::rejoin;
 use palisade_shard::RejoinTokens;
 use palisade_types::{ConnId, DecodeError, Time};
 use palisade_wal::Identity;
-use palisade_wire::{VERSION_REJOIN, encode_peer};
+use palisade_wire::encode_peer;
 
 use super::Cluster;
 use crate::group::Group;
@@ -90,9 +90,7 @@ impl Cluster {
         rejoin.save(group.dir());
         rejoin.due = now + if rejoin.saving.is_some() { POLL_EVERY } else { RETRY_EVERY };
         for (node, conn) in self.peers.admitted() {
-            let understands = sockets.get(conn).is_some_and(|conn| conn.version >= VERSION_REJOIN);
-            if understands
-                && is_encrypted(conn, sockets)
+            if is_encrypted(conn, sockets)
                 && let Some(out) = sockets.out(conn)
             {
                 self.scratch.clear();

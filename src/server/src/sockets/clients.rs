@@ -4,7 +4,7 @@ use palisade_shard::{CoreId, DrainId};
 use palisade_types::{ConnId, Fence, Refusal, Reply, RequestId, Signature, Time};
 use palisade_wire::{
     Frame, Frames, HEADER_BYTES, HelloRefused, Kind, MessageError, ProtocolError, Push,
-    REQUEST_BODY_BYTES_MAX, RefusedReason, Request, VERSION_SIGNED, encode_reply_in,
+    REQUEST_BODY_BYTES_MAX, RefusedReason, Request, encode_signed_reply,
 };
 
 use super::conn::Conn;
@@ -166,6 +166,20 @@ impl Sockets {
         self.close_when_sent(id);
     }
 
+    /// The version to speak with the sender of a hello, who is refused if there is none. It comes before any other check,
+    /// because only this refusal can be decoded in every version.
+    pub(crate) fn negotiate(&mut self, id: ConnId, hello: &Frame<'_>) -> Option<u16> {
+        let HelloRefused { reason, text } = match palisade_wire::negotiate(hello) {
+            Ok(version) => return Some(version),
+            Err(refused) => refused,
+        };
+        if let Some(conn) = self.get(id).filter(|_| reason == RefusedReason::Version) {
+            self.guard().refused(&conn.remote, &text);
+        }
+        self.refuse(id, reason, text);
+        None
+    }
+
     /// Encodes an answer into its connection's buffer.
     fn reply(&mut self, id: ConnId, request: RequestId, reply: &Reply, is_signed: bool) {
         let Some(conn) = Self::find(&mut self.slots, id) else { return };
@@ -176,27 +190,25 @@ impl Sockets {
         if conn.paused && conn.load() <= resumes_at && !std::mem::replace(&mut conn.is_resuming, true) {
             self.resumable.push(id);
         }
-        let version = conn.version;
-        let signature = if is_signed { self.sign(version, fence_of_reply(reply)) } else { None };
+        let signature = if is_signed { self.sign(fence_of_reply(reply)) } else { None };
         if let Some(out) = self.out(id) {
-            encode_reply_in(version, reply, signature.as_ref(), request, out);
+            encode_signed_reply(reply, signature.as_ref(), request, out);
         }
     }
 
     /// The same for a push.
     fn push(&mut self, id: ConnId, push: &Push, is_signed: bool) {
-        let Some(conn) = self.get_mut(id).filter(|conn| push.is_for(conn.version)) else { return };
+        let Some(conn) = self.get_mut(id) else { return };
         conn.watched |= matches!(push, Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. });
-        let version = conn.version;
-        let signature = if is_signed { self.sign(version, fence_of_push(push)) } else { None };
+        let signature = if is_signed { self.sign(fence_of_push(push)) } else { None };
         if let Some(out) = self.out(id) {
-            push.encode_in(version, signature.as_ref(), out);
+            push.encode_signed(signature.as_ref(), out);
             self.metrics.pushes.one();
         }
     }
 
-    fn sign(&self, version: u16, fence: Option<&Fence>) -> Option<Signature> {
-        let signature = self.signer.get().filter(|_| version >= VERSION_SIGNED)?.sign(fence?);
+    fn sign(&self, fence: Option<&Fence>) -> Option<Signature> {
+        let signature = self.signer.get()?.sign(fence?);
         self.metrics.fences_signed.one();
         if self.core == CoreId::CONSENSUS {
             self.metrics.consensus_signed.one();

@@ -16,7 +16,6 @@ const EVENT_BYTES_MAX: usize = 256 << 10;
 /// What the lender still knows of a client.
 pub(super) struct Lent {
     pub(super) id: ConnId,
-    pub(super) version: u16,
     pub(super) caller: Option<Arc<Caller>>,
     pub(super) fingerprints: Option<[Option<u64>; 2]>,
     pub(super) is_plain: bool,
@@ -47,7 +46,6 @@ impl Sockets {
         self.lent.resize_with(self.slots.len(), || None);
         self.lent[slot] = Some(Lent {
             id,
-            version: conn.version,
             caller,
             fingerprints: conn.pass.as_ref().map(|pass| pass.fingerprints),
             is_plain: conn.is_plain_client(),
@@ -79,11 +77,6 @@ impl Sockets {
             self.free.push(Self::slot(id));
             self.closed.push((id, Role::Client));
         }
-    }
-
-    /// The protocol version of a connection, whichever core has it.
-    pub(crate) fn version(&self, id: ConnId) -> Option<u16> {
-        self.get(id).map(|conn| conn.version).or_else(|| Some(self.lent(id)?.version))
     }
 
     pub(super) fn lent(&self, id: ConnId) -> Option<&Lent> {

@@ -1,7 +1,7 @@
 //! Who gets in when many come at once, when the node is full, and what those who are in are told.
 
 use palisade_types::Term;
-use palisade_wire::{Errand, Push, VERSION_ERRANDS, VERSION_MAX};
+use palisade_wire::{Errand, Push};
 
 use super::*;
 
@@ -9,12 +9,11 @@ const VISIT: Option<Errand> = Some(Errand::Visit);
 const KEEP: Option<Errand> = Some(Errand::Keep { within_ms: 5_000 });
 const OPERATE: Option<Errand> = Some(Errand::Operate);
 
-/// Connects and says what it comes for, in the newest version that knows of errands if it says so, else in the one before.
+/// Connects and says what it comes for.
 fn comes(node: &Node, errand: Option<Errand>) -> Link {
     let mut link = node.connect();
     link.stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    let version_max = if errand.is_some() { VERSION_MAX } else { VERSION_ERRANDS - 1 };
-    link.send(|out| ClientHello { version_max, ..client_hello() }.encode_for(errand, out));
+    link.send(|out| client_hello().encode_for(errand, out));
     link
 }
 
@@ -81,7 +80,7 @@ fn a_full_node_turns_clients_away_and_lets_in_operators_and_peers() {
     let kept = [enters(&node, KEEP), enters(&node, None)];
     assert!(turned_away(comes(&node, VISIT)).unwrap() > 0);
     assert!(turned_away(comes(&node, KEEP)).unwrap() > 0);
-    assert_eq!(turned_away(comes(&node, None)), None, "version 3 knows of no time");
+    assert!(turned_away(comes(&node, None)).unwrap() > 0);
     assert_eq!(node.view.metrics.told_to_come_again.get(), 3);
     enters(&node, OPERATE);
     let mut peer = node.connect();
@@ -143,7 +142,6 @@ fn clients_are_told_of_a_new_leader() {
     peer.send(|out| peer_hello(&node).encode(out));
     assert_eq!(peer.frame().unwrap().0, Kind::PeerHello);
     let mut client = enters(&node, VISIT);
-    let mut earlier = enters(&node, None);
     // The other node says that it leads, until this one has come to life and believes it.
     let append = |term| palisade_raft::Append {
         term: Term(term),
@@ -151,7 +149,7 @@ fn clients_are_told_of_a_new_leader() {
         prev_index: palisade_types::LogIndex(0),
         commit: palisade_types::LogIndex(0),
         leader_commit: palisade_types::LogIndex(0),
-        promise: None,
+        promise: Duration::ZERO,
         round: 0,
         blocks: Vec::new(),
     };
@@ -160,7 +158,6 @@ fn clients_are_told_of_a_new_leader() {
         palisade_shard::peer_codec::encode(
             ShardId(0),
             &palisade_raft::Message::Append(append(term)),
-            palisade_wire::VERSION,
             &mut body,
         );
         peer.send(|out| palisade_wire::encode_peer(out, &[&body]));
@@ -175,8 +172,6 @@ fn clients_are_told_of_a_new_leader() {
         assert_eq!(kind, Kind::StatusIs);
     };
     assert_eq!(pushed, Push::LeaderChanged { leader: Some(NodeId(2)), term: Term(1_000) });
-    earlier.send(|out| Request::Status.encode(RequestId(1), out));
-    assert_eq!(earlier.frame().unwrap().0, Kind::StatusIs, "version 3 is told only where it had a session");
 }
 
 /// Sends a request, and returns the kind of its answer.

@@ -4,7 +4,7 @@ use std::os::unix::fs::OpenOptionsExt;
 
 use palisade_fence::{ClusterIdentity, PublicKey, Signature, SignedFence, SigningKey, Verifier};
 use palisade_types::{Class, Fence, Mode, OnDeath, SessionId, Value};
-use palisade_wire::{Push, VERSION_MAX, VERSION_SIGNED, Wait, decode_reply, signature_of};
+use palisade_wire::{Push, Wait, decode_reply, signature_of};
 
 use super::*;
 
@@ -36,9 +36,9 @@ struct Client {
 }
 
 impl Client {
-    fn new(node: &Node, version_max: u16, token: u128) -> Client {
+    fn new(node: &Node, token: u128) -> Client {
         let mut link = node.connect();
-        link.send(|out| ClientHello { version_max, ..client_hello() }.encode(out));
+        link.send(|out| client_hello().encode(out));
         assert_eq!(link.frame().unwrap().0, Kind::ServerHello);
         let mut client = Client { link, session: SessionId::default(), sent: 0 };
         let token = SessionToken(token);
@@ -119,7 +119,7 @@ fn the_consensus_core_signs_nothing_where_the_node_has_socket_cores() {
 
 /// Verifies each grant, and returns how many there were.
 fn hand_out_fences_in_every_way(node: &Node) -> u64 {
-    let mut first = Client::new(node, VERSION_MAX, 1);
+    let mut first = Client::new(node, 1);
     let verifier = Verifier::new(first.identity().unwrap(), [public()]).unwrap();
     let mut grants = 0;
     let mut check = |what: &str, (fence, signature): (Fence, Option<Signature>)| {
@@ -139,7 +139,7 @@ fn hand_out_fences_in_every_way(node: &Node) -> u64 {
     assert_eq!(shared.epoch().0, 2);
     check("a repeated downgrade", first.granted(&downgrade));
 
-    let mut second = Client::new(node, VERSION_MAX, 2);
+    let mut second = Client::new(node, 2);
     let waits = second.acquire(1, Class::Fenced, "k", Wait::Forever);
     assert!(matches!(second.ask(&waits).0, Reply::Queued { .. }));
     first.ask(&Request::Release { session, ticket: Ticket(2) });
@@ -157,19 +157,16 @@ fn hand_out_fences_in_every_way(node: &Node) -> u64 {
 }
 
 #[test]
-fn advisory_grants_and_those_to_clients_of_version_1_are_not_signed() {
+fn advisory_grants_are_not_signed() {
     let (node, _keys) = signing_node(0);
-    let mut client = Client::new(&node, VERSION_MAX, 1);
+    let mut client = Client::new(&node, 1);
     let advisory = client.acquire(1, Class::Advisory, "a", Wait::No);
     assert_eq!(client.granted(&advisory).1, None);
-    let mut old = Client::new(&node, VERSION_SIGNED - 1, 2);
-    let acquire = old.acquire(1, Class::Fenced, "k", Wait::No);
-    assert_eq!(old.granted(&acquire).1, None);
-    assert_eq!(old.identity(), None, "its status ends before that");
-    let waits = old.acquire(2, Class::Advisory, "a", Wait::Forever);
-    assert!(matches!(old.ask(&waits).0, Reply::Queued { .. }));
+    let mut waiter = Client::new(&node, 2);
+    let waits = waiter.acquire(1, Class::Advisory, "a", Wait::Forever);
+    assert!(matches!(waiter.ask(&waits).0, Reply::Queued { .. }));
     client.ask(&Request::Release { session: client.session, ticket: Ticket(1) });
-    assert_eq!(old.pushed().1, None);
+    assert_eq!(waiter.pushed().1, None);
     assert_eq!(node.view.metrics.fences_signed.get(), 0);
 }
 
@@ -177,7 +174,7 @@ fn advisory_grants_and_those_to_clients_of_version_1_are_not_signed() {
 fn without_a_key_nothing_is_signed() {
     let node = node(|_| ());
     node.serving();
-    let mut client = Client::new(&node, VERSION_MAX, 1);
+    let mut client = Client::new(&node, 1);
     assert!(client.identity().is_some());
     let acquire = client.acquire(1, Class::Fenced, "k", Wait::No);
     assert_eq!(client.granted(&acquire).1, None);

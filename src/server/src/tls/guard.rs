@@ -322,7 +322,7 @@ impl Guard {
                     Some(_) => "to send a token, also give the CA file (--authorities FILE)",
                     None => "connect with the CA file and a client certificate (--credentials DIR)",
                 };
-                return Err(format!("{}; hint: {hint}", palisade_wire::TLS_REQUIRED).into());
+                return Err(format!("this node requires TLS; hint: {hint}").into());
             }
             Channel::Plain if token.is_some() && !from.ip().is_loopback() => {
                 return Err(

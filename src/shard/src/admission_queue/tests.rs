@@ -27,7 +27,7 @@ fn entering(r: &mut AdmissionQueue, now: Time) -> Vec<u64> {
 fn with(clients_max: usize, errands: &[Option<Errand>]) -> AdmissionQueue {
     let mut r = AdmissionQueue::new(OWN, clients_max);
     for (i, errand) in errands.iter().enumerate() {
-        r.arrive(at(0), ConnId(i as u64 + 1), 4, *errand);
+        r.arrive(at(0), ConnId(i as u64 + 1), *errand);
         assert_eq!(entering(&mut r, at(0)), [i as u64 + 1]);
     }
     r
@@ -36,12 +36,12 @@ fn with(clients_max: usize, errands: &[Option<Errand>]) -> AdmissionQueue {
 #[test]
 fn operators_come_first_then_whose_lease_ends_first_and_clients_without_sessions_last() {
     let mut r = AdmissionQueue::new(OWN, 10);
-    r.arrive(at(0), ConnId(1), 4, Some(Errand::Visit));
-    r.arrive(at(0), ConnId(2), 3, None);
-    r.arrive(at(0), ConnId(3), 4, keep(9_000));
-    r.arrive(at(0), ConnId(4), 4, keep(700));
-    r.arrive(at(100), ConnId(5), 4, keep(650));
-    r.arrive(at(100), ConnId(6), 4, Some(Errand::Operate));
+    r.arrive(at(0), ConnId(1), Some(Errand::Visit));
+    r.arrive(at(0), ConnId(2), None);
+    r.arrive(at(0), ConnId(3), keep(9_000));
+    r.arrive(at(0), ConnId(4), keep(700));
+    r.arrive(at(100), ConnId(5), keep(650));
+    r.arrive(at(100), ConnId(6), Some(Errand::Operate));
     assert_eq!(entering(&mut r, at(100)), [6, 4, 5, 3, 2, 1]);
     assert!(!r.has_line());
 }
@@ -49,17 +49,17 @@ fn operators_come_first_then_whose_lease_ends_first_and_clients_without_sessions
 #[test]
 fn clients_with_sessions_that_are_let_in_last_are_found() {
     let mut r = AdmissionQueue::new(OWN, 10).with_mutants(Mutants::only(Mutant::AdmitSessionsLast));
-    r.arrive(at(0), ConnId(1), 4, keep(700));
-    r.arrive(at(0), ConnId(2), 4, Some(Errand::Visit));
+    r.arrive(at(0), ConnId(1), keep(700));
+    r.arrive(at(0), ConnId(2), Some(Errand::Visit));
     assert_eq!(entering(&mut r, at(0)), [2, 1]);
 }
 
 #[test]
 fn who_waits_too_long_is_told_to_come_again_and_who_has_hung_up_is_forgotten() {
     let mut r = AdmissionQueue::new(OWN, 10);
-    r.arrive(at(0), ConnId(1), 4, keep(5_000));
-    r.arrive(at(0), ConnId(2), 4, keep(100));
-    r.arrive(at(400), ConnId(3), 4, keep(100));
+    r.arrive(at(0), ConnId(1), keep(5_000));
+    r.arrive(at(0), ConnId(2), keep(100));
+    r.arrive(at(400), ConnId(3), keep(100));
     r.closed(ConnId(2));
     let Some(Admission::TurnAway { conn: ConnId(1), retry_after_ms }) = r.admit(at(500)) else {
         panic!("it has waited long enough")
@@ -75,7 +75,7 @@ fn a_slow_node_lets_a_crowd_in_although_all_have_waited_too_long_and_come_again(
     let mut next = 0;
     let mut come = |r: &mut AdmissionQueue, now| {
         next += 1;
-        r.arrive(now, ConnId(next), 4, keep(5_000));
+        r.arrive(now, ConnId(next), keep(5_000));
     };
     (0..20).for_each(|_| come(&mut r, at(0)));
     for tenth in 6..50 {
@@ -95,9 +95,9 @@ fn a_slow_node_lets_a_crowd_in_although_all_have_waited_too_long_and_come_again(
 fn a_full_node_takes_who_has_a_session_in_the_place_of_one_without() {
     let mut r = with(3, &[Some(Errand::Visit), Some(Errand::Visit), Some(Errand::Visit)]);
     r.keeps(ConnId(3));
-    r.arrive(at(0), ConnId(10), 4, keep(1_000));
-    r.arrive(at(0), ConnId(11), 4, keep(2_000));
-    r.arrive(at(0), ConnId(12), 4, keep(3_000));
+    r.arrive(at(0), ConnId(10), keep(1_000));
+    r.arrive(at(0), ConnId(11), keep(2_000));
+    r.arrive(at(0), ConnId(12), keep(3_000));
     let enter =
         |conn, instead| Some(Admission::Enter { conn: ConnId(conn), instead_of: Some(ConnId(instead)) });
     assert_eq!(r.admit(at(0)), enter(10, 2));
@@ -110,10 +110,10 @@ fn a_full_node_takes_who_has_a_session_in_the_place_of_one_without() {
 fn whose_sessions_are_over_makes_room_like_one_that_had_none() {
     let mut r = with(2, &[keep(1_000), Some(Errand::Visit)]);
     (1..=2).for_each(|conn| r.keeps(ConnId(conn)));
-    r.arrive(at(0), ConnId(10), 4, keep(1_000));
+    r.arrive(at(0), ConnId(10), keep(1_000));
     assert!(matches!(r.admit(at(0)), Some(Admission::TurnAway { .. })));
     r.keeps_nothing(ConnId(1));
-    r.arrive(at(0), ConnId(10), 4, keep(1_000));
+    r.arrive(at(0), ConnId(10), keep(1_000));
     let instead_of = Some(ConnId(1));
     assert_eq!(r.admit(at(0)), Some(Admission::Enter { conn: ConnId(10), instead_of }));
 }
@@ -123,7 +123,7 @@ fn who_does_not_say_what_it_comes_for_makes_room_when_it_has_shown_no_session() 
     let mut r = with(2, &[None, None]);
     r.keeps(ConnId(1));
     let mut comes = |ms, conn, errand| {
-        r.arrive(at(ms), ConnId(conn), 4, errand);
+        r.arrive(at(ms), ConnId(conn), errand);
         match r.admit(at(ms)) {
             Some(Admission::Enter { instead_of, .. }) => instead_of,
             _ => None,
@@ -134,13 +134,13 @@ fn who_does_not_say_what_it_comes_for_makes_room_when_it_has_shown_no_session() 
     assert_eq!(comes(5_000, 12, Some(Errand::Visit)), None);
     assert_eq!(comes(5_000, 13, keep(1_000)), Some(ConnId(2)));
     let mut r = with(1, &[Some(Errand::Visit)]);
-    r.arrive(at(0), ConnId(10), 3, None);
+    r.arrive(at(0), ConnId(10), None);
     assert_eq!(entering(&mut r, at(0)), [10], "it may have a session, and the other has none");
 }
 
 /// Whom a newcomer replaces, if it is admitted. The clients 1 to 9 with an odd number have no permissions.
 fn replaced_by(r: &mut AdmissionQueue, ms: u64, conn: u64, errand: Option<Errand>) -> Option<u64> {
-    r.arrive(at(ms), ConnId(conn), 4, errand);
+    r.arrive(at(ms), ConnId(conn), errand);
     r.check_permissions(|conn| conn.0 > 9 || conn.0 % 2 == 0);
     match r.admit(at(ms)) {
         Some(Admission::Enter { instead_of, .. }) => instead_of.map(|conn| conn.0),
@@ -175,7 +175,7 @@ fn a_client_without_permissions_makes_room_first_unless_it_has_a_session() {
 fn permissions_are_checked_again_under_a_new_policy() {
     let visit = Some(Errand::Visit);
     let mut r = with(1, &[visit]);
-    r.arrive(at(0), ConnId(10), 4, visit);
+    r.arrive(at(0), ConnId(10), visit);
     r.check_permissions(|_| true);
     assert!(matches!(r.admit(at(0)), Some(Admission::TurnAway { .. })));
     r.policy_changed();
@@ -186,9 +186,9 @@ fn permissions_are_checked_again_under_a_new_policy() {
 fn a_full_node_turns_clients_without_sessions_away_but_no_operator() {
     let mut r = with(1, &[keep(1_000)]);
     for conn in 2..4 {
-        r.arrive(at(0), ConnId(conn), 4, Some(Errand::Visit));
+        r.arrive(at(0), ConnId(conn), Some(Errand::Visit));
         assert!(matches!(r.admit(at(0)), Some(Admission::TurnAway { .. })));
-        r.arrive(at(0), ConnId(conn), 4, Some(Errand::Operate));
+        r.arrive(at(0), ConnId(conn), Some(Errand::Operate));
         assert_eq!(entering(&mut r, at(0)), [conn]);
     }
 }
@@ -203,7 +203,7 @@ fn each_client_is_told_once_of_each_leader_it_does_not_know() {
     r.note_leader(Term(2), None);
     assert!(!r.is_telling(), "nobody leads: they wait");
     r.note_leader(Term(2), Some(OWN));
-    r.arrive(at(0), ConnId(3), 4, None);
+    r.arrive(at(0), ConnId(3), None);
     assert_eq!(entering(&mut r, at(0)), [3]);
     assert_eq!(r.tell().1, [ConnId(1), ConnId(2)], "the third was greeted with it");
 }
@@ -214,7 +214,7 @@ fn who_was_greeted_while_the_leader_was_not_heard_is_told_when_it_is_back() {
     r.note_leader(Term(1), Some(OTHER));
     r.tell();
     r.note_leader(Term(1), None);
-    r.arrive(at(0), ConnId(2), 4, None);
+    r.arrive(at(0), ConnId(2), None);
     assert_eq!(entering(&mut r, at(0)), [2]);
     r.note_leader(Term(1), Some(OTHER));
     assert_eq!(told(&mut r), (Some(OTHER), vec![ConnId(2)]));
@@ -254,21 +254,6 @@ fn whoever_leads_anew_says_so_since_all_attachments_are_void() {
 }
 
 #[test]
-fn earlier_versions_are_told_only_when_their_sessions_are_attached_no_more() {
-    let mut r = AdmissionQueue::new(OWN, 10);
-    for conn in [1, 2] {
-        r.arrive(at(0), ConnId(conn), 3, None);
-    }
-    assert_eq!(entering(&mut r, at(0)), [1, 2]);
-    r.keeps(ConnId(1));
-    r.note_leader(Term(1), Some(OWN));
-    assert_eq!(r.tell().1, []);
-    r.note_leader(Term(2), None);
-    r.note_leader(Term(2), Some(OTHER));
-    assert_eq!(told(&mut r), (Some(OTHER), vec![ConnId(1)]));
-}
-
-#[test]
 fn a_crowd_is_told_in_steps() {
     let errands = vec![None; 3 * LOOKS];
     let mut r = with(errands.len(), &errands);
@@ -291,7 +276,7 @@ fn told(queue: &mut AdmissionQueue) -> (Option<NodeId>, Vec<ConnId>) {
 /// With standbys 1, 2, 3 … inside.
 fn with_standbys(clients_max: usize, count: u64) -> AdmissionQueue {
     let mut r = AdmissionQueue::new(OWN, clients_max);
-    (1..=count).for_each(|conn| r.arrive(at(0), ConnId(conn), 7, Some(Errand::StandBy)));
+    (1..=count).for_each(|conn| r.arrive(at(0), ConnId(conn), Some(Errand::StandBy)));
     assert_eq!(entering(&mut r, at(0)).len() as u64, count);
     r
 }
@@ -300,7 +285,7 @@ fn with_standbys(clients_max: usize, count: u64) -> AdmissionQueue {
 fn a_standby_is_let_in_last_and_only_into_a_free_place() {
     let mut r = AdmissionQueue::new(OWN, 2);
     for (conn, errand) in [(1, Errand::StandBy), (2, Errand::StandBy), (3, Errand::Visit)] {
-        r.arrive(at(0), ConnId(conn), 7, Some(errand));
+        r.arrive(at(0), ConnId(conn), Some(errand));
     }
     let enters = |conn| Some(Admission::Enter { conn: ConnId(conn), instead_of: None });
     assert_eq!([r.admit(at(0)), r.admit(at(0))], [enters(3), enters(1)]);
@@ -312,14 +297,14 @@ fn a_standby_is_let_in_last_and_only_into_a_free_place() {
 fn a_standby_makes_room_for_any_client_before_a_visitor_does_and_none_comes_for_a_while() {
     for errand in [None, Some(Errand::Visit), keep(1_000), Some(Errand::Operate)] {
         let mut r = with_standbys(2, 1);
-        r.arrive(at(0), ConnId(2), 7, Some(Errand::Visit));
+        r.arrive(at(0), ConnId(2), Some(Errand::Visit));
         assert_eq!(entering(&mut r, at(0)), [2]);
-        r.arrive(at(0), ConnId(3), 7, errand);
+        r.arrive(at(0), ConnId(3), errand);
         assert_eq!(r.admit(at(0)), Some(Admission::Dismiss { conn: ConnId(1), retry_after_ms: 30_000 }));
         assert_eq!(r.admit(at(0)), Some(Admission::Enter { conn: ConnId(3), instead_of: None }));
         r.closed(ConnId(3));
         for (ms, entered) in [(29_999, vec![]), (30_000, vec![30_000])] {
-            r.arrive(at(ms), ConnId(ms), 7, Some(Errand::StandBy));
+            r.arrive(at(ms), ConnId(ms), Some(Errand::StandBy));
             assert_eq!(entering(&mut r, at(ms)), entered);
         }
     }
@@ -329,7 +314,7 @@ fn a_standby_makes_room_for_any_client_before_a_visitor_does_and_none_comes_for_
 fn a_standby_that_is_used_keeps_its_place_and_a_link_that_stands_by_gives_it_up() {
     let mut r = with_standbys(1, 1);
     r.uses(at(0), ConnId(1));
-    r.arrive(at(0), ConnId(2), 7, keep(1_000));
+    r.arrive(at(0), ConnId(2), keep(1_000));
     assert!(matches!(r.admit(at(0)), Some(Admission::TurnAway { .. })));
     r.keeps(ConnId(1));
     r.stands_by(ConnId(1));

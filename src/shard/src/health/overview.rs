@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use palisade_types::health::Health;
 use palisade_types::overview::{Load, MemberState, Overview};
 use palisade_types::problem::{Problem, Severity};
-use palisade_types::{MemberRecord, NodeId, Suffrage, Time};
+use palisade_types::{MemberRecord, Suffrage, Time};
 
 use super::cluster::unreachable;
 use crate::replica::lag::MISSED_AFTER;
@@ -17,13 +17,13 @@ impl Shard {
     /// Renews the overview, and returns the report for the other members. Call it at least twice a second. A leader also
     /// sends its [`Shard::overview`].
     ///
-    /// `of_host` are the problems that only the driver knows. `older` are the linked peers that send no reports.
-    pub fn report_health(&mut self, now: Time, of_host: Vec<Problem>, older: &[NodeId]) -> HealthReport {
+    /// `of_host` are the problems that only the driver knows.
+    pub fn report_health(&mut self, now: Time, of_host: Vec<Problem>) -> HealthReport {
         let problems = self.health_with(now, of_host).problems;
         let is_broken = |peer| {
             problems.iter().any(|it| it.subject.peer() == Some(peer) && it.severity > Severity::Warning)
         };
-        let heard = self.replica.reports.fresh(now).map(|(node, _)| node).chain(older.iter().copied());
+        let heard = self.replica.reports.fresh(now).map(|(node, _)| node);
         let reaches = heard.filter(|peer| !is_broken(*peer)).collect();
         self.replica.reports.own = self.replica.health_report(now, reaches, problems);
         self.show_overview(now);

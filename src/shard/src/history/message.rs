@@ -6,9 +6,7 @@ use alloc::vec::Vec;
 use palisade_types::history::{HISTORY_ROWS_MAX, HistoryPage, HistoryQuery};
 use palisade_types::layout::{Custom, Field};
 use palisade_types::{DecodeError, LogIndex, Reader, ShardId, Writer, layout};
-use palisade_wire::{
-    VERSION_SHARED_HISTORY, history_page, history_query, put_history_page, put_history_query,
-};
+use palisade_wire::{history_page, history_query, put_history_page, put_history_query};
 
 use super::catalog::Lack;
 use super::file::{Piece, STREAM};
@@ -44,8 +42,7 @@ layout! {
     struct Lack { stream as STREAM, after, upto }
 }
 
-const PAGE: Custom<HistoryPage> =
-    Custom(|w, page| put_history_page(w, VERSION_SHARED_HISTORY, page), history_page);
+const PAGE: Custom<HistoryPage> = Custom(put_history_page, history_page);
 
 /// The receiver limits the number of rows.
 const QUERY: Custom<HistoryQuery> = Custom(put_history_query, |r| {

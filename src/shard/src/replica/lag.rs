@@ -182,10 +182,8 @@ impl Replica {
 
     /// Whether the cluster has gone on without this follower. Where all disks stall nothing is committed, and nobody is.
     pub(crate) fn is_left_behind(&self) -> bool {
-        // A released leader does not tell what it commits to a follower that cannot record its term.
-        let misses_term = || self.raft.leader().is_some() && self.applied_term != self.raft.term();
         let is_passed = || self.is_disk_stalled() && self.raft.durable() < self.raft.leader_commit();
-        let waits_for_disk = || self.raft.disk_wait() >= LAG_MAX && (is_passed() || misses_term());
+        let waits_for_disk = || self.raft.disk_wait() >= LAG_MAX && is_passed();
         !self.raft.leads() && (self.lag.is_behind || waits_for_disk())
     }
 

@@ -214,7 +214,7 @@ fn list_readable(
     }
 }
 
-/// A page of operator actions. Each query has the kinds of action that its protocol version knows.
+/// A page of operator actions. Each query has its own kinds of action.
 fn list_actions(machine: &Machine, query: &Query, read: ReadMark, clock_ms: u64) -> Reply {
     let (rows, more) = match *query {
         Query::ListOperatorActs { after, rows } => {

@@ -142,7 +142,6 @@ fn strangers_are_refused_with_the_reason() {
         change(&mut hello);
         one.met(&hello).unwrap_err()
     };
-    assert_eq!(reason(&|h| (h.version_min, h.version_max) = (900, 901)), RefusedReason::Version);
     assert_eq!(reason(&|h| h.cluster = ClusterId(6)), RefusedReason::Cluster);
     assert_eq!(reason(&|h| h.shards = 2), RefusedReason::Cluster);
     assert_eq!(reason(&|h| h.node = NodeId(0)), RefusedReason::Stranger);
@@ -325,7 +324,7 @@ fn a_copy_of_the_last_start_is_refused_where_more_was_heard_of_it_and_a_node_tha
     let high_water = Holding { term: Term(7), last: LogIndex(100) };
     for (term, last, fits) in [(7, 99, false), (6, 300, false), (0, 0, false), (7, 100, true)] {
         let mut hello = again.hello(NodeId(1));
-        hello.holds = Some(Holding { term: Term(term), last: LogIndex(last) });
+        hello.holds = Holding { term: Term(term), last: LogIndex(last) };
         match all[0].meet(&hello, false, high_water) {
             Ok(met) => assert!(fits && met == Met::Wait, "{term} {last}"),
             Err((reason, text)) => {
@@ -355,7 +354,7 @@ fn a_hello_that_was_meant_for_another_node_is_refused_and_stops_nobody() {
 #[test]
 fn a_member_that_dials_a_newer_one_does_not_complete_a_formation_at_that_address() {
     let for_a_newer_one = formed()[2].hello(NodeId(4));
-    let holds = Some(Holding { term: Term(3), last: LogIndex(9) });
+    let holds = Holding { term: Term(3), last: LogIndex(9) };
     let without_records = PeerHello { known: Vec::new(), holds, ..for_a_newer_one.clone() };
     let mut one = start(identity(1, 98), BootRecord::default(), 998);
     let two = start(identity(2, 99), BootRecord::default(), 999);
@@ -498,7 +497,7 @@ fn a_node_follows_records_of_members_only_from_the_one_that_adds_it() {
 }
 
 #[test]
-fn refusals_keep_the_words_by_which_older_peers_recognize_an_old_copy_and_a_removal() {
+fn refusals_name_an_old_copy_and_a_removal() {
     let mut all = formed();
     let [original, copy] = [201, 202].map(|nonce| again(&all[1], nonce).hello(NodeId(1)));
     let high_water = Holding { term: Term(u64::MAX), last: LogIndex(u64::MAX) };

@@ -19,7 +19,7 @@ impl Cluster {
 
     fn report_missing_token(&mut self, leader: usize, at: usize) {
         let problem = Problem::new(Reason::WouldRefuse, Severity::Warning, Subject::Node(NodeId(id(at))), "");
-        self.nodes[leader].shard.report_health(self.now, vec![problem], &[]);
+        self.nodes[leader].shard.report_health(self.now, vec![problem]);
     }
 }
 
@@ -118,7 +118,7 @@ fn a_dead_voter_is_removed_or_replaced_whatever_the_others_report() {
         let reasons = [Reason::DiskSlow, Reason::Files, Reason::Restarting, Reason::WouldRefuse];
         let problems =
             reasons.map(|it| Problem::new(it, Severity::Degraded, Subject::Node(NodeId(id(other))), ""));
-        c.nodes[leader].shard.report_health(c.now, problems.into(), &[]);
+        c.nodes[leader].shard.report_health(c.now, problems.into());
         assert!(matches!(c.order(change(come, Some(id(dead)))), Reply::OperatorDone { .. }));
     }
 }
@@ -154,7 +154,7 @@ fn a_reported_problem_or_broken_link_refuses_a_step_only_while_the_report_is_cur
             let from = NodeId(id(troubled));
             let slow = Problem::new(Reason::DiskSlow, Severity::Warning, Subject::Node(from), "");
             let problems = if is_link { vec![] } else { vec![slow] };
-            let mut report = c.nodes[troubled].shard.report_health(c.now, problems, &[]);
+            let mut report = c.nodes[troubled].shard.report_health(c.now, problems);
             report.reaches.retain(|_| !is_link);
             c.turn(leader, Some(Input::Health { from, report: report.into() }));
             c.pass(Duration::from_millis(if is_current { 1_500 } else { 2_500 }));

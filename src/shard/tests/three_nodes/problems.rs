@@ -19,7 +19,7 @@ impl Cluster {
     fn health_report(&mut self, from: usize) -> Input {
         Input::Health {
             from: id(from),
-            report: self.nodes[from].shard.report_health(self.now, Vec::new(), &[]).into(),
+            report: self.nodes[from].shard.report_health(self.now, Vec::new()).into(),
         }
     }
 
@@ -149,7 +149,7 @@ fn an_idle_cluster_is_down_if_a_majority_reports_stalled_disks() {
     let leader = c.leader().expect("a leader");
     for (at, reason) in [((leader + 1) % 3, None), ((leader + 2) % 3, Some(Reason::NoQuorum))] {
         let stalled = Problem::new(Reason::DiskStalled, Severity::Degraded, Subject::Node(id(at)), "");
-        let report = c.nodes[at].shard.report_health(c.now, vec![stalled], &[]).into();
+        let report = c.nodes[at].shard.report_health(c.now, vec![stalled]).into();
         c.turn(leader, Some(Input::Health { from: id(at), report }));
         assert_eq!(c.nodes[leader].shard.health().cluster.map(|it| it.reason), reason);
     }
@@ -163,7 +163,7 @@ fn a_crash_loop_is_listed_even_if_only_a_follower_has_seen_it() {
     c.pass(3 * SECOND);
     assert_eq!(c.problems(), []);
     for restarts in 1..=4 {
-        let mut report = c.nodes[looping].shard.report_health(c.now, Vec::new(), &[]);
+        let mut report = c.nodes[looping].shard.report_health(c.now, Vec::new());
         report.sent.boot += restarts;
         c.turn(witness, Some(Input::Health { from: id(looping), report: report.into() }));
     }

@@ -291,7 +291,7 @@ fn clients_whose_token_a_majority_has_revoked_move_no_leader() {
             let credentials = Some(Vec::from_iter(accepts.then_some(TOKEN)));
             let profile = Profile {
                 settings: vec![(name("tokens"), name(&accepts.to_string()))],
-                accepts: Some(Acceptance { clients_max: 100, credentials }),
+                accepts: Acceptance { clients_max: 100, credentials },
                 ..Profile::default()
             };
             c.turn(there, Some(Input::Fact(Fact::Settings { from: NodeId(at as u32 + 1), profile })));
@@ -324,10 +324,12 @@ fn a_connection_that_stands_by_speaks_for_no_session_until_it_attaches_again() {
     assert!(matches!(c.ask(at, acquire(session, 1)), Reply::Granted { .. }));
 }
 
-/// All tell each other whether they sign. A node for which `signs` gives nothing is of an earlier release.
+/// All tell each other whether they sign. A node for which `signs` gives nothing stays silent.
 fn tell_settings(c: &mut Cluster, signs: impl Fn(usize) -> Option<bool>) {
     for (at, signs) in (0..3).filter_map(|at| Some((at, signs(at)?))) {
-        let profile = Profile { signs, is_fit: c.nodes[at].shard.unfit().is_none(), ..Profile::default() };
+        let accepts = Acceptance { clients_max: 100, credentials: None };
+        let profile =
+            Profile { signs, is_fit: c.nodes[at].shard.unfit().is_none(), settings: Vec::new(), accepts };
         let fact = Fact::Settings { from: NodeId(at as u32 + 1), profile };
         (0..3).for_each(|to| c.turn(to, Some(Input::Fact(fact.clone()))));
     }
@@ -369,7 +371,7 @@ fn only_a_leader_that_fails_its_clients_hands_over_to_a_voter_that_would_refuse_
         let mut tickets = (1..).map(Ticket);
         let done = play(&mut c, 8, |c| {
             c.exchange_health();
-            c.nodes[first].shard.report_health(c.now, refusals.clone(), &[]);
+            c.nodes[first].shard.report_health(c.now, refusals.clone());
             match why {
                 _ if c.leader() != Some(first) => return,
                 Unfit::DiskFull => c.nodes[first].disk.set_quota(Some(0)),

@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use palisade_client_core::{LinkId, Relay};
 use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Time};
 use palisade_wire::{
-    ClientHello, Group, HelloRefused, Kind, Push, RefusedReason, Request, ServerHello, VERSION_ERRANDS,
-    common_version, encode_reply_in, take_frame,
+    ClientHello, Group, HelloRefused, Kind, Push, RefusedReason, Request, ServerHello, VERSION, encode_reply,
+    negotiate, take_frame,
 };
 
 use crate::check::witness::{Grant, Viewer};
@@ -49,8 +49,6 @@ pub(crate) struct Connection {
     server_closed: bool,
     pub(crate) client_closed: bool,
     buffer: BytesMut,
-    /// What both speak, once the client has said hello.
-    version: u16,
     pub(crate) greeted: bool,
     /// Who the node was told that it is.
     pub(crate) caller: Option<Arc<Caller>>,
@@ -83,7 +81,6 @@ impl Links {
             server_closed: false,
             client_closed: false,
             buffer: BytesMut::new(),
-            version: 0,
             greeted: false,
             caller: None,
             asked: BTreeMap::new(),
@@ -277,7 +274,6 @@ impl World {
         &mut self,
         conn: ConnId,
         node: usize,
-        speaks: u16,
         bytes: &[u8],
     ) -> Result<Vec<(RequestId, Request)>, Violation> {
         let life = self.nodes[node].life;
@@ -293,20 +289,16 @@ impl World {
         while let Some(frame) = take_frame(&mut c.buffer).map_err(|e| broken(e.to_string()))? {
             let frame = frame.as_frame();
             if frame.kind == Kind::ClientHello {
-                let (hello, errand) =
+                let (_, errand) =
                     ClientHello::decode_with_errand(&frame).map_err(|e| broken(e.to_string()))?;
-                let common = common_version(hello.version_min, hello.version_max);
-                c.version = common.ok_or_else(|| broken("no common version".into()))?.min(speaks);
-                let errand = errand.filter(|_| speaks >= VERSION_ERRANDS);
-                self.nodes[node].listener.queue.arrive(local, conn, c.version, errand);
+                negotiate(&frame).map_err(|refused| broken(refused.text))?;
+                self.nodes[node].listener.queue.arrive(local, conn, errand);
                 continue;
             }
             demand(c.greeted && frame.kind.group() == Group::Request, "codec", || {
                 format!("a client sent {:?}", frame.kind)
             })?;
             let request = Request::decode(&frame).map_err(|e| broken(e.to_string()))?;
-            let is_known = c.version >= frame.kind.min_version();
-            demand(is_known, "codec", || format!("a client sent {request:?} to a node of an older build"))?;
             let asked = Asked { request: request.clone(), committed };
             let twice = c.asked.insert(frame.id, asked);
             demand(twice.is_none(), "codec", || format!("a client used request id {} twice", frame.id))?;
@@ -324,13 +316,10 @@ impl World {
     /// A client is let in.
     pub(crate) fn greet(&mut self, conn: ConnId, node: usize, term: Term, leader: Option<NodeId>) {
         let (members, members_at) = self.announced(node);
-        let c = self.links.get_mut(conn);
-        c.greeted = true;
-        if c.version >= VERSION_ERRANDS {
-            self.nodes[node].listener.told(conn, leader);
-        }
+        self.links.get_mut(conn).greeted = true;
+        self.nodes[node].listener.told(conn, leader);
         let hello = ServerHello {
-            version: c.version,
+            version: VERSION,
             node: self.nodes[node].id,
             cluster: CLUSTER,
             shards: 1,
@@ -351,10 +340,9 @@ impl World {
 
     /// A client is not let in.
     pub(crate) fn turn_away(&mut self, conn: ConnId, retry_after_ms: u32) {
-        let says_when = self.links.get(conn).version >= VERSION_ERRANDS;
         let refused = HelloRefused { reason: RefusedReason::Full, text: "not now".into() };
         let mut bytes = Vec::new();
-        refused.encode_until(says_when.then_some(retry_after_ms), &mut bytes);
+        refused.encode_until(Some(retry_after_ms), &mut bytes);
         self.send_to_client(conn, |conn| ClientInput::Bytes { conn, bytes });
         self.close_from_server(conn);
     }
@@ -424,8 +412,8 @@ impl World {
             if let Some(viewer) = self.viewer(conn) {
                 self.witness.on_push_to(&viewer, &push)?;
             }
-            // The other clients go on claiming their resources, as released clients do.
-            if push.is_for(c.version) && c.client.is_multiple_of(2) {
+            // The other clients go on claiming their resources, as they do before this push arrives.
+            if c.client.is_multiple_of(2) {
                 push.encode(gathered.entry(conn).or_default());
             }
         }
@@ -468,21 +456,15 @@ impl World {
                 Reply::SessionClosed { .. } => self.session_is_over(node, conn),
                 _ => {}
             }
-            encode_reply_in(
-                self.links.get(conn).version,
-                &reply,
-                None,
-                id,
-                gathered.entry(conn).or_default(),
-            );
+            encode_reply(&reply, id, gathered.entry(conn).or_default());
         }
         for (conn, push) in pushes {
             let c = self.links.get(conn);
             if c.server_closed || c.node_life != Some(life) {
                 continue;
             }
-            let (client, version) = (c.client, c.version);
-            if let (Push::LeaderChanged { leader, .. }, VERSION_ERRANDS..) = (&push, version) {
+            let client = c.client;
+            if let Push::LeaderChanged { leader, .. } = &push {
                 self.nodes[node].listener.told(conn, *leader);
             }
             if let Push::SessionEnded { .. } = push {

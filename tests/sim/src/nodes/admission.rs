@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_shard::admission_queue::{Admission, AdmissionQueue};
 use palisade_shard::{Actions, Input, Shard};
 use palisade_types::{ConnId, NodeId, Rng, Time};
-use palisade_wire::{Push, Request, VERSION_ERRANDS};
+use palisade_wire::{Push, Request};
 
 use crate::check::{Checked, demand};
 use crate::environment::network::Shape;
@@ -67,12 +67,8 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Of a process that speaks this version with clients: who does not know what they come for takes all.
-    pub(crate) fn new(node: NodeId, speaks: u16, options: &Options) -> Listener {
-        let knows = speaks >= VERSION_ERRANDS;
-        let clients_max =
-            if knows { options.admission.clients_max } else { AdmissionOptions::WIDE.clients_max };
-        let queue = AdmissionQueue::new(node, clients_max).with_mutants(options.mutants);
+    pub(crate) fn new(node: NodeId, options: &Options) -> Listener {
+        let queue = AdmissionQueue::new(node, options.admission.clients_max).with_mutants(options.mutants);
         Listener {
             queue,
             next: Time::ZERO,

@@ -5,7 +5,6 @@ use palisade_types::{NodeId, Time};
 
 use crate::check::{Checked, Violation};
 use crate::nodes::sockets::renewed_by;
-use crate::storm::upgrades::speaks;
 use crate::world::{ClientInput, NodeInput, Phase, STALE, World};
 
 impl World {
@@ -75,8 +74,7 @@ impl World {
                 }
             }
             NodeInput::Bytes { conn, bytes } => {
-                let speaks = speaks(shard.supports());
-                for (id, request) in self.receive(conn, node, speaks, &bytes)? {
+                for (id, request) in self.receive(conn, node, &bytes)? {
                     for session in renewed_by(&request) {
                         self.sessions.on_renewal(self.now, session);
                     }

@@ -16,7 +16,6 @@ use palisade_types::{
 use palisade_wal::{
     DiskOp, Identity, OpId, Recovered, SimDisk, WalConfig, hard_state_file, initial_hard_state,
 };
-use palisade_wire::VERSION;
 
 use crate::check::raft::{Entry, Log};
 use crate::check::tally::Rule;
@@ -29,7 +28,6 @@ use crate::nodes::sockets::Sockets;
 use crate::runs::options::Options;
 use crate::storm::disks::Drag;
 use crate::storm::operators::{BOOT_WRITE, Process};
-use crate::storm::upgrades::speaks;
 use crate::world::{Event, NodeInput, World};
 
 /// The one shard of a simulated cluster.
@@ -145,7 +143,7 @@ impl Node {
             sockets: Sockets::default(),
             cores: Cores::default(),
             reports: Reports::default(),
-            listener: Listener::new(id, VERSION, options),
+            listener: Listener::new(id, options),
             wake: Time::FAR,
             turns_at: (Time::ZERO, 0),
             drag: Drag::default(),
@@ -231,13 +229,12 @@ impl World {
         let seed = self.rng.next_u64();
         let now = self.now;
         let supports = self.supported(node);
-        let speaks = speaks(supports);
         let n = &mut self.nodes[node];
         n.life += 1;
         n.paused = false;
         n.inbox.clear();
         n.sockets = Sockets::default();
-        n.listener = Listener::new(n.id, speaks, &self.options);
+        n.listener = Listener::new(n.id, &self.options);
         n.wake = Time::FAR;
         n.clock = n.clock.rebooted(&mut self.rng);
         n.disk.fail_in(u32::MAX, EIO);
@@ -548,9 +545,7 @@ impl World {
                 durability::on_send(&self.raft, node, *to, message)?;
             }
             let mut bytes = Vec::new();
-            // A build is as silent about what it does not know as it is deaf to it.
-            let both = self.supported(node).min(self.supported((to.0 - 1) as usize));
-            peer_codec::encode(SHARD, message, speaks(both), &mut bytes);
+            peer_codec::encode(SHARD, message, &mut bytes);
             self.send_bytes(node, *to, bytes);
         }
         Ok(())

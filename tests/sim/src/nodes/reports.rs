@@ -6,11 +6,9 @@ use bytes::Bytes;
 use palisade_shard::{Actions, Founding, Shard, peer_codec};
 use palisade_types::{Charter, Incarnation, Members, Name, NodeId, Time};
 use palisade_wal::Identity;
-use palisade_wire::VERSION_PROBLEMS;
 
 use crate::check::{Checked, Violation};
 use crate::nodes::node::SHARD;
-use crate::storm::upgrades::speaks;
 use crate::world::World;
 
 const EVERY: Duration = Duration::from_millis(500);
@@ -48,18 +46,18 @@ impl World {
                 peer_codec::decode_input(from, &bytes).map_err(|e| Violation::new("codec", e.to_string()))?;
             shard.handle(local, input, out);
         }
-        if now < reports.next || speaks(shard.supports()) < VERSION_PROBLEMS {
+        if now < reports.next {
             return Ok(());
         }
         reports.next = now + EVERY;
         let (mut report, mut overview) = (Vec::new(), Vec::new());
-        peer_codec::encode_health(SHARD, &shard.report_health(local, Vec::new(), &[]), &mut report);
+        peer_codec::encode_health(SHARD, &shard.report_health(local, Vec::new()), &mut report);
         if let Some(own) = shard.overview().filter(|it| it.leader == Some(id)) {
-            peer_codec::encode_overview(SHARD, own, VERSION_PROBLEMS, &mut overview);
+            peer_codec::encode_overview(SHARD, own, &mut overview);
         }
         let messages = [report, overview].map(Bytes::from);
         for to in 0..self.nodes.len() {
-            let listens = self.shard_at(to).is_some_and(|it| speaks(it.supports()) >= VERSION_PROBLEMS);
+            let listens = self.shard_at(to).is_some();
             if listens && self.network.is_open(node, to) && self.is_connected(node, to) {
                 let at = now + self.network.extra(now, node, to);
                 let sent = messages.iter().filter(|it| !it.is_empty()).map(|it| (at, id, it.clone()));

@@ -4,10 +4,6 @@
 use core::time::Duration;
 
 use palisade_types::{ClusterVersion, Rng, Time};
-use palisade_wire::{
-    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS,
-    VERSION_SHARDS,
-};
 
 use crate::check::{Checked, demand};
 use crate::world::{Event, NodeInput, World};
@@ -25,20 +21,6 @@ pub(crate) fn draw(seed: u64, nodes: usize, storm: Duration) -> Vec<Duration> {
     (0..nodes)
         .map(|_| Duration::from_millis(if rng.per_mille(200) { 0 } else { rng.between(1, until) }))
         .collect()
-}
-
-/// The version of the protocol that a build speaks with clients.
-pub(crate) fn speaks(supports: ClusterVersion) -> u16 {
-    match supports {
-        ClusterVersion::NEWEST => VERSION,
-        ClusterVersion::REGISTERING => VERSION_REGISTERING,
-        ClusterVersion::REPEATS => VERSION_RELAYS,
-        ClusterVersion::LIMITS => VERSION_SHARDS,
-        ClusterVersion::ACCESS => VERSION_ACCESS,
-        ClusterVersion::NOTES => VERSION_NOTES,
-        ClusterVersion::ROLL_CALL => VERSION_ERRANDS,
-        _ => VERSION_ERRANDS - 1,
-    }
 }
 
 impl World {

@@ -99,22 +99,21 @@ macro_rules! layout {
 }
 
 /// Implements [`Variants`](crate::layout::Variants) for a struct of the caller. The rows are those of an enum in
-/// [`layout!`](crate::layout!). After `impl Table(version)`, the rows can use the struct's only field by that name.
+/// [`layout!`](crate::layout!).
 #[macro_export]
 macro_rules! variants {
     (
-        impl $table:ident $(($version:ident))? for $type:ident: $tag_type:ty, $what:literal {$(
+        impl $table:ident for $type:ident: $tag_type:ty, $what:literal {$(
             $tag:tt $(:: $kind:ident)? => $variant:ident $({ $($named:tt)* })? $(( $($unnamed:tt)* ))? $(if $guard:expr)?,
         )*}
         $(except $($skip:ident),+;)?
     ) => {
-        #[allow(unused_variables, reason = "only some rows need the version, and only a condition needs the fields")]
+        #[allow(unused_variables, reason = "only a condition needs the fields")]
         impl $crate::layout::Variants<$type> for $table {
             type Tag = $tag_type;
 
             #[inline]
             fn tag(self, value: &$type) -> $tag_type {
-                $(let $version = self.0;)?
                 match value {
                     $($crate::row!(pattern $type::$variant $({ $($named)* })? $(( $($unnamed)* ))?) $(if $guard)? => {
                         $tag $(:: $kind)?
@@ -125,7 +124,6 @@ macro_rules! variants {
 
             #[inline]
             fn put_fields(self, w: &mut $crate::Writer<'_>, value: &$type) {
-                $(let $version = self.0;)?
                 match value {
                     $($crate::row!(pattern $type::$variant $({ $($named)* })? $(( $($unnamed)* ))?) $(if $guard)? => {
                         // The optimizer takes each arm of a long match for cold, and would inline nothing there. It
@@ -142,7 +140,6 @@ macro_rules! variants {
             // Out of line, each row stores its fields directly. Inlined, all rows would share one set of registers.
             #[inline(never)]
             fn take_fields(self, tag: $tag_type, r: &mut $crate::Reader<'_>) -> Result<$type, $crate::DecodeError> {
-                $(let $version = self.0;)?
                 match tag {
                     $($tag $(:: $kind)? => {
                         Ok($crate::row!(take r $type::$variant $({ $($named)* })? $(( $($unnamed)* ))?))

@@ -39,11 +39,11 @@ layout! {
     }
 }
 
-struct InVersion(u16);
+struct Pairs;
 
 variants! {
-    impl InVersion(version) for Shape: u16, "versioned shape" {
-        20 => Pair(first, second) if version >= 2,
+    impl Pairs for Shape: u16, "pair" {
+        20 => Pair(first, second) if *second != 0,
         10 => Pair(first, second as Implied(0)),
     }
     except Unit, Wrapped, Flags, Maybe;
@@ -78,11 +78,11 @@ fn fields_have_the_order_of_their_row() {
 fn the_first_row_that_fits_decides_the_tag() {
     has_bytes(Shape::Maybe { number: Some(9) }, &[5, 9]);
     has_bytes(Shape::Maybe { number: None }, &[6]);
-    for (version, tag, expected, second) in [(1, 10, &[7][..], 0), (2, 20, &[7, 8, 0], 8)] {
+    for (tag, expected, second) in [(10, &[7][..], 0), (20, &[7, 8, 0], 8)] {
         let mut bytes = Vec::new();
-        InVersion(version).put_fields(&mut Writer(&mut bytes), &Shape::Pair(7, 8));
-        assert_eq!((InVersion(version).tag(&Shape::Pair(7, 8)), &bytes[..]), (tag, expected));
-        assert_eq!(InVersion(2).take_fields(tag, &mut Reader::new(&bytes)), Ok(Shape::Pair(7, second)));
+        Pairs.put_fields(&mut Writer(&mut bytes), &Shape::Pair(7, second));
+        assert_eq!((Pairs.tag(&Shape::Pair(7, second)), &bytes[..]), (tag, expected));
+        assert_eq!(Pairs.take_fields(tag, &mut Reader::new(&bytes)), Ok(Shape::Pair(7, second)));
     }
 }
 
@@ -93,7 +93,7 @@ fn an_error_names_the_first_invalid_field() {
     assert_eq!(take::<Record>(&[0, 0, 1, 3]), Err(unknown("novelty", 3)));
     assert_eq!(take::<Option<u8>>(&[2, 0]), Err(unknown("presence", 2)));
     assert_eq!(take::<Shape>(&[7]), Err(unknown("shape", 7)));
-    assert_eq!(InVersion(2).take_fields(3, &mut Reader::new(&[])), Err(unknown("versioned shape", 3)));
+    assert_eq!(Pairs.take_fields(3, &mut Reader::new(&[])), Err(unknown("versioned shape", 3)));
 }
 
 #[test]

@@ -63,12 +63,11 @@ impl<T> Connection<T> {
         Some(Relay { follower: self.sides.address_of(follower)?.into(), leader })
     }
 
-    /// A leader that has greeted through a relay must not count this client among those that reach it. A leader of
-    /// an earlier release does not count clients, and would close the link.
+    /// A leader that has greeted through a relay must not count this client among those that reach it.
     pub(super) fn say_if_relayed(&mut self) {
         if let Some((link, allowed)) = self.link.as_mut().zip(self.sides.allowed)
             && let Some(Relay { leader, .. }) = link.relay
-            && link.peer().is_some_and(|peer| peer.has_standbys())
+            && link.peer().is_some()
         {
             let request = Request::Unreached { leader, client: allowed.client };
             link.send(link.heard, next_request(&mut self.requests), None, &request);

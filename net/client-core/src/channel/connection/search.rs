@@ -169,12 +169,7 @@ impl<T> Connection<T> {
 
     /// A node has said who leads. If that is news, the main link goes there.
     pub(super) fn note_news(&mut self, peer: Peer, endpoints: &mut Endpoints) {
-        let is_news = match peer.has_standbys() {
-            true => peer.term > self.term,
-            // A released node names no term, and is believed only by who has no leader.
-            false => !self.peer().is_some_and(Peer::leads) && self.search.named != Some(peer.leader),
-        };
-        if is_news && peer.leader.is_some() {
+        if peer.term > self.term && peer.leader.is_some() {
             self.note_leader(peer.leader, true, endpoints);
             self.search.news = peer.leader;
         }
@@ -251,9 +246,6 @@ impl<T> Connection<T> {
         left: Duration,
         endpoints: &Endpoints,
     ) -> Option<Time> {
-        if !peer.announces_leaders() {
-            return None;
-        }
         let Some(usual) = peer.leader.and_then(|leader| endpoints.route(leader)) else {
             // Whoever has lost a leader waits out an election. To a newcomer it is as likely that this node is cut off.
             let least = doubled(endpoints.election / 2, self.search.streak.failures, 2);
@@ -297,7 +289,7 @@ impl<T> Connection<T> {
             None => link.due = link.due.min(due),
             Some(peer) if aim.is_some() => {
                 if demand.leader {
-                    link.hear(Some(peer.node), Some(self.term), self.term);
+                    link.hear(Some(peer.node), Some(self.term));
                 }
                 let trial = Wait::Promoted { is_awaited: demand.is_awaited };
                 link.doubt(now, timeout(trial, &self.config, demand.left));
@@ -426,7 +418,7 @@ impl<T> Connection<T> {
         let reason = match (error, self.link.as_ref()?.stage) {
             (LinkError::Closed, Stage::Greeting) if !has_failed_before => Reason::Broke,
             // It would have told of another leader.
-            (LinkError::Closed, Stage::Up(peer)) if peer.announces_leaders() => Reason::Broke,
+            (LinkError::Closed, Stage::Up(_)) => Reason::Broke,
             (LinkError::NotLeader { leader }, Stage::Up(peer)) if *leader == Some(peer.node) => Reason::Named,
             (LinkError::Refused { reason: RefusedReason::Full, .. }, _) if !demand.any_node => Reason::Named,
             _ => return None,
@@ -452,13 +444,6 @@ impl<T> Connection<T> {
             (Health::Full, ..) => {
                 let asked = link.retry_after.unwrap_or(short);
                 asked + up_to(asked / 4, &mut self.rng)
-            }
-            // The oldest releases do not say when they are deposed, so another node is asked first. If that node
-            // names the same leader, the link merely broke.
-            (Health::Fine, LinkError::Closed, _)
-                if link.peer().is_some_and(|peer| peer.leads() && !peer.announces_leaders()) =>
-            {
-                Duration::ZERO
             }
             (Health::Fine, ..) => short,
             (.., Some(unproven)) => doubled(election, unproven.failures, 2),

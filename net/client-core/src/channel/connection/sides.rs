@@ -119,9 +119,9 @@ impl<T> Sides<T> {
     pub(super) fn role(&self, id: LinkId) -> Option<LinkRole> {
         let link = &self.all.iter().find(|side| side.link.id == id)?.link;
         Some(match link.peer() {
-            Some(peer) if peer.has_standbys() => LinkRole::Standby,
+            Some(_) => LinkRole::Standby,
             None if link.stands_by => LinkRole::FutureStandby,
-            _ => LinkRole::Scout,
+            None => LinkRole::Scout,
         })
     }
 
@@ -167,7 +167,7 @@ impl<T> Connection<T> {
         self.drop_unneeded(now, if is_served || !need.link { wanted } else { usize::MAX });
 
         let sides = &mut self.sides;
-        if wanted == 0 || !main.is_some_and(|main| main.leads() && main.has_standbys()) {
+        if wanted == 0 || !main.is_some_and(Peer::leads) {
             sides.ripe_at = Time::FAR;
         } else if sides.ripe_at == Time::FAR {
             let least = if sides.is_any_up() { RIPE_AGAIN } else { RIPE };
@@ -214,7 +214,7 @@ impl<T> Connection<T> {
         let Some(link) = self.link.as_ref().filter(|_| need.link) else { return Time::FAR };
         let is_owed = match link.peer() {
             None => !link.is_in_line,
-            Some(peer) => need.leader && peer.has_standbys() && link.is_asked(),
+            Some(_) => need.leader && link.is_asked(),
         };
         let slow = if self.is_unhurried() { SLOW_UPKEEP } else { SLOW };
         // A leader that is cut off from its followers still refuses requests and answers stale reads. Those answers must
@@ -230,14 +230,9 @@ impl<T> Connection<T> {
     }
 
     fn useless_side(&mut self, now: Time, endpoints: &Endpoints) -> Option<(LinkId, LinkError)> {
-        let has_leader = self.peer().is_some_and(Peer::leads);
-        // A released node has no standbys. It is listened to only during a search.
-        let is_useful = |peer: Peer| {
-            endpoints.is_member(peer.node) && (peer.has_standbys() || peer.announces_leaders() && !has_leader)
-        };
         self.sides.links().find_map(|link| {
             let error = match link.peer() {
-                Some(peer) if !is_useful(peer) => LinkError::NotLeader { leader: peer.leader },
+                Some(peer) if !endpoints.is_member(peer.node) => LinkError::NotLeader { leader: peer.leader },
                 _ => link.overdue(now, &self.config, Duration::MAX)?,
             };
             Some((link.id, error))
@@ -309,8 +304,7 @@ impl<T> Connection<T> {
     /// Says on side links that they are standbys, again after a long silence. Returns when that is next due.
     fn ping_sides(&mut self, now: Time) -> Time {
         let mut next = Time::FAR;
-        for side in self.sides.all.iter_mut().filter(|side| side.link.peer().is_some_and(Peer::has_standbys))
-        {
+        for side in self.sides.all.iter_mut().filter(|side| side.link.peer().is_some()) {
             let is_due = !side.link.stands_by || now >= side.ping_at;
             if is_due {
                 side.link.send(now, next_request(&mut self.requests), None, &Request::StandBy);
@@ -326,9 +320,8 @@ impl<T> Connection<T> {
     /// Asks a leader that is slow to answer whether it lives: with slow disks no other would be quicker. Returns when that
     /// is next due.
     fn ping_leader(&mut self, now: Time) -> Time {
-        let is_fit = |peer: Peer| peer.leads() && peer.has_standbys();
         let patience = self.config.silence_timeout / if self.is_unhurried() { 2 } else { 4 };
-        let Some(link) = self.link.as_mut().filter(|link| link.peer().is_some_and(is_fit)) else {
+        let Some(link) = self.link.as_mut().filter(|link| link.peer().is_some_and(Peer::leads)) else {
             return Time::FAR;
         };
         if !link.is_asked() || link.pinged_at.is_some() {
@@ -344,7 +337,7 @@ impl<T> Connection<T> {
 
     /// The standbys are about to be needed. Those that have long been silent must show that they live.
     pub(super) fn check_sides(&mut self, now: Time) {
-        for link in self.sides.links().filter(|link| link.peer().is_some_and(Peer::has_standbys)) {
+        for link in self.sides.links().filter(|link| link.peer().is_some()) {
             if link.doubt(now, self.config.dial_timeout) {
                 link.send(now, next_request(&mut self.requests), None, &Request::StandBy);
             }
@@ -355,7 +348,7 @@ impl<T> Connection<T> {
     fn report_unreached(&mut self, now: Time, client: u64, endpoints: &Endpoints) -> Time {
         let mut next = Time::FAR;
         for link in self.link.iter_mut().chain(self.sides.links()) {
-            let follower = link.peer().filter(|peer| peer.has_standbys() && !peer.leads());
+            let follower = link.peer().filter(|peer| !peer.leads());
             let named = follower.and_then(|peer| peer.leader);
             let Some(leader) = named.filter(|leader| endpoints.is_unreached(*leader)) else { continue };
             if now >= link.report_at {
@@ -386,10 +379,8 @@ impl<T> Connection<T> {
         {
             match arrival {
                 Arrival::Hello(hello) => {
-                    let (peer, address) = (
-                        link.greeted(&hello, (endpoints.cluster, &self.config), self.term)?,
-                        address.clone(),
-                    );
+                    let (peer, address) =
+                        (link.greeted(&hello, (endpoints.cluster, &self.config))?, address.clone());
                     endpoints.record_hello(&address, &hello);
                     self.hear_members(id, hello.members, hello.members_at, endpoints);
                     // Two addresses can lead to one node.
@@ -398,13 +389,13 @@ impl<T> Connection<T> {
                     {
                         return Err(LinkError::NotLeader { leader: peer.leader });
                     }
-                    if peer.has_standbys() && endpoints.is_member(peer.node) {
+                    if endpoints.is_member(peer.node) {
                         self.sides.rests.retain(|rest| rest.address != address);
                     }
                     self.note_news(peer, endpoints);
                 }
                 Arrival::Leader { term, leader } => {
-                    if let Some(peer) = link.hear(leader, term, self.term) {
+                    if let Some(peer) = link.hear(leader, Some(term)) {
                         self.note_news(peer, endpoints);
                     }
                 }
@@ -470,9 +461,7 @@ impl<T> Connection<T> {
             // A new link may reach another node there.
             Some(peer) if aim.is_some() || endpoints.may_balance(&self.address, peer.leader) => return None,
             // A leader's link that has missed that leader's election is probably dead.
-            Some(peer) => {
-                self.search.reason != Reason::Named || !peer.has_standbys() || peer.term >= self.term
-            }
+            Some(peer) => self.search.reason != Reason::Named || peer.term >= self.term,
             // Its node would let a standby in last.
             None => !link.stands_by && !is_unanswered(link, now),
         };
@@ -495,16 +484,13 @@ impl<T> Connection<T> {
         let is_in_vain = peer.leader.is_some_and(|leader| endpoints.is_unreached(leader));
         let is_lasting = self.sides.wanted(need) > 0 && (peer.leads() || self.sides.is_any_up());
         let was_standby = self.link.as_ref().is_some_and(|link| link.stands_by);
-        match peer.has_standbys() {
-            true => is_in_vain || is_lasting || was_standby,
-            false => is_in_vain && peer.announces_leaders() && !peer.leads(),
-        }
+        is_in_vain || is_lasting || was_standby
     }
 
     /// Makes a side link of the link that has been the main link.
     pub(super) fn demote(&mut self, now: Time, mut link: Link<T>) {
         if link.peer().is_some_and(Peer::leads) {
-            link.hear(None, None, self.term);
+            link.hear(None, None);
         }
         link.due = Time::FAR;
         let ping_at = now + jittered(PING, &mut self.rng);

@@ -60,7 +60,8 @@ pub(super) async fn greet(
                 return ServerHello::decode(&frame).map_err(io::Error::other);
             }
             Some(frame) => {
-                return Err(io::Error::other(HelloRefused::decode(&frame).map_err(io::Error::other)?.text));
+                let refused = HelloRefused::decode(&frame).map_err(io::Error::other)?;
+                return Err(io::Error::other(refused.with_upgrade_step().text));
             }
             None => {}
         }

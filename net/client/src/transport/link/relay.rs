@@ -3,7 +3,7 @@
 use std::io;
 
 use palisade_client_core::Relay;
-use palisade_wire::{Errand, VERSION_RELAYS};
+use palisade_wire::Errand;
 
 use super::socket::Stream;
 use super::{greet, protect};
@@ -20,10 +20,7 @@ pub(super) async fn open(
 ) -> io::Result<Box<dyn Stream>> {
     let opened = async {
         let mut stream = protect(stream, &relay.follower, shown).await?;
-        match greet(&mut stream, shown, Some(Errand::Relay { leader: relay.leader })).await?.version {
-            VERSION_RELAYS.. => Ok(stream),
-            _ => Err(io::Error::other("the node runs an earlier release that cannot relay connections")),
-        }
+        greet(&mut stream, shown, Some(Errand::Relay { leader: relay.leader })).await.map(|_| stream)
     };
     opened.await.map_err(|error| {
         io::Error::other(format!("cannot relay through {}", describe(&relay.follower, &error)))

@@ -53,7 +53,7 @@ impl Change {
         let change = async |shard| {
             self.check_old_votes(chosen, shard).await?;
             let outcome = self.order(chosen, shard, why, &left).await?;
-            self.check_outcome(chosen, shard, outcome, left().max(LAST_CALL)).await?;
+            self.check_outcome(shard, outcome)?;
             if let (Ok(action), 2..) = (outcome, chosen.count) {
                 let json = Brief::VotersOfShard { action: action.0, come, go };
                 chosen.say(shard, json, format!("{} (action {action})", self.in_a_shard()))?;
@@ -114,13 +114,7 @@ impl Change {
     }
 
     /// Fails if the command would report success although the new node does not vote in this shard.
-    async fn check_outcome(
-        self,
-        chosen: &Chosen<'_>,
-        shard: ShardId,
-        outcome: Outcome,
-        within: Duration,
-    ) -> Result<(), Failure> {
+    fn check_outcome(self, shard: ShardId, outcome: Outcome) -> Result<(), Failure> {
         let Some(new) = self.come else { return Ok(()) };
         match outcome {
             Err(unknown) if unknown == new => Ok(()),
@@ -132,11 +126,7 @@ impl Change {
                      `palisade member promote {new} --shard {shard}`"
                 ),
             )),
-            // A leader of an earlier release confirms a repeated order even if the node has left since.
-            Ok(_) => match tokio::time::timeout(within, chosen.report(shard)).await {
-                Ok(Ok(report)) if !is_voter(&report, new) => Err(refused(MembersError::Unknown(new))),
-                _ => Ok(()),
-            },
+            Ok(_) => Ok(()),
         }
     }
 

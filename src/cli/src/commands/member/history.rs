@@ -59,10 +59,9 @@ impl<'a> HistoryWait<'a> {
             let copying = format!("node {node} is still copying the history");
             let check = "hint: check `palisade status` before you remove another node";
             let warning = match host.map(|host| host.history) {
-                Some(None) if node == go => Some(format!(
-                    "warning: no history is copied from node {go}, which runs an earlier release or has its history \
-                     off; hint: to keep the history, upgrade the other nodes in place before you replace them"
-                )),
+                Some(None) if node == go => {
+                    Some(format!("warning: no history is copied from node {go}, which has its history off"))
+                }
                 _ if node == go => None,
                 Some(None) => None,
                 None => Some(format!("warning: cannot ask node {node} whether it has the history; {check}")),

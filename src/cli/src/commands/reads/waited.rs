@@ -34,10 +34,8 @@ pub(super) async fn add(
     rows: Vec<LockRow>,
 ) -> Result<Vec<FoundLock>, Failure> {
     let mut known = BTreeMap::new();
-    if rows.len() > 1
-        && let Some(page) =
-            stored::if_supported(ask!(args.how, client, longest_waits(&args.prefix, PAGE_ROWS_MAX)))?
-    {
+    if rows.len() > 1 {
+        let page = ask!(args.how, client, longest_waits(&args.prefix, PAGE_ROWS_MAX))?;
         known.extend(page.rows.into_iter().map(|row| (row.lock.key, row.waited_ms)));
     }
     let mut found = Vec::new();

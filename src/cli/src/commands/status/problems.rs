@@ -1,9 +1,7 @@
 //! The list of problems that `palisade status` shows. The command is one more observer: it knows whom it cannot reach, and
 //! it carries the reports of nodes that cannot send them to the leader.
 
-use palisade_client::{Client, HealthStatus, HostStatus, Problem, Reason, Severity, ShardId, Subject};
-use palisade_server::status::expiry_warning;
-use palisade_tls::EXPIRY_WARNING;
+use palisade_client::{Client, HealthStatus, Problem, Reason, Severity, ShardId, Subject};
 use palisade_types::problem::across_shards;
 use palisade_types::time::Span;
 
@@ -24,7 +22,7 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
                 member.reaches = None;
                 overview.problems.retain(|it| it.seen_by != Some(node));
             }
-            let problems = of_endpoint(seen);
+            let problems = seen.problems();
             let is_down = |peer| {
                 problems.iter().any(|it| it.subject.peer() == Some(peer) && it.severity > Severity::Warning)
             };
@@ -80,8 +78,7 @@ pub(super) fn summary(survey: &Survey) -> Option<String> {
     })
 }
 
-/// Adds the differences between the serving shards. A node compares only the shards that it hosts, and older nodes do not
-/// compare them at all.
+/// Adds the differences between the serving shards. A node compares only the shards that it hosts.
 pub(super) async fn compare_shards(
     client: &Client,
     serving: Vec<ShardId>,
@@ -109,34 +106,11 @@ pub(super) async fn compare_shards(
     Ok(())
 }
 
-/// A node of an older release lists its expiring certificates only in the status of its host.
-fn of_endpoint(seen: &EndpointStatus) -> Vec<Problem> {
-    let mut all = seen.problems();
-    if let Some((HostStatus { tls: Some(tls), links, .. }, node)) = seen.host.as_ref().zip(seen.node)
-        && seen.health.as_ref().is_none_or(|it| it.problems.is_empty())
-    {
-        // The first releases do not know lifetimes.
-        let is_near =
-            |(_, left): &&(String, i64)| links.is_none() && *left <= EXPIRY_WARNING.as_secs().cast_signed();
-        for (which, left) in tls.due.iter().chain(tls.soonest_expiry.iter().filter(is_near)) {
-            let mut it = Problem::new(
-                Reason::Certificate,
-                Severity::Warning,
-                Subject::Node(node),
-                expiry_warning(which, *left),
-            );
-            it.seen_by = Some(node);
-            all.push(it);
-        }
-    }
-    all
-}
-
 /// The problems of a shard. A cluster that has not formed has no overview.
 pub(super) fn of(survey: &Survey) -> Vec<Problem> {
     match &survey.overview {
         Some(overview) => overview.problems.clone(),
-        None => survey.seen.iter().flat_map(of_endpoint).collect(),
+        None => survey.seen.iter().flat_map(EndpointStatus::problems).collect(),
     }
 }
 

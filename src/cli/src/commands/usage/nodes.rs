@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClusterId, Refusal, ShardId, Usage};
+use palisade_client::{CallError, Client, ClusterId, ShardId, Usage};
 use palisade_types::shards::{all_shards, node_address, shard_address};
 
 use crate::args::Global;
 use crate::connect::{self, endpoint_status, shards};
-use crate::exit::{self, Failure};
+use crate::exit::Failure;
 
 /// How long a node may take for one page, if `--timeout` is not shorter.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(3);
-
-const TOO_OLD: &str = "runs release 0.1.4 or older, which does not report usage";
 
 /// Returns the merged accounts, and a warning for each node that is not in them. A node has so long for all its pages.
 ///
@@ -34,23 +32,15 @@ pub(crate) async fn ask_all(
         parts.extend(heard.parts.into_iter().map(|(_, usage)| usage));
         missing.extend(heard.missing.into_iter().map(|(endpoint, error)| (shard, endpoint, error)));
     }
-    if parts.is_empty() && missing.iter().any(|(.., error)| is_too_old(error)) {
-        let why = format!("cannot read the usage: the cluster {TOO_OLD}; hint: upgrade the nodes");
-        return Err(Failure::new(exit::REFUSED, why));
-    }
     if let Some((.., error)) = missing.first().filter(|_| parts.is_empty()) {
         return Err(connect::failure(error));
     }
     let warning = |(shard, endpoint, error): (ShardId, String, CallError)| {
         let port = shard_address(&endpoint, shard).unwrap_or_else(|| endpoint.clone());
-        let why = if is_too_old(&error) { TOO_OLD.to_owned() } else { endpoint_status::why(&port, &error) };
+        let why = endpoint_status::why(&port, &error);
         (shard, format!("the counts of the node at {endpoint} are missing: {why}"))
     };
     Ok((parts.into_iter().collect(), shards::told(count, missing.into_iter().map(warning))))
-}
-
-fn is_too_old(error: &CallError) -> bool {
-    matches!(error, CallError::Refused(Refusal::NotYet { .. }))
 }
 
 /// The question to the nodes of one shard.

@@ -1,7 +1,7 @@
 //! The settings that should be the same on all members. Each member tells the others its own.
 //!
-//! A difference is only ever a warning, because every rolling change passes through one. A member that says nothing, as
-//! those of earlier releases do, differs from nobody.
+//! A difference is only ever a warning, because every rolling change passes through one. A member that says nothing
+//! differs from nobody.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -27,8 +27,7 @@ pub struct Profile {
     pub is_fit: bool,
     /// Keys of `palisade.toml`, each with a value or a fingerprint that is no secret.
     pub settings: Vec<(Name, Name)>,
-    /// Absent before protocol version 12.
-    pub accepts: Option<Acceptance>,
+    pub accepts: Acceptance,
 }
 
 /// Which clients a member would accept as the leader.
@@ -77,14 +76,12 @@ impl Profiles {
     }
 
     pub(super) fn acceptances(&self) -> impl Iterator<Item = (NodeId, &Acceptance)> {
-        self.all.iter().filter_map(|(node, (_, profile))| Some((*node, profile.accepts.as_ref()?)))
+        self.all.iter().map(|(node, (_, profile))| (*node, &profile.accepts))
     }
 
     /// Whether a member accepts a credential. `None` if it has not sent its list.
     fn accepts(&self, node: NodeId, credential: u64) -> Option<bool> {
-        Some(
-            self.all.get(&node)?.1.accepts.as_ref()?.credentials.as_ref()?.binary_search(&credential).is_ok(),
-        )
+        Some(self.all.get(&node)?.1.accepts.credentials.as_ref()?.binary_search(&credential).is_ok())
     }
 
     /// Whether a member has reported settings that all equal those of `own`.

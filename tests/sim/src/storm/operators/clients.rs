@@ -11,7 +11,6 @@ use palisade_wire::{LogPosition, Member, Push, Request};
 use super::{Process, id_of, index_of, member};
 use crate::check::{Checked, demand};
 use crate::nodes::node::SHARD;
-use crate::storm::upgrades::speaks;
 use crate::world::{ClientInput, NodeInput, Phase, World};
 
 /// The nodes that a client's process has been told of.
@@ -63,10 +62,9 @@ impl World {
                 self.links.close_at_server(conn);
             }
             NodeInput::Bytes { conn, bytes } => {
-                let (version, local) =
-                    (speaks(self.process(node).supports), self.nodes[node].clock.local(self.now));
+                let local = self.nodes[node].clock.local(self.now);
                 let mut replies = Vec::new();
-                for (id, request) in self.receive(conn, node, version, &bytes)? {
+                for (id, request) in self.receive(conn, node, &bytes)? {
                     self.nodes[node].listener.asked(local, conn, &request);
                     let reply = match request {
                         Request::StandBy | Request::Unreached { .. } => {

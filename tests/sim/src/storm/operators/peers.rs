@@ -11,7 +11,6 @@ use palisade_wire::{PeerHello, RefusedReason, take_frame};
 
 use super::{OperatorEvent, Process, id_of, index_of};
 use crate::check::{Checked, Violation, demand};
-use crate::storm::upgrades::speaks;
 use crate::world::{Event, NodeInput, World};
 
 /// The server's pauses between attempts, and its limit for one attempt.
@@ -118,8 +117,7 @@ impl World {
 
     fn send_hello(&mut self, from: usize, to: usize, conn: u64, content: fn(Vec<u8>) -> Content) {
         let (process, mut bytes) = (self.process(from), Vec::new());
-        PeerHello { version_max: speaks(process.supports), ..process.roster.hello(id_of(to)) }
-            .encode(&mut bytes);
+        process.roster.hello(id_of(to)).encode(&mut bytes);
         self.send_packet(from, to, conn, content(bytes));
     }
 

@@ -95,10 +95,7 @@ impl World {
         };
         let mut records = n.process.iter().flat_map(|process| process.roster.hello(hello.node).known);
         records.any(|record| record.node == hello.node && is_missing(record.start))
-            || n.shard
-                .as_ref()
-                .zip(hello.holds)
-                .is_some_and(|(shard, holds)| !holds.reaches(shard.high_water_of(hello.node)))
+            || n.shard.as_ref().is_some_and(|shard| !hello.holds.reaches(shard.high_water_of(hello.node)))
     }
 
     /// The copy exits, and a supervisor starts it again.

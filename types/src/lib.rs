@@ -11,10 +11,10 @@ mod base;
 mod capacity;
 mod changes;
 mod cluster;
+pub mod error_text;
 mod locks;
 mod log;
 pub mod mutant;
-pub mod older;
 
 pub use api::bad_request::BadRequestKind;
 pub use api::caller::Caller;

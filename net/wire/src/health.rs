@@ -42,7 +42,7 @@ pub fn problems(r: &mut Reader<'_>) -> Result<Vec<Problem>, DecodeError> {
 
 /// Whether the overview has more than `OverviewIs` can carry.
 pub(crate) fn has_reports(overview: &Overview) -> bool {
-    let has_more = || overview.problems != palisade_types::older::health::problems_of_overview(overview);
+    let has_more = || overview.problems != overview.implied_problems();
     overview.members.iter().any(|it| it.reaches.is_some()) || has_more()
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn put_overview(w: &mut Writer<'_>, overview: &Overview) {
 /// When the bytes do not begin with one.
 pub(crate) fn overview(r: &mut Reader<'_>) -> Result<Overview, DecodeError> {
     let mut overview: Overview = take(r)?;
-    overview.problems = palisade_types::older::health::problems_of_overview(&overview);
+    overview.problems = overview.implied_problems();
     Ok(overview)
 }
 

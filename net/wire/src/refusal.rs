@@ -3,8 +3,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use palisade_types::error_text::labels::NAMED_TICKETS_MAX;
 use palisade_types::layout::{Custom, Field, Variants, put_text};
-use palisade_types::older::labels::NAMED_TICKETS_MAX;
 use palisade_types::{
     BadRequestKind, DecodeError, LimitKind, MembersError, NodeId, Reader, Refusal, Ticket, Writer, variants,
 };

@@ -1,7 +1,7 @@
 //! The kinds of [`Refusal::BadRequest`] that programs tell apart.
 //!
 //! Released programs match on all variants and fields of [`Refusal`], so it can gain neither. A kind travels as a
-//! number, and [`crate::older::labels`] stores it in the reason.
+//! number, and [`crate::error_text::labels`] stores it in the reason.
 
 use crate::api::refusal::Refusal;
 

@@ -1,7 +1,7 @@
 //! Which limit a refusal is about.
 //!
 //! Programs match on the fields of [`Refusal`], so it cannot gain one for the kind. A kind travels as a number, and
-//! [`crate::older::labels`] stores it in `what`.
+//! [`crate::error_text::labels`] stores it in `what`.
 
 use crate::api::refusal::Refusal;
 

@@ -175,6 +175,25 @@ impl Overview {
         self.problems.iter().filter(move |it| it.subject == Subject::Node(node))
     }
 
+    /// The problems that follow from the other fields, which do not say their reasons. An overview is sent without its
+    /// list of problems if the list has only these.
+    pub fn implied_problems(&self) -> Vec<Problem> {
+        let down = self
+            .trouble
+            .iter()
+            .filter(|_| self.is_from_leader())
+            .map(|text| (Severity::Down, Subject::Cluster, text));
+        let absent = self.members.iter().filter_map(|member| {
+            let severity = if member.votes { Severity::Degraded } else { Severity::Warning };
+            Some((severity, Subject::Node(member.node), member.trouble.as_ref()?))
+        });
+        let problem = |(severity, subject, text)| Problem {
+            seen_by: Some(self.node),
+            ..Problem::new(Reason::Degraded, severity, subject, text)
+        };
+        down.chain(absent).map(problem).collect()
+    }
+
     /// Adds whom a member reaches and which problems it sees, unless the overview has that member's report already.
     /// After the last report, call [`Overview::sort_problems`].
     pub fn add_report(&mut self, node: NodeId, reaches: Vec<NodeId>, problems: &[Problem]) {

@@ -4,8 +4,8 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use palisade_client_core as core;
+use palisade_types::error_text::unavailable::{ANSWERS_IN_HTTP, IS_FULL, has_label};
 use palisade_types::limits::VALUE_BYTES_MAX;
-use palisade_types::older::unavailable::{ANSWERS_IN_HTTP, IS_FULL, has_label};
 use palisade_types::time::Span;
 use palisade_types::{
     Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,

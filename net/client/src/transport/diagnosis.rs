@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use palisade_client_core::{ExceededRate, Layout, LinkError};
 use palisade_types::address::ADMIN_PORT_OFFSET;
-use palisade_types::older::unavailable::{ANSWERS_IN_HTTP, IS_FULL, at_endpoint, in_shard};
+use palisade_types::error_text::unavailable::{ANSWERS_IN_HTTP, IS_FULL, at_endpoint, in_shard};
 use palisade_types::{ClusterId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 use tokio::sync::Notify;

@@ -1,8 +1,8 @@
 //! The errors of a proxy's calls to the cluster.
 
 use palisade_types::Refusal;
-use palisade_types::older::unavailable;
-pub use palisade_types::older::unavailable::NEEDS_TLS;
+use palisade_types::error_text::unavailable;
+pub use palisade_types::error_text::unavailable::NEEDS_TLS;
 
 use crate::errors::rejections::{AuthenticationCause, AuthenticationError};
 use crate::transport::diagnosis::Diagnosis;

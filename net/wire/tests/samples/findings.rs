@@ -27,7 +27,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     ];
     let mut overview = Overview::new(name("prod"), NodeId(1), Some(NodeId(1)), members);
     overview.trouble = Some("the disk is full".into());
-    overview.problems = palisade_types::older::health::problems_of_overview(&overview);
+    overview.problems = overview.implied_problems();
     let it = &mut overview.load;
     (it.clock_ms, it.applied, it.sessions, it.held, it.waiters) = (1, LogIndex(2), 3, 4, 5);
     (it.longest_wait_ms, it.quarantined, it.failed_jobs, it.timed, it.timed_us) = (6, 7, 8, 9, 10);

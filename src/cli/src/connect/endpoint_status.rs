@@ -11,7 +11,7 @@ use palisade_client::{
 use palisade_os::clock;
 use palisade_types::CompactSort;
 use palisade_types::doubt;
-use palisade_types::older::unavailable::{at_endpoint, split_endpoint, split_shard};
+use palisade_types::error_text::unavailable::{at_endpoint, split_endpoint, split_shard};
 use palisade_types::shards::{node_address, shard_address};
 
 use crate::connect::{self, CLUSTER, Meant, client_of_node, shards};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::CommandFactory;
-use palisade_types::older::unavailable::{split_endpoint, split_shard};
+use palisade_types::error_text::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::all_shards;
 use palisade_types::{CompactSort, ShardId};
 

@@ -1,7 +1,6 @@
-//! Facts that earlier releases send as text, or that a released type can only hold as text.
+//! Facts that an error holds in its text, because its public type has no field for them.
 //!
 //! No other module recovers a kind or a node ID from a sentence. The phrases here never change.
 
-pub mod health;
 pub mod labels;
 pub mod unavailable;

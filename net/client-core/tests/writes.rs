@@ -223,7 +223,6 @@ fn guarded_request(w: &mut World) -> (RequestId, Ticket) {
 #[test]
 fn a_guarded_write_gets_a_new_ticket_only_if_it_is_known_to_have_failed() {
     let mut w = World::new();
-    w.version = 8;
     let (handle, session) = w.open(TTL);
     let write = guarded(&mut w, handle);
     let (id, first) = guarded_request(&mut w);
@@ -262,7 +261,6 @@ fn sent(kind: usize, mutants: Mutants) -> Sent {
         WriteSpec::StopRun { holds, status: 1 },
     ];
     let mut w = World::new();
-    w.version = 8;
     w.core.set_mutants(mutants);
     let (handle, session) = w.open(TTL);
     let write = w.core.write(w.now, handle, specs[kind].clone());

@@ -23,7 +23,6 @@ use super::outbox::{Item, Outbox, PartId, Subject, of_shard};
 use super::part::Part;
 use super::parts::Parts;
 use crate::api::{Event, SessionHandle, WriteId, WriteSpec};
-use crate::channel::Peer;
 use crate::io::LinkError;
 use crate::retry::{Attempts, cluster_is_full, covers_earlier_attempts, is_hopeless};
 
@@ -204,13 +203,7 @@ impl Writes {
         }
     }
 
-    pub(super) fn send(
-        &mut self,
-        out: &mut Outbox,
-        parts: &mut Parts,
-        id: WriteId,
-        leader: Peer,
-    ) -> Option<()> {
+    pub(super) fn send(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) -> Option<()> {
         let write = self.all.get_mut(&id).filter(|write| write.attempts.is_due(out.now()))?;
         let shard = write.part.shard;
         let abandoned = of_shard(&mut self.abandoned, shard);
@@ -233,10 +226,7 @@ impl Writes {
                 write.request(session, ticket)
             }
         };
-        match leader.translate(request) {
-            Ok(request) => write.attempts.in_flight = Some(out.send(shard, Subject::Write(id), &request)),
-            Err(refusal) => _ = self.refused(out, parts, id, refusal),
-        }
+        write.attempts.in_flight = Some(out.send(shard, Subject::Write(id), &request));
         Some(())
     }
 

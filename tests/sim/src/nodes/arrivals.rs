@@ -74,7 +74,7 @@ impl World {
                 }
             }
             NodeInput::Bytes { conn, bytes } => {
-                for (id, request) in self.receive(conn, node, palisade_wire::VERSION, &bytes)? {
+                for (id, request) in self.receive(conn, node, &bytes)? {
                     for session in renewed_by(&request) {
                         self.sessions.on_renewal(self.now, session);
                     }

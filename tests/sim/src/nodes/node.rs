@@ -16,7 +16,6 @@ use palisade_types::{
 use palisade_wal::{
     DiskOp, Identity, OpId, Recovered, SimDisk, WalConfig, hard_state_file, initial_hard_state,
 };
-use palisade_wire::VERSION;
 
 use crate::check::raft::{Entry, Log};
 use crate::check::tally::Rule;
@@ -144,7 +143,7 @@ impl Node {
             sockets: Sockets::default(),
             cores: Cores::default(),
             reports: Reports::default(),
-            listener: Listener::new(id, VERSION, options),
+            listener: Listener::new(id, options),
             wake: Time::FAR,
             turns_at: (Time::ZERO, 0),
             drag: Drag::default(),
@@ -235,7 +234,7 @@ impl World {
         n.paused = false;
         n.inbox.clear();
         n.sockets = Sockets::default();
-        n.listener = Listener::new(n.id, palisade_wire::VERSION, &self.options);
+        n.listener = Listener::new(n.id, &self.options);
         n.wake = Time::FAR;
         n.clock = n.clock.rebooted(&mut self.rng);
         n.disk.fail_in(u32::MAX, EIO);
@@ -546,7 +545,7 @@ impl World {
                 durability::on_send(&self.raft, node, *to, message)?;
             }
             let mut bytes = Vec::new();
-            peer_codec::encode(SHARD, message, palisade_wire::VERSION, &mut bytes);
+            peer_codec::encode(SHARD, message, &mut bytes);
             self.send_bytes(node, *to, bytes);
         }
         Ok(())

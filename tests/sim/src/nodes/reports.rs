@@ -6,7 +6,6 @@ use bytes::Bytes;
 use palisade_shard::{Actions, Founding, Shard, peer_codec};
 use palisade_types::{Charter, Incarnation, Members, Name, NodeId, Time};
 use palisade_wal::Identity;
-use palisade_wire::VERSION_PROBLEMS;
 
 use crate::check::{Checked, Violation};
 use crate::nodes::node::SHARD;
@@ -52,9 +51,9 @@ impl World {
         }
         reports.next = now + EVERY;
         let (mut report, mut overview) = (Vec::new(), Vec::new());
-        peer_codec::encode_health(SHARD, &shard.report_health(local, Vec::new(), &[]), &mut report);
+        peer_codec::encode_health(SHARD, &shard.report_health(local, Vec::new()), &mut report);
         if let Some(own) = shard.overview().filter(|it| it.leader == Some(id)) {
-            peer_codec::encode_overview(SHARD, own, VERSION_PROBLEMS, &mut overview);
+            peer_codec::encode_overview(SHARD, own, &mut overview);
         }
         let messages = [report, overview].map(Bytes::from);
         for to in 0..self.nodes.len() {

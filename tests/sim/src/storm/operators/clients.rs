@@ -62,7 +62,7 @@ impl World {
             NodeInput::Bytes { conn, bytes } => {
                 let local = self.nodes[node].clock.local(self.now);
                 let mut replies = Vec::new();
-                for (id, request) in self.receive(conn, node, palisade_wire::VERSION, &bytes)? {
+                for (id, request) in self.receive(conn, node, &bytes)? {
                     self.nodes[node].listener.asked(local, conn, &request);
                     let reply = match request {
                         Request::StandBy | Request::Unreached { .. } => {

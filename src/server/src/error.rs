@@ -39,13 +39,6 @@ pub enum ServeError {
     },
     /// The kernel refuses io_uring.
     IoUring(io::Error),
-    /// Never returned: a node that lacks the locked memory for glommio runs without glommio.
-    LockedMemory {
-        /// The limit.
-        bytes: u64,
-        /// The least that will do.
-        needed: u64,
-    },
     /// The kernel has no memory for io_uring that may be locked.
     MemoryLocked {
         /// The limit.

@@ -10,8 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use palisade_types::older::hello::HAS_LEFT;
-use palisade_types::{Diagnostic, Explain, explain, Incarnation, Members, NodeId};
+use palisade_types::{Incarnation, Members, NodeId, Diagnostic, Explain, explain};
 use palisade_wire::RefusedReason;
 
 /// What a node knows of the incarnations of its cluster's members.
@@ -69,7 +68,7 @@ pub enum Stranger {
 
 explain!(Stranger {
     Self::NotAMember(node) => format!("node {node} is not a member of this cluster"),
-    Self::Left(node) => format!("node {node} {HAS_LEFT}, so its node ID and data directory cannot be used again")
+    Self::Left(node) => format!("node {node} has left the cluster, so its node ID and data directory cannot be used again")
         .hint("add the host as a new member with `palisade member add`"),
     Self::Myself(node) => format!("a peer claims to be node {node}, which is this node's own ID"),
     Self::OtherIncarnation { node, shown, known } =>

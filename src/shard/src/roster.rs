@@ -10,16 +10,12 @@ use alloc::vec::Vec;
 use alloc::vec;
 use core::time::Duration;
 
-use palisade_types::older::hello::OLD_COPY;
-use palisade_types::{Diagnostic, Explain, 
-    Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, CompactSort, Holding, Incarnation,
-    LogIndex, MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
-};
+use palisade_types::{Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, CompactSort, Holding, Incarnation, LogIndex, MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts, Diagnostic, Explain};
 use palisade_wal::slots::Staged;
 use palisade_wal::{
     BOOT_FILE, Boot, BootRecord, DiskOp, Identity, Lineage, OpId, Recovered, RepairKind, Slots,
 };
-use palisade_wire::{Member, PeerExtras, PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
+use palisade_wire::{Member, PeerExtras, PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN};
 
 use crate::config::Founding;
 use crate::formation::{Formation, PeerDecision, Stranger};
@@ -200,7 +196,7 @@ impl Roster {
             starts: self.boot.value().starts.clone(),
             expects: self.formation.known(to),
             known: self.records_for(to),
-            holds: Some(self.holds),
+            holds: self.holds,
             supports: self.supports,
         }
     }
@@ -258,6 +254,18 @@ impl Roster {
         Some((RefusedReason::OldCopy, text))
     }
 
+    /// Why a peer of this cluster cannot take part, if it does not support the lowest version that is served.
+    pub fn too_old(&self, hello: &PeerHello) -> Option<String> {
+        let (node, supports, needed) = (hello.node, hello.supports, ClusterVersion::OLDEST_SERVED);
+        (hello.cluster == self.identity.cluster && supports < needed).then(|| {
+            format!(
+                "node {node} supports only up to cluster version {supports}, but node {} needs version {needed}; \
+                 hint: remove `hold_version` from node {node}, and restart that node with release 0.1.5 or later",
+                self.identity.node
+            )
+        })
+    }
+
     /// Whether a member has been met with this incarnation.
     fn is_ours(&self, node: NodeId, incarnation: Incarnation) -> bool {
         self.formation.known(node) == Some(incarnation)
@@ -274,6 +282,9 @@ impl Roster {
         connected: bool,
         shard: Option<&Shard>,
     ) -> Result<Met, Refusal> {
+        if let Some(text) = self.too_old(hello) {
+            return Err((RefusedReason::Version, text));
+        }
         let present = shard.map_or(ClusterVersion::FIRST, |shard| shard.machine().version());
         if hello.supports < present {
             let text = format!("the cluster is at version {present}, but node {} supports up to {}", hello.node, hello.supports).hint(format!("run a build that supports version {present}, and remove any lower \
@@ -367,7 +378,7 @@ impl Roster {
                                  process's exit has not been detected yet").hint("if this persists, stop one of the processes");
                 return Err((RefusedReason::Twice, text));
             }
-            Ok(Showing::Later(_)) if hello.holds.is_some_and(|holds| !holds.reaches(high_water)) => {
+            Ok(Showing::Later(_)) if !hello.holds.reaches(high_water) => {
                 return Err((RefusedReason::OldCopy, lost(hello, high_water)));
             }
             Ok(Showing::Later(start)) => {
@@ -398,16 +409,9 @@ impl Roster {
         }
     }
 
-    /// Whether the two speak one protocol for one cluster.
+    /// Whether the two belong to one cluster.
     fn fits(&self, hello: &PeerHello) -> Result<(), Refusal> {
         let own = &self.identity;
-        if common_version(hello.version_min, hello.version_max).is_none() {
-            let text = format!(
-                "node {} speaks protocol versions {VERSION_MIN} to {VERSION_MAX}, not {} to {}",
-                own.node, hello.version_min, hello.version_max
-            );
-            return Err((RefusedReason::Version, text.into()));
-        }
         if hello.shards != own.shards {
             let text = format!("node {} has {} shards, but node {} has {}", own.node, own.shards, hello.node, hello.shards).hint("format or restore all nodes with the same --shards or PALISADE_SHARDS; if \
                              you did, check `peers`, and which data directory each node was started with");
@@ -442,8 +446,7 @@ impl Roster {
         }
         // A member that dials a newer member at this address may not know its incarnation yet. If that counted as a
         // meeting, two empty directories could form a second cluster with it, and be a majority there.
-        let has_cluster =
-            !hello.known.is_empty() || hello.holds.is_some_and(|holds| holds.term > self.holds.term);
+        let has_cluster = !hello.known.is_empty() || hello.holds.term > self.holds.term;
         if !self.is_formed() && has_cluster && hello.expects.is_none() {
             let text = format!(
                 "node {} has already formed a cluster that does not include this data directory of node {}",
@@ -534,8 +537,8 @@ pub fn to_follow(record: &Members, own: NodeId) -> Option<Vec<Member>> {
 
 /// What is said of a start that holds less than the node has shown before.
 fn lost(hello: &PeerHello, high_water: Holding) -> Diagnostic {
-    let Holding { term, last } = hello.holds.unwrap_or_default();
-    format!("node {} {OLD_COPY} of its data directory (a backup or a disk snapshot), or its disk \
+    let Holding { term, last } = hello.holds;
+    format!("node {} runs from an old copy of its data directory (a backup or a disk snapshot), or its disk \
                      has lost writes: it is in term {term} with a log up to index {last}, but had reached \
                      term {} and acknowledged index {}", hello.node, high_water.term, high_water.last).hint("start the node with its original directory, or replace the node, using a new node ID")
 }

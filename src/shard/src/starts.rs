@@ -25,8 +25,7 @@
 
 use alloc::format;
 
-use palisade_types::older::hello::OLD_COPY;
-use palisade_types::{explain, CompactSort, Start, Starts};
+use palisade_types::{CompactSort, Start, Starts, explain};
 
 /// What to do about the start that a peer shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +61,7 @@ pub enum Astray {
 
 explain!(Astray {
     Self::Outdated { shown, known } =>
-        format!("{OLD_COPY} of its data directory (a backup or a disk snapshot), or from one of two copies: its \
+        format!("runs from an old copy of its data directory (a backup or a disk snapshot), or from one of two copies: its \
          start number {shown} does not follow the recorded start {known}")
         .hint("start the node with its original directory, or replace the node, using a new node ID"),
     Self::Unproven { shown, known } =>

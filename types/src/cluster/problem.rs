@@ -101,11 +101,6 @@ impl Problem {
         }
     }
 
-    /// Replaces the reason, for a receiver that fails on reasons which it does not know.
-    pub fn set_reason(&mut self, reason: Reason) {
-        (self.reason, self.unknown_reason) = (reason, None);
-    }
-
     /// What makes two sightings the same problem, although the figures in their texts change.
     pub fn key(&self) -> (Subject, u8, Severity) {
         (self.subject, self.unknown_reason.unwrap_or(self.reason as u8), self.severity)

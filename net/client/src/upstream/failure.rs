@@ -1,7 +1,7 @@
 //! The errors of a proxy's calls to the cluster.
 
-use palisade_types::{Refusal, Diagnostic, Explain};
-use palisade_types::older::unavailable;
+use palisade_types::error_text::unavailable;
+use palisade_types::{Diagnostic, Explain, Refusal};
 
 use crate::errors::rejections::{AuthenticationCause, AuthenticationError};
 use crate::transport::diagnosis::Diagnosis;

@@ -40,7 +40,12 @@ pub(crate) const LAYERS: &[Layer] = &[
     },
     Layer { name: "palisade-dial", dir: "net/dial", pure: false, imports: &[] },
     Layer { name: "palisade-tls", dir: "net/tls", pure: false, imports: &["palisade-types"] },
-    Layer { name: "palisade-listener", dir: "net/listener", pure: false, imports: &["palisade-types", "palisade-tls"] },
+    Layer {
+        name: "palisade-listener",
+        dir: "net/listener",
+        pure: false,
+        imports: &["palisade-types", "palisade-tls"],
+    },
     Layer { name: "palisade-fence", dir: "net/fence", pure: false, imports: &["palisade-types"] },
     Layer {
         name: "palisade-gate",

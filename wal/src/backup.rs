@@ -15,9 +15,9 @@ use palisade_types::block::{BODY_BYTES_MAX, HEADER_BYTES};
 use palisade_types::hash::Xxh3;
 use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
-use palisade_types::{explain, 
+use palisade_types::{
     BackupPlan, Block, ClusterId, ClusterIdentity, ClusterLimits, DecodeError, LogIndex, Name, Reader,
-    ShardId, Writer,
+    ShardId, Writer, explain,
 };
 
 use crate::archive::Sum;

@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
-use palisade_types::{explain, LogIndex};
+use palisade_types::{LogIndex, explain};
 
 use crate::page::Owner;
 use crate::source::SourceError;

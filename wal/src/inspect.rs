@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use palisade_types::{Diagnostic, Explain, Block, HardState, LogIndex, Mutants, ShardId, SnapshotId, Term};
+use palisade_types::{Block, Diagnostic, Explain, HardState, LogIndex, Mutants, ShardId, SnapshotId, Term};
 
 use crate::archive::{SnapshotHeader, read_chunks, read_header, snapshot_file, snapshot_name};
 use crate::error::RecoverError;
@@ -177,7 +177,8 @@ impl SegmentView {
         let mut offset = DATA_START;
         while let Some((batch, _)) = header.batch(bytes, owner, offset) {
             let Some(body) = batch.body(bytes) else {
-                self.fault = Some(format!("the body of batch {} at byte {offset} is unreadable", batch.seq).into());
+                self.fault =
+                    Some(format!("the body of batch {} at byte {offset} is unreadable", batch.seq).into());
                 break;
             };
             if self.batches == 0 {

@@ -13,7 +13,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::fmt;
-use palisade_types::{DecodeError, LogIndex, Mutants, Reader, ShardId, Term, Writer, Explain};
+use palisade_types::{DecodeError, Explain, LogIndex, Mutants, Reader, ShardId, Term, Writer};
 
 use crate::archive::{ChunkSink, SnapshotHeader, snapshot_name};
 use crate::boot::is_alone;
@@ -320,7 +320,9 @@ pub(crate) fn foresee(
     let owner = identity.owner(shard);
     let (file, offset, what) = match fault {
         RecoverError::Damaged { file, offset, what } => (file, *offset, what.clone()),
-        RecoverError::Missing { file } | RecoverError::Hole { file, .. } => (file, 0, fault.explain().message().to_string()),
+        RecoverError::Missing { file } | RecoverError::Hole { file, .. } => {
+            (file, 0, fault.explain().message().to_string())
+        }
         RecoverError::Source(SourceError::Io { file, reason }) => (file, 0, reason.clone()),
         _ => return Err(fault.clone()),
     };

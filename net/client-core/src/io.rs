@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::{NodeId, Refusal, ShardId, Time, Diagnostic};
+use palisade_types::{Diagnostic, NodeId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 
 use crate::config::{Layout, NUMBER_BITS, SideLinks};

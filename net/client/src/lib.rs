@@ -153,12 +153,13 @@ pub use palisade_types::usage::{Account, AccountKind, Amounts, NearLimit, Quota,
 pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, BadRequestKind, Caller, Cause, Class, ClusterId, ClusterIdentity,
-    ClusterLimit, ClusterVersion, Cursor, CursorError, Description, Diagnostic, Epoch, Event, Explain, Fence, FenceError, Floor,
-    Happened, HolderInfo, Incarnation, Key, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow,
-    LogIndex, MemberRecord, MembersError, Mode, Name, NameError, NodeId, Note, NoteEvent, NoteRow,
-    OperatorAct, OperatorRow, OutOfBounds, OutOfService, Outcome, PoolRow, Refusal, Refused, ResourceRow,
-    RunState, Selector, SessionId, SessionRow, ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage,
-    Term, Time, Transition, TransitionKind, Value, ValueRow, WaiterInfo, shard_of,
+    ClusterLimit, ClusterVersion, Cursor, CursorError, Description, Diagnostic, Epoch, Event, Explain, Fence,
+    FenceError, Floor, Happened, HolderInfo, Incarnation, Key, LimitChanges, LimitKind, LimitRow,
+    LimitsReport, LockRow, LogIndex, MemberRecord, MembersError, Mode, Name, NameError, NodeId, Note,
+    NoteEvent, NoteRow, OperatorAct, OperatorRow, OutOfBounds, OutOfService, Outcome, PoolRow, Refusal,
+    Refused, ResourceRow, RunState, Selector, SessionId, SessionRow, ShardId, Signature, SignedFence,
+    SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value, ValueRow, WaiterInfo,
+    shard_of,
 };
 pub use queries::history::History;
 pub use queries::listing::KeyList;

@@ -21,8 +21,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use palisade_tls::{diagnostic_of};
-use palisade_types::{Refusal, Explain};
+use palisade_tls::diagnostic_of;
+use palisade_types::{Explain, Refusal};
 
 use crate::blocking;
 use crate::cluster::client::Client;
@@ -107,12 +107,14 @@ impl TestCluster {
     pub fn revoke(&self, key: &str) -> io::Result<()> {
         let revoke = || {
             let client = blocking::Client::connect(self.config()).map_err(failed)?;
-client.wait_for(async |client| revoke_holders(client, key).await)
+            client.wait_for(async |client| revoke_holders(client, key).await)
         };
         // A blocking call would panic on the thread of an async test.
         let result = thread::scope(|scope| scope.spawn(revoke).join());
         let result = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        result.map_err(|error| io::Error::new(error.kind(), diagnostic_of(&error).context(format!("cannot revoke `{key}`"))))
+        result.map_err(|error| {
+            io::Error::new(error.kind(), diagnostic_of(&error).context(format!("cannot revoke `{key}`")))
+        })
     }
 
     fn await_ready(&mut self, stdout: Option<ChildStdout>) -> io::Result<()> {
@@ -156,7 +158,7 @@ impl Drop for TestCluster {
 }
 
 fn failed(error: impl Explain) -> io::Error {
- io::Error::other(error.explain())
+    io::Error::other(error.explain())
 }
 
 async fn revoke_holders(client: &Client, key: &str) -> io::Result<()> {

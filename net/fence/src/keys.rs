@@ -1,7 +1,7 @@
 //! The keys for signing and verifying fences, in the formats that `openssl` writes.
 
-use palisade_types::{explain};
 use ed25519_dalek::pkcs8::{DecodePrivateKey, DecodePublicKey};
+use palisade_types::explain;
 
 /// The error returned when `from_pem` rejects a key. Show it to the person who configured the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -84,9 +84,9 @@ pub use keys::{KeyError, PublicKey, SigningKey};
 pub use ledger::Ledger;
 pub use operation::{Begun, OperationId, Past};
 pub use palisade_types::name::{Name, NameError};
-pub use palisade_types::{Diagnostic, Explain, 
-    ClusterIdentity, ClusterIdentityError, Epoch, Fence, FenceError, Floor, Key, Refused, Signature,
-    SignedFence,
+pub use palisade_types::{
+    ClusterIdentity, ClusterIdentityError, Diagnostic, Epoch, Explain, Fence, FenceError, Floor, Key,
+    Refused, Signature, SignedFence,
 };
 pub use record::{Record, RecordError, Step};
 #[cfg(feature = "redb")]

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use palisade_types::{Explain};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::{ClusterIdentity, Epoch, Fence, Key, Refused, Unverified};
+use palisade_types::Explain;
 use serde_json::{Value, json};
 
 /// The header of a request that shows its fence, as `key@epoch/barrier`. Forwarded to the resource.
@@ -34,26 +34,37 @@ fn again(mut response: Response, after: Duration) -> Response {
 
 /// 502: the resource sends a write to an address where no gate checks its fence.
 pub(crate) fn redirected(status: StatusCode) -> Response {
-    let message = format!("the upstream redirected the write ({status}) to an address outside this gate, where \
-                     the fence cannot be checked").hint("correct the request path or --upstream");
+    let message = format!(
+        "the upstream redirected the write ({status}) to an address outside this gate, where \
+                     the fence cannot be checked"
+    )
+    .hint("correct the request path or --upstream");
     answer(StatusCode::BAD_GATEWAY, "redirected", message, json!({ "status": status.as_u16() }))
 }
 
 /// 428: the request changes something and shows no fence.
 pub(crate) fn no_fence() -> Response {
-    let message = "this request needs a fencing token".hint(format!("acquire the lock, and send the grant's fence in the {FENCE_HEADER} header"));
+    let message = "this request needs a fencing token"
+        .hint(format!("acquire the lock, and send the grant's fence in the {FENCE_HEADER} header"));
     answer(StatusCode::PRECONDITION_REQUIRED, "no_fence", message, json!({}))
 }
 
 /// 400: what it shows is no fence.
 pub(crate) fn bad_fence(why: impl Explain) -> Response {
-    answer(StatusCode::BAD_REQUEST, "bad_fence", why.context(format!("invalid {FENCE_HEADER} header")), json!({}))
+    answer(
+        StatusCode::BAD_REQUEST,
+        "bad_fence",
+        why.context(format!("invalid {FENCE_HEADER} header")),
+        json!({}),
+    )
 }
 
 /// 401: the fence is shown without a signature.
 pub(crate) fn unsigned(cluster: ClusterIdentity) -> Response {
-    let message = format!("this gate accepts only fences signed by cluster {cluster}").hint(format!("send the grant's signature (PALISADE_SIGNATURE) in the {SIGNATURE_HEADER} header; if \
-                     the grant has no signature, set fence_signing_key on the nodes"));
+    let message = format!("this gate accepts only fences signed by cluster {cluster}").hint(format!(
+        "send the grant's signature (PALISADE_SIGNATURE) in the {SIGNATURE_HEADER} header; if \
+                     the grant has no signature, set fence_signing_key on the nodes"
+    ));
     let more = json!({ "cluster": cluster.to_string() });
     let mut response = answer(StatusCode::UNAUTHORIZED, "unsigned", message, more);
     // A 401 says how to do better (RFC 9110, section 15.5.2).
@@ -79,8 +90,10 @@ pub(crate) fn unverified(refused: &Unverified) -> Response {
 
 /// 400: resources understand the path differently.
 pub(crate) fn bad_path() -> Response {
-    let message = "the path is ambiguous, so nothing was forwarded".hint("remove `.` and `..` segments and double slashes, and do not use a slash, backslash, \
-                 semicolon or percent sign inside a segment, even if escaped");
+    let message = "the path is ambiguous, so nothing was forwarded".hint(
+        "remove `.` and `..` segments and double slashes, and do not use a slash, backslash, \
+                 semicolon or percent sign inside a segment, even if escaped",
+    );
     answer(StatusCode::BAD_REQUEST, "bad_path", message, json!({}))
 }
 
@@ -97,23 +110,32 @@ pub(crate) fn wrong_key(wanted: Option<&Key>) -> Response {
         Some(key) => {
             format!("this path is protected by the lock {key}").hint("acquire that lock, and send its fence")
         }
-        None => "no lock protects this path, so the gate rejects writes to it".hint("check the path, or add it to the gate's --protect options"),
+        None => "no lock protects this path, so the gate rejects writes to it"
+            .hint("check the path, or add it to the gate's --protect options"),
     };
     answer(StatusCode::FORBIDDEN, "wrong_key", message, json!({ "wanted": wanted.map(|key| &**key) }))
 }
 
 /// 412: somebody newer has acted.
 pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
-    let message = format!("superseded: the fence is {fence}, and the floor is {}, so the lock has a newer \
-                     holder or the cluster was created again", refused.floor).hint("stop, and do not retry without a new grant");
+    let message = format!(
+        "superseded: the fence is {fence}, and the floor is {}, so the lock has a newer \
+                     holder or the cluster was created again",
+        refused.floor
+    )
+    .hint("stop, and do not retry without a new grant");
     let more = json!({ "key": &**fence.key(), "epoch": refused.epoch.0, "floor": refused.floor });
     answer(StatusCode::PRECONDITION_FAILED, "superseded", message, more)
 }
 
 /// 503: the outcome of an earlier write is unknown, and it may still take effect.
 pub(crate) fn held_back(fence: &Fence, unknown: Epoch, left: Duration) -> Response {
-    let message = format!("a write with epoch {unknown} of {} has an unknown outcome and may still take effect, \
-                     so the gate blocks later epochs", fence.key()).hint(format!("retry in {} s", left.as_secs_f64().ceil()));
+    let message = format!(
+        "a write with epoch {unknown} of {} has an unknown outcome and may still take effect, \
+                     so the gate blocks later epochs",
+        fence.key()
+    )
+    .hint(format!("retry in {} s", left.as_secs_f64().ceil()));
     let more = json!({ "key": &**fence.key(), "unknown_epoch": unknown.0 });
     again(answer(StatusCode::SERVICE_UNAVAILABLE, "held_back", message, more), left)
 }
@@ -133,7 +155,8 @@ pub(crate) fn no_ledger() -> Response {
 
 /// 413: the body is longer than the gate forwards.
 pub(crate) fn too_long(most: usize) -> Response {
-    let message = format!("the request body exceeds {most} bytes, so nothing was forwarded").hint("send a smaller body, or raise the gate's --body-max");
+    let message = format!("the request body exceeds {most} bytes, so nothing was forwarded")
+        .hint("send a smaller body, or raise the gate's --body-max");
     answer(StatusCode::PAYLOAD_TOO_LARGE, "too_long", message, json!({}))
 }
 
@@ -151,7 +174,13 @@ pub(crate) fn unreachable(why: impl Explain) -> Response {
 
 /// 504: nobody knows whether the write happened.
 pub(crate) fn unknown(why: impl Explain) -> Response {
-    let message = why.map_message(|why| format!("the outcome is unknown ({why}), so the request may have taken effect or may still \
-                     take effect")).hint("check the resource, or retry with the same fence if the request is idempotent");
+    let message = why
+        .map_message(|why| {
+            format!(
+                "the outcome is unknown ({why}), so the request may have taken effect or may still \
+                     take effect"
+            )
+        })
+        .hint("check the resource, or retry with the same fence if the request is idempotent");
     answer(StatusCode::GATEWAY_TIMEOUT, "unknown", message, json!({}))
 }

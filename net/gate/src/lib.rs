@@ -32,8 +32,8 @@ mod serve;
 mod tls;
 mod turns;
 
-use palisade_types::{explain};
 use palisade_fence::LedgerError;
+use palisade_types::explain;
 
 pub use answers::{FENCE_HEADER, SIGNATURE_HEADER};
 pub use config::{Config, Upstream, UpstreamError};

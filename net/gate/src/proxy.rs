@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_types::{Explain, Diagnostic};
 use axum::extract::Request;
 use axum::http::header;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::{Failed, Fence, FenceError, Key, Ledger, RedbLedger, SignedFence};
+use palisade_types::{Diagnostic, Explain};
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::GateError;
@@ -117,7 +117,7 @@ impl Proxy {
         let value = match (shown.next(), shown.next()) {
             (Some(value), None) => value,
             (Some(_), Some(_)) => return Err(bad("the header appears more than once".into())),
-(None, _) => return Err(Box::new(answers::no_fence())),
+            (None, _) => return Err(Box::new(answers::no_fence())),
         };
         let text = std::str::from_utf8(value.as_bytes()).map_err(|_| {
             bad("the value is not UTF-8".hint("percent-encode the whole fence, as in PALISADE_FENCE"))

@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::time::Duration;
 
-use palisade_types::{Diagnostic};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::HeaderValue;
@@ -15,6 +14,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::rt::TokioExecutor;
 use palisade_tls::{Side, explain_io};
+use palisade_types::Diagnostic;
 
 use crate::answers::{FENCE_HEADER, SIGNATURE_HEADER};
 use crate::body::{Passage, Watched, watched};
@@ -105,9 +105,9 @@ async fn send(
     passage.pulse.beat();
     match answer {
         // Nobody has asked for another protocol.
-        Ok(response) if response.status().is_informational() => {
-            Err(NoAnswer::Broken(format!("the upstream sent the unexpected status {}", response.status()).into()))
-        }
+        Ok(response) if response.status().is_informational() => Err(NoAnswer::Broken(
+            format!("the upstream sent the unexpected status {}", response.status()).into(),
+        )),
         Ok(mut response) => {
             strip_hop_by_hop(response.headers_mut());
             Ok(response)
@@ -122,8 +122,7 @@ fn prepare(config: &Config, request: Request) -> Result<(Parts, Watched, Passage
     let (mut parts, body) = request.into_parts();
     let (body, passage) = watched(body, config.body_max);
     let uri = config.upstream.at(&parts.uri);
-    parts.uri =
-        uri.ok_or_else(|| NoAnswer::NotSent("the path does not form a valid upstream URL".to_owned()))?;
+    parts.uri = uri.ok_or_else(|| NoAnswer::NotSent("the path does not form a valid upstream URL".into()))?;
     parts.version = axum::http::Version::HTTP_11;
     let headers = &mut parts.headers;
     strip_hop_by_hop(headers);

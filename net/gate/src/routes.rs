@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::str::FromStr;
 
-use palisade_types::{explain};
 use palisade_fence::{Key, NameError};
+use palisade_types::explain;
 use percent_encoding::percent_decode_str;
 
 use crate::paths::canonical;

@@ -4,13 +4,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_types::{Diagnostic, Explain};
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::RedbLedger;
 use palisade_listener::{Limits, Link, Loan, Server, Service, Serving, TlsSet, raise_file_limit};
 use palisade_tls::rustls::{CommonState, ServerConfig};
+use palisade_types::{Diagnostic, Explain};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -197,8 +197,7 @@ impl Service for Port {
         if self.tls.front.is_some() && !front.is_tls {
             let close = [(header::CONNECTION, "close")];
             let why = "this gate requires TLS".hint("use https://");
-return (StatusCode::BAD_REQUEST, close, format!("{why}\n"))
-                .into_response();
+            return (StatusCode::BAD_REQUEST, close, format!("{why}\n")).into_response();
         }
         let serving = serving.admitted();
         let mut response = proxy::handle(&self.proxy, *front, request).await;

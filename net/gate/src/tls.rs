@@ -4,12 +4,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use palisade_types::{Diagnostic, Explain};
 use palisade_listener::{CredentialReport, TlsSet, keep_reloading};
 use palisade_tls::rustls::{ClientConfig, CommonState};
 use palisade_tls::{
     Certificate, FileError, Problem, RELOAD_INTERVAL, Reloading, client_config, server_name, unix_now,
 };
+use palisade_types::{Diagnostic, Explain};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -115,7 +115,10 @@ impl Tls {
 impl Back {
     fn unusable(&self) -> Option<Diagnostic> {
         let why = "the gate's client certificate for the upstream has expired or is not valid yet";
-        self.certificate.as_ref().filter(|own| !own.is_in_date(unix_now())).map(|_| why.hint("renew the certificate, or correct this host's clock"))
+        self.certificate
+            .as_ref()
+            .filter(|own| !own.is_in_date(unix_now()))
+            .map(|_| why.hint("renew the certificate, or correct this host's clock"))
     }
 }
 

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_types::{Diagnostic, Explain};
 use palisade_tls::rustls::ServerConfig;
 use palisade_tls::{
     Authorities, ClientCertificates, FileError, Problem, RELOAD_INTERVAL, Reloading, ServerCertificate,
     expiry, server_config, unix_now,
 };
+use palisade_types::{Diagnostic, Explain};
 use tokio::time::{Instant, sleep};
 
 use crate::CredentialReport;
@@ -129,7 +129,7 @@ async fn warn_of_expiry(files: &Reloading<TlsSet>) {
         if is_news && set.certificate.is_due(today) {
             warned = Some((about, Instant::now()));
             let (file, when) = (set.file.display(), expiry(end - today));
-let warning = format!("a certificate {when}").hint("replace the certificate file");
+            let warning = format!("a certificate {when}").hint("replace the certificate file");
             if end < today {
                 tracing::error!(%file, "{warning}");
             } else {

@@ -15,6 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use palisade_tls::rustls::{CommonState, ServerConfig};
 use palisade_tls::{Side, explain_io};
+use palisade_types::Diagnostic;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -56,8 +57,8 @@ pub trait Service: Send + Sync + 'static {
         std::future::pending()
     }
 
-    fn handshake_failed(&self, from: SocketAddr, why: &str) {
-        tracing::info!(%from, why, "a handshake failed");
+    fn handshake_failed(&self, from: SocketAddr, why: &Diagnostic) {
+        tracing::info!(%from, why = why.to_string(), "a handshake failed");
     }
 
     /// A new connection was closed, because all others are busy.

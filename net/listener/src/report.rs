@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use palisade_types::{Diagnostic, Explain};
 use palisade_tls::{Certificate, FileError, unix_now};
+use palisade_types::{Diagnostic, Explain};
 
 use crate::families;
 use crate::metrics::{Family, Reading, each_if_any, render};

@@ -7,7 +7,7 @@ use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures_util::future::poll_immediate;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use palisade_types::{SHARDS_MAX, Explain};
+use palisade_types::{Explain, SHARDS_MAX};
 use palisade_wire::RENEW_SESSIONS_MAX;
 use serde::Deserialize;
 use serde_json::error::Category;
@@ -101,15 +101,14 @@ fn explain(error: &serde_json::Error, path: &str) -> Problem {
             |rest: &str| [path, rest.trim_end_matches('`')].join(".").trim_start_matches('.').to_owned();
         match (why.strip_prefix("missing field `"), why.strip_prefix("duplicate field `")) {
             (Some(name), _) => (within(name), "this required field is missing".into()),
-            (_, Some(name)) => {
-                (within(name), "this field appears twice".hint("remove the duplicate"))
-            }
+            (_, Some(name)) => (within(name), "this field appears twice".hint("remove the duplicate")),
             _ => (path.to_owned(), with_hints_of_field(why)),
         }
     } else {
         (
             path.to_owned(),
-            format!("the body is not JSON ({text})").hint(r#"send a UTF-8 JSON object, such as {"key": "a"}"#),
+            format!("the body is not JSON ({text})")
+                .hint(r#"send a UTF-8 JSON object, such as {"key": "a"}"#),
         )
     };
     if field.is_empty() { Problem::new(Code::BadRequest, detail) } else { Problem::bad_field(&field, detail) }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use palisade_client::ClientConfig;
 use palisade_listener::Address;
 use palisade_tls::{FileError, diagnostic_of};
-use palisade_types::{address, Diagnostic, Explain, explain};
+use palisade_types::{Diagnostic, Explain, address, explain};
 
 use crate::overflow::Overflow;
 
@@ -85,7 +85,9 @@ impl Config {
         // Connections to the cluster are made only when a caller comes, which is too late for a typing error.
         for endpoint in self.cluster.endpoints.iter().flat_map(|text| address::split(text)) {
             address::check(endpoint).map_err(|why| {
-                StartError::Cluster(why.context(format!("invalid endpoint {endpoint:?} (expected HOST:PORT)")))
+                StartError::Cluster(
+                    why.context(format!("invalid endpoint {endpoint:?} (expected HOST:PORT)")),
+                )
             })?;
         }
         match self.listen.iter().find(|address| !address.is_local() && !self.insecure) {
@@ -103,7 +105,10 @@ pub enum StartError {
     Plain(Address),
     LendsName(Address),
     Cluster(Diagnostic),
-    Listen { address: Address, error: io::Error },
+    Listen {
+        address: Address,
+        error: io::Error,
+    },
     #[error(transparent)]
     Tls(#[from] FileError),
 }

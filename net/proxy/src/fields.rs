@@ -8,7 +8,9 @@ use std::marker::PhantomData;
 use palisade_types::history::HistoryPosition;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value, usage, Explain, Diagnostic, FenceError};
+use palisade_types::{
+    Cause, Diagnostic, Explain, FenceError, SHARDS_MAX, SessionId, SessionToken, Value, usage,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Unexpected, Visitor};
@@ -68,10 +70,10 @@ impl<T> Visitor<'_> for Parser<T> {
 
     fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
         self.0(text).map_err(|why| {
-let error = E::custom(why.message());
-REJECTED.set(Some(why));
-error
-})
+            let error = E::custom(why.message());
+            REJECTED.set(Some(why));
+            error
+        })
     }
 }
 
@@ -181,7 +183,8 @@ fn value(bytes: &[u8]) -> Result<Value, Diagnostic> {
     match bytes.len() {
         ..=VALUE_BYTES_MAX => Ok(bytes.into()),
         length => {
-            Err(format!("a value can be at most {VALUE_BYTES_MAX} bytes, and this value is {length} bytes").into())
+            Err(format!("a value can be at most {VALUE_BYTES_MAX} bytes, and this value is {length} bytes")
+                .into())
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use palisade_types::{LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId, Explain, Diagnostic};
+use palisade_types::{Diagnostic, Explain, LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId};
 
 pub(crate) fn digits<T: std::str::FromStr>(text: &str, max: usize) -> Option<T> {
     (text.len() <= max && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
@@ -48,8 +48,10 @@ pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogInd
         fits.then_some((token(secret)?, session_id(first)?, further))
     };
     read().ok_or_else(|| {
-        "invalid session handle".hint("send the full `session` value from the response that opened the session, not the \
-                     `session_id`")
+        "invalid session handle".hint(
+            "send the full `session` value from the response that opened the session, not the \
+                     `session_id`",
+        )
     })
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use palisade_client::upstream::{Identity, PATIENCE, Upstream, needs_tls};
 use palisade_listener::Peer;
-use palisade_types::{ShardId, Explain, Diagnostic};
 use palisade_types::reply::Consistency;
+use palisade_types::{Diagnostic, Explain, ShardId};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::asker::Asker;
@@ -106,10 +106,12 @@ impl Loss {
         };
         let mut facts: Vec<String> = knocks.iter().map(describe).collect();
         let last = (open > 0).then(|| last.of_read().detail.context("last problem"));
-facts.extend(last.iter().map(|last| last.message().to_owned()));
+        facts.extend(last.iter().map(|last| last.message().to_owned()));
         Loss {
             summary: cause.hint(hint),
-            details: format!("{cause} ({})", facts.join("; ")).with_hints(last.iter().flat_map(Diagnostic::hints)).hint(hint),
+            details: format!("{cause} ({})", facts.join("; "))
+                .with_hints(last.iter().flat_map(Diagnostic::hints))
+                .hint(hint),
         }
     }
 }

@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
-use palisade_types::{Refusal, Reply, ShardId, Explain, Diagnostic};
+use palisade_types::{Diagnostic, Explain, Refusal, Reply, ShardId};
 use palisade_wire::Query;
 
 use crate::answer::{JSON, response};
@@ -104,7 +104,9 @@ where
     let hides_values = access == Access::NoValues;
     let allowed = match access {
         Access::Unauthenticated(why) => Err(Problem::new(Code::Unauthenticated, why)),
-        Access::NoValues if head.uri.path() == LEADER => Err(Refusal::not_allowed(NO_VALUES.hint("read them through the HTTP API")).into()),
+        Access::NoValues if head.uri.path() == LEADER => {
+            Err(Refusal::not_allowed(NO_VALUES.hint("read them through the HTTP API")).into())
+        }
         Access::All | Access::NoValues => Ok(()),
     };
     // The node judges tokens and TLS.

@@ -1,8 +1,8 @@
 //! Keeps a caller on the cluster that it names in the header `Palisade-Cluster`.
 
-use palisade_types::{Explain};
 use axum::http::{HeaderMap, HeaderName};
 use palisade_client::upstream::{ClusterPin, KnownLayout};
+use palisade_types::Explain;
 use tokio::time::timeout;
 
 use crate::asker::Asker;
@@ -20,7 +20,10 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<ClusterPin>, Problem> {
     let mut values = headers.get_all(HEADER).iter();
     let Some(value) = values.next() else { return Ok(None) };
     let pin = value.to_str().ok().filter(|_| values.next().is_none()).and_then(ClusterPin::parse);
-    let why = || "invalid cluster ID".hint("send the header once, with the 16 hexadecimal digits that `palisade status` prints");
+    let why = || {
+        "invalid cluster ID"
+            .hint("send the header once, with the 16 hexadecimal digits that `palisade status` prints")
+    };
     pin.map(Some).ok_or_else(|| Problem::bad_field(DESCRIPTION[0], why()))
 }
 
@@ -49,7 +52,8 @@ pub(crate) fn refuse_other(pin: ClusterPin, known: &KnownLayout) -> Result<(), P
         return Ok(());
     }
     let served = known.identity().map_or_else(|| "another cluster".to_owned(), |id| format!("cluster {id}"));
-    let detail = format!("this proxy serves {served}, but the request is for cluster {pin}").hint("check the URL, or update the cluster ID if the cluster was restored");
+    let detail = format!("this proxy serves {served}, but the request is for cluster {pin}")
+        .hint("check the URL, or update the cluster ID if the cluster was restored");
     Err(Problem::new(Code::OtherCluster, detail))
 }
 

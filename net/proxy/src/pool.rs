@@ -13,7 +13,7 @@ use palisade_client::ClientConfig;
 use palisade_client::upstream::{Counters, Failure, Identity, KnownLayout, Registry, Upstream};
 use palisade_listener::{Peer, PerThread, Threads};
 use palisade_tls::TokenHash;
-use palisade_types::{Name, Diagnostic};
+use palisade_types::{Diagnostic, Name};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -170,7 +170,7 @@ struct State {
     entries: BTreeMap<Key, (Arc<Entry>, AtomicInstant)>,
     trials: BTreeMap<Key, Trial>,
     /// Each with the time at which it is forgotten.
-    refusals: BTreeMap<Key, (String, Instant)>,
+    refusals: BTreeMap<Key, (Diagnostic, Instant)>,
     /// Of the entries that are gone.
     past: Counters,
 }

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use palisade_types::{Explain, Diagnostic};
 use axum::http::{HeaderMap, header};
 use palisade_tls::{Token, host_of};
+use palisade_types::{Diagnostic, Explain};
 
 use crate::problem::{Code, Problem};
 
@@ -38,8 +38,10 @@ impl Ingress {
         }
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
         if host.is_some_and(|host| !host.to_str().is_ok_and(is_own_name)) {
-            let detail = "the Host header is neither localhost nor an IP address".hint("connect to localhost or the IP address, or start the proxy with --insecure if a \
-                         load balancer forwards another host name");
+            let detail = "the Host header is neither localhost nor an IP address".hint(
+                "connect to localhost or the IP address, or start the proxy with --insecure if a \
+                         load balancer forwards another host name",
+            );
             return Err(Problem::new(Code::ForeignOrigin, detail).because("host"));
         }
         Ok(())
@@ -82,11 +84,15 @@ fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<
             Err("web pages cannot call this endpoint".hint("send the request without an Origin header"))
         }
         None => Err("the Origin header does not match the Host header, and other websites cannot call \
-                     this API".hint("if the web UI is behind a load balancer, forward the browser's host and port in Host \
-                     or X-Forwarded-Host")),
+                     this API"
+            .hint(
+                "if the web UI is behind a load balancer, forward the browser's host and port in Host \
+                     or X-Forwarded-Host",
+            )),
         // Without TLS, the owner of a public name could point it here, and its page would have this origin.
         Some(("http", authority)) if !is_own_name(authority) && !is_private_name(authority) => {
-            Err("without TLS, the web UI works only at an IP address or a private host name".hint("open the web UI by IP address, or use https://"))
+            Err("without TLS, the web UI works only at an IP address or a private host name"
+                .hint("open the web UI by IP address, or use https://"))
         }
         Some(_) => Ok(()),
     }

@@ -7,7 +7,10 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use palisade_client::upstream::Failure;
 use palisade_types::write::{FailedGuard, Guard};
-use palisade_types::{BadRequestKind, Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Standing, Ticket, Explain, Diagnostic};
+use palisade_types::{
+    BadRequestKind, Cause, Diagnostic, Explain, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Standing,
+    Ticket,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
@@ -101,8 +104,8 @@ pub(crate) struct Problem {
     /// The cause, for people. A next step, if there is one, follows `; hint: `. The wording can change between
     /// releases.
     #[serde(serialize_with = "as_text")]
-#[schemars(with = "String")]
-pub(crate) detail: Diagnostic,
+    #[schemars(with = "String")]
+    pub(crate) detail: Diagnostic,
     #[serde(flatten)]
     pub(crate) facts: Box<Facts>,
 }
@@ -203,11 +206,16 @@ impl Problem {
             ),
             false if holder.standing == Standing::Quarantined => (
                 Some("quarantined"),
-                format!("the key is in quarantine, because session {}{owner} ended while holding it", holder.session).hint("ask an operator to release the lock"),
+                format!(
+                    "the key is in quarantine, because session {}{owner} ended while holding it",
+                    holder.session
+                )
+                .hint("ask an operator to release the lock"),
             ),
             false => (
                 None,
-                format!("session {}{owner} holds the key", holder.session).hint("set `wait_ms` to wait in the queue"),
+                format!("session {}{owner} holds the key", holder.session)
+                    .hint("set `wait_ms` to wait in the queue"),
             ),
         };
         let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), cause, ..Facts::default() };
@@ -234,9 +242,15 @@ impl Problem {
     }
 
     pub(crate) fn other_shard(key: &str, shard: ShardId, session: SessionId) -> Problem {
-        let detail = format!("{key} is in shard {shard}, but session {session} was opened only for shard {}", session.shard).hint("open another session with this `key`, open a session for all keys (POST \
+        let detail = format!(
+            "{key} is in shard {shard}, but session {session} was opened only for shard {}",
+            session.shard
+        )
+        .hint(
+            "open another session with this `key`, open a session for all keys (POST \
                          /v1/sessions/open without `key` and `near`), or give related keys the same {tag} \
-                         to keep them in one shard");
+                         to keep them in one shard",
+        );
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })
             .because("key")
     }

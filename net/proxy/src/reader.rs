@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use palisade_client::upstream::scatter;
 use palisade_types::reply::Consistency;
 use palisade_types::shards::all_shards;
-use palisade_types::{NodeId, Reply, ShardId, Explain, Diagnostic};
+use palisade_types::{Diagnostic, Explain, NodeId, Reply, ShardId};
 use palisade_wire::{Query, Request};
 
 use crate::call::Call;
@@ -94,7 +94,8 @@ impl Reader {
             (Some(questions), _) => questions,
             (None, Some(&[shard])) => vec![(shard, query.clone())],
             (None, _) => {
-                let why = format!("each of the {shards} shards has its own list").hint("name one shard, such as [0]");
+                let why = format!("each of the {shards} shards has its own list")
+                    .hint("name one shard, such as [0]");
                 return Err(unfit(why));
             }
         };
@@ -120,11 +121,13 @@ impl Reader {
             }
             Reader::Node(..) if consistency != Consistency::Stale => Err(Problem::bad_field(
                 "consistency",
-                "a node's admin port serves only `stale` reads".hint("set the field to `stale`, or use the HTTP API"),
+                "a node's admin port serves only `stale` reads"
+                    .hint("set the field to `stale`, or use the HTTP API"),
             )),
             Reader::Node(host, _) if !host.own.contains(&shard) => Err(Problem::new(
                 Code::Unavailable,
-                format!("shard {shard}: not hosted on this node").hint("ask a node that hosts the shard, or use the HTTP API"),
+                format!("shard {shard}: not hosted on this node")
+                    .hint("ask a node that hosts the shard, or use the HTTP API"),
             )
             .because("not_hosted")),
             Reader::Node(host, ask) => match ask(shard, query).await {

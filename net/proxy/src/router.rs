@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use palisade_types::{Explain};
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -10,6 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use palisade_client::upstream::ClusterPin;
 use palisade_listener::{Peer, Serving};
+use palisade_types::Explain;
 
 use crate::answer::{JSON, Part};
 use crate::call::{Arrival, Call, Origin};
@@ -137,9 +137,8 @@ async fn target<'a>(
         file.is_some() || operation.is_some_and(|operation| operation.read.is_some()),
     )?;
     if origin.ingress.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
-        return Err(
-            Problem::new(Code::BadRequest, "this port requires TLS".hint("use https://")).because("needs_tls")
-        );
+        return Err(Problem::new(Code::BadRequest, "this port requires TLS".hint("use https://"))
+            .because("needs_tls"));
     }
     if let Some(file) = file {
         return Ok(Target::File(file));
@@ -152,7 +151,8 @@ async fn target<'a>(
     };
     let operation = operation.ok_or_else(no_path)?;
     if operation.method != if head.method == Method::HEAD { &Method::GET } else { &head.method } {
-        let why = format!("{} does not support this method", operation.path).hint(format!("use {}", operation.method));
+        let why = format!("{} does not support this method", operation.path)
+            .hint(format!("use {}", operation.method));
         return Err(Problem::new(Code::NoMethod, why));
     }
     if operation.path == health::METRICS

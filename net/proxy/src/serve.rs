@@ -13,6 +13,7 @@ use palisade_listener::{
 };
 use palisade_tls::Reloading;
 use palisade_tls::rustls::{CommonState, ServerConfig};
+use palisade_types::Diagnostic;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -203,8 +204,8 @@ impl Service for Port {
     }
 
     /// A node logs at the level info, and anybody can cause these lines.
-    fn handshake_failed(&self, from: SocketAddr, why: &str) {
-        tracing::debug!(%from, why, "a handshake failed");
+    fn handshake_failed(&self, from: SocketAddr, why: &Diagnostic) {
+        tracing::debug!(%from, why = why.to_string(), "a handshake failed");
     }
 
     fn had_no_room(&self) {

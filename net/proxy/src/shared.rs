@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_types::{Diagnostic};
 use palisade_client::Credentials;
 use palisade_client::upstream::Identity;
 use palisade_listener::{CredentialReport, Limits, PerThread, Server, Threads, TlsSet};
 use palisade_tls::Reloading;
+use palisade_types::Diagnostic;
 
 use crate::config::Config;
 use crate::lookout::{Lookout, Loss};

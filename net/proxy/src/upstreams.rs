@@ -9,8 +9,8 @@ use std::sync::OnceLock;
 use palisade_client::ConnectError;
 use palisade_client::upstream::{Counters, Upstream};
 use palisade_listener::{PerThread, Threads};
-use palisade_types::{SessionToken, Explain};
 use palisade_types::hash::hash128;
+use palisade_types::{Explain, SessionToken};
 use palisade_wire::Request;
 
 use crate::problem::{Code, Problem};

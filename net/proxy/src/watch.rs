@@ -29,7 +29,7 @@ use hyper::body::{Body, Frame};
 use palisade_client::upstream::watched_shards;
 use palisade_types::reply::Consistency;
 use palisade_types::usage::Quota;
-use palisade_types::{Cursor, Reply, Selector, Explain};
+use palisade_types::{Cursor, Explain, Reply, Selector};
 use palisade_wire::{Query, Request};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -84,7 +84,8 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
         _ => {
             return Err(Problem::bad_field(
                 "key",
-                "exactly one of `key` and `prefix` is required".hint("to watch all keys, use the prefix \"\""),
+                "exactly one of `key` and `prefix` is required"
+                    .hint("to watch all keys, use the prefix \"\""),
             ));
         }
     };
@@ -141,7 +142,8 @@ fn problem(end: End, entry: &Entry) -> Problem {
         End::Failed(failure) => entry.problem(failure),
         End::TooSlow => Problem::new(
             Code::Unavailable,
-            "the proxy cannot buffer the unread part of the watch's initial listing".hint("read the stream faster, or watch a longer prefix"),
+            "the proxy cannot buffer the unread part of the watch's initial listing"
+                .hint("read the stream faster, or watch a longer prefix"),
         )
         .because("slow_reader"),
     }

@@ -105,8 +105,10 @@ impl Authorities {
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             )) => {
                 let issuer = missing_link(chain, &self.certificates)?;
-                Some(format!("has a chain that ends at the issuer {issuer}").hint("if that issuer is an intermediate, append it to the certificate file, \
-                                 and if it is a root, add it to the CA file"))
+                Some(format!("has a chain that ends at the issuer {issuer}").hint(
+                    "if that issuer is an intermediate, append it to the certificate file, \
+                                 and if it is a root, add it to the CA file",
+                ))
             }
             Err(Error::InvalidCertificate(why)) => Some(flaw(&why, "server", "client")),
             Err(_) => None,
@@ -132,7 +134,8 @@ impl Authorities {
         check(Arc::new(alive)).or_else(|_| {
             check(all)?;
             Err(Described::error(
-                "was issued by a CA that has expired".hint("reissue the CA certificate with the same key and subject"),
+                "was issued by a CA that has expired"
+                    .hint("reissue the CA certificate with the same key and subject"),
             ))
         })
     }
@@ -161,7 +164,11 @@ impl Authorities {
                     .position(|one| one.not_after() == end.cast_signed())
                     .filter(|place| *place > 0);
                 place.map(|place| {
-                    format!("has the intermediate {} in its chain, which expired {ago} ago", chain[place].label()).hint("renew the intermediate")
+                    format!(
+                        "has the intermediate {} in its chain, which expired {ago} ago",
+                        chain[place].label()
+                    )
+                    .hint("renew the intermediate")
                 })
             }
             CertificateError::NotValidYetContext { .. } | CertificateError::InvalidPurposeContext { .. } => {
@@ -198,8 +205,7 @@ impl Files {
     /// As there.
     pub fn authorities_for(&mut self, file: &Path, own: Option<&Identity>) -> Result<Authorities, FileError> {
         let (certificates, others) = self.certificates_and_others(file)?;
-        let mut warnings: Vec<Diagnostic> =
-            others.iter().map(|text| text.context(file.display())).collect();
+        let mut warnings: Vec<Diagnostic> = others.iter().map(|text| text.context(file.display())).collect();
         let (mut roots, mut ends, mut pinned) = (RootCertStore::empty(), Vec::new(), Vec::new());
         let is_own =
             |one: &&Certificate| own.zip(anchor(one)).is_some_and(|(own, anchor)| has_issued(&anchor, own));
@@ -212,13 +218,28 @@ impl Files {
             };
             match one.kind {
                 Kind::Authority => {}
-                Kind::OldRoot => warn("is an X.509 version 1 certificate, and can sign any name".hint(format!("if it is a CA, {ISSUE_AGAIN}, and otherwise remove it"))),
-                Kind::Leaf(mark) if own.is_some_and(|own| has_issued(&anchor, own)) => warn(format!("lacks {mark}, and is trusted to sign any name only because it issued the \
-                                 certificate in use here").hint(ISSUE_AGAIN)),
+                Kind::OldRoot => warn(
+                    "is an X.509 version 1 certificate, and can sign any name"
+                        .hint(format!("if it is a CA, {ISSUE_AGAIN}, and otherwise remove it")),
+                ),
+                Kind::Leaf(mark) if own.is_some_and(|own| has_issued(&anchor, own)) => warn(
+                    format!(
+                        "lacks {mark}, and is trusted to sign any name only because it issued the \
+                                 certificate in use here"
+                    )
+                    .hint(ISSUE_AGAIN),
+                ),
                 Kind::Leaf(mark) => {
-                    warn(format!("lacks {mark}, so it is not a CA, and certificates that it signed are \
-                                     rejected").hint(format!("if it should be a CA, {ISSUE_AGAIN}, and otherwise remove it once \
-                                     its holder has a certificate from a CA")));
+                    warn(
+                        format!(
+                            "lacks {mark}, so it is not a CA, and certificates that it signed are \
+                                     rejected"
+                        )
+                        .hint(format!(
+                            "if it should be a CA, {ISSUE_AGAIN}, and otherwise remove it once \
+                                     its holder has a certificate from a CA"
+                        )),
+                    );
                     pinned.push((one.der().clone(), anchor));
                     continue;
                 }
@@ -226,7 +247,8 @@ impl Files {
             let is_own = own_root.as_ref() == Some(one);
             if !is_own && one.not_after() < unix_now() {
                 warn(
-                    "has expired, so all certificates from this CA are rejected".hint("remove it, or reissue it with the same key and subject"),
+                    "has expired, so all certificates from this CA are rejected"
+                        .hint("remove it, or reissue it with the same key and subject"),
                 );
             }
             roots.roots.push(anchor);

@@ -94,13 +94,18 @@ pub fn explain(error: &Error, side: Side) -> Explained {
         }
         Error::NoCertificatesPresented => (
             Cause::Distrusted,
-            format!("the {other} sent no certificate").hint(format!("configure a certificate on the {other}")),
+            format!("the {other} sent no certificate")
+                .hint(format!("configure a certificate on the {other}")),
         ),
         Error::PeerIncompatible(_)
         | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => (
             Cause::Protocol,
-            format!("the {other} has no TLS settings in common with this {this} ({})", in_words(error)).hint(format!("enable TLS 1.3 with X25519 or P-256 on the {other}, and use an ECDSA P-256, \
-                             ECDSA P-384, Ed25519 or RSA key")),
+            format!("the {other} has no TLS settings in common with this {this} ({})", in_words(error)).hint(
+                format!(
+                    "enable TLS 1.3 with X25519 or P-256 on the {other}, and use an ECDSA P-256, \
+                             ECDSA P-384, Ed25519 or RSA key"
+                ),
+            ),
         ),
         Error::AlertReceived(alert) if let Some(why) = refusal(*alert, this, other) => {
             (Cause::Refused, format!("the {other} ").append(why))
@@ -126,47 +131,56 @@ pub(crate) fn flaw(error: &CertificateError, this: &str, other: &str) -> Diagnos
             let ago = span(time.as_secs().saturating_sub(not_after.as_secs()));
             format!("expired {ago} ago").hint("renew the certificate, or correct this host's clock")
         }
-        CertificateError::Expired => {
-            "or one of its intermediates has an end date before its start date".hint("reissue that certificate")
-        }
+        CertificateError::Expired => "or one of its intermediates has an end date before its start date"
+            .hint("reissue that certificate"),
         CertificateError::NotValidYetContext { time, not_before } => {
             let wait = span(not_before.as_secs().saturating_sub(time.as_secs()));
             format!("is not valid for another {wait}").hint("check the clocks of this host and of the issuer")
         }
         // A foreign authority with the name of a trusted one shows as a bad signature.
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => format!("is from a CA that this {this} does not trust, or its chain lacks an intermediate").hint(format!("append the intermediate to the {other}'s certificate file, or add the CA (with \
-                         CA:TRUE) to this {this}'s CA file")),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
+            "is from a CA that this {this} does not trust, or its chain lacks an intermediate"
+        )
+        .hint(format!(
+            "append the intermediate to the {other}'s certificate file, or add the CA (with \
+                         CA:TRUE) to this {this}'s CA file"
+        )),
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<String> = presented.iter().filter_map(|name| host_in(name)).collect();
             let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
             let host = expected.to_str();
-            format!("is not valid for {host} (it names {names})").hint(format!("connect with a name that the certificate contains, or issue a certificate \
-                             for {host}"))
+            format!("is not valid for {host} (it names {names})").hint(format!(
+                "connect with a name that the certificate contains, or issue a certificate \
+                             for {host}"
+            ))
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            format!("is not meant for a {other}").hint(format!("issue a certificate with the extended key usage {other}Auth"))
+            format!("is not meant for a {other}")
+                .hint(format!("issue a certificate with the extended key usage {other}Auth"))
         }
-        CertificateError::Other(OtherError(inner)) if let Some(Described(why)) = inner.downcast_ref() => why.clone(),
+        CertificateError::Other(OtherError(inner)) if let Some(Described(why)) = inner.downcast_ref() => {
+            why.clone()
+        }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "uses an unsupported signature or key algorithm".hint("use ECDSA P-256 or P-384, Ed25519 or RSA, with SHA-256 or SHA-384")
+            "uses an unsupported signature or key algorithm"
+                .hint("use ECDSA P-256 or P-384, Ed25519 or RSA, with SHA-256 or SHA-384")
         }
         CertificateError::Other(OtherError(inner)) => match in_words(inner).as_str() {
-            "name constraint violation" => {
-                "has a name that a name constraint of its CA forbids".hint("issue a certificate within the constraint")
-            }
+            "name constraint violation" => "has a name that a name constraint of its CA forbids"
+                .hint("issue a certificate within the constraint"),
             "ca used as end entity" => {
                 "is a CA certificate (CA:TRUE)".hint("issue a certificate without CA:TRUE")
             }
-            "end entity used as ca" => {
-                "has an intermediate without CA:TRUE in its chain".hint("reissue the intermediate with CA:TRUE")
-            }
-            "path len constraint violated" => {
-                "has more intermediates than a CA's path length allows".hint("issue the certificate from a CA closer to the root")
-            }
-            words => format!("cannot be used ({words})").hint("issue a new certificate, for example with `palisade certs`"),
+            "end entity used as ca" => "has an intermediate without CA:TRUE in its chain"
+                .hint("reissue the intermediate with CA:TRUE"),
+            "path len constraint violated" => "has more intermediates than a CA's path length allows"
+                .hint("issue the certificate from a CA closer to the root"),
+            words => format!("cannot be used ({words})")
+                .hint("issue a new certificate, for example with `palisade certs`"),
         },
-        _ => format!("cannot be used ({})", in_words(error)).hint("issue a new certificate, for example with `palisade certs`"),
+        _ => format!("cannot be used ({})", in_words(error))
+            .hint("issue a new certificate, for example with `palisade certs`"),
     }
 }
 
@@ -182,19 +196,22 @@ fn refusal(alert: Alert, this: &str, other: &str) -> Option<Diagnostic> {
             "requires a certificate".hint(format!("configure a certificate on this {this}"))
         }
         Alert::CertificateExpired => {
-            format!("reports that this {this}'s certificate has expired or is not valid yet").hint(format!("renew the certificate, or correct the {other}'s clock"))
+            format!("reports that this {this}'s certificate has expired or is not valid yet")
+                .hint(format!("renew the certificate, or correct the {other}'s clock"))
         }
-        Alert::UnknownCA | Alert::DecryptError => format!("does not trust the CA of this {this}'s certificate").hint(format!("append any missing intermediate to the certificate file, or add the CA (with \
-                         CA:TRUE) to the {other}'s CA file")),
-        Alert::UnsupportedCertificate => {
-            format!("reports that the certificate is not meant for a {this}").hint(format!("issue a certificate with the extended key usage {this}Auth"))
+        Alert::UnknownCA | Alert::DecryptError => {
+            format!("does not trust the CA of this {this}'s certificate").hint(format!(
+                "append any missing intermediate to the certificate file, or add the CA (with \
+                         CA:TRUE) to the {other}'s CA file"
+            ))
         }
+        Alert::UnsupportedCertificate => format!("reports that the certificate is not meant for a {this}")
+            .hint(format!("issue a certificate with the extended key usage {this}Auth")),
         Alert::CertificateUnknown
         | Alert::BadCertificate
         | Alert::CertificateRevoked
-        | Alert::AccessDenied => {
-            format!("rejected this {this}'s certificate").hint(format!("see the {other}'s log for the reason"))
-        }
+        | Alert::AccessDenied => format!("rejected this {this}'s certificate")
+            .hint(format!("see the {other}'s log for the reason")),
         _ => return None,
     })
 }

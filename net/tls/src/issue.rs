@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use palisade_types::{Name, NodeId, Diagnostic, Explain, explain};
+use palisade_types::{Diagnostic, Explain, Name, NodeId, explain};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
@@ -127,28 +127,27 @@ impl Subject {
         let (kind, text) = name.split_once(':').unwrap_or(("cn", name));
         if text.is_empty() || text.trim() != text || Name::new(&format!("{kind}:{text}")).is_err() {
             return bad(
-                "is not a valid name".hint("use short, printable text without leading or trailing spaces"),
+                "is not a valid name".hint("use short, printable text without leading or trailing spaces")
             );
         }
         let is_uri = text.contains(':') && text.bytes().all(|byte| byte.is_ascii_graphic());
-        let (common_name, names) = match kind {
-            "cn" if text.chars().count() > COMMON_NAME_MAX => {
-                return bad("is longer than 64 characters".hint("use a shorter name"));
-            }
-            "cn" => (Some(text.to_owned()), Vec::new()),
-            "uri" if text.starts_with(NODE_URI) => {
-                return bad(
-                    "is reserved for nodes".hint("use `palisade certs node` to issue a node's certificate"),
-                );
-            }
-            "uri" if is_uri => (None, vec![SanType::URI(text.try_into()?)]),
-            "dns" if DnsName::try_from(text).is_ok() => (None, vec![host_name(text)?]),
-            _ => {
-                return bad(
-                    "is not a valid client name".hint("write NAME, cn:NAME, dns:HOST or uri:SCHEME://PATH"),
-                );
-            }
-        };
+        let (common_name, names) =
+            match kind {
+                "cn" if text.chars().count() > COMMON_NAME_MAX => {
+                    return bad("is longer than 64 characters".hint("use a shorter name"));
+                }
+                "cn" => (Some(text.to_owned()), Vec::new()),
+                "uri" if text.starts_with(NODE_URI) => {
+                    return bad("is reserved for nodes"
+                        .hint("use `palisade certs node` to issue a node's certificate"));
+                }
+                "uri" if is_uri => (None, vec![SanType::URI(text.try_into()?)]),
+                "dns" if DnsName::try_from(text).is_ok() => (None, vec![host_name(text)?]),
+                _ => {
+                    return bad("is not a valid client name"
+                        .hint("write NAME, cn:NAME, dns:HOST or uri:SCHEME://PATH"));
+                }
+            };
         Ok(Subject { common_name, names, purposes: vec![Purpose::ClientAuth] })
     }
 }
@@ -202,7 +201,8 @@ impl Authority {
         // Its subject and key identifier are derived from the key, so they need not be parsed.
         let is_ours = |key: &KeyPair| identity.certificate().label() == format!("cn:{}", authority_name(key));
         let Some(key) = KeyPair::try_from(&Files::default().key(&key_file)?).ok().filter(is_ours) else {
-            let why = "this CA was not created by `palisade certs init`".hint("issue certificates with the tool that created the CA");
+            let why = "this CA was not created by `palisade certs init`"
+                .hint("issue certificates with the tool that created the CA");
             return Err(Problem::Unfit(why).of(&file).into());
         };
         Ok(Authority {

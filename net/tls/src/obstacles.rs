@@ -52,9 +52,9 @@ pub(crate) fn obstacle(chain: &[Certificate], authorities: &[Certificate]) -> Op
     let issuers = || chain[1..].iter().chain(authorities).filter(has_issued);
     let is_link = |one: &&Certificate| has_issued(one) && !one.names_as_issuer(one);
     let of_issuer = |one: &Certificate| {
-        let why =
-            unsupported_key(one, 8_192).map(|key| format!("has an unsupported key ({key})").hint(KEYS));
-        why.or_else(|| constraint(one, own)).map(|why| format!("is from the CA {}, which ", one.label()).append(why))
+        let why = unsupported_key(one, 8_192).map(|key| format!("has an unsupported key ({key})").hint(KEYS));
+        why.or_else(|| constraint(one, own))
+            .map(|why| format!("is from the CA {}, which ", one.label()).append(why))
     };
     let of_link = |one: &Certificate| {
         Some(format!("has the intermediate {} in its chain, which ", one.label()).append(in_itself(one)?))
@@ -75,7 +75,10 @@ pub(crate) fn in_itself(one: &Certificate) -> Option<Diagnostic> {
     }
     let mut critical = fields.extensions().iter().filter(|it| it.critical).map(|it| it.oid.to_id_string());
     if let Some(oid) = critical.find(|oid| !KNOWN.contains(&oid.as_str())) {
-        return Some(format!("marks the extension {} as critical, which is not supported", name(&oid)).hint("reissue it without the critical flag"));
+        return Some(
+            format!("marks the extension {} as critical, which is not supported", name(&oid))
+                .hint("reissue it without the critical flag"),
+        );
     }
     let signature = unsupported_signature(&fields.signature_algorithm)?;
     Some(format!("is signed with {signature}, which is not supported").hint(SIGNATURES))
@@ -139,8 +142,13 @@ fn constraint(issuer: &Certificate, own: &Certificate) -> Option<Diagnostic> {
         GeneralName::DirectoryName(_) => Some("directory names"),
         _ => None,
     })?;
-    Some(format!("has a name constraint on {kind}, but only constraints on DNS names and IP addresses \
-                     are supported").hint("use a CA without this constraint"))
+    Some(
+        format!(
+            "has a name constraint on {kind}, but only constraints on DNS names and IP addresses \
+                     are supported"
+        )
+        .hint("use a CA without this constraint"),
+    )
 }
 
 /// The issuer at which a chain ends, if that is not among the authorities: an intermediate may be missing.

@@ -116,7 +116,8 @@ fn certificates(text: &str) -> Result<(Vec<Certificate>, Vec<Diagnostic>), Probl
     let others = OTHERS.into_iter().filter(|(label, _)| has(label));
     let mut others: Vec<Diagnostic> = others
         .map(|(label, how)| {
-            format!("a {label} block is not supported and was skipped").hint(format!("convert it with `{how}`"))
+            format!("a {label} block is not supported and was skipped")
+                .hint(format!("convert it with `{how}`"))
         })
         .collect();
     for block in blocks.iter().filter(|block| block.starts_with("-----BEGIN CERTIFICATE-")) {

@@ -40,13 +40,17 @@ impl ServerCertificate {
     /// Why no client accepts it now, whichever CAs the client trusts. `role` names the server, such as `node`.
     pub fn unusable(&self, role: &str) -> Option<Diagnostic> {
         Some(match unix_now() {
-            _ if !self.is_for_servers => format!("this {role}'s certificate is not meant for a server").hint("issue a certificate with the extended key usage serverAuth"),
+            _ if !self.is_for_servers => format!("this {role}'s certificate is not meant for a server")
+                .hint("issue a certificate with the extended key usage serverAuth"),
             now if now > self.identity.certificate().not_after() => {
-                format!("this {role}'s certificate has expired").hint("write a renewed certificate to the certificate file")
+                format!("this {role}'s certificate has expired")
+                    .hint("write a renewed certificate to the certificate file")
             }
-            now if now < *self.validity.start() => format!("this {role}'s certificate is not valid yet").hint("check the clocks of this host and of the issuer"),
+            now if now < *self.validity.start() => format!("this {role}'s certificate is not valid yet")
+                .hint("check the clocks of this host and of the issuer"),
             now if now > *self.validity.end() => {
-                format!("an intermediate of this {role}'s certificate has expired").hint("replace the intermediate in the certificate file")
+                format!("an intermediate of this {role}'s certificate has expired")
+                    .hint("replace the intermediate in the certificate file")
             }
             _ => return None,
         })
@@ -70,8 +74,16 @@ impl ServerCertificate {
         }
         let (chain, hosts) = (self.identity.chain(), old.identity.certificate().hosts());
         if !hosts.is_empty() && self.hosts_dropped(old) == hosts {
-            return Some(format!("the new certificate is not valid for any host of the current certificate ({})", hosts.join(", ")).hint("issue a certificate that names those hosts, or restart to use the new \
-                             certificate anyway"));
+            return Some(
+                format!(
+                    "the new certificate is not valid for any host of the current certificate ({})",
+                    hosts.join(", ")
+                )
+                .hint(
+                    "issue a certificate that names those hosts, or restart to use the new \
+                             certificate anyway",
+                ),
+            );
         }
         let lost = issuers(&chain[0], old.identity.chain())
             .next()

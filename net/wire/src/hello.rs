@@ -8,8 +8,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::layout::{Field, put_text, take_text};
 use palisade_types::{
-    ClusterId, ClusterIdentity, DecodeError, Diagnostic, LogIndex, NodeId, Reader, RequestId, SHARDS_MAX,
-    ShardId, Term, Writer, layout,
+    ClusterId, ClusterIdentity, DecodeError, Diagnostic, Explain, LogIndex, NodeId, Reader, RequestId,
+    SHARDS_MAX, ShardId, Term, Writer, layout,
 };
 
 pub use self::peer::{PeerExtras, PeerHello};
@@ -42,17 +42,17 @@ pub fn negotiate(frame: &Frame<'_>) -> Result<u16, HelloRefused> {
     let range = body(frame, kind).and_then(|mut r| {
         magic(&mut r).and_then(|()| take(&mut r)).map_err(|error| MessageError::Body { kind, error })
     });
-    let (min, max): (u16, u16) =
-        range.map_err(|error| HelloRefused { reason: RefusedReason::Malformed, text: error.to_string() })?;
+    let (min, max): (u16, u16) = range
+        .map_err(|error| HelloRefused { reason: RefusedReason::Malformed, text: error.to_string().into() })?;
     let text = match max.min(VERSION_MAX) {
-        ..VERSION_MIN => format!(
-            "{sender} is too old (protocol version {max}, but {VERSION_MIN} is required); hint: upgrade it to \
-             0.1.5 or later"
-        ),
+        ..VERSION_MIN => {
+            format!("{sender} is too old (protocol version {max}, but {VERSION_MIN} is required)")
+                .hint("upgrade it to 0.1.5 or later")
+        }
         version if version < min => format!(
-            "{sender} is too new (it requires protocol version {min}, but only {VERSION_MAX} is supported); hint: \
-             upgrade the nodes one release at a time, and before their clients"
-        ),
+            "{sender} is too new (it requires protocol version {min}, but only {VERSION_MAX} is supported)"
+        )
+        .hint("upgrade the nodes one release at a time, and before their clients"),
         version => return Ok(version),
     };
     Err(HelloRefused { reason: RefusedReason::Version, text })
@@ -450,8 +450,8 @@ impl HelloRefused {
     /// Adds the next step to a refusal of this build's version. Only a node that is too old names none itself.
     #[must_use]
     pub fn with_upgrade_step(mut self) -> HelloRefused {
-        if self.reason == RefusedReason::Version && !self.text.contains("; hint: ") {
-            self.text.push_str("; hint: that node is too old, so upgrade it to 0.1.5 first");
+        if self.reason == RefusedReason::Version && self.text.hints().is_empty() {
+            self.text = self.text.hint("that node is too old, so upgrade it to 0.1.5 first");
         }
         self
     }

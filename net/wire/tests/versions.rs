@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-use palisade_types::{RequestId, Explain};
+use palisade_types::{Explain, RequestId};
 use palisade_wire::{Frame, HelloRefused, Kind, PeerHello, RefusedReason, VERSION_MAX, negotiate};
 use samples::{Message, all, only_frame};
 

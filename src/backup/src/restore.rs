@@ -11,7 +11,7 @@ use palisade_datadir::first;
 use palisade_datadir::format::{self, Cluster, FormatError, FormatSpec};
 use palisade_shard::{FirstState, FirstStates, Restoration, RestoreError, check_growth};
 use palisade_types::shards::all_shards;
-use palisade_types::{Explain, explain, Epoch, SHARDS_MAX};
+use palisade_types::{Epoch, Explain, SHARDS_MAX, explain};
 use palisade_wal::{BackupHeader, BackupReader, Identity};
 
 use crate::files::{file_of, header_of, pull_from, shards_in};
@@ -283,8 +283,10 @@ fn files_of(backup: &Path) -> Result<Vec<PathBuf>, MakeError> {
     if missing.is_empty() {
         return Ok(files);
     }
-    let why = format!("the backup has {shards} shards, but is missing {}", missing.join(", ")).hint("copy the missing files into the backup, or add them with `palisade backup --offline` \
-                     on a stopped node that has those shards");
+    let why = format!("the backup has {shards} shards, but is missing {}", missing.join(", ")).hint(
+        "copy the missing files into the backup, or add them with `palisade backup --offline` \
+                     on a stopped node that has those shards",
+    );
     Err(unfit(backup, why))
 }
 

@@ -14,7 +14,7 @@ use palisade_client::{CallError, Client};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::superseded;
-use palisade_types::{Explain, explain, LogIndex, NodeId, ShardId};
+use palisade_types::{Explain, LogIndex, NodeId, ShardId, explain};
 use palisade_wal::{BackupError, BackupHeader, Note};
 
 use draft::{Draft, Overwrite, Target};
@@ -136,7 +136,8 @@ pub fn back_up_node(dir: &Path, path: &Path, options: OfflineOptions) -> Result<
         error => error,
     })?;
     if superseded::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
-        let text = "a restore has replaced this node's cluster, so the backup lacks all later changes".hint("back up the restored cluster instead");
+        let text = "a restore has replaced this node's cluster, so the backup lacks all later changes"
+            .hint("back up the restored cluster instead");
         all.warnings.push(text);
     }
     Ok(all)

@@ -29,7 +29,7 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
-use palisade_types::address;
+use palisade_types::{Diagnostic, address};
 
 pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs, NewTokenArgs, TokenVerb};
 pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
@@ -101,7 +101,7 @@ pub(crate) struct Global {
     pub(crate) could_read_stale: bool,
     /// What looks like a mistake in the arguments and variables.
     #[arg(skip)]
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Diagnostic>,
     /// Set the level of the log on stderr: error, warn, info or debug.
     ///
     /// You can also give a filter, such as palisade_client=debug. The default level is error, except that `proxy` and

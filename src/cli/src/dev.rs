@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use palisade_client::CredentialFiles;
 use palisade_os::{clock, stdio};
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 
 use self::layout::Layout;
 use self::node_log::Logs;
@@ -92,9 +92,11 @@ async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
     for address in layout.addresses() {
         while let Err(error) = TcpListener::bind(address) {
             if clock::now() >= patience {
+                let made = layout::made_with(layout);
                 let message = format!("cannot listen on {address}: {error}")
                     .hint("stop the cluster that uses this port, or choose another --port")
-                    .with_hints(layout::made_with(layout));
+                    .with_hints(made.iter().map(Diagnostic::message))
+                    .with_hints(made.iter().flat_map(Diagnostic::hints));
                 return Err(Failure::new(exit::OS, message));
             }
             tokio::time::sleep(LOOK_AGAIN).await;

@@ -64,10 +64,16 @@ fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -
         return exit::USAGE;
     }
     if error.use_stderr() {
-        // clap prints the error of a value's parser on one line.
-        let cause: Diagnostic = error.source().and_then(|it| it.downcast_ref()).cloned().unwrap_or_default();
-        let text = error.render().to_string().replace(&cause.to_string(), cause.message());
-        stdio::say(text.trim_end().with_hints(cause.hints()));
+        let text = error.render().to_string();
+        // clap prints the error of a value's parser on one line, between the value and its own advice.
+        let cause = error.source().and_then(|it| it.downcast_ref::<Diagnostic>());
+        match cause.and_then(|cause| Some((cause, text.rsplit_once(&format!("{cause}\n"))?))) {
+            Some((cause, (before, after))) => {
+                stdio::say(before.append(cause));
+                stdio::say(after.trim_end());
+            }
+            None => stdio::say(text.trim_end()),
+        }
         return exit::USAGE;
     }
     // Where not even the help can be printed there is nobody to tell.

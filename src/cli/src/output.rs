@@ -93,9 +93,9 @@ pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
 
 /// Tells people that a listing is empty, and not that it failed: on stderr, where no script looks. At a terminal also
 /// why that may be.
-pub(crate) fn say_if_none(global: &Global, is_empty: bool, why: &str) {
+pub(crate) fn say_if_none(global: &Global, is_empty: bool, why: impl Explain) {
     match is_empty && !global.json {
-        true if terminal::shows_stderr() => stdio::say(format_args!("none: {why}")),
+        true if terminal::shows_stderr() => stdio::say(why.context("none")),
         true => stdio::say("none"),
         false => (),
     }

@@ -27,7 +27,7 @@ pub use self::history::HistoryLimits;
 pub use self::http::{HttpAddress, HttpLimits};
 pub use palisade_tuning::Io;
 pub use palisade_types::address::ADMIN_PORT_OFFSET;
-use palisade_types::{Diagnostic, Explain, explain, ClusterVersion, NodeId, address};
+use palisade_types::{ClusterVersion, Diagnostic, Explain, NodeId, address, explain};
 
 use self::keys::Refusal;
 pub use self::keys::{environment, flag, peers};
@@ -184,10 +184,9 @@ impl Config {
         }
         let oldest = ClusterVersion::OLDEST_SERVED;
         if (1..oldest.0.into()).contains(&held) {
-            let why = format!(
-                "is {held}, but this build serves only at version {oldest} or higher; hint: remove `hold_version` \
-                 from all nodes, or set it to {oldest} to keep a rollback to 0.1.5 possible"
-            );
+            let why = format!("is {held}, but this build serves only at version {oldest} or higher").hint(format!(
+                "remove `hold_version` from all nodes, or set it to {oldest} to keep a rollback to 0.1.5 possible"
+            ));
             return Err(("hold_version", why));
         }
         check_times(settings)?;
@@ -322,7 +321,9 @@ fn listen_address(text: &str) -> Result<SocketAddr, Diagnostic> {
     let port = listen.port();
     if port == 0 || port.checked_add(ADMIN_PORT_OFFSET).is_none() {
         return Err(format!(
-            "has port {port}, but the port must be from 1 to 65435, because the admin port is 100 higher").into());
+            "has port {port}, but the port must be from 1 to 65435, because the admin port is 100 higher"
+        )
+        .into());
     }
     Ok(listen)
 }
@@ -370,7 +371,7 @@ fn check_times(settings: &Settings) -> Result<(), Refusal> {
 /// # Errors
 /// Says what is wrong.
 pub fn check_address(address: &str) -> Result<(), Diagnostic> {
-address::check(address).map_err(|e| e.explain())
+    address::check(address).map_err(|e| e.explain())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use palisade_shard::StateError;
 use palisade_types::shards::all_shards;
-use palisade_types::{Diagnostic, explain, ClusterVersion, Mutants, SHARDS_MAX, StartNonce};
+use palisade_types::{ClusterVersion, Diagnostic, Mutants, SHARDS_MAX, StartNonce, explain};
 use palisade_wal::{
     BOOT_FILE, Boot, BootRecord, BootWrites, IDENTITY_FILE, Identity, IdentityRead, PAGE, RecoverError,
     Slots, Source, SourceError, begin_start, identity_file_of, read_boot, read_identity, shard_dir,

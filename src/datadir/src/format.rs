@@ -12,7 +12,9 @@ use palisade_types::codec::Writer;
 use palisade_types::hash::hash128;
 use palisade_types::members::check_new_id;
 use palisade_types::shards::all_shards;
-use palisade_types::{Diagnostic, Explain, explain, ClusterId, ClusterLimits, Incarnation, Name, NodeId, SHARDS_MAX, ShardId};
+use palisade_types::{
+    ClusterId, ClusterLimits, Diagnostic, Explain, Incarnation, Name, NodeId, SHARDS_MAX, ShardId, explain,
+};
 use palisade_wal::{
     BOOT_FILE, IDENTITY_FILE, Identity, boot_file, hard_state_file, identity_file, identity_file_of,
     initial_hard_state, shard_dir,
@@ -106,7 +108,9 @@ impl FormatSpec {
         }
         for (node, address) in &self.peers {
             if let Err(why) = config::check_address(address) {
-                return Err(FormatError::Spec(why.context(format!("invalid address \"{address}\" for node {node}"))));
+                return Err(FormatError::Spec(
+                    why.context(format!("invalid address \"{address}\" for node {node}")),
+                ));
             }
             if self.peers.iter().any(|(other, a)| other != node && a == address) {
                 return bad(format!("two members have the same address \"{address}\""));

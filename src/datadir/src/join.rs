@@ -62,10 +62,10 @@ pub fn join_shard(
 ) -> Result<ShardDir, FormatError> {
     let Newcomer { node, address, listen, insecure } = newcomer;
     if shard.0 >= charter.shards {
-        return Err(FormatError::Spec(format!(
-            "the cluster has only shards 0 to {}, so there is no shard {shard}",
-            charter.shards - 1
-        ).into()));
+        return Err(FormatError::Spec(
+            format!("the cluster has only shards 0 to {}, so there is no shard {shard}", charter.shards - 1)
+                .into(),
+        ));
     }
     let first_port = |at: &String| node_address(at, shard).unwrap_or_else(|| at.clone());
     let known = voters.iter().take(INITIAL_MEMBERS_MAX - 1).map(|(node, at)| (*node, first_port(at)));

@@ -33,8 +33,11 @@ pub(crate) fn mark(dir: &Path, name: &str, why: &str) -> Result<(), DirectoryErr
 /// When it is unknown whether the file exists.
 pub fn verdict(dir: &Path) -> Result<Option<Diagnostic>, DirectoryError> {
     Ok(find_mark(dir, FILE)?.map(|path| {
-        format!("at an earlier start, a peer refused this directory as an old copy (see {})", path.display()).hint("put the original back, or replace the node, using a new node ID. Only if this is \
-                         the original, run `palisade log vouch` on the node's data directory")
+        format!("at an earlier start, a peer refused this directory as an old copy (see {})", path.display())
+            .hint(
+                "put the original back, or replace the node, using a new node ID. Only if this is \
+                         the original, run `palisade log vouch` on the node's data directory",
+            )
     }))
 }
 

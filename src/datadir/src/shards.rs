@@ -38,9 +38,9 @@ impl ShardDir {
     pub(crate) fn peers(&self) -> Result<Option<BTreeMap<NodeId, String>>, ConfigError> {
         let file = self.dir.join(PEERS_FILE);
         match std::fs::read_to_string(&file) {
-            Ok(text) => {
-                config::peers(&text).map(Some).map_err(|why| ConfigError::Syntax { file, message: why.into() })
-            }
+            Ok(text) => config::peers(&text)
+                .map(Some)
+                .map_err(|why| ConfigError::Syntax { file, message: why.into() }),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(ConfigError::Read { file, error }),
         }
@@ -82,7 +82,8 @@ pub fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<D
     let lacking: Vec<String> =
         lacking.map(|shard| dir.join(shard.to_string()).display().to_string()).collect();
     (identity.is_founder() && !lacking.is_empty()).then(|| {
-        format!("this node is missing the shard directories {}", lacking.join(", ")).hint("unless those shards were moved to other nodes, put the directories back")
+        format!("this node is missing the shard directories {}", lacking.join(", "))
+            .hint("unless those shards were moved to other nodes, put the directories back")
     })
 }
 
@@ -128,7 +129,8 @@ pub fn refuse_one_of_several(dir: &Path) -> Result<(), ConfigError> {
     let Some(shard) = directory::identity_as_read(dir).ok().and_then(|read| read.shard) else {
         return Ok(());
     };
-    let message = format!("this directory contains only shard {shard} of a node").hint("give the node's data directory, which is the parent directory");
+    let message = format!("this directory contains only shard {shard} of a node")
+        .hint("give the node's data directory, which is the parent directory");
     Err(ConfigError::Syntax { file: dir.to_owned(), message })
 }
 

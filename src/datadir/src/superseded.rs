@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use palisade_types::{Diagnostic, Explain, ClusterIdentity};
+use palisade_types::{ClusterIdentity, Diagnostic, Explain};
 
 use crate::directory::{DirectoryError, failed, sync_dir};
 use crate::refused::{find_mark, mark};
@@ -32,7 +32,10 @@ pub fn record(dir: &Path, successor: ClusterIdentity, why: &str) -> Result<(), D
 pub fn verdict(dir: &Path) -> Result<Option<Diagnostic>, DirectoryError> {
     Ok(find_mark(dir, FILE)?.map(|path| {
         format!(
-            "at an earlier start, this node found that a restore has replaced its cluster (see {})", path.display()).hint(HINT)
+            "at an earlier start, this node found that a restore has replaced its cluster (see {})",
+            path.display()
+        )
+        .hint(HINT)
     }))
 }
 

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::RELEASES_PER_ENTRY;
 use palisade_types::shards::shard_of;
-use palisade_types::{explain, Cause, Epoch, Mutant, Name, OperatorAct, ShardId, TransitionKind};
+use palisade_types::{Cause, Epoch, Mutant, Name, OperatorAct, ShardId, TransitionKind, explain};
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Machine};

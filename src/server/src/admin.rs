@@ -86,7 +86,7 @@ async fn request<T>(
     event: impl FnOnce(Sender<T>) -> Event,
 ) -> Result<T, (StatusCode, Trouble)> {
     if core.heartbeat.age().is_none() {
-        let why = core.pending.get().unwrap_or_else(|| "recovering: this node is reading its log".to_owned());
+        let why = core.pending.get().unwrap_or_else(|| "recovering: this node is reading its log".into());
         return Err((StatusCode::SERVICE_UNAVAILABLE, Reason::Starting.because(why)));
     }
     let (reply, answer) = tokio::sync::oneshot::channel();
@@ -144,7 +144,7 @@ fn ready_or_not(
     // The text may name members and their addresses. But each handshake shows the certificate, and a client that
     // checks it cannot be admitted.
     let is_shown = trouble.reason == Reason::Certificate || is_admitted(cores, origin, headers);
-    (status, format!("{}\n", if is_shown { &trouble.text } else { "not ready" })).into_response()
+    (status, format!("{}\n", if is_shown { trouble.text } else { "not ready".into() })).into_response()
 }
 
 /// The only shard has an object. Several have a list, in which one that does not answer hides no other.

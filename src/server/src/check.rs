@@ -8,7 +8,7 @@ use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::passed::{self, Passed};
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_datadir::{refused, superseded};
-use palisade_types::NodeId;
+use palisade_types::{Diagnostic, Explain, NodeId};
 use palisade_wal::Identity;
 
 use crate::error::ServeError;
@@ -24,7 +24,7 @@ const PLAIN: &str = "plain";
 ///
 /// # Errors
 /// When the node would not start, or members or clients would refuse it.
-pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
+pub fn check(dir: &Path) -> Result<Vec<Diagnostic>, ServeError> {
     let identity = directory::peek_identity(dir)?;
     let all = NodeConfig::read(dir)?;
     check_members(dir, &all.base, &identity)?;
@@ -42,7 +42,7 @@ pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
 ///
 /// # Errors
 /// As [`check`].
-pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<String>, ServeError> {
+pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Diagnostic>, ServeError> {
     all.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
     let guard = Guard::new(dir, &all.security)?;
     let trials = guard.trials(&place(&all.base, node));
@@ -62,7 +62,7 @@ pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Strin
 
 /// Why a node with these shards must not start. A verdict on one shard applies to all, because a node's shards usually
 /// share one volume.
-pub(crate) fn verdict_on_node(dir: &Path, shards: &[ShardDir]) -> Result<Option<String>, DirectoryError> {
+pub(crate) fn verdict_on_node(dir: &Path, shards: &[ShardDir]) -> Result<Option<Diagnostic>, DirectoryError> {
     let of_shards = shards.iter().map(|shard| refused::verdict(&shard.dir));
     of_shards.chain([superseded::verdict(dir)]).find_map(Result::transpose).transpose()
 }
@@ -105,8 +105,11 @@ fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed)
             let record = dir.join(passed::FILE);
             return Err(refusal(
                 guard,
-                format!("{flaw}").hint(format!("the previous start passed this check, so if the change is intended, \
-                                 delete {}", record.display())),
+                &flaw.hint(format!(
+                    "the previous start passed this check, so if the change is intended, \
+                                 delete {}",
+                    record.display()
+                )),
             ));
         }
     }
@@ -114,8 +117,8 @@ fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed)
     guard.unusable().filter(|_| before.has(PLAIN)).map_or(Ok(()), |why| Err(refusal(guard, &why)))
 }
 
-fn refusal(guard: &Guard, why: &str) -> ServeError {
-    let (file, why) = (guard.certificate_file.clone(), format!("cannot be used: {why}"));
+fn refusal(guard: &Guard, why: &Diagnostic) -> ServeError {
+    let (file, why) = (guard.certificate_file.clone(), why.context("cannot be used"));
     ConfigError::Value { file, key: "tls_certificate", why }.into()
 }
 

@@ -24,7 +24,7 @@ use palisade_datadir::superseded;
 use palisade_shard::roster::{INTRODUCTIONS, Roster, to_follow};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{ClusterIdentity, LogIndex, NodeId, Time};
+use palisade_types::{ClusterIdentity, Diagnostic, Explain, LogIndex, NodeId, Time};
 use palisade_wire::{Member, RefusedReason};
 
 use self::duplicates::Duplicates;
@@ -101,7 +101,7 @@ pub(crate) struct Cluster {
     /// The members whose directories this node has refused for good, until they take part again.
     refused: BTreeMap<NodeId, RefusedReason>,
     duplicates: Duplicates,
-    pub(crate) rejection: Option<(Verdict, String)>,
+    pub(crate) rejection: Option<(Verdict, Diagnostic)>,
     /// For the encoding of one message.
     scratch: Vec<u8>,
     metrics: Arc<Metrics>,
@@ -184,8 +184,7 @@ impl Cluster {
     /// The problems with other nodes, and what a starting or restored shard still waits for.
     pub(crate) fn problems(&self, now: Time, group: &Group) -> Vec<Problem> {
         let node = group.node();
-        let objection =
-            || self.kin.objection(now).map(|why| Reason::Forming.because(format!("forming: {why}")));
+        let objection = || self.kin.objection(now).map(|why| Reason::Forming.because(why.context("forming")));
         let is_provisional = self.members.is_formed() && group.is_provisional();
         let wait = is_provisional.then(|| objection().or_else(|| group.provisional_trouble(now))).flatten();
         let wait = self.probe.as_ref().map(|_| Reason::Forming.because(probe::UNFINISHED)).or(wait);
@@ -198,8 +197,10 @@ impl Cluster {
     /// A refused node exits, so the cause would otherwise look like a crash. Only one member may know it.
     fn refusal(&self, peer: NodeId, reason: RefusedReason) -> Option<Problem> {
         let what = if reason == RefusedReason::OldCopy { "is an old copy" } else { "was reformatted" };
-        let text = format!("node {peer} was refused, because its data directory {what}").hint("start the node with its original directory, or replace the node, using a new \
-                         node ID");
+        let text = format!("node {peer} was refused, because its data directory {what}").hint(
+            "start the node with its original directory, or replace the node, using a new \
+                         node ID",
+        );
         let is_member = !self.members.has_left(peer);
         is_member.then(|| Problem::new(Reason::Refused, Severity::Warning, Subject::Cluster, text))
     }

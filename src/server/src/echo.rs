@@ -119,9 +119,7 @@ impl Echo {
             Request::Release { session, ticket } | Request::Cancel { session, ticket } => {
                 Reply::Finished { session, ticket, outcome: Outcome::Released }
             }
-            _ => Reply::Refused(Refusal::BadRequest {
-                reason: "an echo server has no state to read".to_owned(),
-            }),
+            _ => Reply::Refused(Refusal::bad_request("an echo server has no state to read")),
         }
     }
 
@@ -130,7 +128,7 @@ impl Echo {
         let epoch = Epoch(self.grants);
         match Fence::new(key, epoch, epoch) {
             Ok(fence) => Reply::Granted { session, ticket, fence },
-            Err(error) => Reply::Refused(Refusal::BadRequest { reason: error.to_string() }),
+            Err(error) => Reply::Refused(Refusal::bad_request(error.to_string())),
         }
     }
 }

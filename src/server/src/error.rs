@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use palisade_datadir::config::ConfigError;
 use palisade_datadir::directory::DirectoryError;
-use palisade_types::NodeId;
+use palisade_tls::diagnostic_of;
+use palisade_types::{Diagnostic, Explain, NodeId, explain};
 use palisade_wal::{DiskFault, RecoverError, SourceError};
 
 use crate::signing::SigningKeyError;
@@ -76,9 +77,6 @@ explain!(ServeError {
         .hint("set `io = \"auto\"` to run without io_uring, or use Linux 5.8 or later with \
          kernel.io_uring_disabled = 0 and a seccomp filter that allows io_uring_setup, io_uring_enter and \
          io_uring_register"),
-    Self::LockedMemory { bytes, needed } =>
-        format!("io_uring needs {needed} bytes of locked memory, but the limit is {bytes}")
-        .hint("raise the limit (ulimit -l, LimitMEMLOCK=64M)"),
     Self::MemoryLocked { bytes } =>
         format!("cannot allocate locked memory for io_uring: too little is left of this user's limit of {bytes} \
          bytes")
@@ -88,7 +86,7 @@ explain!(ServeError {
     Self::PortTaken { address } => format!("cannot listen on {address}: the port is taken by another process")
         .hint("stop that process, or use another port. By default, a node also listens on its own port plus 100"),
     Self::Listen { address, error } => format!("cannot listen on {address}: {error}"),
-    Self::Host { what, error } => format!("{what}: {error}{}", limits_hint(error)),
+    Self::Host { what, error } => diagnostic_of(error).context(what).with_hints(limits_hint(error)),
     Self::Executor(text) => format!("a core failed: {text}"),
     Self::Core(error) => error,
 });
@@ -118,26 +116,26 @@ impl ServeError {
 #[derive(Debug, thiserror::Error)]
 pub enum CoreError {
     /// A file.
-    #[error("{}", disk_failure(.0))]
     Disk(#[from] DiskFault),
     /// A socket or the epoll set.
-    #[error("socket I/O failed: {0}")]
     Io(#[from] io::Error),
 }
 
+explain!(CoreError {
+    Self::Disk(fault) => disk_failure(fault),
+    Self::Io(error) => format!("socket I/O failed: {error}"),
+});
+
 /// A thread that gets no stack fails with "Resource temporarily unavailable", which does not point to a limit.
-fn limits_hint(error: &io::Error) -> &'static str {
-    match error.raw_os_error() {
-        Some(libc::EAGAIN | libc::ENOMEM) => {
-            "; hint: the node has probably reached a memory limit or a process limit. Raise the limit (ulimit -d, \
-             -v or -u, MemoryMax=, TasksMax=, or the container's limits)"
-        }
-        _ => "",
-    }
+fn limits_hint(error: &io::Error) -> Option<&'static str> {
+    matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENOMEM)).then_some(
+        "the node has probably reached a memory limit or a process limit. Raise the limit (ulimit -d, -v or -u, \
+         MemoryMax=, TasksMax=, or the container's limits)",
+    )
 }
 
 /// Adds the system's words for an error number, which the pure crates do not know, and the next step.
-pub(crate) fn disk_failure(fault: &DiskFault) -> String {
+pub(crate) fn disk_failure(fault: &DiskFault) -> Diagnostic {
     let (errno, words) = match *fault {
         DiskFault::Io { errno, .. } => {
             let text = io::Error::from_raw_os_error(errno).to_string();
@@ -166,7 +164,8 @@ mod tests {
 
     #[test]
     fn a_disk_failure_has_the_words_of_the_system_and_a_next_step() {
-        let text = disk_failure(&DiskFault::Io { file: "wal".to_owned(), op: "write", errno: libc::EROFS });
+        let text = disk_failure(&DiskFault::Io { file: "wal".to_owned(), op: "write", errno: libc::EROFS })
+            .to_string();
         assert!(text.contains("error 30 (Read-only file system); hint: check the kernel log"), "{text}");
     }
 

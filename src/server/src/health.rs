@@ -7,7 +7,7 @@ use palisade_datadir::config::TlsMode;
 use palisade_shard::{Acceptance, Shard};
 use palisade_types::health::{Health, Reason, Trouble};
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{NodeId, Time, doubt};
+use palisade_types::{Explain, NodeId, Time, doubt};
 
 use crate::tls::Guard;
 use crate::warnings::Seldom;
@@ -30,7 +30,7 @@ pub(crate) fn access_problems(node: NodeId, shard: Option<&Shard>, guard: &Guard
         }
         Some(unfit) => {
             if shard.is_some_and(Shard::is_leading) {
-                let text = format!("clients cannot use the leader, node {node}: {unfit}");
+                let text = unfit.text.context(format!("clients cannot use the leader, node {node}"));
                 all.push(Problem::new(unfit.reason, Severity::Down, Subject::Cluster, text));
             }
             all.push(own(node, Severity::NotReady, unfit));
@@ -59,7 +59,7 @@ pub(crate) fn successor_problems(shard: &Shard, clients: usize, guard: &Guard, n
             ),
         };
         let cause = format!("if node {node} became the leader, it would refuse {whom}");
-        Some(Problem::new(Reason::WouldRefuse, Severity::Warning, Subject::Node(node), cause).with_hint(hint))
+        Some(Problem::new(Reason::WouldRefuse, Severity::Warning, Subject::Node(node), cause.hint(hint)))
     };
     shard.acceptances().filter_map(problem).collect()
 }
@@ -106,11 +106,13 @@ impl Journal {
         let awaited: Vec<NodeId> = lasting.flat_map(|it| it.awaited.clone()).collect();
         if !awaited.is_empty() && awaited != self.awaited {
             let nodes = doubt::named(awaited.clone());
-            tracing::warn!(
-                %node,
-                "waiting for {nodes}, which may have the only copy of this node's last log write; hint: start \
-                 or reconnect {nodes}. If that is impossible, see `palisade log drop-tail --help`"
-            );
+            let why = format!(
+                "waiting for {nodes}, which may have the only copy of this node's last log write"
+            )
+            .hint(format!(
+                "start or reconnect {nodes}. If that is impossible, see `palisade log drop-tail --help`"
+            ));
+            tracing::warn!(%node, "{why}");
         }
         self.awaited = awaited;
     }

@@ -12,7 +12,7 @@ use palisade_datadir::config::{self, ConfigError, HttpAddress, NodeConfig, TlsMo
 use palisade_proxy::{Address, Config, CurrentTls, Overflow, PortLimit, Proxy, StartError};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{ClusterId, NodeId};
+use palisade_types::{ClusterId, Diagnostic, Explain, NodeId};
 use tokio::sync::oneshot;
 
 use crate::error::ServeError;
@@ -30,10 +30,10 @@ pub(crate) fn bind(
     files: usize,
     threads: usize,
 ) -> Result<Proxy, ServeError> {
-    let unfit = |why: &dyn std::fmt::Display| ConfigError::Value {
+    let unfit = |why: Diagnostic| ConfigError::Value {
         file: dir.join(config::FILE),
         key: "http",
-        why: format!("cannot be served: {why}"),
+        why: why.context("cannot be served"),
     };
     let mut config = Config::new(ClientConfig::new(all.base.peers.values().chain(&all.http_endpoints)));
     config.cluster.cluster = Some(cluster);
@@ -71,7 +71,7 @@ pub(crate) fn bind(
         StartError::Listen { address: Address::Tcp(address), error } => {
             crate::startup::unusable(address, error)
         }
-        other => unfit(&other).into(),
+        other => unfit(other.explain()).into(),
     })
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn problem(node: NodeId, overflow: &Overflow) -> Option<Problem> {
     };
     let text =
         format!("the HTTP port of node {node} is refusing requests, because it has reached `{setting}`");
-    Some(Problem::new(Reason::Limit, Severity::Refusing, Subject::Node(node), text).with_hint(hint))
+    Some(Problem::new(Reason::Limit, Severity::Refusing, Subject::Node(node), text.hint(hint)))
 }
 
 fn listening(dir: &Path, address: &HttpAddress) -> Address {

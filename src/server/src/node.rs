@@ -15,7 +15,7 @@ use palisade_types::health::{Health, Reason};
 use palisade_types::overview::HealthStatus;
 use palisade_types::problem::{Problem, Severity};
 use palisade_types::shards::node_address;
-use palisade_types::{ConnId, NodeId, Time};
+use palisade_types::{ConnId, Diagnostic, Explain, NodeId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
 use crate::clients::Clients;
@@ -50,7 +50,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// The same while the cluster is not healthy, because somebody probably waits for that to change.
 const REPORT_SOON: Duration = Duration::from_millis(100);
 /// Why a peer is none that answers as a web server does.
-const IN_HTTP: &str = "the address answers in HTTP, so it is probably an admin port".hint("in `peers`, use the port of `listen`, which is the admin port minus 100");
+const IN_HTTP: &str = "the address answers in HTTP, so it is probably an admin port";
 
 /// What a node is told at its start, and shares with the other threads.
 pub(crate) struct Context {
@@ -74,7 +74,7 @@ pub(crate) struct Context {
 /// A peer has turned the directory away for good.
 #[derive(Debug)]
 pub(crate) struct Rejection {
-    pub(crate) why: String,
+    pub(crate) why: Diagnostic,
     pub(crate) is_formed: bool,
     pub(crate) verdict: Verdict,
 }
@@ -397,14 +397,15 @@ impl Node {
                 Ok(None) => break,
                 Err(error) => {
                     let text = if chunk.bytes().starts_with(b"HTTP/") {
-                        IN_HTTP.to_owned()
+                        IN_HTTP
+                            .hint("in `peers`, use the port of `listen`, which is the admin port minus 100")
                     } else {
-                        error.to_string()
+                        error.to_string().into()
                     };
                     if let Role::Dialled(node) = role {
                         self.cluster.peers.on_refused(node, &text, now);
                     }
-                    self.sockets.protocol_error(id, text);
+                    self.sockets.protocol_error(id, text.to_string());
                     break;
                 }
             }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use palisade_datadir::damage;
 use palisade_datadir::directory::{DirectoryError, DirectorySource, create_private, failed, sync_dir};
 use palisade_os::clock;
-use palisade_types::{Mutants, ShardId};
+use palisade_types::{Explain, Mutants, ShardId};
 use palisade_wal::{
     ChunkSink, DiskOp, Identity, Note, Preparation, RecoverError, Recovered, RepairKind, prepare_shard_into,
     reseed_steps,
@@ -81,7 +81,7 @@ fn say(recovered: &Recovered) {
         first_suspect = repair.first_suspect.0,
         file = repair.file,
         offset = repair.offset,
-        "in repair: this node does not vote or count toward the quorum until a leader has \
+        "{}", "in repair: this node does not vote or count toward the quorum until a leader has \
                      brought it up to date. The repair needs a majority of members that are not in \
                      repair, and without that majority the cluster is unavailable".hint("run `palisade status` to see which members are in repair; if there is no healthy \
                      majority, run `palisade backup --offline` on a stopped, intact member, and restore \

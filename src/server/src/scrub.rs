@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use palisade_datadir::directory::DirectorySource;
 use palisade_os::bulk::{LogTraffic, Pace};
+use palisade_types::Explain;
 use palisade_wal::{Identity, Scrub, ScrubFile, Source, SourceError, is_alone, scrub_files};
 use rustix::fs::{Advice, fadvise};
 
@@ -79,11 +80,14 @@ impl Scrubbed {
                 tracing::error!(
                     %fault,
                     alone,
-                    "the scrub has found damage that will not be repaired from another node".hint("take a backup now, and check the disk")
+                    "{}", "the scrub has found damage that will not be repaired from another node".hint("take a backup now, and check the disk")
                 );
                 continue;
             }
-            start_again(format!("the scrub has found damage: {fault}").hint("restart the node, which will then repair itself from the other nodes"));
+            start_again(
+                format!("the scrub has found damage: {fault}")
+                    .hint("restart the node, which will then repair itself from the other nodes"),
+            );
         }
     }
 }

@@ -330,7 +330,7 @@ fn secure(config: &Config, view: &CoreView) -> Result<Secure, ServeError> {
 fn open_disk(dir: &Path, plan: Plan, view: &CoreView) -> Result<Disk, ServeError> {
     let disk = Disk::open(dir, plan, Arc::clone(&view.inbox), Arc::clone(&view.metrics));
     let disk = disk.map_err(|error| match error {
-        OpenError::Disk(fault) => fatal(&CoreError::Disk(fault).to_string()),
+        OpenError::Disk(fault) => fatal(CoreError::Disk(fault)),
         OpenError::Ring(error) => ServeError::IoUring(error),
         OpenError::Threads(error) => ServeError::Host { what: "cannot start the disk threads", error },
     })?;

@@ -15,6 +15,7 @@ use palisade_datadir::directory::{DirectoryError, DirectoryLock};
 use palisade_datadir::{refused, superseded};
 use palisade_os::stdio;
 use palisade_tuning::begin_heaps_whole;
+use palisade_types::{Diagnostic, Explain};
 use palisade_wal::IDENTITY_FILE;
 
 use crate::cluster::Verdict;
@@ -133,7 +134,7 @@ impl ShardThreads {
         }
         affinity::pin(cores.consensus);
         view.heartbeat.start();
-        let rejection = node.run().unwrap_or_else(|error| fatal(&CoreError::Io(error).to_string()));
+        let rejection = node.run().unwrap_or_else(|error| fatal(CoreError::Io(error)));
         if let Some(rejection) = rejection {
             self.leave(&view, rejection, &dir);
             node.abandon();
@@ -144,13 +145,14 @@ impl ShardThreads {
     /// Returns only if other shards go on.
     fn leave(&self, view: &CoreView, rejection: Rejection, dir: &Path) {
         let Rejection { why, is_formed, verdict } = rejection;
+        let line = why.to_string();
         let is_removal = is_formed && verdict == Verdict::Removed;
         match verdict {
             // Every shard is marked, so that deleting one of them does not let the others in.
             Verdict::OldCopy if is_formed => {
-                stay_out(self.dirs.1.iter().map(|dir| refused::record(dir, &why)), &why)
+                stay_out(self.dirs.1.iter().map(|dir| refused::record(dir, &line)), &why)
             }
-            Verdict::Superseded(by) => stay_out([superseded::record(&self.dirs.0, by, &why)], &why),
+            Verdict::Superseded(by) => stay_out([superseded::record(&self.dirs.0, by, &line)], &why),
             _ => {}
         }
         // A founder takes part in all shards or in none.
@@ -160,13 +162,14 @@ impl ShardThreads {
         let stopping = "stopping this shard, which must not use its directory any more; the other shards keep \
                         running and still need their directories";
         if is_removal {
-            tracing::warn!(dir = %dir.display(), why, "{stopping}");
+            tracing::warn!(dir = %dir.display(), why = line, "{stopping}");
         } else {
-            tracing::error!(dir = %dir.display(), why, "{stopping}");
+            tracing::error!(dir = %dir.display(), why = line, "{stopping}");
         }
         // The peer's hint is meant for a node that has no other shard.
-        let cause = why.split_once("; hint: ").map_or(&*why, |(cause, _)| cause);
-        let text = format!("stopped on this node: {cause}").hint(format!("if this node was meant to leave the shard, delete {}", dir.display()));
+        let text = why
+            .context("stopped on this node")
+            .hint_instead(format!("if this node was meant to leave the shard, delete {}", dir.display()));
         view.set_fate(Fate::Rejected(text));
         view.guard().forget_rights(view.shard);
     }
@@ -188,7 +191,7 @@ impl ShardThreads {
 }
 
 /// Ends the process, once the verdict is written for all later starts.
-fn stay_out(marks: impl IntoIterator<Item = Result<(), DirectoryError>>, why: &str) -> ! {
+fn stay_out(marks: impl IntoIterator<Item = Result<(), DirectoryError>>, why: &Diagnostic) -> ! {
     for error in marks.into_iter().filter_map(Result::err) {
         tracing::error!(%error, "cannot mark the data directory; make sure that nothing restarts this node");
     }

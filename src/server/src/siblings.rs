@@ -7,7 +7,7 @@ use palisade_shard::Shard;
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity};
 use palisade_types::shard_differences::{differing_limits, differing_policies};
-use palisade_types::{NodeId, ShardId, Time};
+use palisade_types::{Explain, NodeId, ShardId, Time};
 
 use crate::health;
 use crate::views::{Cores, Fate, SharedSettings};
@@ -42,7 +42,9 @@ impl Siblings {
 
     pub(crate) fn problems(&self, now: Time, node: NodeId, cores: &Cores) -> Vec<Problem> {
         let stopped = cores.iter().filter_map(|core| match core.fate() {
-            Fate::Rejected(why) => Some(Reason::Degraded.because(format!("shard {}: {why}", core.shard))),
+            Fate::Rejected(why) => {
+                Some(Reason::Degraded.because(why.context(format!("shard {}", core.shard))))
+            }
             Fate::Runs | Fate::Gone => None,
         });
         let has_lasted = self.agreed_at.is_some_and(|at| now >= at + CHANGE_TIME);

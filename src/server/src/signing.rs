@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use palisade_fence::{KeyError, Signer, SigningKey};
 use palisade_tls::{OPEN_SECRETS, is_left_open};
-use palisade_types::{ClusterIdentity, Fence, Reply};
+use palisade_types::{ClusterIdentity, Fence, Reply, explain};
 use palisade_wire::Push;
 
 /// No file of a key is longer.
@@ -32,14 +32,16 @@ pub enum SigningKeyError {
 }
 
 explain!(SigningKeyError {
-    Self::Read { file, error } => format!("cannot read the `fence_signing_key` file {file}: {error}"),
-    Self::NoFile { file } => format!("{file}: `fence_signing_key` must be a regular file"),
+    Self::Read { file, error } =>
+        format!("cannot read the `fence_signing_key` file {}: {error}", file.display()),
+    Self::NoFile { file } => "`fence_signing_key` must be a regular file".context(file.display()),
     Self::Exposed { file, mode, owner } =>
-        format!("{file}: other users can access the `fence_signing_key` file, which has mode {mode:04o} and \
+        format!("other users can access the `fence_signing_key` file, which has mode {mode:04o} and \
          belongs to user {owner} (only a file owned by root may be group-readable)")
+        .context(file.display())
         .hint(format!("run `chmod 600` on the file, and replace the key if others may have read it; if your platform \
          sets this mode, set {OPEN_SECRETS}=yes")),
-    Self::Key { file, why } => format!("cannot use the `fence_signing_key` file {file}: {why}"),
+    Self::Key { file, why } => why.context(format!("cannot use the `fence_signing_key` file {}", file.display())),
 });
 
 /// Reads the key. A relative path starts at the node's directory.

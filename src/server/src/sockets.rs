@@ -23,7 +23,7 @@ use std::time::Duration;
 use palisade_fence::Signer;
 use palisade_shard::{CoreId, SLOT_BITS};
 use palisade_tls::is_tls;
-use palisade_types::{ConnId, NodeId};
+use palisade_types::{ConnId, Explain, NodeId};
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use crate::metrics::Metrics;
@@ -263,9 +263,9 @@ impl Sockets {
     }
 
     /// Closes a connection for a fault of the other side.
-    pub(crate) fn shed(&mut self, id: ConnId, why: &str) {
+    pub(crate) fn shed(&mut self, id: ConnId, why: impl Explain) {
         if let Some(conn) = self.get(id) {
-            tracing::debug!(conn = %id, role = ?conn.role, why, "closing a connection");
+            tracing::debug!(conn = %id, role = ?conn.role, why = why.explain().to_string(), "closing a connection");
             self.metrics.shed.one();
             self.close(id);
         }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use palisade_datadir::config::{ADMIN_PORT_OFFSET, Security};
-use palisade_types::NodeId;
+use palisade_types::{Diagnostic, Explain, NodeId};
 
 use crate::admin;
 use crate::error::ServeError;
@@ -65,7 +65,7 @@ impl Startup {
     }
 
     /// Why peers would refuse this process's certificate as that of this member. `None` without TLS.
-    pub fn certificate_flaw(&self, node: NodeId, address: &str) -> Option<String> {
+    pub fn certificate_flaw(&self, node: NodeId, address: &str) -> Option<Diagnostic> {
         let trials =
             self.cores[0].guard().trials(&Place { node, address: address.to_owned(), has_peers: true });
         trials.into_iter().find(|trial| trial.name == MEMBER)?.flaw
@@ -116,23 +116,24 @@ pub(crate) fn unusable(address: SocketAddr, error: io::Error) -> ServeError {
 }
 
 /// Ends the process of a node whose directory a peer has rejected for good.
-pub(super) fn rejected(why: &str, is_formed: bool) -> ! {
+pub(super) fn rejected(why: &Diagnostic, is_formed: bool) -> ! {
     if !is_formed && ASKS_AGAIN.load(Ordering::Relaxed) {
-        start_again(&format!(
-            "the cluster already exists, so the next start will ask its members how to proceed: {why}"
-        ));
+        start_again(
+            why.context("the cluster already exists, so the next start will ask its members how to proceed"),
+        );
     }
     outdated(why)
 }
 
 /// What a node waits for besides its core. `/readyz` and the service manager are told.
 #[derive(Clone, Debug, Default)]
-pub struct Pending(Arc<Mutex<Option<String>>>);
+pub struct Pending(Arc<Mutex<Option<Diagnostic>>>);
 
 impl Pending {
     /// The node is not ready for this reason. Returns whether the reason is new.
-    pub fn set(&self, why: &str) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(why.to_owned()).as_deref() != Some(why)
+    pub fn set(&self, why: impl Explain) -> bool {
+        let why = why.explain();
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(why.clone()) != Some(why)
     }
 
     /// The wait is over.
@@ -140,7 +141,7 @@ impl Pending {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    pub(super) fn get(&self) -> Option<String> {
+    pub(super) fn get(&self) -> Option<Diagnostic> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

@@ -3,6 +3,7 @@
 use palisade_types::health::{Health, Trouble};
 use palisade_types::problem::Problem;
 use palisade_types::reply::{Difference, HostStatus, LinkStatus, NodeStatus};
+use palisade_types::{Diagnostic, Explain};
 use serde_json::{Map, Value, json};
 
 /// The fields that say how a node uses its host.
@@ -16,7 +17,10 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
             ("certificate_expires_seconds", json!(seconds)),
         ]);
     }
-    let link = |link: &LinkStatus| json!({ "node": link.node.0, "tls": link.has_tls, "down": link.down });
+    let link = |link: &LinkStatus| {
+        let down = link.down.as_ref().map(Diagnostic::to_string);
+        json!({ "node": link.node.0, "tls": link.has_tls, "down": down })
+    };
     fields.extend(host.links.as_ref().map(|links| ("links", links.iter().map(link).collect())));
     let difference = |it: &Difference| {
         let nodes: Vec<u32> = it.nodes.iter().map(|node| node.0).collect();
@@ -39,7 +43,7 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
 /// The fields of a health status.
 pub fn health_fields(health: &Health) -> Map<String, Value> {
     let of = |trouble: &Option<Trouble>| {
-        json!(trouble.as_ref().map(|it| json!({ "reason": it.reason.word(), "text": it.text })))
+        json!(trouble.as_ref().map(|it| json!({ "reason": it.reason.word(), "text": it.text.to_string() })))
     };
     let parts =
         json!({ "node": of(&health.node), "cluster": of(&health.cluster), "warning": of(&health.warning) });
@@ -56,8 +60,9 @@ pub fn problems(problems: &[Problem]) -> Value {
 }
 
 /// The warning for a certificate that has `seconds` left.
-pub fn expiry_warning(which: &str, seconds: i64) -> String {
-    format!("the {which} {}", palisade_tls::expiry(seconds)).hint("replace the certificate in its file. No restart is needed")
+pub fn expiry_warning(which: &str, seconds: i64) -> Diagnostic {
+    format!("the {which} {}", palisade_tls::expiry(seconds))
+        .hint("replace the certificate in its file. No restart is needed")
 }
 
 /// The fields that both show.

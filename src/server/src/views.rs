@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use palisade_types::access::Document;
-use palisade_types::{LimitsReport, NodeId, ShardId};
+use palisade_types::{Diagnostic, LimitsReport, NodeId, ShardId};
 
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use crate::inbox::{Event, Inbox};
@@ -49,7 +49,7 @@ pub(crate) enum Fate {
     #[default]
     Runs,
     /// Its peers have turned it away for good. The text says why, and what to do.
-    Rejected(String),
+    Rejected(Diagnostic),
     /// And its directory was taken away since.
     Gone,
 }

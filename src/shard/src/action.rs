@@ -7,9 +7,9 @@ use core::fmt;
 use core::time::Duration;
 
 use palisade_raft::{Contradiction, Message};
-use palisade_types::{Diagnostic, explain, 
-    Cause, ClusterVersion, ConnId, Key, LogIndex, Members, Name, NodeId, Reply, RequestId, SessionId,
-    SnapshotId, Term,
+use palisade_types::{
+    Cause, ClusterVersion, ConnId, Diagnostic, Key, LogIndex, Members, Name, NodeId, Reply, RequestId,
+    SessionId, SnapshotId, Term, explain,
 };
 use palisade_wal::DiskOp;
 use palisade_wire::Push;

@@ -4,15 +4,15 @@
 //! members are ready, the one with the lowest ID raises the floors of its own state to the current time, and stores the
 //! result as a newer snapshot. That node is then the only one that can lead, and Raft sends its snapshot to the others.
 
-use alloc::format;
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::{FloorError, Machine};
 use palisade_types::health::Reason;
 use palisade_types::time::millis;
-use palisade_types::{explain, Edge, Epoch, LogIndex, NodeId, SnapshotId, Time};
+use palisade_types::{Edge, Epoch, LogIndex, NodeId, SnapshotId, Time, explain};
 use palisade_wal::snapshot_of;
 
 use crate::floors::rise_in;

@@ -5,12 +5,11 @@
 //! A node that is behind does not know the newest members yet, and they may lead: numbers rise and are
 //! never given twice, so one above all it has heard of is let in until the log says more.
 
-use alloc::format;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::ToString;
+use alloc::format;
 use alloc::vec::Vec;
 
-use palisade_types::{Incarnation, Members, NodeId, Diagnostic, Explain, explain};
+use palisade_types::{Diagnostic, Explain, Incarnation, Members, NodeId, explain};
 use palisade_wire::RefusedReason;
 
 /// What a node knows of the incarnations of its cluster's members.

@@ -1,6 +1,6 @@
 //! Refusals that several parts of the shard give.
 
-use palisade_types::{Explain, ConnId, Refusal, Reply, RequestId};
+use palisade_types::{ConnId, Explain, Refusal, Reply, RequestId};
 
 use crate::action::Actions;
 use crate::replica::Replica;

@@ -1,8 +1,8 @@
 //! The first state of a new cluster, made of the parts of another's backup: the snapshot's chunks, then the
 //! blocks behind it, applied as a running shard applies them but with nobody to be answered.
 
-use alloc::format;
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,9 +12,9 @@ use palisade_types::access::Document;
 use palisade_types::hash::hash128;
 use palisade_types::limits::TTL_DEFAULT;
 use palisade_types::shards::{SHARDS_MAX, all_shards};
-use palisade_types::{Diagnostic, Explain, explain, 
-    Block, ClusterId, ClusterIdentity, ClusterLimits, Edge, Epoch, LogIndex, Mutants, Name, ShardId,
-    SnapshotId, Writer,
+use palisade_types::{
+    Block, ClusterId, ClusterIdentity, ClusterLimits, Diagnostic, Edge, Epoch, Explain, LogIndex, Mutants,
+    Name, ShardId, SnapshotId, Writer, explain,
 };
 use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot_of};
 
@@ -175,8 +175,14 @@ impl Restoration {
         if let Some((first, this)) =
             self.identity.zip(reader.identity()).filter(|(first, this)| first != this)
         {
-            return Err(RestoreError::Unfit(format!("the backup of shard {} is from cluster {this}, but an earlier shard's is \
-                             from cluster {first}", header.shard).hint("take all files from a backup of one cluster")));
+            return Err(RestoreError::Unfit(
+                format!(
+                    "the backup of shard {} is from cluster {this}, but an earlier shard's is \
+                             from cluster {first}",
+                    header.shard
+                )
+                .hint("take all files from a backup of one cluster"),
+            ));
         }
         self.identity = self.identity.or(reader.identity());
         self.settings = self.settings.take().or_else(|| reader.settings().map(String::from));
@@ -214,13 +220,18 @@ impl Restoration {
     fn check(&self, header: &BackupHeader) -> Result<(), Diagnostic> {
         let first = self.old.first().map_or(header, |old| &old.header);
         if (header.cluster, header.shards, header.limits) != (first.cluster, first.shards, first.limits) {
-            return Err(format!("the file is a backup of {} (format ID {}), but the file of shard 0 is a \
-                             backup of {} (format ID {})", header.name, header.cluster, first.name, first.cluster).hint("take all files from a backup of one cluster"));
+            return Err(format!(
+                "the file is a backup of {} (format ID {}), but the file of shard 0 is a \
+                             backup of {} (format ID {})",
+                header.name, header.cluster, first.name, first.cluster
+            )
+            .hint("take all files from a backup of one cluster"));
         }
         let next = self.old.len();
         if header.shard.0 as usize != next || header.shard.0 >= header.shards {
             let BackupHeader { shard, shards, .. } = header;
-            return Err(format!("the file contains shard {shard} of {shards}, not shard {next}").hint("keep the file names that `palisade backup` chose"));
+            return Err(format!("the file contains shard {shard} of {shards}, not shard {next}")
+                .hint("keep the file names that `palisade backup` chose"));
         }
         check_growth(header.shards, self.shards)
     }
@@ -234,7 +245,8 @@ impl Restoration {
     pub fn finish(self, formatted: ClusterId) -> Result<FirstStates, RestoreError> {
         let Some(first) = self.old.first().filter(|first| first.header.shards as usize == self.old.len())
         else {
-            let why = "the backup does not contain all of the cluster's shards".hint("name the directory that contains the files of all shards");
+            let why = "the backup does not contain all of the cluster's shards"
+                .hint("name the directory that contains the files of all shards");
             return Err(RestoreError::Unfit(why));
         };
         let unlike =
@@ -276,11 +288,8 @@ impl OldShard {
     /// Makes a new shard of this one's state: of all of it, or of a share.
     fn bequeath(&mut self, mut machine: Machine, share: Option<Share>) -> Result<(), RestoreError> {
         let BackupHeader { cluster, end, .. } = &self.header;
-        let reason = format!(
-            "from a backup of cluster {cluster} up to index {} of term {}",
-            end.index,
-            end.term
-        );
+        let reason =
+            format!("from a backup of cluster {cluster} up to index {} of term {}", end.index, end.term);
         let (Ok(by), Ok(reason)) = (Name::new(BY), Name::new(&reason)) else {
             return Err(RestoreError::Unfit("cannot create the audit record of the restore".into()));
         };
@@ -308,7 +317,8 @@ pub fn check_growth(old: u32, new: u32) -> Result<(), Diagnostic> {
         Some(twice) => format!(", or use a multiple of {old}, such as {twice}"),
         None => String::new(),
     };
-    Err(format!("cannot restore with --shards {new}: the backup has {old} shards, and {why}").hint(format!("omit --shards and PALISADE_SHARDS{more}")))
+    Err(format!("cannot restore with --shards {new}: the backup has {old} shards, and {why}")
+        .hint(format!("omit --shards and PALISADE_SHARDS{more}")))
 }
 
 /// The first state of a cluster of one shard, from the backup of such a cluster: see [`Restoration`].
@@ -386,10 +396,11 @@ fn apply(machine: &mut Machine, block: &Block) -> Result<(), RestoreError> {
 fn why(error: ApplyError) -> Diagnostic {
     match error {
         ApplyError::Malformed { error, .. } => error.to_string().into(),
-        ApplyError::Newer { version, .. } => {
-            format!("the command upgrades the cluster to version {version}, which this build does \
-                             not support").hint("restore with a newer build")
-        }
+        ApplyError::Newer { version, .. } => format!(
+            "the command upgrades the cluster to version {version}, which this build does \
+                             not support"
+        )
+        .hint("restore with a newer build"),
     }
 }
 

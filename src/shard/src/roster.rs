@@ -1,16 +1,19 @@
 //! The cluster's members as this node sees them: how it introduces itself, which peers it admits, and how the
 //! cluster forms. The result of the formation is stored in BOOT before the node votes.
 
-use alloc::format;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use alloc::vec;
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_types::{Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, CompactSort, Holding, Incarnation, LogIndex, MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts, Diagnostic, Explain};
+use palisade_types::{
+    Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, CompactSort, Diagnostic, Explain, Holding,
+    Incarnation, LogIndex, MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
+};
 use palisade_wal::slots::Staged;
 use palisade_wal::{
     BOOT_FILE, Boot, BootRecord, DiskOp, Identity, Lineage, OpId, Recovered, RepairKind, Slots,
@@ -227,7 +230,11 @@ impl Roster {
     /// Why a peer of this cluster is none of this shard. What it has on record of this node is then of another directory.
     fn other_shard(&self, hello: &PeerHello) -> Option<Diagnostic> {
         (hello.cluster == self.identity.cluster && hello.shard != self.shard).then(|| {
-            format!("shard {} of node {} is connected to shard {} of node {}", self.shard, self.identity.node, hello.shard, hello.node).hint("`peers` must list the first port of each node, which is the port of shard 0")
+            format!(
+                "shard {} of node {} is connected to shard {} of node {}",
+                self.shard, self.identity.node, hello.shard, hello.node
+            )
+            .hint("`peers` must list the first port of each node, which is the port of shard 0")
         })
     }
 
@@ -243,11 +250,16 @@ impl Roster {
         let why =
             starts::judge(None, &records, own, &self.answers_to(hello)).err().filter(Astray::is_final)?;
         if hello.expects.is_some_and(|e| e != self.identity.incarnation) {
-            let text = "this data directory was reformatted".hint("start the node with its original directory, or replace the node, using a new \
-                         node ID");
+            let text = "this data directory was reformatted".hint(
+                "start the node with its original directory, or replace the node, using a new \
+                         node ID",
+            );
             return Some((
                 RefusedReason::Outdated,
-                text.context(format!("node {} has recorded another incarnation of node {}", hello.node, self.identity.node)),
+                text.context(format!(
+                    "node {} has recorded another incarnation of node {}",
+                    hello.node, self.identity.node
+                )),
             ));
         }
         let text = format!("node {} reports that node {} ", hello.node, self.identity.node).append(why);
@@ -255,14 +267,14 @@ impl Roster {
     }
 
     /// Why a peer of this cluster cannot take part, if it does not support the lowest version that is served.
-    pub fn too_old(&self, hello: &PeerHello) -> Option<String> {
+    pub fn too_old(&self, hello: &PeerHello) -> Option<Diagnostic> {
         let (node, supports, needed) = (hello.node, hello.supports, ClusterVersion::OLDEST_SERVED);
         (hello.cluster == self.identity.cluster && supports < needed).then(|| {
             format!(
-                "node {node} supports only up to cluster version {supports}, but node {} needs version {needed}; \
-                 hint: remove `hold_version` from node {node}, and restart that node with release 0.1.5 or later",
+                "node {node} supports only up to cluster version {supports}, but node {} needs version {needed}",
                 self.identity.node
             )
+            .hint(format!("remove `hold_version` from node {node}, and restart that node with release 0.1.5 or later"))
         })
     }
 
@@ -287,8 +299,14 @@ impl Roster {
         }
         let present = shard.map_or(ClusterVersion::FIRST, |shard| shard.machine().version());
         if hello.supports < present {
-            let text = format!("the cluster is at version {present}, but node {} supports up to {}", hello.node, hello.supports).hint(format!("run a build that supports version {present}, and remove any lower \
-                             `hold_version`"));
+            let text = format!(
+                "the cluster is at version {present}, but node {} supports up to {}",
+                hello.node, hello.supports
+            )
+            .hint(format!(
+                "run a build that supports version {present}, and remove any lower \
+                             `hold_version`"
+            ));
             return Err((RefusedReason::Version, text));
         }
         let high_water = shard.map_or_else(Holding::default, |shard| shard.high_water_of(hello.node));
@@ -373,9 +391,12 @@ impl Roster {
                 return Err((reason, format!("node {node} ").append(why)));
             }
             Ok(Showing::Later(_)) if connected => {
-                let text = format!("node {node} has another process that is still connected: either two \
+                let text = format!(
+                    "node {node} has another process that is still connected: either two \
                                  processes use the same data directory or copies of it, or the old \
-                                 process's exit has not been detected yet").hint("if this persists, stop one of the processes");
+                                 process's exit has not been detected yet"
+                )
+                .hint("if this persists, stop one of the processes");
                 return Err((RefusedReason::Twice, text));
             }
             Ok(Showing::Later(_)) if !hello.holds.reaches(high_water) => {
@@ -413,8 +434,14 @@ impl Roster {
     fn fits(&self, hello: &PeerHello) -> Result<(), Refusal> {
         let own = &self.identity;
         if hello.shards != own.shards {
-            let text = format!("node {} has {} shards, but node {} has {}", own.node, own.shards, hello.node, hello.shards).hint("format or restore all nodes with the same --shards or PALISADE_SHARDS; if \
-                             you did, check `peers`, and which data directory each node was started with");
+            let text = format!(
+                "node {} has {} shards, but node {} has {}",
+                own.node, own.shards, hello.node, hello.shards
+            )
+            .hint(
+                "format or restore all nodes with the same --shards or PALISADE_SHARDS; if \
+                             you did, check `peers`, and which data directory each node was started with",
+            );
             return Err((RefusedReason::Cluster, text));
         }
         if hello.cluster != own.cluster {
@@ -422,10 +449,16 @@ impl Roster {
                 true => format!("cluster {}", self.cluster_identity()),
                 false => "a cluster that is still forming".to_owned(),
             };
-            let text = format!("node {} belongs to {cluster} ({}), but node {} was formatted for another \
-                             cluster", own.node, own.cluster_name, hello.node).hint("check `peers`, and which data directory each node was started with; nodes \
+            let text = format!(
+                "node {} belongs to {cluster} ({}), but node {} was formatted for another \
+                             cluster",
+                own.node, own.cluster_name, hello.node
+            )
+            .hint(
+                "check `peers`, and which data directory each node was started with; nodes \
                              restored from a backup form one cluster only if they all used the same \
-                             backup, shard count, --epoch-floor and --peers");
+                             backup, shard count, --epoch-floor and --peers",
+            );
             return Err((RefusedReason::Cluster, text));
         }
         if let Some(text) = self.other_shard(hello) {
@@ -439,9 +472,15 @@ impl Roster {
                 }
                 false => "the data directory was reformatted",
             };
-            let text = format!("node {} dialed this address for another node or data directory, but reached \
-                             node {}", hello.node, own.node).hint(format!("check the addresses in `peers` and `palisade member list`; if they are \
-                             correct, {otherwise}"));
+            let text = format!(
+                "node {} dialed this address for another node or data directory, but reached \
+                             node {}",
+                hello.node, own.node
+            )
+            .hint(format!(
+                "check the addresses in `peers` and `palisade member list`; if they are \
+                             correct, {otherwise}"
+            ));
             return Err((RefusedReason::Stranger, text));
         }
         // A member that dials a newer member at this address may not know its incarnation yet. If that counted as a
@@ -538,9 +577,13 @@ pub fn to_follow(record: &Members, own: NodeId) -> Option<Vec<Member>> {
 /// What is said of a start that holds less than the node has shown before.
 fn lost(hello: &PeerHello, high_water: Holding) -> Diagnostic {
     let Holding { term, last } = hello.holds;
-    format!("node {} runs from an old copy of its data directory (a backup or a disk snapshot), or its disk \
+    format!(
+        "node {} runs from an old copy of its data directory (a backup or a disk snapshot), or its disk \
                      has lost writes: it is in term {term} with a log up to index {last}, but had reached \
-                     term {} and acknowledged index {}", hello.node, high_water.term, high_water.last).hint("start the node with its original directory, or replace the node, using a new node ID")
+                     term {} and acknowledged index {}",
+        hello.node, high_water.term, high_water.last
+    )
+    .hint("start the node with its original directory, or replace the node, using a new node ID")
 }
 
 /// The write of one copy; each has a sync of its own.

@@ -11,7 +11,8 @@ use crate::support::shell::has;
 use crate::support::{Cluster, Permit, finish, free_ports, program, until};
 
 /// What is worked out for each answer: ages, the times that follow from them, the state of schedules, and use.
-const NOT_STORED: &[&str] = &["ago_ms", "held_ms", "waited_ms", "time", "next_due", "recent", "missed", "used"];
+const NOT_STORED: &[&str] =
+    &["ago_ms", "held_ms", "waited_ms", "time", "next_due", "recent", "missed", "used"];
 /// A key that no release has used.
 const NEW_KEY: &str = "new";
 
@@ -117,7 +118,11 @@ impl Stored {
             seen.retain(|row| row["key"] != NEW_KEY && row["what"] != "transfer");
             compare(command, &rows.clone().into(), &seen.into(), &mut wrong);
         }
-        if std::env::var_os("SHOW").is_some() { eprintln!("{}", wrong.join("\n")); } else { assert!(wrong.is_empty(), "{}", wrong.join("\n")); }
+        if std::env::var_os("SHOW").is_some() {
+            eprintln!("{}", wrong.join("\n"));
+        } else {
+            assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        }
     }
 
     /// The same for a restored cluster, which has no live sessions, no history and other operator actions.
@@ -134,7 +139,11 @@ impl Stored {
             };
             compare(command, &left, &self.ask(command).into(), &mut wrong);
         }
-        if std::env::var_os("SHOW").is_some() { eprintln!("{}", wrong.join("\n")); } else { assert!(wrong.is_empty(), "{}", wrong.join("\n")); }
+        if std::env::var_os("SHOW").is_some() {
+            eprintln!("{}", wrong.join("\n"));
+        } else {
+            assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        }
     }
 
     fn rows(&self, command: &str) -> &[Value] {
@@ -151,7 +160,11 @@ impl Stored {
                 let granted: u64 = self.cluster.prints(&lock).parse().expect("an epoch");
                 assert!(granted > stored.expect("an epoch"), "{phase}/{key} has got {granted}");
             }
-            self.cluster.ends(&format!("palisade lock -n --advisory {phase}/quarantined -- true"), 1, "silent");
+            self.cluster.ends(
+                &format!("palisade lock -n --advisory {phase}/quarantined -- true"),
+                1,
+                "silent",
+            );
         }
         if !self.rows("access show").is_empty() {
             let lock = "palisade --token-file nightly.token lock -n --advisory";
@@ -227,7 +240,9 @@ fn the_backups_of_every_release_are_restored_whole() {
             let has_settings = stored.ask(&format!("backup --verify {backup}"))[0]["settings"].is_string();
             let settings = if has_settings { "" } else { "--settings old" };
             let node = format!("--cluster test --node 1 --peers 1={} node-1", stored.cluster.endpoint(1));
-            stored.cluster.prints(&format!("rm -rf node-1; palisade restore --no-wait {backup} {settings} {node}"));
+            stored
+                .cluster
+                .prints(&format!("rm -rf node-1; palisade restore --no-wait {backup} {settings} {node}"));
             stored.cluster.start_node(1);
             stored.is_restored();
             stored.grants_higher_fences();

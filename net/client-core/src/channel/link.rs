@@ -4,7 +4,7 @@ use ::core::time::Duration;
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{ClusterId, ClusterIdentity, NodeId, Reply, RequestId, Signature, Term, Time, Diagnostic, Explain};
+use palisade_types::{ClusterId, ClusterIdentity, NodeId, Reply, RequestId, Signature, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
     RefusedReason, Request, ServerHello, VERSION_MAX, VERSION_MIN, decode_reply, signature_of,

@@ -154,7 +154,8 @@ impl Renewals {
         if twice.is_some() || sessions.is_empty() {
             let reason =
                 twice.map(|session| format!("session {session} is listed with two different secrets"));
-            let refusal = reason.map(|reason| Failure::Refused(Refusal::BadRequest { reason: reason.into() }));
+            let refusal =
+                reason.map(|reason| Failure::Refused(Refusal::BadRequest { reason: reason.into() }));
             return channel
                 .emit(Action::Renewed { call: id, result: refusal.map_or(Ok(Renewal::default()), Err) });
         }

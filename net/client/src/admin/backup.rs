@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use palisade_client_core::{CallRequest, Query, ReadFrom};
-use palisade_types::{BackupPlan, Block, LogIndex, Refusal, Reply, Explain};
+use palisade_types::{BackupPlan, Block, Explain, LogIndex, Refusal, Reply};
 use tokio::task::JoinHandle;
 
 use crate::cluster::client::{Client, unexpected};
@@ -72,7 +72,8 @@ impl Client {
     pub async fn backup(&self) -> Result<Backup, CallError> {
         match self.call(CallRequest::Read { query: Query::PlanBackup, from: ReadFrom::Any }).await? {
             Reply::BackupPlanned { plan, .. } if plan.shards > 1 && self.named_shard().is_none() => {
-                let reason = format!("a backup covers one shard, but the cluster has {} shards", plan.shards).hint("back up each shard with `Client::shard`");
+                let reason = format!("a backup covers one shard, but the cluster has {} shards", plan.shards)
+                    .hint("back up each shard with `Client::shard`");
                 Err(CallError::Refused(Refusal::BadRequest { reason }))
             }
             Reply::BackupPlanned { plan, .. } => Ok(Backup::new(self.clone(), *plan)),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use palisade_types::{LogIndex, Explain};
 use palisade_types::schedules::JobChange;
+use palisade_types::{Explain, LogIndex};
 
 use super::operator::Operator;
 use crate::errors::error::{CallError, bad};

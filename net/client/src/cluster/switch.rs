@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_types::{Caller, Name, Diagnostic, Explain};
+use palisade_types::{Caller, Diagnostic, Explain, Name};
 use tokio::task::JoinSet;
 
 use crate::cluster::client::Client;
@@ -43,7 +43,8 @@ impl Client {
         if let Some(old) = config.credentials.replace(credentials.clone()) {
             let old = old.fresh().await;
             if old.tls.is_some() && credentials.fresh().await.tls.is_none() {
-                let text = "this client uses TLS and cannot switch to unencrypted connections".hint("include the CA file in the new credentials");
+                let text = "this client uses TLS and cannot switch to unencrypted connections"
+                    .hint("include the CA file in the new credentials");
                 return Err(rejected(AuthenticationCause::NoTls, &endpoints, text));
             }
             if !old.chain.is_empty() || old.token.is_some() {
@@ -97,7 +98,8 @@ fn names_of(caller: &Caller) -> Vec<Name> {
 
 fn must_hold(endpoint: &str, caller: &Caller, names: &[Name]) -> Result<(), CallError> {
     let Some(name) = names.iter().find(|name| !caller.holds(name)) else { return Ok(()) };
-    let text = format!("the new credentials do not include the name {name}, which may own open sessions").hint("keep that name, or create a new client");
+    let text = format!("the new credentials do not include the name {name}, which may own open sessions")
+        .hint("keep that name, or create a new client");
     Err(rejected(AuthenticationCause::Refused, endpoint, text))
 }
 

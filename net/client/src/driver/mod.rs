@@ -20,7 +20,7 @@ use foldhash::fast::FixedState;
 use palisade_client_core::{
     CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId, WriteSpec,
 };
-use palisade_types::{Refusal, Reply, Time, Explain};
+use palisade_types::{Explain, Refusal, Reply, Time};
 use tokio::sync::mpsc;
 
 use crate::errors::error::{CallError, ConnectError, LostReason};

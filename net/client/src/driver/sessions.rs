@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::{SessionHandle, SessionSpec, margin};
-use palisade_types::{SessionId, SessionToken, Time, Explain};
+use palisade_types::{Explain, SessionId, SessionToken, Time};
 
 use super::Driver;
 use crate::errors::error::{CallError, LostReason};
@@ -175,8 +175,8 @@ impl Driver {
         }
         self.session_over(handle, reason.clone());
         if let Some(session) = id {
-let last_problem = last_problem.map(|it| it.to_string());
-tracing::warn!(%session, %reason, last_problem, "lost a session and all its locks");
+            let last_problem = last_problem.map(|it| it.to_string());
+            tracing::warn!(%session, %reason, last_problem, "lost a session and all its locks");
         }
     }
 

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FusedStream, Stream};
 use palisade_client_core as core;
 pub use palisade_client_core::{NotAnElection, Observed};
-use palisade_types::{Cursor, NameError, Selector, Diagnostic, Explain};
+use palisade_types::{Cursor, Diagnostic, Explain, NameError, Selector};
 
 use crate::cluster::client::Client;
 use crate::watch::{Watch, WatchError, WatchRequest};

@@ -7,7 +7,10 @@ use palisade_client_core as core;
 use palisade_types::error_text::unavailable::{ANSWERS_IN_HTTP, IS_FULL, has_label};
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::time::Span;
-use palisade_types::{Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing, Value, Diagnostic, Explain, explain};
+use palisade_types::{
+    Cause, Diagnostic, Explain, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal,
+    SessionId, Standing, Value, explain,
+};
 
 use crate::errors::rejections::AuthenticationError;
 
@@ -212,7 +215,7 @@ pub(crate) fn value(bytes: &[u8]) -> Result<Value, CallError> {
 }
 
 pub(crate) fn bad(reason: impl Explain) -> CallError {
- CallError::Refused(Refusal::BadRequest { reason: reason.explain() })
+    CallError::Refused(Refusal::BadRequest { reason: reason.explain() })
 }
 
 impl CallError {
@@ -236,7 +239,8 @@ impl CallError {
     pub fn unavailable_cause(&self) -> Option<UnavailableCause> {
         let CallError::Unavailable { last, .. } = self else { return None };
         let last = last.message();
-Some(match last { _ if last.starts_with(OVER_RATE) => UnavailableCause::OverRate,
+        Some(match last {
+            _ if last.starts_with(OVER_RATE) => UnavailableCause::OverRate,
             _ if has_label(last, IS_FULL) => UnavailableCause::Full,
             _ if has_label(last, ANSWERS_IN_HTTP) => UnavailableCause::Http,
             _ => UnavailableCause::Other,

@@ -5,8 +5,8 @@ use std::io;
 
 use palisade_client_core::LinkError;
 use palisade_tls::{Cause, Side, explain_io};
-use palisade_types::{ShardId, Diagnostic, Explain, explain};
 use palisade_types::shards::shard_address;
+use palisade_types::{Diagnostic, Explain, ShardId, explain};
 use palisade_wire::RefusedReason;
 
 /// So many attempts must be rejected. One endpoint may be a load balancer, with a single bad node behind it.

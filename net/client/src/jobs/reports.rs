@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use jiff::Timestamp;
 use palisade_types::schedules::{JobRecord, JobSchedule, RemarkKind, RunTimes};
-use palisade_types::{CompactSort, Key, Name, RunState, Diagnostic};
+use palisade_types::{CompactSort, Diagnostic, Key, Name, RunState};
 
 use super::schedule::{slot_name, slot_time};
 use super::timetable;

@@ -6,8 +6,8 @@ use croner::parser::{CronParser, FixedTimeRule};
 use croner::{Cron, CronError, JobType, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
-use palisade_types::{Name, explain};
 use palisade_types::schedules::JobSchedule;
+use palisade_types::{Name, explain};
 
 use crate::system::clock;
 

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use jiff::Timestamp;
-use palisade_types::{Name, Diagnostic, Explain};
 use palisade_types::limits::JOBS_MAX;
 use palisade_types::schedules::JobSchedule;
+use palisade_types::{Diagnostic, Explain, Name};
 
 use super::schedule::{Schedule, ScheduleError};
 
@@ -23,7 +23,10 @@ static KNOWN: LazyLock<Mutex<Known>> = LazyLock::new(Mutex::default);
 
 /// The times around `lag_ms` before `now_ms`, or why there are none.
 pub(crate) fn around(schedule: &JobSchedule, now_ms: u64, lag_ms: u64) -> Result<Times, Diagnostic> {
-    let zone = schedule.zone.clone().ok_or_else(|| "the time zone of its hosts has no name".hint("set TZ to a name such as Europe/Berlin, or run `palisade job expect`"))?;
+    let zone = schedule.zone.clone().ok_or_else(|| {
+        "the time zone of its hosts has no name"
+            .hint("set TZ to a name such as Europe/Berlin, or run `palisade job expect`")
+    })?;
     let (name, at) = ((schedule.expression.clone(), zone, lag_ms), now_ms.saturating_sub(lag_ms));
     let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(times) = known().get(&name)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_types::write::{self, Change, InvalidWrite, Write};
-use palisade_types::{Fence, LogIndex, Refusal, Value, Diagnostic, Explain, explain};
+use palisade_types::{Diagnostic, Explain, Fence, LogIndex, Refusal, Value, explain};
 
 use crate::cluster::client::Client;
 use crate::errors::error::{CallError, LostReason};

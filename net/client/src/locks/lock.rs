@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::AcquireSpec;
-use palisade_types::{Class, HolderInfo, Mode, OnDeath, SlotRun, Explain};
+use palisade_types::{Class, Explain, HolderInfo, Mode, OnDeath, SlotRun};
 use palisade_wire::Wait;
 
 use crate::errors::error::{AcquireError, CallError, LostReason, bad, name, value};

@@ -2,8 +2,8 @@
 
 use std::slice;
 
-use palisade_types::{explain};
 use futures_util::future::join_all;
+use palisade_types::explain;
 
 use crate::cluster::client::Client;
 use crate::errors::error::{AcquireError, CallError, LostReason};

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use palisade_types::{Mode, OnDeath, Explain};
+use palisade_types::{Explain, Mode, OnDeath};
 
 use crate::errors::error::{AcquireError, CallError, bad};
 use crate::locks::guard::Guard;

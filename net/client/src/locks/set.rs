@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use palisade_types::waits::HOLDING_MAX;
-use palisade_types::{Class, Fence, Mode, Time, Explain, explain};
+use palisade_types::{Class, Explain, Fence, Mode, Time, explain};
 use palisade_wire::Wait;
 
 use crate::errors::error::{AcquireError, CallError, LostReason};
@@ -274,7 +274,7 @@ impl SetRequest {
         if let Some(resource) = resources.find(|resource| !seen.insert(*resource)) {
             WARNING.call_once(|| {
                 let why = "two keys of a set protect one resource".hint("give each key its own resource");
-tracing::warn!(resource, "{why}");
+                tracing::warn!(resource, "{why}");
             });
         }
         Ok(())

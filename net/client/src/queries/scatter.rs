@@ -7,7 +7,7 @@ use palisade_client_core::Query;
 use palisade_client_core::scatter::{merge, split};
 use palisade_types::findings::SessionPart;
 use palisade_types::shards::all_shards;
-use palisade_types::{Refusal, Reply, ShardId, Explain};
+use palisade_types::{Explain, Refusal, Reply, ShardId};
 
 use crate::cluster::client::{Client, unexpected};
 use crate::errors::error::{CallError, bad};
@@ -24,7 +24,8 @@ pub(crate) async fn all_of<T>(
 }
 
 fn means_one_log(shards: u32) -> CallError {
-    bad(format!("this call applies to one shard, but the cluster has {shards}").hint("select one with `Client::shard`"))
+    bad(format!("this call applies to one shard, but the cluster has {shards}")
+        .hint("select one with `Client::shard`"))
 }
 
 impl Client {
@@ -84,7 +85,8 @@ impl Client {
                     Err(error) => return Err(error),
                 }
             }
-            Err(bad(format!("shard {shard} may differ from shard 0, because of concurrent changes").hint("retry the change")))
+            Err(bad(format!("shard {shard} may differ from shard 0, because of concurrent changes")
+                .hint("retry the change")))
         };
         all_of(self.besides(ShardId(0)).await?.into_iter().map(mend).collect()).await.map(drop)
     }

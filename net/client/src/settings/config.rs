@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{CoreConfig, NoEndpoints, SideLinks};
-use palisade_types::{ClusterId, ClusterIdentity, address, Diagnostic, Explain};
+use palisade_types::{ClusterId, ClusterIdentity, Diagnostic, Explain, address};
 
 use crate::errors::error::ConnectError;
 use crate::settings::addresses::AddressBook;
@@ -202,14 +202,10 @@ impl ClientConfig {
             }
         }
         if self.backoff_min.is_zero() || self.backoff_min > self.backoff_max {
-            return Some(
-                "`backoff_min` must be greater than zero and no greater than `backoff_max`".into(),
-            );
+            return Some("`backoff_min` must be greater than zero and no greater than `backoff_max`".into());
         }
         let zero = [self.call_timeout, self.dial_timeout, self.silence_timeout].iter().any(Duration::is_zero);
-        zero.then(|| {
-            "`call_timeout`, `dial_timeout` and `silence_timeout` must be greater than zero".into()
-        })
+        zero.then(|| "`call_timeout`, `dial_timeout` and `silence_timeout` must be greater than zero".into())
     }
 }
 

@@ -11,7 +11,7 @@ use palisade_tls::{
     AUTHORITIES_FILE, Authorities, CERTIFICATE_FILE, Certificate, FileError, Files, KEY_FILE, Problem,
     Reloading, Token, client_config, rustls, unix_now,
 };
-use palisade_types::{Time, Diagnostic, Explain};
+use palisade_types::{Diagnostic, Explain, Time};
 use tokio::sync::Mutex;
 
 use crate::errors::error::ConnectError;
@@ -282,7 +282,8 @@ impl Watched {
             if new.is_in_date() || !old.is_in_date() {
                 return Ok(());
             }
-            let why = "the certificate has expired or is not valid yet".hint("renew it, or correct this host's clock");
+            let why = "the certificate has expired or is not valid yet"
+                .hint("renew it, or correct this host's clock");
             Err(Problem::Unfit(why).of(&self.certificate))
         };
         match self.loaded.reload_checked(check) {

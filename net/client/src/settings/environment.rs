@@ -40,7 +40,7 @@ fn credential_files(variable: impl Fn(&str) -> Option<OsString>) -> Result<Crede
     let path = |name| variable(name).map(PathBuf::from);
     let token = |text: OsString| {
         let invalid =
-            || ConnectError::Config("PALISADE_TOKEN must contain exactly one token, on one line".to_owned());
+            || ConnectError::Config("PALISADE_TOKEN must contain exactly one token, on one line".into());
         text.to_str().and_then(Token::new).ok_or_else(invalid)
     };
     let in_dir = path("PALISADE_CREDENTIALS").map(CredentialFiles::in_dir).unwrap_or_default();

@@ -5,11 +5,11 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_tls::{diagnostic_of};
 use palisade_client_core::{ExceededRate, Layout, LinkError};
+use palisade_tls::diagnostic_of;
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::error_text::unavailable::{ANSWERS_IN_HTTP, IS_FULL, at_endpoint, in_shard};
-use palisade_types::{ClusterId, Refusal, ShardId, Time, Diagnostic, Explain, explain};
+use palisade_types::{ClusterId, Diagnostic, Explain, Refusal, ShardId, Time, explain};
 use palisade_wire::RefusedReason;
 use tokio::sync::Notify;
 
@@ -208,7 +208,10 @@ impl Diagnosis {
             }
             LinkError::Refused { text, .. } => text.context("rejected this client"),
             LinkError::OtherCluster => "belongs to another cluster".into(),
-            LinkError::OtherShard { meant, found } => format!("is the port of shard {found}, not of shard {meant}").hint("list each node by its first port, which is the port of shard 0"),
+            LinkError::OtherShard { meant, found } => {
+                format!("is the port of shard {found}, not of shard {meant}")
+                    .hint("list each node by its first port, which is the port of shard 0")
+            }
             LinkError::NotLeader { leader: Some(_) } if self.lock().is_full => return,
             LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads").into(),
             LinkError::NotLeader { leader: None } => "knows no leader".into(),
@@ -281,9 +284,7 @@ impl Http {
     pub(crate) fn at(endpoint: &str) -> Http {
         let hint = endpoint.rsplit_once(':').and_then(|(host, port)| {
             let port = port.parse::<u16>().ok()?.checked_sub(ADMIN_PORT_OFFSET).filter(|port| *port > 0)?;
-            Some(format!(
-                 "use the node's `listen` port, which is {host}:{port} if this is the admin port"
-            ))
+            Some(format!("use the node's `listen` port, which is {host}:{port} if this is the admin port"))
         });
         Http(hint)
     }
@@ -291,10 +292,11 @@ impl Http {
 
 /// Says why the link to an endpoint has ended.
 pub(crate) fn describe(endpoint: &str, end: &io::Error) -> Diagnostic {
-    
-match AuthenticationError::of_end(endpoint, end) {
+    match AuthenticationError::of_end(endpoint, end) {
         Some(error) => error.explain(),
-        None if let Some(http) = end.get_ref().and_then(|it| it.downcast_ref::<Http>()) => http.context(endpoint),
+        None if let Some(http) = end.get_ref().and_then(|it| it.downcast_ref::<Http>()) => {
+            http.context(endpoint)
+        }
         // The words of rustls for this point to its manual.
         None if end.kind() == io::ErrorKind::UnexpectedEof => format!("{endpoint}: {}", end.kind()).into(),
         None => diagnostic_of(end).context(endpoint),

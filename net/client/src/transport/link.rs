@@ -105,7 +105,7 @@ impl Dialer {
         let Some((refusal, doubt)) = refusal.and_then(|refusal| Some((refusal, doubt()?))) else {
             return end;
         };
-                io::Error::other(AuthenticationError::new(
+        io::Error::other(AuthenticationError::new(
             AuthenticationCause::Refused,
             endpoint,
             "the certificate ".append(doubt).context(refusal.text.message()),

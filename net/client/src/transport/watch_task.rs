@@ -13,7 +13,7 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 
 use palisade_client_core::{self as core, SideLinks, WatchEvent, WatchFrom, WatchId, WatchNews};
-use palisade_types::{Cursor, Selector, ShardId, Time, Explain};
+use palisade_types::{Cursor, Explain, Selector, ShardId, Time};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, WeakUnboundedSender};
 
 use crate::settings::config::ClientConfig;

@@ -18,7 +18,7 @@ use palisade_client_core::Conflict;
 use palisade_client_core::upstream::{self as core, Action, CallId, Route};
 pub use palisade_client_core::upstream::{Answer, Awaited, CallerId, PATIENCE, Renewal};
 pub use palisade_client_core::{scatter, watched_shards};
-use palisade_types::{Refusal, Reply, SessionId, SessionToken, ShardId, Ticket, Explain};
+use palisade_types::{Explain, Refusal, Reply, SessionId, SessionToken, ShardId, Ticket};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 

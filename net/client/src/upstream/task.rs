@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use palisade_client_core::upstream::{Action, CallId, CallerId, Route, Upstream};
 use palisade_client_core::{CoreConfig, Driven, NoEndpoints};
-use palisade_types::{ClusterId, SessionId, SessionToken, ShardId, Time, shard_of, Explain};
+use palisade_types::{ClusterId, Explain, SessionId, SessionToken, ShardId, Time, shard_of};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
@@ -221,7 +221,9 @@ impl Task {
             Notice::Rejected(rejecting, error) => {
                 for (call, (_, reply)) in self.replies.extract_if(|_, (shard, _)| *shard == rejecting) {
                     let failure = match self.upstream.may_have_written(call) {
-                        true => Failure::Unavailable(error.context("the answer was lost, and the retry failed")),
+                        true => {
+                            Failure::Unavailable(error.context("the answer was lost, and the retry failed"))
+                        }
                         false => error.clone().into(),
                     };
                     self.upstream.withdraw(call);

@@ -2,7 +2,7 @@
 
 use palisade_client_core::{self as core, WatchError, WatchEvent, WatchNews};
 pub use palisade_client_core::{WatchFrom, WatchId};
-use palisade_types::{Cursor, Refusal, Selector, Time, Diagnostic};
+use palisade_types::{Cursor, Diagnostic, Refusal, Selector, Time};
 use tokio::sync::mpsc;
 
 use super::Identity;

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use palisade_types::{Explain};
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesOrdered, StreamExt};
+use palisade_types::Explain;
 use schemars::{JsonSchema, SchemaGenerator, json_schema};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -132,7 +132,8 @@ impl Running {
         if operation.read.is_some()
             && self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX
         {
-            let why = format!("the reads of a batch can return at most {READ_BYTES_MAX} bytes").hint("send this call again");
+            let why = format!("the reads of a batch can return at most {READ_BYTES_MAX} bytes")
+                .hint("send this call again");
             return Err(Problem::new(Code::TooLarge, why).because("batch_reads"));
         }
         Ok(part)

@@ -9,7 +9,9 @@ use std::time::Duration;
 use palisade_client::upstream::Answer;
 use palisade_types::pool::place_of;
 use palisade_types::reply::Consistency;
-use palisade_types::{Class, Key, Mode, OnDeath, PoolSize, Reply, SessionId, SessionToken, Ticket, Value, Explain};
+use palisade_types::{
+    Class, Explain, Key, Mode, OnDeath, PoolSize, Reply, SessionId, SessionToken, Ticket, Value,
+};
 use palisade_wire::{Query, Request, Wait};
 
 use super::claimed::{Claimed, State};
@@ -228,7 +230,8 @@ impl Claim {
         let answer = self.ask(call, session, ticket, Duration::ZERO).await?;
         let Reply::Queued { session: part, .. } = answer.reply else { return Ok(answer) };
         if matches!(&self.owner, Owner::New(open) if open.secret.is_none()) {
-            let why = "cannot wait for the key on a half-closed connection".hint("keep the connection open in both directions, or set `open.secret`");
+            let why = "cannot wait for the key on a half-closed connection"
+                .hint("keep the connection open in both directions, or set `open.secret`");
             return Err(Problem::new(Code::BadRequest, why));
         }
         if self.wanted.can_be_offered() {

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 
-use palisade_types::{Class, Mode, OnDeath, PoolSize, Explain};
+use palisade_types::{Class, Explain, Mode, OnDeath, PoolSize};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -134,7 +134,8 @@ fn acquire(
         (None, false) => {
             return Err(Problem::bad_field(
                 "resource",
-                "this field is missing".hint(r#"name the resource that the lock protects, or set "advisory": true"#),
+                "this field is missing"
+                    .hint(r#"name the resource that the lock protects, or set "advisory": true"#),
             ));
         }
     };

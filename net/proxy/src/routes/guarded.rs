@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use palisade_types::limits::{WRITE_CHANGES_MAX, WRITE_GUARDS_MAX};
 use palisade_types::write::{self, InvalidWrite, Write};
-use palisade_types::{LogIndex, Reply, Value, Explain, Diagnostic};
+use palisade_types::{Diagnostic, Explain, LogIndex, Reply, Value};
 use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -107,9 +107,8 @@ impl Change {
             (Some(value), true, false) => Ok(write::Change::Ephemeral { key, value }),
             (None, false, true) => Ok(write::Change::Delete { key }),
             (None, _, false) => Err("the change has no value".hint("set `value`, or set `\"delete\": true`")),
-            (.., true) => Err(
-                "`delete` cannot be combined with a value or `ephemeral`".hint("send only `key` and `delete`"),
-            ),
+            (.., true) => Err("`delete` cannot be combined with a value or `ephemeral`"
+                .hint("send only `key` and `delete`")),
         }
     }
 }

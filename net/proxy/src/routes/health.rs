@@ -11,7 +11,7 @@ use palisade_client::upstream::needs_tls;
 use palisade_listener::Peer;
 use palisade_types::problem::Severity;
 use palisade_types::reply::{Consistency, NodeStatus};
-use palisade_types::{Reply, ShardId, Explain, Diagnostic};
+use palisade_types::{Diagnostic, Explain, Reply, ShardId};
 use palisade_wire::{Query, Request};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
@@ -127,7 +127,9 @@ impl Outlook {
             Ok(Err(Problem { code: Code::Unauthenticated, .. })) => Outlook::Refused,
             Ok(Err(problem)) if problem.facts.needs_tls => Outlook::Unfit(needs_tls()),
             // The connections over which holders renew may still be open.
-            _ if entry.found_node_full() => Outlook::Troubled(FULL.hint("raise `connections_max` on the nodes")),
+            _ if entry.found_node_full() => {
+                Outlook::Troubled(FULL.hint("raise `connections_max` on the nodes"))
+            }
             _ => Outlook::Silent,
         }
     }
@@ -147,7 +149,9 @@ impl Outlook {
                     silent += 1;
                     troubles.insert(shard, NO_LEADER.context(label));
                 }
-                Outlook::Serves(its) if needs_all => warnings.extend(its.iter().map(|text| format!("{label}: {text}"))),
+                Outlook::Serves(its) if needs_all => {
+                    warnings.extend(its.iter().map(|text| format!("{label}: {text}")))
+                }
                 Outlook::Troubled(why) if needs_all => drop(troubles.insert(shard, why.context(label))),
                 outlook => return outlook,
             }

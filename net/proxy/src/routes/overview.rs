@@ -266,7 +266,9 @@ impl Words<'_> {
         let down =
             self.each.iter().filter(|(shard, word)| self.verdict(*shard, word) == Some(HealthStatus::Down));
         let line = |(shard, word): &(ShardId, Result<Box<Word>, Problem>)| match word {
-            Ok(word) => format!("shard {shard}: {}", word.trouble.clone().unwrap_or_else(|| word.summary().into())),
+            Ok(word) => {
+                format!("shard {shard}: {}", word.trouble.clone().unwrap_or_else(|| word.summary().into()))
+            }
             Err(problem) => problem.detail.to_string(),
         };
         Some(down.map(line).collect::<Vec<_>>().join("; ")).filter(|lines| !lines.is_empty())

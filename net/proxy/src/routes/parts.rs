@@ -89,7 +89,9 @@ pub(super) async fn other_parts(
     {
         match answer {
             Ok(part) => parts.items.extend(part),
-            Err(problem) => parts.unknown.push(UnknownShard { shard: shard.0, why: problem.detail.to_string() }),
+            Err(problem) => {
+                parts.unknown.push(UnknownShard { shard: shard.0, why: problem.detail.to_string() })
+            }
         }
     }
     Ok(parts)

@@ -11,7 +11,9 @@ use futures_util::future::{join_all, try_join_all};
 use palisade_client::upstream::Renewal;
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::shards::all_shards;
-use palisade_types::{Refusal, Reply, SHARDS_MAX, SessionId, SessionToken, ShardId, Ticket, shard_of, Explain};
+use palisade_types::{
+    Explain, Refusal, Reply, SHARDS_MAX, SessionId, SessionToken, ShardId, Ticket, shard_of,
+};
 use palisade_wire::{RENEW_SESSIONS_MAX, Request};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -366,7 +368,11 @@ async fn renew_each(entry: &Asker, sessions: Handles) -> Result<(Renewal, Handle
 
 async fn renew_many(call: Call, RenewMany { sessions }: RenewMany) -> Result<Json<RenewedMany>, Problem> {
     if sessions.len() > RENEW_SESSIONS_MAX {
-        let why = format!("the list can have at most {RENEW_SESSIONS_MAX} sessions, and this list has {}", sessions.len()).hint("split the list into several requests");
+        let why = format!(
+            "the list can have at most {RENEW_SESSIONS_MAX} sessions, and this list has {}",
+            sessions.len()
+        )
+        .hint("split the list into several requests");
         return Err(Problem::bad_field("sessions", why));
     }
     let names = Names::new(sessions.iter());

@@ -1,7 +1,7 @@
 //! Lists who uses how much of the resources that all clients share.
 
-use palisade_types::{Explain};
 use palisade_client::upstream::read_usage;
+use palisade_types::Explain;
 use palisade_types::reply::Consistency::Stale;
 use palisade_types::usage::Usage;
 use schemars::JsonSchema;

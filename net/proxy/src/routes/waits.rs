@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use palisade_types::{Explain};
 use palisade_client::upstream::Awaited;
+use palisade_types::Explain;
 use palisade_wire::AWAIT_TICKETS_MAX;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -54,7 +54,8 @@ async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Js
         return Err(Problem::bad_field("tickets", why));
     }
     if session.parts().count() > 1 {
-        let why = "cannot wait for a session that has parts in several shards".hint("open one session per shard with `key`, or repeat each claim with `wait_ms`");
+        let why = "cannot wait for a session that has parts in several shards"
+            .hint("open one session per shard with `key`, or repeat each claim with `wait_ms`");
         return Err(Problem::new(Code::OtherShard, why).because("whole_session"));
     }
     let (entry, handle) = (&call.entry, (session.token(), session.id()));

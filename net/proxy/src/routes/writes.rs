@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_types::{Reply, SessionId, Value, Explain};
+use palisade_types::{Explain, Reply, SessionId, Value};
 use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -100,8 +100,9 @@ async fn write_under(
 }
 
 fn value(text: Option<Text>, hex: Option<Hex>) -> Result<Value, Problem> {
-    given(text, hex)?
-        .ok_or_else(|| Problem::bad_field("value", "this field is missing".hint("set `value` or `value_hex`")))
+    given(text, hex)?.ok_or_else(|| {
+        Problem::bad_field("value", "this field is missing".hint("set `value` or `value_hex`"))
+    })
 }
 
 #[derive(Deserialize, JsonSchema)]

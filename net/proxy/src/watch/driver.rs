@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use palisade_client::upstream::{Failure, News, PATIENCE, WatchId, Watches};
 use palisade_listener::{PerThread, Threads};
-use palisade_types::{Selector, Explain};
+use palisade_types::{Explain, Selector};
 use tokio::time::{Instant, timeout_at};
 
 use super::SIZES;

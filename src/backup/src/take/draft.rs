@@ -6,10 +6,10 @@ use std::io::{self, BufWriter, ErrorKind, IsTerminal, Seek, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use palisade_types::Explain;
 use palisade_datadir::directory::{self, PRIVATE, failed, is_named};
 use palisade_os::bulk::{PIECE, Pace};
 use palisade_os::stdio::Stdout;
+use palisade_types::Explain;
 use palisade_wal::BackupError;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use palisade_datadir::directory::{DirectoryError, failed, sync_dir};
-use palisade_types::{Explain, ClusterId, ClusterIdentity, LogIndex, Term};
+use palisade_types::{ClusterId, ClusterIdentity, Explain, LogIndex, Term};
 use palisade_wal::{BackupError, BackupHeader, BackupReader};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
@@ -140,7 +140,8 @@ pub(super) fn refuse_mount_point(target: &Path) -> Result<(), DirectoryError> {
         return Ok(());
     }
     let why = match target.is_dir() {
-        true => "it is a mount point".hint(format!("give a name inside it, such as {}", target.join("cluster.backup").display())),
+        true => "it is a mount point"
+            .hint(format!("give a name inside it, such as {}", target.join("cluster.backup").display())),
         false => "it is a mount point".hint("mount the directory that contains the file"),
     };
     Err(failed(target, "replace")(std::io::Error::new(std::io::ErrorKind::ResourceBusy, why)))

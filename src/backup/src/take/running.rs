@@ -56,7 +56,9 @@ impl Attempts {
     pub(super) fn warnings(&self) -> Vec<Diagnostic> {
         let text = "the shards do not show the same moment, so the backup can lack a key that a program moved \
                     between shards";
-        Vec::from_iter((!self.is_one_moment).then(|| text.hint("upgrade all nodes, and run the backup close to them")))
+        Vec::from_iter(
+            (!self.is_one_moment).then(|| text.hint("upgrade all nodes, and run the backup close to them")),
+        )
     }
 }
 

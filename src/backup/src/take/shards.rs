@@ -6,8 +6,8 @@ use std::slice;
 use palisade_client::Client;
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_types::{Diagnostic, Explain, explain, ShardId};
 use palisade_types::shards::all_shards;
+use palisade_types::{Diagnostic, Explain, ShardId, explain};
 use palisade_wal::{BackupError, RecoverError};
 
 use super::earlier::{self, Extent, SetAside};
@@ -164,10 +164,14 @@ pub(super) fn merge(dir: &Path, backup: &Path, options: OfflineOptions) -> Resul
             Err(TakeError::Directory(DirectoryError::Recover { dir, error }))
                 if options.salvage && is_damage(&dir, &error) =>
             {
-                all.warnings.push(format!(
-                    "{}: nothing of this shard can be salvaged ({})",
-                    dir.display(),
-                    error.explain().message()).into());
+                all.warnings.push(
+                    format!(
+                        "{}: nothing of this shard can be salvaged ({})",
+                        dir.display(),
+                        error.explain().message()
+                    )
+                    .into(),
+                );
                 failure = DirectoryError::Recover { dir, error }.into();
                 continue;
             }

@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use palisade_types::{Diagnostic, Explain};
 use palisade_datadir::directory::{DirectoryError, failed, is_named, sync_dir};
+use palisade_types::{Diagnostic, Explain};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::draft::beside;
@@ -67,8 +67,9 @@ impl Staging {
         self.dir.clear();
         sync_dir(parent(&self.target))?;
         if let Some(Err(error)) = earlier.map(|earlier| remove(&earlier)) {
-            let text = error.map_message(|why| format!("the earlier backup was replaced, but not deleted ({why})"));
-warnings.push(text.hint("delete it by hand"));
+            let text =
+                error.map_message(|why| format!("the earlier backup was replaced, but not deleted ({why})"));
+            warnings.push(text.hint("delete it by hand"));
         }
         Ok(())
     }

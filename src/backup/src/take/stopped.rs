@@ -9,9 +9,9 @@ use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
 use palisade_datadir::refused;
 use palisade_datadir::shards::ShardDir;
 use palisade_os::clock;
-use palisade_types::{Diagnostic, Explain, ClusterIdentity};
+use palisade_types::{ClusterIdentity, Diagnostic, Explain};
 use palisade_wal::{
-    BackupHeader, BackupWriter, Intact, Note, RecoverError, Repair, SourceError, recover_shard, repair_file,
+    BackupHeader, BackupWriter, Intact, Note, RecoverError, SourceError, recover_shard, repair_file,
     salvage_shard,
 };
 
@@ -53,7 +53,10 @@ impl Stopped<'_> {
                 let intact = salvage_shard(&source, identity, *shard).map_err(unusable)?;
                 let end = intact.end().ok_or_else(|| unusable(damage.clone()))?;
                 warnings.push(damage.explain().message().into());
-                warnings.push(format!("the node is damaged, so its backup lacks any changes after index {}", end.index).hint("if another node or an earlier backup has more, restore that instead"));
+                warnings.push(
+                    format!("the node is damaged, so its backup lacks any changes after index {}", end.index)
+                        .hint("if another node or an earlier backup has more, restore that instead"),
+                );
                 (intact, Vec::new())
             }
             Err(error) => return Err(unusable(error).into()),
@@ -61,7 +64,8 @@ impl Stopped<'_> {
         if refused::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
             warnings.push(
                 "the cluster has refused this directory as an old copy, so the backup lacks \
-                             later changes".hint("back up the original directory or another node"),
+                             later changes"
+                    .hint("back up the original directory or another node"),
             );
         }
         let end = intact.end().ok_or_else(|| TakeError::Empty(dir.clone()))?;

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use palisade_client::{ClusterLimit, LimitChanges};
+use palisade_types::{Diagnostic, Explain};
 
 #[derive(Args, Debug)]
 pub(crate) struct LimitsArgs {
@@ -24,18 +25,18 @@ pub(crate) enum LimitsVerb {
     },
 }
 
-fn change(text: &str) -> Result<(ClusterLimit, u64), String> {
+fn change(text: &str) -> Result<(ClusterLimit, u64), Diagnostic> {
     let (name, value) =
         text.split_once('=').ok_or("expected NAME=VALUE without spaces, such as sessions=1000000")?;
     let word = name.trim().to_lowercase().replace('_', "-");
     let Some(&limit) = ClusterLimit::ALL.iter().find(|limit| limit.word() == word) else {
         let words: Vec<&str> = ClusterLimit::ALL.iter().map(|limit| limit.word()).collect();
-        return Err(format!("unknown limit; use one of {}", words.join(", ")));
+        return Err(format!("unknown limit; use one of {}", words.join(", ")).into());
     };
     let is_size = limit == ClusterLimit::StateBytes;
     let example = if is_size { "a size such as 512MiB or 4GiB" } else { "a number such as 1000000 or 1M" };
     let value = amount(value, is_size).ok_or_else(|| format!("expected {example}"))?;
-    LimitChanges::new([(limit, value)]).map_err(|error| error.to_string())?;
+    LimitChanges::new([(limit, value)]).map_err(|error| error.explain())?;
     Ok((limit, value))
 }
 

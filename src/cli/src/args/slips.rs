@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::Command;
 use palisade_datadir::{config, spelling};
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 
 use super::{PoolArgs, PoolVerb, Verb, variable};
 use crate::output::{last_argument, word};
@@ -26,7 +26,7 @@ pub(super) fn option_variables(command: &Command, words: &[OsString]) -> Vec<Str
 
 /// Scripts and Kubernetes set their own variables with our prefix. A variable is therefore reported only if it resembles
 /// one that this command reads and that is not set.
-pub(super) fn misspelled_variables(verb: &Verb, mut known: Vec<String>) -> Vec<String> {
+pub(super) fn misspelled_variables(verb: &Verb, mut known: Vec<String>) -> Vec<Diagnostic> {
     known.extend(OF_CLIENTS.map(str::to_owned));
     if matches!(verb, Verb::Serve(_) | Verb::Format(_) | Verb::Restore(_) | Verb::Dev(_)) {
         known.extend(config::key_names().chain(OF_NODES).map(str::to_ascii_uppercase));
@@ -45,7 +45,7 @@ pub(super) fn misspelled_variables(verb: &Verb, mut known: Vec<String>) -> Vec<S
 }
 
 /// Reports a key prefix that was probably meant as a subcommand or a pattern.
-pub(super) fn odd_prefix(verb: &Verb) -> Option<String> {
+pub(super) fn odd_prefix(verb: &Verb) -> Option<Diagnostic> {
     let (command, prefix) = match verb {
         Verb::Locks(args) => ("locks", &args.prefix),
         Verb::Jobs(args) => ("jobs", &args.list.prefix),

@@ -8,7 +8,7 @@ use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan};
 use palisade_os::clock;
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 
 use self::words::{Clock, Words, unit_ms};
 
@@ -23,7 +23,7 @@ type Period = RangeInclusive<u64>;
 pub(crate) struct When {
     pub(crate) period: Period,
     /// Present if the user may have meant another time.
-    pub(crate) warning: Option<String>,
+    pub(crate) warning: Option<Diagnostic>,
     /// Whether the text means the same on every host and on every day.
     is_absolute: bool,
     /// Present if only a time of day was given.
@@ -184,9 +184,12 @@ fn on_day(day: Date, clock: Clock, zone: &TimeZone) -> impl DoubleEndedIterator<
             let used = spelled(later, clock, zone);
             vec![(
                 later,
-                Some(format!(
-                    "{typed} does not exist, because the clocks skip that time. It was read as {used}"
-                )),
+                Some(
+                    format!(
+                        "{typed} does not exist, because the clocks skip that time. It was read as {used}"
+                    )
+                    .into(),
+                ),
             )]
         }
         (_, only, _) => only.into_iter().map(|only| (only, None)).collect(),

@@ -9,7 +9,7 @@ use palisade_backup::take::{
 use palisade_backup::tally::{READ, WRITTEN};
 use palisade_datadir::directory::DirectoryError;
 use palisade_os::stdio;
-use palisade_types::{Explain, LogIndex};
+use palisade_types::{Diagnostic, Explain, LogIndex};
 use palisade_wal::BackupHeader;
 
 use super::each_shard::named;
@@ -44,7 +44,7 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
         None => acknowledged_text,
     };
     let all = taken?;
-    all.warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
+    all.warnings.iter().for_each(|warning| remark(warning.context("warning")));
     if let Some(SetAside { path, why, .. }) = &all.set_aside {
         remark(
             format!("warning: the earlier backup was renamed to {}, because {why}", path.display())
@@ -160,7 +160,7 @@ rows! {
         committed: u64 = taken.header.committed.0,
         unsure: Vec<BlockJson> = taken.unsure.iter().map(|it| BlockJson::new(it.0, it.1, it.2)).collect(),
         notes: Vec<String> = taken.notes.iter().map(ToString::to_string).collect(),
-        warnings: Vec<String> = all.warnings.clone(),
+        warnings: Vec<String> = all.warnings.iter().map(Diagnostic::to_string).collect(),
         ?earlier_renamed_to: Option<String> = all.set_aside.as_ref().map(|it| it.path.display().to_string()),
         ..backup: BackupJson = BackupJson::new(file, &taken.header),
     }

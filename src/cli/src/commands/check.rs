@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use palisade_client::{CallError, Client, Epoch, LogIndex, SessionId, Standing};
 use palisade_os::clock;
+use palisade_tls::diagnostic_of;
 use palisade_types::Explain;
 
 use crate::args::{CheckArgs, Global, variable};
@@ -85,7 +86,10 @@ impl Given {
         let asked = clock::moment();
         let told = answers::ask(&self.socket, global.timeout).await;
         let told = told.map_err(|e| {
-            Failure::new(exit::OS, format!("cannot query the socket in {}: {e}", answers::VARIABLE))
+            Failure::new(
+                exit::OS,
+                diagnostic_of(&e).context(format!("cannot query the socket in {}", answers::VARIABLE)),
+            )
         })?;
         match told {
             Told::Left(left) => match left.saturating_sub(clock::moment().since(asked)) {

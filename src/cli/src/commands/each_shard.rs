@@ -1,9 +1,9 @@
 //! Commands that do the same in several shards, one after the other.
 
 use palisade_client::{Client, ClusterReport};
-use palisade_types::ShardId;
 pub(crate) use palisade_types::shard_differences::named;
 use palisade_types::shards::all_shards;
+use palisade_types::{Diagnostic, Explain, ShardId};
 use serde::Serialize;
 
 use crate::args::{Global, ShardsArg};
@@ -61,9 +61,9 @@ impl<'a> Chosen<'a> {
                 // Nobody reads stdout any more.
                 Err(failure) if !failure.has_message() => return Err(failure),
                 Err(failure) => {
-                    let named = Failure::new(failure.code, self.label(shard, failure.to_string()));
+                    let named = Failure::new(failure.code, self.label(shard, &failure));
                     let named = Some(failure.outage.into_iter().fold(named, Failure::in_outage));
-                    std::mem::replace(&mut last, named).inspect(|earlier| remark(&earlier.to_string()));
+                    std::mem::replace(&mut last, named).inspect(|earlier| remark(earlier));
                 }
             }
         }
@@ -71,8 +71,8 @@ impl<'a> Chosen<'a> {
     }
 
     /// Begins a text with its shard, if there are several.
-    pub(crate) fn label(&self, shard: ShardId, text: String) -> String {
-        if self.count == 1 { text } else { format!("shard {shard}: {text}") }
+    pub(crate) fn label(&self, shard: ShardId, text: impl Explain) -> Diagnostic {
+        if self.count == 1 { text.explain() } else { text.context(format!("shard {shard}")) }
     }
 
     /// Prints a line about a shard at once, so that an interrupted command has said how far it came.

@@ -3,6 +3,7 @@
 use std::os::unix::ffi::OsStrExt;
 
 use palisade_client::{Guard, Leadership, LostReason, Session};
+use palisade_types::Explain;
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{ElectArgs, Global};
@@ -37,7 +38,7 @@ impl Granted for Leadership {
     }
 
     fn loss(&self, reason: LostReason) -> Failure {
-        Failure::new(exit::LOST, format!("no longer the leader under {}: {reason}", self.fence()))
+        Failure::new(exit::LOST, reason.context(format!("no longer the leader under {}", self.fence())))
     }
 
     async fn give_up(self, global: &Global, _: u8, _: &mut Signals) -> Result<(), Failure> {

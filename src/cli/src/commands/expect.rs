@@ -1,6 +1,7 @@
 //! `palisade job expect`: declares when a job must run.
 
 use palisade_client::{Client, Schedule, ScheduleError};
+use palisade_types::Explain;
 
 use super::service::{judged, say};
 use super::slot;
@@ -37,7 +38,7 @@ fn schedule(expression: &str, zone: Option<&str>) -> Result<Schedule, Failure> {
     let schedule =
         zone.map_or_else(|| Schedule::local(expression), |zone| Schedule::in_zone(expression, zone));
     schedule.and_then(|schedule| schedule.slot().map(|_| schedule)).map_err(|error| match error {
-        ScheduleError::Zone(_) if zone.is_some() => Failure::usage(format!("--zone: {error}")),
+        ScheduleError::Zone(_) if zone.is_some() => Failure::usage(error.context("--zone")),
         error => slot::failure(error),
     })
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use palisade_client::ClusterId;
 use palisade_fence::{ClusterIdentity, Epoch, Key, NotLowered, PublicKey, RedbLedger, Verifier};
 use palisade_gate::{Config, Gate, GateError, Route, Tls, Upstream};
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 use tokio::net::TcpListener;
 
 use crate::args::{Global, duration};
@@ -144,13 +144,13 @@ enum Cluster {
     Format(ClusterId),
 }
 
-fn cluster(text: &str) -> Result<Cluster, String> {
-    let named = connect::unpinned([""; 0]).only_cluster(text).map_err(|e| e.to_string())?;
+fn cluster(text: &str) -> Result<Cluster, Diagnostic> {
+    let named = connect::unpinned([""; 0]).only_cluster(text).map_err(|e| e.explain())?;
     named
         .identity
         .map(Cluster::Id)
         .or(named.cluster.map(Cluster::Format))
-        .ok_or_else(|| "the cluster ID is empty".to_owned())
+        .ok_or_else(|| "the cluster ID is empty".into())
 }
 
 impl Cluster {
@@ -161,7 +161,8 @@ impl Cluster {
         };
         let client = connect::client_in(format, global.endpoints.clone(), global.timeout)?;
         let report = client.read_stale().members().await.map_err(|error| {
-            let why = format!("cannot look up the format ID {format} given in --cluster: {error}")
+            let why = error
+                .context(format!("cannot look up the format ID {format} given in --cluster"))
                 .hint("give the 16-digit ID that `palisade status` shows, which needs no lookup");
             Failure::new(connect::code(&error), why)
         })?;
@@ -311,17 +312,17 @@ const LEDGER: &str = "ledger.redb";
 fn verifier(files: &[PathBuf], cluster: Option<ClusterIdentity>) -> Result<Option<Verifier>, Failure> {
     let Some(cluster) = cluster else { return Ok(None) };
     let read = |file: &PathBuf| {
-        let text = std::fs::read_to_string(file).map_err(|e| e.to_string());
-        let key = text.and_then(|text| PublicKey::from_pem(&text).map_err(|e| e.to_string()));
+        let text = std::fs::read_to_string(file).map_err(|e| e.to_string().into());
+        let key = text.and_then(|text| PublicKey::from_pem(&text).map_err(|e| e.explain()));
         key.map_err(|why| {
             Failure::new(
                 exit::CONFIG,
-                format!("cannot read the public key {} for --require-signed: {why}", file.display()),
+                why.context(format!("cannot read the public key {} for --require-signed", file.display())),
             )
         })
     };
     let keys = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-    Verifier::new(cluster, keys).map(Some).map_err(|e| Failure::usage(format!("--require-signed: {e}")))
+    Verifier::new(cluster, keys).map(Some).map_err(|e| Failure::usage(e.context("--require-signed")))
 }
 
 /// Mends a floor that is too high.
@@ -340,7 +341,7 @@ fn lower_floor(dir: &Path, key: &Key, to: Epoch) -> Result<u8, Failure> {
             let _ = writeln!(std::io::stdout(), "the floor of {key} was {before} and is {to}");
             Ok(0)
         }
-        Err(e @ NotLowered::NotAbove { .. }) => Err(Failure::new(exit::REFUSED, e)),
+        Err(e @ NotLowered::NotAbove { .. }) => Err(Failure::new(exit::REFUSED, e.to_string())),
         Err(NotLowered::Ledger(e)) => Err(failure(&GateError::Ledger(e))),
     }
 }

@@ -19,7 +19,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
     let until = args.until.clone().map(|when| if since.is_some() { when.as_end(since_ms) } else { when });
     let until_ms = args.at.as_ref().or(until.as_ref()).map_or(u64::MAX, |when| *when.period.end());
     for warning in since.into_iter().chain(&until).filter_map(|when| when.warning.as_ref()) {
-        remark(format!("warning: {warning}"));
+        remark(warning.context("warning"));
     }
     if since_ms > clock::wall_ms() {
         return Err(Failure::usage(format!("{} is in the future", local(since_ms))));

@@ -32,7 +32,7 @@ impl SettingsArg {
     pub(crate) fn read(&self) -> Result<Option<Source>, Failure> {
         let Some(path) = &self.settings else { return Ok(None) };
         let settings =
-            Inherited::read(path).map_err(|e| Failure::new(exit::CONFIG, format!("--settings: {e}")))?;
+            Inherited::read(path).map_err(|e| Failure::new(exit::CONFIG, e.context("--settings")))?;
         Ok(Some(Source { name: path.display().to_string(), settings: Some(settings) }))
     }
 }
@@ -41,7 +41,7 @@ impl Source {
     /// What a node or a backup has handed on. Backups of earlier releases hand on nothing.
     pub(crate) fn of(name: &str, text: Option<&str>) -> Source {
         let parsed = text.map(|text| Inherited::parse(Path::new(name), text));
-        let settings = parsed.and_then(|parsed| parsed.inspect_err(|e| remark(format!("warning: {e}"))).ok());
+        let settings = parsed.and_then(|parsed| parsed.inspect_err(|e| remark(e.context("warning"))).ok());
         Source { name: name.to_owned(), settings }
     }
 

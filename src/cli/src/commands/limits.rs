@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use palisade_client::{
     Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Reason, ShardId,
 };
+use palisade_types::Explain;
 
 use super::usage;
 use crate::args::{Global, LimitsArgs, LimitsVerb};
@@ -40,7 +41,7 @@ async fn show_warnings(global: &Global, client: &Client, count: u32) {
     for shard in (0..count).map(ShardId) {
         let Ok(health) = client.shard(shard).health().await else { continue };
         is_near_limit |= health.problems.iter().any(|it| it.reason == Reason::Limit);
-        warnings.extend(health.warning.map(|it| (shard, format!("warning: {it}"))));
+        warnings.extend(health.warning.map(|it| (shard, it.text.context("warning"))));
     }
     shards::told(count, warnings).iter().for_each(|text| remark(text));
     if is_near_limit {
@@ -60,7 +61,7 @@ fn fullest(all: &[(ShardId, LimitsReport)]) -> LimitsReport {
 fn show(global: &Global, report: &LimitsReport, all: &[(ShardId, LimitsReport)]) -> Result<u8, Failure> {
     let (mut row, mut text) = (LimitsJson::new(report), table(report));
     if all.len() > 1 {
-        shards::differing_limits(all).iter().for_each(|it| remark(format!("warning: {it}")));
+        shards::differing_limits(all).iter().for_each(|it| remark(it.context("warning")));
         row.shards = all.iter().map(|(_, report)| LimitsJson::new(report)).collect();
         text += &format!(
             "\neach limit applies to each of the {} shards separately; IN USE shows the fullest shard",

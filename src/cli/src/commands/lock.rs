@@ -68,7 +68,7 @@ impl Granted for Lock {
 
 /// Says that a lock is lost.
 pub(super) fn lost(guard: &Guard, reason: LostReason) -> Failure {
-    Failure::new(exit::LOST, format!("lost the lock {}: {reason}", guard.fence()))
+    Failure::new(exit::LOST, reason.context(format!("lost the lock {}", guard.fence())))
 }
 
 /// Acquires; a wait in the queue is as long as was asked.

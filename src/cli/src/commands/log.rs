@@ -5,7 +5,7 @@ mod rescue;
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::inspect::{NodeView, inspect};
 use palisade_datadir::shards::{lacking, shard_dirs};
-use palisade_types::{ShardId, Term};
+use palisade_types::{Diagnostic, Explain, ShardId, Term};
 use palisade_wal::{HardView, Note, RecoverError, SegmentView, ShardView, SnapshotView};
 use serde::Serialize;
 
@@ -50,7 +50,7 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     if let Some(identity) = directory::peek_identity(&at.dir).ok().filter(|identity| identity.shards > 1) {
         let shards = shard_dirs(&at.dir).map_err(refused)?;
         if let Some(text) = lacking(&at.dir, &identity, &shards) {
-            remark(format!("warning: {text}"));
+            remark(text.context("warning"));
         }
         dirs.extend(shards.into_iter().map(|shard| shard.dir));
     } else {
@@ -60,11 +60,11 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     for dir in &dirs {
         views.push(inspect(dir).map_err(refused)?);
         if let Some(text) = palisade_datadir::refused::verdict(dir).map_err(refused)? {
-            remark(format!("warning: {text}"));
+            remark(text.context("warning"));
         }
     }
     if let Some(text) = palisade_datadir::superseded::verdict(&at.dir).map_err(refused)? {
-        remark(format!("warning: {text}"));
+        remark(text.context("warning"));
     }
     let (mut out, mut code) = (Output::new(global.json), 0);
     for view in &views {
@@ -214,7 +214,7 @@ rows! {
         first: u64 = view.first.0,
         last: u64 = view.last.0,
         terms: Vec<u64> = view.terms.iter().map(|term| term.0).collect(),
-        fault: Option<String> = view.fault.clone(),
+        fault: Option<String> = view.fault.as_ref().map(Diagnostic::to_string),
     }
 }
 

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use palisade_client::{Class, Client};
-use palisade_types::Explain;
 use palisade_types::pool::place_of;
+use palisade_types::{Diagnostic, Explain};
 
 use super::reads::{ask, before};
 use crate::args::{Global, How, variable};
@@ -41,18 +41,19 @@ impl<'a> Lookalikes<'a> {
     }
 
     /// What a key is, after `get` has found no value.
-    pub(super) async fn of_value(&self, key: &str) -> Option<String> {
+    pub(super) async fn of_value(&self, key: &str) -> Option<Diagnostic> {
         self.briefly(self.lock_or_prefix(key, Attempt::Get)).await
     }
 
     /// Warnings for a write that is about to delete these keys. Its reply does not say which keys existed.
-    pub(super) async fn of_deleted(&self, keys: impl Iterator<Item = &str>) -> Vec<String> {
+    pub(super) async fn of_deleted(&self, keys: impl Iterator<Item = &str>) -> Vec<Diagnostic> {
         let mut warnings = Vec::new();
         let reading = async {
             for key in keys {
                 if self.client.get(key).await.ok()?.value.is_none() {
                     // Scripts delete keys that may not exist, and cron mails whatever they print.
-                    let absent = || terminal::shows_stderr().then(|| format!("{} did not exist", word(key)));
+                    let absent =
+                        || terminal::shows_stderr().then(|| format!("{} did not exist", word(key)).into());
                     warnings.extend(self.lock_or_prefix(key, Attempt::Delete).await.or_else(absent));
                 }
             }
@@ -62,17 +63,17 @@ impl<'a> Lookalikes<'a> {
         warnings
     }
 
-    async fn lock_or_prefix(&self, key: &str, attempt: Attempt) -> Option<String> {
-        let (kind, step) = match self.as_lock(key, attempt).await {
+    async fn lock_or_prefix(&self, key: &str, attempt: Attempt) -> Option<Diagnostic> {
+        let (kind, steps) = match self.as_lock(key, attempt).await {
             Some(lock) => lock,
             None => self.as_prefix(key, attempt).await?,
         };
         let result = if attempt == Attempt::Delete { ", and was not deleted" } else { "" };
-        Some(format!("{} is {kind}, not a key with a value{result}", word(key)).hint(step))
+        Some(format!("{} is {kind}, not a key with a value{result}", word(key)).with_hints(steps))
     }
 
-    /// The kind of lock that has this key, and the command for it.
-    async fn as_lock(&self, key: &str, attempt: Attempt) -> Option<(&'static str, String)> {
+    /// The kind of lock that has this key, and the commands for it.
+    async fn as_lock(&self, key: &str, attempt: Attempt) -> Option<(&'static str, Vec<String>)> {
         // A command that runs under a lock may keep a value under the same name.
         if variable("PALISADE_KEY").as_deref() == Some(key) {
             return None;
@@ -89,27 +90,33 @@ impl<'a> Lookalikes<'a> {
         // The place of a pool cannot be retired alone.
         let (can_retire, key) = (place_of(key).is_none(), last_argument(key));
         let describe = format!("run `palisade describe {key}` to see its state and its holders");
-        let step = match (attempt, role, &lock.holders[..]) {
-            (Attempt::Delete, Role::Lock | Role::Job, [holder]) => describe.hint(format!(
-                "to take the lock away, run `palisade force-release --epoch {} --reason TEXT \
+        let steps = match (attempt, role, &lock.holders[..]) {
+            (Attempt::Delete, Role::Lock | Role::Job, [holder]) => vec![
+                describe,
+                format!(
+                    "to take the lock away, run `palisade force-release --epoch {} --reason TEXT \
                              {key}`. The old holder may keep running",
-                holder.epoch
-            )),
+                    holder.epoch
+                ),
+            ],
             (Attempt::Delete, Role::Job, []) => {
-                format!("to prevent new runs, run `palisade job pause --reason TEXT {key}`").hint(format!(
-                    "to delete its record, run `palisade retire {key}`. Completed slots can then \
+                vec![
+                    format!("to prevent new runs, run `palisade job pause --reason TEXT {key}`"),
+                    format!(
+                        "to delete its record, run `palisade retire {key}`. Completed slots can then \
                              run again"
-                ))
+                    ),
+                ]
             }
             (Attempt::Delete, _, []) if can_retire => {
-                format!("to delete its record, run `palisade retire {key}`")
+                vec![format!("to delete its record, run `palisade retire {key}`")]
             }
-            _ => describe,
+            _ => vec![describe],
         };
-        Some((kind, step))
+        Some((kind, steps))
     }
 
-    async fn as_prefix(&self, key: &str, attempt: Attempt) -> Option<(&'static str, String)> {
+    async fn as_prefix(&self, key: &str, attempt: Attempt) -> Option<(&'static str, Vec<String>)> {
         // A list asks every shard, so a script does not pay for one whenever an ordinary key is missing.
         let prefix = match key.ends_with(['/', ':', '.', '*']) {
             true => key.trim_end_matches('*').to_owned(),
@@ -122,7 +129,7 @@ impl<'a> Lookalikes<'a> {
             Some(list) => list,
             None => self.locks_under(&prefix).await?,
         };
-        Some(("a key prefix", step))
+        Some(("a key prefix", vec![step]))
     }
 
     /// How to list the values with a prefix, if there are any.
@@ -143,7 +150,7 @@ impl<'a> Lookalikes<'a> {
     }
 
     /// What a key is, if it has a value and is not a lock.
-    pub(super) async fn of_lock(&self, key: &str) -> Option<String> {
+    pub(super) async fn of_lock(&self, key: &str) -> Option<Diagnostic> {
         let reading = async {
             let row = ask!(self.how, self.client, get(key)).ok()?.value?;
             ask!(self.how, self.client, describe(key)).ok()?.value.class.is_none().then_some(row)

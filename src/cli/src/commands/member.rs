@@ -219,7 +219,7 @@ impl Place<'_> {
                 Failure::usage(format!("invalid node {text:?}").hint("write it as ID=HOST:PORT"))
             })?;
         address::check(address)
-            .map_err(|why| Failure::usage(format!("invalid address {address:?}: {why}")))?;
+            .map_err(|why| Failure::usage(why.context(format!("invalid address {address:?}"))))?;
         Ok(Place { node: NodeId(node), address })
     }
 

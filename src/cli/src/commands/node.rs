@@ -6,7 +6,7 @@ use std::path::Path;
 use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::format::FormatSpec;
 use palisade_server::{ServeError, ServeOptions, Startup};
-use palisade_types::{Explain, Name, NodeId};
+use palisade_types::{Diagnostic, Explain, Name, NodeId};
 use palisade_wal::Identity;
 use rustix::fs::Mode;
 
@@ -55,7 +55,7 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
 /// Warns if the configuration of a new directory has to be edited before the node can start.
 pub(crate) fn warn_unless_servable(dir: &Path) {
     if let Err(error) = NodeConfig::read(dir) {
-        remark(format!("warning: `palisade serve` will not start this node: {error}"));
+        remark(error.context("warning: `palisade serve` will not start this node"));
     }
 }
 
@@ -104,8 +104,8 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
         None => palisade_server::check(dir),
     };
     let warnings = checked.map_err(serve_failure)?;
-    warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
-    let warnings = [global.warnings.clone(), warnings].concat();
+    warnings.iter().for_each(|warning| remark(warning.context("warning")));
+    let warnings = global.warnings.iter().chain(&warnings).map(Diagnostic::to_string).collect();
     let text = format!("{}: the node can start with this configuration and these credentials", dir.display());
     output::conclude(global, Brief::Servable { dir: dir.display().to_string(), warnings }, text)
 }
@@ -114,7 +114,7 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
 pub(crate) fn serve_failure(error: ServeError) -> Failure {
     let text = match &error {
         ServeError::Directory(error) => container::advised(error),
-        other => other.to_string(),
+        other => other.explain(),
     };
     Failure::new(error.exit_code(), text)
 }

@@ -1,6 +1,7 @@
 //! `observe`: prints who leads an election and what the leader says, one line each, until it is signalled.
 
 use palisade_client::{Client, Cursor, Leader, Listing, ObserveError, Observed, Observer};
+use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
 use super::watch;
@@ -13,7 +14,7 @@ use crate::output::{self, BytesJson, bytes_text};
 /// Observes until signalled.
 pub(crate) async fn run(global: &Global, args: &ObserveArgs) -> Result<u8, Failure> {
     let from = args.from.as_deref().map(str::parse::<Cursor>).transpose();
-    let from = from.map_err(|e| Failure::usage(format!("--from: {e}")))?;
+    let from = from.map_err(|e| Failure::usage(e.context("--from")))?;
     let client = connect::client(global)?;
     let request = client.observe(&args.name);
     let request =
@@ -51,8 +52,8 @@ async fn first(client: &Client, observer: &mut Observer) -> Result<Result<Observ
 fn failure(error: &ObserveError) -> Failure {
     match error {
         ObserveError::Watch(error) => watch::failure(error),
-        ObserveError::NotAnElection(error) => Failure::new(exit::REFUSED, error),
-        other => Failure::new(exit::SOFTWARE, other.to_string()),
+        ObserveError::NotAnElection(_) => Failure::new(exit::REFUSED, error),
+        other => Failure::new(exit::SOFTWARE, other),
     }
 }
 

@@ -152,10 +152,10 @@ async fn ask(
 }
 
 /// Such an end never gets the status of `-E`, which may be 0.
-fn nowhere(key: &str, why: &str) -> Failure {
+fn nowhere(key: &str, why: impl Explain) -> Failure {
     Failure::new(
         exit::UNAVAILABLE,
-        format!("{key}: the job was not started here, and might not run on any other host: {why}"),
+        why.context(format!("{key}: the job was not started here, and might not run on any other host")),
     )
 }
 
@@ -211,9 +211,9 @@ fn judge(
         }
         Ok(Turn::Over(last)) => Ok(Got::End(Err(given_up(&last)))),
         Err(AcquireError::Call(CallError::Refused(refusal))) if refusal.is_paused() => Ok(Got::End(Err(
-            Failure::new(exit::PAUSED, format!("{key}: slot {slot} was not started: {refusal}")),
+            Failure::new(exit::PAUSED, refusal.context(format!("{key}: slot {slot} was not started"))),
         ))),
-        Err(error @ AcquireError::Taken) => Ok(Got::End(Err(nowhere(key, &error.to_string())))),
+        Err(error @ AcquireError::Taken) => Ok(Got::End(Err(nowhere(key, error)))),
         Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => Ok(Got::End(Err(
             Failure::usage(format!("{key} is not a job: its class is {has}").hint(format!(
                 "use another key, or run `palisade retire {key}` once no host locks the key \
@@ -301,12 +301,12 @@ impl Granted for Running {
         };
         let why = match recorded {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "a signal interrupted the wait for the cluster".to_owned(),
+            Ok(Err(error)) => error.explain(),
+            Err(_) => "a signal interrupted the wait for the cluster".into(),
         };
-        let message = format!(
-            "{key}: slot {slot} succeeded, but may run again because the result could not be recorded: {why}"
-        );
+        let message = why.context(format!(
+            "{key}: slot {slot} succeeded, but may run again because the result could not be recorded"
+        ));
         Err(Failure::new(exit::LOST, message))
     }
 }

@@ -10,7 +10,7 @@ use palisade_client::{
     SessionId, SessionRow, ShardId,
 };
 use palisade_types::caller::NAME_KINDS;
-use palisade_types::{CompactSort, Explain};
+use palisade_types::{CompactSort, Diagnostic, Explain};
 use serde_json::Value;
 
 use super::lookalikes::Lookalikes;
@@ -236,12 +236,10 @@ fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(
 }
 
 /// Why a report failed, how far it came, and how it is repeated.
-fn halfway(error: &CallError, as_of: &AsOf, ended: usize, (deed, done): Words) -> String {
+fn halfway(error: &CallError, as_of: &AsOf, ended: usize, (deed, done): Words) -> Diagnostic {
     let why = advice::text(error);
     match error {
-        CallError::Beyond { .. } => {
-            format!("no session was {done}, because --as-of is invalid: {why}")
-        }
+        CallError::Beyond { .. } => why.context(format!("no session was {done}, because --as-of is invalid")),
         CallError::Name { .. } => why,
         _ => why.hint(format!(
             "{ended} sessions are known to have ended. Repeat the {deed} with --as-of {as_of}"

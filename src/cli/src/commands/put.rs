@@ -4,6 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use palisade_client::{Client, LostReason, Renewals, Session};
+use palisade_types::Explain;
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{Global, PutArgs};
@@ -45,7 +46,7 @@ impl Held for Present {
     }
 
     fn failure(&self, reason: LostReason) -> Failure {
-        Failure::new(exit::LOST, format!("lost the key {}: {reason}", self.key))
+        Failure::new(exit::LOST, reason.context(format!("lost the key {}", self.key)))
     }
 }
 

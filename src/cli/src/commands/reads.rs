@@ -9,7 +9,7 @@ use palisade_client::{
     SessionId, SessionKeys, SessionRow, Wait, shard_of,
 };
 use palisade_os::stdio;
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 use serde::Serialize;
 
 use super::lookalikes::Lookalikes;
@@ -140,7 +140,7 @@ impl Listing {
     }
 
     /// All is shown: says so if that is nothing.
-    async fn say_if_none(&self, global: &Global, client: &Client, why: &str) -> Result<u8, Failure> {
+    async fn say_if_none(&self, global: &Global, client: &Client, why: impl Explain) -> Result<u8, Failure> {
         let is_empty = self.shown == 0 && !global.json;
         // A list leaves out the keys that may not be read.
         if is_empty && client.read_stale().whoami().await.is_ok_and(|me| me.value.revision.0 > 0) {
@@ -153,9 +153,9 @@ impl Listing {
 }
 
 /// Why a list is empty. The user may not know that the argument was read as a prefix.
-fn why_none(prefix: &str, why: &str) -> String {
+fn why_none(prefix: &str, why: &str) -> Diagnostic {
     match prefix {
-        "" => why.to_owned(),
+        "" => why.into(),
         _ => why.hint(format!("only keys that start with {} were searched", output::word(prefix))),
     }
 }
@@ -223,7 +223,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
                 (_, true) => "no lock is held",
                 _ => "a key is listed from the first time it is locked until it is retired or reclaimed",
             };
-            listing.say_if_none(global, &client, &why_none(&args.prefix, why)).await?;
+            listing.say_if_none(global, &client, why_none(&args.prefix, why)).await?;
             let is_filtered = args.held || args.waiting || args.search.is_some() || args.after.is_some();
             if !is_filtered && listing.wants_hint(global, &args.prefix) {
                 let values = Lookalikes::new(global, &client, args.how).values_under(&args.prefix).await;
@@ -278,7 +278,7 @@ impl<T, J: Serialize> Kind<T, J> {
         while let Some(rows) = listing.ask() {
             let page = read(&client, after.as_deref(), rows).await?;
             if !listing.show(&page, self.json, self.text, self.cells)? {
-                return listing.say_if_none(global, &client, &why_none(prefix, self.origin)).await;
+                return listing.say_if_none(global, &client, why_none(prefix, self.origin)).await;
             }
             after = page.rows.last().map(|row| (self.key)(row).to_owned());
         }
@@ -418,11 +418,10 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
                 parts.push(read(id).await?);
             }
         }
-        Err(error) => remark(format!(
-            "showing only the session's keys in shard {}, because the other shards cannot be checked: {}",
-            session.shard,
-            connect::advice::text(&error)
-        )),
+        Err(error) => remark(connect::advice::text(&error).context(format!(
+            "showing only the session's keys in shard {}, because the other shards cannot be checked",
+            session.shard
+        ))),
     }
     if parts.iter().all(|part| part.value.row.is_none()) {
         let keys = &parts[0].value;
@@ -436,7 +435,7 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
         .map(|answer| answer.value)
         .map_err(Failure::from)
         .inspect_err(|failure| {
-            remark(format!("cannot list the waits of commands nested under this session: {failure}"))
+            remark(failure.context("cannot list the waits of commands nested under this session"))
         })
         .unwrap_or_default();
     let mut out = Output::new(global.json);

@@ -14,7 +14,7 @@ use palisade_os::clock::wall_ms;
 use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites, floor_to_pass};
 use palisade_tls::span;
 use palisade_types::time::Span;
-use palisade_types::{Epoch, Explain};
+use palisade_types::{Diagnostic, Epoch, Explain};
 use palisade_wal::BackupError;
 
 use super::backup::BackupJson;
@@ -302,7 +302,10 @@ fn adds_shards(first: &FirstStates) -> bool {
     first.shards.len() > first.contents.len()
 }
 
-fn split_writes_text(SplitWrites { checked, count, examples, .. }: &SplitWrites, shards: usize) -> String {
+fn split_writes_text(
+    SplitWrites { checked, count, examples, .. }: &SplitWrites,
+    shards: usize,
+) -> Diagnostic {
     if *count == 0 {
         return format!(
             "none of the {checked} recent writes in the backup would fail with {shards} \

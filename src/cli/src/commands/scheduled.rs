@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use palisade_client::{Client, Schedule, SlotRun, announcement, slot_time};
 use palisade_os::stdio;
-use palisade_types::Explain;
 use palisade_types::schedules::{JobChange, RunTimes};
+use palisade_types::{Diagnostic, Explain};
 
 use super::slot;
 use crate::exec::terminal;
@@ -91,7 +91,7 @@ impl Start {
         matches!(record, Ok(Ok(Some(record))) if is_unusually_early(&done.slot, &record.runs, near))
     }
 
-    fn explanation(&self, done: &SlotRun) -> String {
+    fn explanation(&self, done: &SlotRun) -> Diagnostic {
         let zone = jiff::tz::TimeZone::system();
         let distance = span(self.distance().as_millis() as u64);
         let when = if self.due > self.time {

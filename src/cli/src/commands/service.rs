@@ -82,7 +82,7 @@ fn pool_and_place(PlaceArgs { key, place }: &PlaceArgs) -> Result<(&str, u16), F
 pub(super) fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<LogIndex, Failure> {
     done.map_err(|error| match &error {
         CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
-            Failure::new(exit::REFUSED, format!("{key}: {reason}"))
+            Failure::new(exit::REFUSED, reason.context(key))
         }
         CallError::Unavailable { .. } => {
             let message = advice::text(&error).hint("the action may have taken effect. It is safe to retry");

@@ -23,8 +23,8 @@ const UNFILLED: [&str; 4] = ["{{", "#{", "{date}", "YYYY"];
 
 pub(crate) fn failure(error: ScheduleError) -> Failure {
     match error {
-        ScheduleError::Expression(_) => Failure::usage(format!("--schedule: {error}")),
-        ScheduleError::Zone(_) => Failure::new(exit::CONFIG, format!("TZ: {error}")),
+        ScheduleError::Expression(_) => Failure::usage(error.context("--schedule")),
+        ScheduleError::Zone(_) => Failure::new(exit::CONFIG, error.context("TZ")),
         _ => Failure::new(exit::OS, error),
     }
 }

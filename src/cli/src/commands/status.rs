@@ -220,14 +220,14 @@ async fn ask_leader(client: Client) -> Verdict {
 }
 
 /// Why this client can take no lock in a shard.
-fn trouble(survey: &Survey, verdict: Option<Verdict>, time: Duration) -> Option<String> {
+fn trouble(survey: &Survey, verdict: Option<Verdict>, time: Duration) -> Option<Diagnostic> {
     match verdict {
-        Some(Ok(trouble)) => trouble.map(|trouble| trouble.to_string()),
+        Some(Ok(trouble)) => trouble.map(|trouble| trouble.text),
         unanswered => survey.trouble().or_else(|| {
             let leader = survey.newest().and_then(|status| status.leader);
             let leader = leader.map_or(String::new(), |node| format!(", node {node},"));
-            let why = unanswered.and_then(Result::err).map_or(String::new(), |error| format!(": {error}"));
-            Some(format!("it could not use the leader{leader} within {}{why}", Span::from(time)))
+            let why = unanswered.and_then(Result::err).map(|error| ": ".append(error)).unwrap_or_default();
+            Some(format!("it could not use the leader{leader} within {}", Span::from(time)).append(why))
         }),
     }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn run(global: &Global, args: &WatchArgs) -> Result<u8, Failure
     let request = client.watch(selector);
     let request = match (&args.from, args.now) {
         (Some(text), _) => {
-            let cursor: Cursor = text.parse().map_err(|e| Failure::usage(format!("--from: {e}")))?;
+            let cursor = text.parse::<Cursor>().map_err(|e| Failure::usage(e.context("--from")))?;
             request.after(cursor)
         }
         (None, true) => request.from_now(),

@@ -76,7 +76,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
     }
     let revision = commit(global, session, write).await?;
     output::print(global, Brief::Written { revision: revision.0 }, revision)?;
-    warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
+    warnings.iter().for_each(|warning| remark(warning.context("warning")));
     Ok(0)
 }
 
@@ -84,7 +84,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
 async fn commit(global: &Global, session: Session, write: WriteRequest) -> Result<LogIndex, Failure> {
     let mut signals = Signals::listen()?;
     let (code, cause) = match unless_ended(write.commit(), &mut signals).await? {
-        Err(code) => (code, "interrupted by a signal".to_owned()),
+        Err(code) => (code, "interrupted by a signal".into()),
         Ok(Err(WriteError::Call(call))) if call.is_in_doubt() => (exit::UNAVAILABLE, advice::text(&call)),
         Ok(written) => {
             // The result is known, so a signal only ends the wait.

@@ -7,6 +7,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use palisade_client::{CredentialFiles, Credentials};
 use palisade_tls::{Files, Token};
+use palisade_types::{Diagnostic, Explain};
 
 use crate::args::variable;
 use crate::exit::{self, Failure};
@@ -123,7 +124,7 @@ pub(crate) fn choose(files: CredentialFiles) {
 /// # Errors
 /// With 78 for files that cannot be used.
 pub(crate) fn chosen() -> Result<Option<Credentials>, Failure> {
-    static READ: OnceLock<Result<Credentials, String>> = OnceLock::new();
+    static READ: OnceLock<Result<Credentials, Diagnostic>> = OnceLock::new();
     if variable(TOKEN_TEXT).is_some_and(|text| !text.trim().is_empty() && Token::new(&text).is_none()) {
         return Err(Failure::new(
             exit::CONFIG,
@@ -131,6 +132,6 @@ pub(crate) fn chosen() -> Result<Option<Credentials>, Failure> {
         ));
     }
     let Some(files) = CHOSEN.get() else { return Ok(None) };
-    let read = READ.get_or_init(|| Credentials::read(files.clone()).map_err(|e| e.to_string()));
+    let read = READ.get_or_init(|| Credentials::read(files.clone()).map_err(|e| e.explain()));
     read.clone().map(Some).map_err(|why| Failure::new(exit::CONFIG, why))
 }

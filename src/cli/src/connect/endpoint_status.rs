@@ -10,7 +10,7 @@ use palisade_client::{
 };
 use palisade_os::clock;
 use palisade_types::doubt;
-use palisade_types::error_text::unavailable::{at_endpoint, split_endpoint, split_shard};
+use palisade_types::error_text::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::{node_address, shard_address};
 use palisade_types::{CompactSort, Diagnostic, Explain};
 

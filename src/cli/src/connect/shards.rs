@@ -4,6 +4,7 @@ use palisade_client::{CallError, Client, Document, LimitsReport, LogIndex, Probl
 pub(crate) use palisade_types::shard_differences::{differing_limits, grouped};
 use palisade_types::shard_differences::{differing_policies, named};
 use palisade_types::shards::{all_shards, shard_of_prefix};
+use palisade_types::{Diagnostic, Explain};
 
 use crate::exit::{self, Failure};
 
@@ -34,9 +35,12 @@ pub(crate) async fn each<T: Send + 'static>(
 }
 
 /// Each different text once. One that does not hold for all of so many shards begins with those that it holds for.
-pub(crate) fn told(shards: u32, texts: impl IntoIterator<Item = (ShardId, String)>) -> Vec<String> {
-    let line = |(text, of): (String, Vec<ShardId>)| {
-        if of.len() == shards as usize { text } else { format!("{}: {text}", named(&of)) }
+pub(crate) fn told<T: Explain + PartialEq>(
+    shards: u32,
+    texts: impl IntoIterator<Item = (ShardId, T)>,
+) -> Vec<Diagnostic> {
+    let line = |(text, of): (T, Vec<ShardId>)| {
+        if of.len() == shards as usize { text.explain() } else { text.context(named(&of)) }
     };
     grouped(texts).into_iter().map(line).collect()
 }

@@ -10,7 +10,7 @@ use palisade_datadir::config::{ADMIN_PORT_OFFSET, Config};
 use palisade_datadir::directory::{self, DirectoryLock};
 use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_types::{ClusterId, Explain, Name, NodeId};
+use palisade_types::{ClusterId, Diagnostic, Explain, Name, NodeId};
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE, Identity, read_boot, read_identity};
 use tempfile::TempDir;
 
@@ -199,7 +199,7 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
 }
 
 /// Says which options the cluster in the directory needs and how to use others, if `dev` has made one there.
-pub(crate) fn made_with(layout: &Layout) -> Option<String> {
+pub(crate) fn made_with(layout: &Layout) -> Option<Diagnostic> {
     let first = layout.node_dir(1);
     let config = Config::read(&first).ok()?;
     let (nodes, port) = (u32::try_from(config.peers.len()).ok()?, config.listen.port().checked_sub(1)?);
@@ -224,7 +224,7 @@ pub(crate) fn format_failure(error: &FormatError) -> Failure {
     let code = if matches!(error, FormatError::Spec(_)) { exit::USAGE } else { exit::CONFIG };
     match error {
         FormatError::Directory(error) => Failure::new(code, container::advised(error)),
-        other => Failure::new(code, other.to_string()),
+        other => Failure::new(code, other),
     }
 }
 

@@ -1,13 +1,12 @@
 //! Where the nodes of `dev` and `demo` log: to a file each, or to our stderr, where each line says whose it is.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use palisade_os::stdio;
-use palisade_types::Explain;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::Child;
 use tokio::task::JoinSet;

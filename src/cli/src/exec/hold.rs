@@ -515,9 +515,9 @@ async fn patient<T>(
 pub(crate) async fn farewell(global: &Global, what: &str, work: impl Future<Output = Result<(), CallError>>) {
     match tokio::time::timeout(GOODBYE.min(global.timeout), work).await {
         Ok(Ok(()) | Err(CallError::SessionLost(_))) => (),
-        Ok(Err(e)) => stdio::say(format_args!(
-            "palisade: could not {what} (the cluster cleans up when the session closes or expires): {e}"
-        )),
+        Ok(Err(e)) => stdio::say(e.context(format!(
+            "palisade: could not {what} (the cluster cleans up when the session closes or expires)"
+        ))),
         Err(_) => stdio::say(format_args!(
             "palisade: could not {what} in time (the cluster cleans up when the session closes or expires)"
         )),

@@ -8,8 +8,9 @@ use std::io;
 use std::time::Duration;
 
 use palisade_client::{CallError, Client, Epoch, Guard, LostReason, Note, Value};
-use palisade_types::Explain;
+use palisade_tls::diagnostic_of;
 use palisade_types::limits::VALUE_BYTES_MAX;
+use palisade_types::{Diagnostic, Explain};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -195,14 +196,16 @@ impl Wrapper {
                 return Ok(Some(Note { value: Value::from(&value[..]), epoch: Epoch(epoch) }));
             }
             Ok(Ok(Answer::Nothing)) => return Ok(None),
-            Ok(Ok(Answer::Failed { status, message })) => return Err(Failure::new(status, message)),
+            Ok(Ok(Answer::Failed { status, message })) => {
+                return Err(Failure::new(status, Diagnostic::from_line(&message)));
+            }
             Ok(Err(error)) => error,
             Err(_) => io::ErrorKind::WouldBlock.into(),
         };
         let (code, message) = match answers::unanswered(&socket, error) {
             Ok(answers::Told::Gone) => (
                 exit::LOST,
-                format!("lost {key}: the `palisade` process that held it has exited or released it"),
+                format!("lost {key}: the `palisade` process that held it has exited or released it").into(),
             ),
             Ok(answers::Told::Elsewhere) => (
                 exit::UNAVAILABLE,
@@ -216,9 +219,12 @@ impl Wrapper {
                 exit::UNAVAILABLE,
                 format!(
                     "the `palisade` process that holds {key} is stopped, or is waiting for the cluster{doubt}"
-                ),
+                )
+                .into(),
             ),
-            Err(error) => (exit::OS, format!("cannot query the socket in {VARIABLE}: {error}")),
+            Err(error) => {
+                (exit::OS, diagnostic_of(&error).context(format!("cannot query the socket in {VARIABLE}")))
+            }
         };
         Err(Failure::new(code, message))
     }

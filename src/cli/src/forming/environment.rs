@@ -45,8 +45,8 @@ impl Wanted {
                 "set PALISADE_TLS=require and provide a certificate (`palisade certs node` \
                              issues one), or set {INSECURE}=yes if you trust the network"
             ))),
-            Err(FormatError::Spec(why)) => Err(format!("{PEERS}: {why}")),
-            Err(other) => Err(other.to_string()),
+            Err(FormatError::Spec(why)) => Err(why.context(PEERS)),
+            Err(other) => Err(other.explain()),
         };
         Ok(Wanted { spec, config: config.map_err(refusal)?, may_replace: is_yes(REPLACE)? })
     }

@@ -15,7 +15,7 @@ use palisade_datadir::directory::peek_identity;
 use palisade_datadir::format::{FormatError, format};
 use palisade_datadir::volume::{self, Volume};
 use palisade_server::{Pending, ServeError, Startup};
-use palisade_types::{Explain, NodeId};
+use palisade_types::{Diagnostic, Explain, NodeId};
 use palisade_wal::{IDENTITY_FILE, Identity};
 use tokio::runtime::Runtime;
 
@@ -39,7 +39,7 @@ const TRY_EVERY: Duration = Duration::from_millis(300);
 /// Why an attempt has not succeeded.
 enum Halt {
     /// A later attempt may.
-    Wait(String),
+    Wait(Diagnostic),
     /// The process ends.
     Fail(Failure),
 }
@@ -76,7 +76,7 @@ pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Res
 fn suspend(global: &Global, dir: &Path, startup: &mut Startup) -> Result<(), Failure> {
     let NodeConfig { base: Config { listen, log, .. }, security, .. } = match environment::founders(dir) {
         Some(peers) => Wanted::read(dir, &peers)?.config,
-        None => NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?,
+        None => NodeConfig::read(dir).map_err(refusal)?,
     };
     startup.secure(dir, &security).map_err(serve_failure)?;
     let why = format!("suspended by {SUSPENDED}").hint("finish the restore, or remove that variable");
@@ -112,7 +112,7 @@ fn form(
     let NodeConfig { base: Config { listen, log, .. }, security, .. } = match found {
         Volume::Unused(identity) => {
             check_same(dir, identity, wanted)?;
-            NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?
+            NodeConfig::read(dir).map_err(refusal)?
         }
         _ => wanted.config.clone(),
     };
@@ -184,13 +184,16 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         return Ok(());
     }
     if let Some(mixture) = survey.mixture() {
-        return Err(Halt::Wait(mixture));
+        return Err(Halt::Wait(mixture.into()));
     }
     let Some(report) = &survey.cluster else {
-        let why = survey.refusals().next().map_or(String::new(), |error| {
-            format!(" (listing them needs the `members` permission): {error}")
-        });
-        return Err(Halt::Wait(format!("the cluster exists, but no peer has listed its members{why}")));
+        let why = survey
+            .refusals()
+            .next()
+            .map(|error| error.context(" (listing them needs the `members` permission)"));
+        return Err(Halt::Wait(
+            "the cluster exists, but no peer has listed its members".append(why.unwrap_or_default()),
+        ));
     };
     let (name, address) = (&report.charter.name, wanted.address());
     if *name != wanted.spec.cluster {
@@ -233,8 +236,8 @@ async fn persist(
             Ok(()) => break,
             Err(Halt::Fail(failure)) => return Err(failure),
             Err(Halt::Wait(why)) => {
-                if pending.set(&format!("joining: {why}")) {
-                    tracing::warn!(why, "waiting to join the cluster");
+                if pending.set(why.context("joining")) {
+                    tracing::warn!(why = why.to_string(), "waiting to join the cluster");
                 }
             }
         }
@@ -249,7 +252,7 @@ fn runtime() -> Result<Runtime, Failure> {
     built.map_err(|e| Failure::new(exit::OS, format!("cannot start the runtime: {e}")))
 }
 
-fn refusal(why: String) -> Failure {
+fn refusal(why: impl Explain) -> Failure {
     Failure::new(exit::CONFIG, why)
 }
 
@@ -257,6 +260,6 @@ fn refusal(why: String) -> Failure {
 fn unusable(error: impl Into<FormatError>) -> Failure {
     match error.into() {
         FormatError::Directory(error) => serve_failure(ServeError::Directory(error)),
-        other => refusal(other.to_string()),
+        other => refusal(other),
     }
 }

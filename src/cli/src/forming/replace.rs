@@ -31,10 +31,10 @@ const REASON: &str = "replacing a lost volume (PALISADE_REPLACE)";
 impl From<CallError> for Halt {
     fn from(error: CallError) -> Halt {
         Halt::Wait(match error {
-            CallError::Unavailable { .. } => "no leader answers".to_owned(),
+            CallError::Unavailable { .. } => "no leader answers".into(),
             // Without the distance, which would be logged at every attempt.
-            CallError::Refused(Refusal::NotCaughtUp { node, .. }) => catching_up(node),
-            other => other.to_string(),
+            CallError::Refused(Refusal::NotCaughtUp { node, .. }) => catching_up(node).into(),
+            other => other.explain(),
         })
     }
 }
@@ -107,6 +107,7 @@ async fn inherit(dir: &Path, leader: &Client) -> Result<(), Halt> {
     if !left.is_empty() {
         tracing::warn!(
             keys = left.join(", "),
+            "{}",
             "the leader has settings that this node lacks".hint("set their environment variables")
         );
     }
@@ -121,12 +122,12 @@ async fn seats(wanted: &Wanted, survey: &Survey, charter: &Charter) -> Result<Ve
         let client = all.shard(shard);
         let report = match (client.members().await, survey.trouble()) {
             (Err(_), Some(trouble)) => {
-                return Err(Halt::Wait(format!("the cluster has no quorum: {trouble}")));
+                return Err(Halt::Wait(trouble.context("the cluster has no quorum")));
             }
             (Err(CallError::Unavailable { .. }), _) if charter.shards > 1 => {
-                return Err(Halt::Wait(format!(
-                    "no leader of shard {shard} answers at the addresses of {PEERS}"
-                )));
+                return Err(Halt::Wait(
+                    format!("no leader of shard {shard} answers at the addresses of {PEERS}").into(),
+                ));
             }
             (answer, _) => answer?.value,
         };
@@ -150,7 +151,7 @@ fn number(seats: &[Seat], joined: &[ShardDir]) -> NodeId {
 fn check_certificate(startup: &Startup, node: NodeId, wanted: &Wanted) -> Result<(), Failure> {
     let Some(why) = startup.certificate_flaw(node, wanted.address()) else { return Ok(()) };
     Err(refusal(
-        format!("cannot join as node {node}: {why}")
+        why.context(format!("cannot join as node {node}"))
             .hint("use a certificate without a node ID, which is valid for every replacement node"),
     ))
 }
@@ -180,12 +181,12 @@ fn predecessor(
     };
     let old = row.member.node;
     if row.answers || survey.answers().any(|status| status.node == old) {
-        return Err(Halt::Wait(format!("node {old} has the address {address} and still answers")));
+        return Err(Halt::Wait(format!("node {old} has the address {address} and still answers").into()));
     }
     // Only a leader knows how far others are behind, and whether they answer.
     match row.behind {
         Some(_) => Ok(Some(old)),
-        None => Err(Halt::Wait(format!("no leader has reported whether node {old} still answers"))),
+        None => Err(Halt::Wait(format!("no leader has reported whether node {old} still answers").into())),
     }
 }
 
@@ -238,7 +239,7 @@ pub(super) fn promote_in_background(dir: &Path, pending: Pending) -> Result<(), 
     let (Ok(shards), Ok(config)) = (shard_dirs(dir), NodeConfig::read(dir)) else { return Ok(()) };
     let identity = shards[0].identity.clone();
     act_as_node(dir, &config.security);
-    pending.set(&format!("joining: {}", catching_up(identity.node)));
+    pending.set(catching_up(identity.node).context("joining"));
     let (dir, runtime) = (dir.to_owned(), runtime()?);
     let work = move || {
         let done = runtime.block_on(async {
@@ -262,7 +263,9 @@ async fn promote(dir: &Path, client: &Client, shards: &[ShardDir]) -> Result<(),
     for ShardDir { shard, identity, .. } in shards {
         let client = client.shard(*shard);
         if !is_member(&client.members().await?.value, identity) {
-            return Err(Halt::Wait(format!("the cluster does not list this directory as node {node}")));
+            return Err(Halt::Wait(
+                format!("the cluster does not list this directory as node {node}").into(),
+            ));
         }
         match operator(&client)?.change_voters(Some(node), None, REASON).await {
             Ok(_) | Err(CallError::Refused(Refusal::Members(MembersError::Votes(_)))) => {}

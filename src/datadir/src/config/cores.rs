@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use palisade_types::Explain;
 use palisade_tuning::{Host, Layout, ShardLayout};
+use palisade_types::Explain;
 
 use super::keys::{AUTO, Cpus, Refusal};
 use super::settings::Settings;
@@ -45,8 +45,10 @@ impl Cores {
             Cpus::Listed(_) => false,
             Cpus::Word(word) if word.eq_ignore_ascii_case(AUTO) => true,
             Cpus::Word(word) => {
-                return refuse(format!(
-                    "is {word:?}, but must be \"auto\" or a list of CPU numbers, such as [1, 2]").into());
+                return refuse(
+                    format!("is {word:?}, but must be \"auto\" or a list of CPU numbers, such as [1, 2]")
+                        .into(),
+                );
             }
         };
         let cpus = settings.cores.listed();

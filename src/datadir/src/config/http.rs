@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use palisade_types::{Diagnostic, Explain, ShardId};
 use palisade_types::shards::shard_address;
+use palisade_types::{Diagnostic, Explain, ShardId};
 
 use super::keys::Refusal;
 use super::settings::Settings;
@@ -57,7 +57,8 @@ pub(super) fn endpoints(settings: &Settings) -> Result<Vec<String>, Refusal> {
     let is_address =
         |text: &str| !text.contains(['/', '=', ',', ' ']) && shard_address(text, ShardId(0)).is_some();
     if let Some(text) = settings.http_endpoints.iter().find(|text| !is_address(text)) {
-        let why = format!("has the invalid entry {text:?}").hint("write the HOST:PORT of each node, such as [\"node-4:7400\"]");
+        let why = format!("has the invalid entry {text:?}")
+            .hint("write the HOST:PORT of each node, such as [\"node-4:7400\"]");
         return Err(("http_endpoints", why));
     }
     Ok(settings.http_endpoints.clone())
@@ -75,8 +76,12 @@ fn address(text: &str, may_expose: bool) -> Result<HttpAddress, Diagnostic> {
     }
     match text.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_loopback() || may_expose => Ok(HttpAddress::Tcp(address)),
-        Ok(address) => Err(format!("is {address}, which other hosts can reach, but connections without TLS are not \
-                         authenticated").hint("set `tls = \"require\"`, or set `insecure = true` if you trust the network")),
-        Err(_) => Err(format!("has the invalid address {text:?}").hint("write IP:PORT, such as 127.0.0.1:7700, or unix:PATH")),
+        Ok(address) => Err(format!(
+            "is {address}, which other hosts can reach, but connections without TLS are not \
+                         authenticated"
+        )
+        .hint("set `tls = \"require\"`, or set `insecure = true` if you trust the network")),
+        Err(_) => Err(format!("has the invalid address {text:?}")
+            .hint("write IP:PORT, such as 127.0.0.1:7700, or unix:PATH")),
     }
 }

@@ -53,8 +53,10 @@ impl Inherited {
     /// # Errors
     /// When it is not a configuration.
     pub fn parse(origin: &Path, text: &str) -> Result<Inherited, ConfigError> {
-        let syntax =
-            |e: toml::de::Error| ConfigError::Syntax { file: origin.to_owned(), message: e.to_string().into() };
+        let syntax = |e: toml::de::Error| ConfigError::Syntax {
+            file: origin.to_owned(),
+            message: e.to_string().into(),
+        };
         let table: Table = toml::from_str(text).map_err(syntax)?;
         Ok(Inherited(Sources::new(origin).and_text(origin, &text_of(&table))?.table))
     }

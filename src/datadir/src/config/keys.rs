@@ -144,9 +144,8 @@ pub(super) fn number(key: &str, text: &str) -> Result<i64, Diagnostic> {
         return Ok(in_units(text, unit)?);
     }
     let why = match key {
-        "http_threads" | "socket_cores" if text.eq_ignore_ascii_case(AUTO) => {
-            "expected a number".hint("to let the node choose its threads, remove this setting and set `cores = \"auto\"`")
-        }
+        "http_threads" | "socket_cores" if text.eq_ignore_ascii_case(AUTO) => "expected a number"
+            .hint("to let the node choose its threads, remove this setting and set `cores = \"auto\"`"),
         _ => "expected a number without a unit".into(),
     };
     text.replace('_', "").parse().ok().filter(|number| *number >= 0).ok_or(why)

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use palisade_types::{Diagnostic, Explain, Name};
 use palisade_types::caller::NAME_KINDS;
+use palisade_types::{Diagnostic, Explain, Name};
 
 use super::ConfigError;
 use super::keys::{Refusal, environment, variable_of};
@@ -102,7 +102,10 @@ impl Security {
         };
         let needed = |key, own: &str| {
             let why = || {
-                "is required when TLS is on".hint(format!("set this key or {} (`palisade certs` creates the files)", variable_of(key)))
+                "is required when TLS is on".hint(format!(
+                    "set this key or {} (`palisade certs` creates the files)",
+                    variable_of(key)
+                ))
             };
             path(own).ok_or_else(|| (key, why()))
         };
@@ -130,7 +133,8 @@ impl Security {
 /// What to say of files for TLS if the key `tls` is forgotten.
 pub(super) fn unused_files(settings: &Settings, sources: &Sources) -> Option<Diagnostic> {
     let files = [&settings.tls_certificate, &settings.tls_key, &settings.tls_authorities];
-    let text = "TLS files are configured, but TLS is off".hint("set `tls` to \"require\" or \"accept\", or to \"off\" to silence this warning");
+    let text = "TLS files are configured, but TLS is off"
+        .hint("set `tls` to \"require\" or \"accept\", or to \"off\" to silence this warning");
     (files.iter().any(|path| !path.is_empty()) && !sources.table.contains_key("tls")).then_some(text)
 }
 
@@ -141,7 +145,8 @@ pub(super) fn path(text: &str) -> Option<PathBuf> {
 
 fn admin(name: &str) -> Result<Name, Diagnostic> {
     if !NAME_KINDS.iter().any(|kind| name.strip_prefix(kind).is_some_and(|rest| !rest.is_empty())) {
-        return Err(format!("has the invalid name {name:?}").hint(format!("start the name with its kind, one of {}", NAME_KINDS.join(" "))));
+        return Err(format!("has the invalid name {name:?}")
+            .hint(format!("start the name with its kind, one of {}", NAME_KINDS.join(" "))));
     }
     let name = if name.starts_with("dns:") { name.to_ascii_lowercase() } else { name.to_owned() };
     Name::new(&name).map_err(|why| format!("has the invalid name {name:?}: {why}").into())

@@ -44,7 +44,8 @@ impl NodeConfig {
                 http.ip() == listen.ip() || http.ip().is_unspecified() || listen.ip().is_unspecified();
             if let Some(shard) = shard_at(listen.port().into(), shards, http.port().into()).filter(|_| meets)
             {
-                return Err(format!("is {http}, but shard {shard} listens on that port").hint(format!("choose a port outside the {shards} ports that start at `listen`")));
+                return Err(format!("is {http}, but shard {shard} listens on that port")
+                    .hint(format!("choose a port outside the {shards} ports that start at `listen`")));
             }
         }
         Ok(())
@@ -70,8 +71,11 @@ pub(crate) fn check_ports(peers: &BTreeMap<NodeId, String>, shards: u32) -> Resu
             let admin = port + u32::from(ADMIN_PORT_OFFSET);
             for (port, whose) in [(port, "first port"), (admin, "admin port")] {
                 if shard_at(first, shards, port).is_some() {
-                    return Err(format!("the {shards} shards of node {node} need the ports {first} to {last} \
-                                     of {host}, but {port} is the {whose} of node {other}").hint("leave more ports between the nodes of one host"));
+                    return Err(format!(
+                        "the {shards} shards of node {node} need the ports {first} to {last} \
+                                     of {host}, but {port} is the {whose} of node {other}"
+                    )
+                    .hint("leave more ports between the nodes of one host"));
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use palisade_types::{Diagnostic, Explain, CompactSort};
+use palisade_types::{CompactSort, Diagnostic, Explain};
 use serde::Deserialize;
 use toml::de::{DeTable, Deserializer};
 use toml::{Table, Value};
@@ -63,8 +63,8 @@ impl Sources {
         }
         let peers = table.get("peers").and_then(Value::as_table);
         if let Some(key) = key_names().find(|key| peers.is_some_and(|peers| peers.contains_key(*key))) {
-            let why =
-                "is inside the `[peers]` table, which can contain only nodes".hint("move the key above the `[peers]` line");
+            let why = "is inside the `[peers]` table, which can contain only nodes"
+                .hint("move the key above the `[peers]` line");
             return Err(ConfigError::Value { file: file.to_owned(), key, why });
         }
         check_types(text).map_err(syntax)?;
@@ -184,5 +184,9 @@ fn with_numbers(file: &Path, text: &str, table: &DeTable<'_>) -> Result<String, 
 }
 
 fn invalid(origin: &Path, key: &'static str, text: &str, why: &Diagnostic) -> ConfigError {
-    ConfigError::Value { file: origin.to_owned(), key, why: why.context(format!("has the invalid value {text:?}")) }
+    ConfigError::Value {
+        file: origin.to_owned(),
+        key,
+        why: why.context(format!("has the invalid value {text:?}")),
+    }
 }

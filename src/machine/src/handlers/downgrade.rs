@@ -100,13 +100,19 @@ impl Machine {
             return Err(Refusal::bad_request("cannot downgrade the lock, because it is already shared"));
         }
         if self.locks.records[record.lock].class == Class::Election {
-            return Err(Refusal::bad_request("cannot downgrade an election, because it can have only one leader"));
+            return Err(Refusal::bad_request(
+                "cannot downgrade an election, because it can have only one leader",
+            ));
         }
         if self.locks.records[record.lock].is_job() {
-            return Err(Refusal::bad_request("cannot downgrade a job, because it can have only one run at a time"));
+            return Err(Refusal::bad_request(
+                "cannot downgrade a job, because it can have only one run at a time",
+            ));
         }
         if record.flags & flag::PLACE != 0 {
-            return Err(Refusal::bad_request("cannot downgrade a place in a pool, because it can have only one holder"));
+            return Err(Refusal::bad_request(
+                "cannot downgrade a place in a pool, because it can have only one holder",
+            ));
         }
         Ok(claim)
     }

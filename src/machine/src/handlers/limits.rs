@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Need, Verb};
 use palisade_types::actions::Setting;
-use palisade_types::{Explain, Caller, ClusterLimit, LimitChanges, LogIndex, Refusal};
+use palisade_types::{Caller, ClusterLimit, Explain, LimitChanges, LogIndex, Refusal};
 
 use crate::machine::{Applied, Machine};
 
@@ -29,7 +29,8 @@ impl Machine {
             return Ok(present);
         }
         if if_revision != present {
-            let reason = format!("the limits have revision {present}, not {if_revision}").hint("check the current limits with `palisade limits`");
+            let reason = format!("the limits have revision {present}, not {if_revision}")
+                .hint("check the current limits with `palisade limits`");
             return Err(Refusal::BadRequest { reason });
         }
         let told: Vec<String> = changes

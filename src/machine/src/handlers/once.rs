@@ -14,9 +14,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, STOPS_MAX};
-use palisade_types::{Explain, 
-    BadRequestKind, ClusterVersion, Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState,
-    Ticket,
+use palisade_types::{
+    BadRequestKind, ClusterVersion, Epoch, Explain, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply,
+    RunState, Ticket,
 };
 
 use crate::containers::slab::{NONE, Slot};

@@ -10,9 +10,9 @@ use alloc::vec::Vec;
 use palisade_types::access::{Need, Verb};
 use palisade_types::limits::{POOLS_MAX, SHARED_GRANTS_PER_ENTRY};
 use palisade_types::pool::{PLACE_MARK, place_key, place_of};
-use palisade_types::{Explain, 
-    BadRequestKind, Caller, Epoch, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, Mutant, Name, PoolSize,
-    Refusal, SessionId, Standing,
+use palisade_types::{
+    BadRequestKind, Caller, Epoch, Explain, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, Mutant, Name,
+    PoolSize, Refusal, SessionId, Standing,
 };
 
 use crate::containers::slab::{NONE, Slot};
@@ -42,16 +42,22 @@ impl Misfit<'_> {
                 .refusal("and cannot be requested directly".hint("request a free place from the pool")),
             Misfit::IsPool => BadRequestKind::IsPool
                 .refusal("".hint("request a place from the pool, use another key, or retire the key")),
-            Misfit::IsNoPool => BadRequestKind::IsNotPool.refusal("".hint("use another key, or retire the key")),
+            Misfit::IsNoPool => {
+                BadRequestKind::IsNotPool.refusal("".hint("use another key, or retire the key"))
+            }
             Misfit::TooLong => Refusal::bad_request("the key of a pool can be at most 507 bytes"),
-            Misfit::InTheWay(key) => BadRequestKind::PlaceNameTaken.refusal(format!("{key} has the name of a place in this pool").hint(format!("choose another name for the pool, or retire {key}"))),
+            Misfit::InTheWay(key) => BadRequestKind::PlaceNameTaken.refusal(
+                format!("{key} has the name of a place in this pool")
+                    .hint(format!("choose another name for the pool, or retire {key}")),
+            ),
         }
     }
 }
 
 /// What a change from a size gets that the pool does not have.
 pub(crate) fn other_size(has: PoolSize, expected: PoolSize) -> Refusal {
-    let reason = format!("the pool has {} places, not {}", has.get(), expected.get()).hint("check its size with `palisade pool list`");
+    let reason = format!("the pool has {} places, not {}", has.get(), expected.get())
+        .hint("check its size with `palisade pool list`");
     Refusal::BadRequest { reason }
 }
 

@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 use palisade_types::access::{Need, Verb};
 use palisade_types::limits::DRAINED_PLACES_MAX;
 use palisade_types::pool::place_key;
-use palisade_types::{Explain, Caller, Key, LimitKind, LogIndex, Outcome, Refusal, ServiceOrder, TransitionKind};
+use palisade_types::{
+    Caller, Explain, Key, LimitKind, LogIndex, Outcome, Refusal, ServiceOrder, TransitionKind,
+};
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Effect, Machine};

@@ -4,9 +4,9 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::sync::Arc;
 
-use palisade_types::{Explain, Actor};
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::schedules::JobChange;
+use palisade_types::{Actor, Explain};
 
 use super::*;
 use crate::handlers::{changes, expectations};
@@ -114,8 +114,12 @@ impl Model {
                 self.callers.insert(session, caller.known_as(owner.name()));
             }
             _ => {
-                return Err(Reply::Refused(Refusal::not_allowed(format!("session {session} does not belong to {caller}").hint("connect with the credentials that opened the session, or open a new \
-                                 session"))));
+                return Err(Reply::Refused(Refusal::not_allowed(
+                    format!("session {session} does not belong to {caller}").hint(
+                        "connect with the credentials that opened the session, or open a new \
+                                 session",
+                    ),
+                )));
             }
         }
         Ok(ttl_ms)
@@ -145,7 +149,8 @@ impl Model {
         }
         let expected = if_revision.unwrap_or(present);
         if expected != present {
-            let reason = format!("the access policy has revision {present}, not {expected}").hint("check the current policy with `palisade access show`");
+            let reason = format!("the access policy has revision {present}, not {expected}")
+                .hint("check the current policy with `palisade access show`");
             return Reply::Refused(Refusal::BadRequest { reason });
         }
         let before = self.access().map(|it| &*it.document);

@@ -108,9 +108,7 @@ impl Model {
         }
         match self.live(session).and_then(|s| Model::outcome(s, ticket)) {
             Some(outcome) => Err(Refusal::TicketFinished { ticket, outcome }),
-            None => {
-                Err(Refusal::bad_request("the session holds no lock with this ticket"))
-            }
+            None => Err(Refusal::bad_request("the session holds no lock with this ticket")),
         }
     }
 }

@@ -3,7 +3,7 @@
 use alloc::format;
 
 use palisade_types::access::Verb;
-use palisade_types::{Explain, ClusterLimit, LimitChanges, LimitsReport};
+use palisade_types::{ClusterLimit, Explain, LimitChanges, LimitsReport};
 
 use super::*;
 
@@ -28,7 +28,8 @@ impl Model {
             return Reply::OperatorDone { action: present };
         }
         if expected != present {
-            let reason = format!("the limits have revision {present}, not {expected}").hint("check the current limits with `palisade limits`");
+            let reason = format!("the limits have revision {present}, not {expected}")
+                .hint("check the current limits with `palisade limits`");
             return Reply::Refused(Refusal::BadRequest { reason });
         }
         let told =

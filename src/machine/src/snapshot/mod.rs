@@ -11,7 +11,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use palisade_types::{explain, ClusterVersion};
+use palisade_types::{ClusterVersion, explain};
 
 mod archive;
 pub(crate) mod code;

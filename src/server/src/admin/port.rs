@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use palisade_listener::{Link, Service, Serving};
 use palisade_os::clock;
 use palisade_tls::rustls::{CommonState, ServerConfig};
-use palisade_types::Caller;
+use palisade_types::{Caller, Diagnostic};
 use tower_service::Service as _;
 
 use crate::tls::{Certificates, Channel, Denial};
@@ -48,7 +48,7 @@ impl Service for Port {
         response
     }
 
-    fn handshake_failed(&self, from: SocketAddr, why: &str) {
+    fn handshake_failed(&self, from: SocketAddr, why: &Diagnostic) {
         self.view.guard().refused(&from, why);
     }
 }

@@ -12,7 +12,7 @@ use palisade_client::upstream::read_waits;
 use palisade_proxy::page::{self, Access, Host, Unanswered};
 use palisade_types::findings::JobResult;
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::{Caller, Key, Reply, ShardId};
+use palisade_types::{Caller, Explain, Key, Reply, ShardId};
 use palisade_wire::Query;
 
 use super::port::Origin;
@@ -43,7 +43,7 @@ pub(super) async fn page(
     let host = Host { node: cores[0].node, shards: cores[0].shards, own };
     let admit = move |shard| {
         let core = cores.iter().find(|core| core.shard == shard).cloned();
-        let core = core.ok_or_else(|| Unanswered::Unavailable("the shard is not on this node".to_owned()))?;
+        let core = core.ok_or_else(|| Unanswered::Unavailable("the shard is not on this node".into()))?;
         Ok((core, caller.clone().map_err(|denial| Unanswered::Unavailable(denial.text))?))
     };
     let ask = move |shard, query| {
@@ -53,10 +53,10 @@ pub(super) async fn page(
             read(&core, caller, query).await
         }
     };
-    let other = "this is a node's admin port, not its HTTP API".hint("the web UI is at /\n");
+    let other = || "this is a node's admin port, not its HTTP API".hint("the web UI is at /");
     page::answer_within(access, request, host, ask)
         .await
-        .unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
+        .unwrap_or_else(|| (StatusCode::NOT_FOUND, format!("{}\n", other())).into_response())
 }
 
 #[derive(Clone, Copy)]

@@ -4,7 +4,7 @@
 use palisade_shard::Shard;
 use palisade_shard::admission_queue::Admission;
 use palisade_types::health::{Reason, Trouble};
-use palisade_types::{ClusterIdentity, ConnId, Term, Time};
+use palisade_types::{ClusterIdentity, ConnId, Explain, Term, Time};
 use palisade_wire::{ClientHello, Errand, Frame, HelloRefused, Push, RefusedReason};
 
 use super::{Clients, Followed, rights};
@@ -50,8 +50,14 @@ impl Clients {
                 Some(identity) => format!("cluster {identity}"),
                 None => "a cluster that is still forming".to_owned(),
             };
-            let text = format!("this node belongs to {cluster} ({}), but the client expects another cluster", self.cluster_name).hint("check that all endpoints belong to one cluster (nodes restored from a backup \
-                             with different --as-of values form separate clusters)");
+            let text = format!(
+                "this node belongs to {cluster} ({}), but the client expects another cluster",
+                self.cluster_name
+            )
+            .hint(
+                "check that all endpoints belong to one cluster (nodes restored from a backup \
+                             with different --as-of values form separate clusters)",
+            );
             return sockets.refuse(id, RefusedReason::Cluster, text);
         }
         if let Some(Errand::Relay { leader }) = purpose {
@@ -156,8 +162,7 @@ impl Clients {
                 }
                 if let Some(refusal) = rights::over_quota(conn, sockets, group) {
                     self.queue.closed(conn);
-                    let text =
-                        format!("{refusal}").hint("close unused clients, which `palisade usage` counts");
+                    let text = refusal.hint("close unused clients, which `palisade usage` counts");
                     return sockets.refuse_until(
                         conn,
                         HelloRefused { reason: RefusedReason::Full, text },
@@ -192,8 +197,11 @@ impl Clients {
 
     /// The warning of a node that has no room for new clients.
     pub(crate) fn limit_warning(&self) -> Option<Trouble> {
-        let text = "this node is at its connection limit, and rejects new clients".hint("raise `connections_max` or the limit on open files");
-        (self.queue.is_full() && self.queue.standbys() == 0).then(|| Reason::Limit.because(text))
+        let text = || {
+            "this node is at its connection limit, and rejects new clients"
+                .hint("raise `connections_max` or the limit on open files")
+        };
+        (self.queue.is_full() && self.queue.standbys() == 0).then(|| Reason::Limit.because(text()))
     }
 
     fn turn_away(&self, id: ConnId, retry_after_ms: u32, sockets: &mut Sockets) {

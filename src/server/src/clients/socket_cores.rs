@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use palisade_shard::{CoreId, DrainId};
-use palisade_types::{ConnId, Time};
+use palisade_types::{ConnId, Explain, Time};
 
 use self::worker::{Mail, Worker};
 use crate::exit::{fatal, start_again};
@@ -102,7 +102,10 @@ impl SocketCores {
             let stands = core.heartbeat.age().is_none_or(|age| age > LOOK_EVERY);
             core.looks_in_vain = if stands { core.looks_in_vain + 1 } else { 0 };
             if core.looks_in_vain == LOOKS_MAX {
-                start_again(format!("core {number} has not run for {LOOKS_MAX} s").hint("check what else uses its CPU"));
+                start_again(
+                    format!("core {number} has not run for {LOOKS_MAX} s")
+                        .hint("check what else uses its CPU"),
+                );
             }
         }
     }

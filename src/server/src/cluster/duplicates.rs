@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{NodeId, Time};
+use palisade_types::{Explain, NodeId, Time};
 
 /// After a quick reboot, a member meets its own former connection for a moment. A duplicate persists for longer than this,
 /// and never pauses for as long.
@@ -26,8 +26,8 @@ impl Duplicates {
         let persists = move |first: Time, last: Time| first + PERSISTENCE <= last && now < last + PERSISTENCE;
         self.0.iter().filter(move |(_, it)| persists(it.0, it.1)).map(|(&node, (.., from))| {
             let cause = format!("a second process at {from} keeps connecting as node {node}, and is refused");
-            Problem::new(Reason::Duplicate, Severity::Warning, Subject::Node(node), cause)
-                .with_hint("stop that process, which runs on a copy of the node's data directory")
+            let hint = "stop that process, which runs on a copy of the node's data directory";
+            Problem::new(Reason::Duplicate, Severity::Warning, Subject::Node(node), cause.hint(hint))
         })
     }
 }

@@ -3,7 +3,7 @@
 
 use palisade_shard::Stranger;
 use palisade_shard::roster::{Met, Refusal};
-use palisade_types::{ConnId, NodeId, Time};
+use palisade_types::{ConnId, Explain, NodeId, Time};
 use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason, VERSION_MAX};
 
 use super::links::Host;
@@ -87,16 +87,15 @@ impl Cluster {
     ) {
         let version = palisade_wire::negotiate(frame).map_err(|refused| refused.text);
         let refused = match version
-            .and_then(|_| PeerHello::decode_with_extras(frame).map_err(|e| e.to_string()))
+            .and_then(|_| PeerHello::decode_with_extras(frame).map_err(|e| e.to_string().into()))
         {
             Err(why) => why,
             Ok((said, extras)) if self.is_kin((&said, &extras), group) => {
                 self.on_answered_by_kin(node, (&said, &extras), now, group);
                 return sockets.close(conn);
             }
-            Ok((said, _)) if said.node != node => {
-                format!("the peer's address belongs to node {}", said.node).hint("check `peers`, and which data directory that node was started with")
-            }
+            Ok((said, _)) if said.node != node => format!("the peer's address belongs to node {}", said.node)
+                .hint("check `peers`, and which data directory that node was started with"),
             Ok((said, PeerExtras { is_probe, .. })) => {
                 return self.meet(Hello { conn, is_answer: true, said, is_probe }, now, sockets, group);
             }
@@ -121,10 +120,10 @@ impl Cluster {
             Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_rival(node, &text, now),
             // A new certificate, or the next entry of the peer's log, may put that right at any moment.
             Ok(HelloRefused { reason, text }) if reason.general() == RefusedReason::Credentials => {
-                self.peers.on_closed(node, conn, now, &format!("the peer refused this node: {text}"));
+                self.peers.on_closed(node, conn, now, text.context("the peer refused this node"));
             }
             Ok(refused) => {
-                self.peers.on_refused(node, &format!("the peer refused this node: {}", refused.text), now);
+                self.peers.on_refused(node, refused.text.context("the peer refused this node"), now);
             }
             Err(error) => self.peers.on_refused(node, &error.to_string(), now),
         }
@@ -196,7 +195,7 @@ impl Cluster {
                 }
             }
             Err((reason, text)) => {
-                tracing::warn!(peer = %node, text, "refused a peer");
+                tracing::warn!(peer = %node, text = text.to_string(), "refused a peer");
                 sockets.refuse(conn, reason, text);
             }
         }

@@ -7,7 +7,7 @@ use palisade_datadir::superseded;
 use palisade_shard::kin::{QUIET, SERVING_FOR, is_successor};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{ClusterIdentity, LogIndex, NodeId, Time};
+use palisade_types::{ClusterIdentity, Diagnostic, Explain, LogIndex, NodeId, Time};
 use palisade_wire::{PeerExtras, PeerHello};
 
 use super::{Cluster, Verdict};
@@ -16,12 +16,22 @@ use crate::group::Group;
 /// An old node exits at once, so the meeting must stay in the list of problems until somebody can have seen it.
 const LISTED_FOR: Duration = Duration::from_secs(15 * 60);
 
-const STILL_SERVES: &str = "the old cluster still has a leader, and has a member at this node's address, so the restored \
-             cluster does not start".hint("stop all old nodes. For a drill, restore with other addresses. To repair only this node, \
-             replace it instead of restoring it");
-const OTHER_RESTORE: &str = "the node at this address belongs to a cluster from before or after a restore".hint("check which data directory that node was started with. Restored nodes form one cluster only \
+fn still_serves() -> Diagnostic {
+    "the old cluster still has a leader, and has a member at this node's address, so the restored \
+             cluster does not start"
+        .hint(
+            "stop all old nodes. For a drill, restore with other addresses. To repair only this node, \
+             replace it instead of restoring it",
+        )
+}
+
+fn other_restore() -> Diagnostic {
+    "the node at this address belongs to a cluster from before or after a restore".hint(
+        "check which data directory that node was started with. Restored nodes form one cluster only \
              if they all used the same backup, shard count, --epoch-floor and --peers, and a restore that \
-             is repeated must be repeated on every host");
+             is repeated must be repeated on every host",
+    )
+}
 
 /// A hello with all its fields.
 type Said<'a> = (&'a PeerHello, &'a PeerExtras);
@@ -62,9 +72,10 @@ impl Kin {
     }
 
     /// Why a restored cluster must not begin now.
-    pub(super) fn objection(&self, now: Time) -> Option<&'static str> {
-        let is_early = (now < self.began + QUIET).then_some("checking that the old cluster has stopped");
-        self.is_dialed(now).then_some(STILL_SERVES).or(is_early)
+    pub(super) fn objection(&self, now: Time) -> Option<Diagnostic> {
+        let is_early =
+            || (now < self.began + QUIET).then(|| "checking that the old cluster has stopped".into());
+        self.is_dialed(now).then(still_serves).or_else(is_early)
     }
 
     pub(super) fn problem(&self, now: Time) -> Option<Problem> {
@@ -77,7 +88,10 @@ impl Kin {
                  Otherwise stop this cluster",
             ),
         };
-        let text = format!("in the last {} minutes, a node has met a cluster {which} ({})", LISTED_FOR.as_secs() / 60, cluster.map_or("still forming".to_owned(), |id| format!("cluster ID {id}"))).hint(format!("{hint}. The log has the other node's address"));
+        let cluster = cluster.map_or("still forming".to_owned(), |id| format!("cluster ID {id}"));
+        let minutes = LISTED_FOR.as_secs() / 60;
+        let text = format!("in the last {minutes} minutes, a node has met a cluster {which} ({cluster})")
+            .hint(format!("{hint}. The log has the other node's address"));
         Some(Problem::new(Reason::OtherCluster, Severity::Warning, Subject::Cluster, text))
     }
 }
@@ -112,7 +126,7 @@ impl Cluster {
         self.note_kin((said, extras), from, now, group);
         if extras.serving.is_some() && group.is_provisional() {
             if !self.kin.is_dialed(now) {
-                tracing::warn!(peer = %said.node, address = from, "{STILL_SERVES}");
+                tracing::warn!(peer = %said.node, address = from, "{}", still_serves());
             }
             *self.kin.last_dialed.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
         }
@@ -128,7 +142,7 @@ impl Cluster {
     ) {
         self.note_kin((said, extras), &extras.address, now, group);
         // The next attempt must come soon, because a restored node takes silence for permission to begin.
-        self.peers.on_busy(node, OTHER_RESTORE, now);
+        self.peers.on_busy(node, other_restore(), now);
         // A drill may run on the host of a removed member, or of one that was added but never started.
         let member = self.logged.iter().find(|member| member.node == node && self.members.has_admitted(node));
         let Some((member, successor)) = member.zip(extras.identity) else { return };
@@ -139,10 +153,7 @@ impl Cluster {
         {
             let why = format!(
                 "a restore has replaced this cluster: the address of node {node}, {}, belongs to the later cluster \
-                 {successor}, which has a leader; {}",
-                member.address,
-                superseded::HINT
-            );
+                 {successor}, which has a leader", member.address).hint(superseded::HINT);
             self.rejection = Some((Verdict::Superseded(successor), why));
         }
     }

@@ -6,7 +6,7 @@ use std::io;
 use palisade_datadir::config::TlsMode;
 use palisade_shard::Input;
 use palisade_tls::NotMember;
-use palisade_types::{ConnId, NodeId, Time};
+use palisade_types::{ConnId, Diagnostic, Explain, NodeId, Time};
 
 use super::Cluster;
 use super::peers::Mismatch;
@@ -106,7 +106,7 @@ impl Cluster {
     /// Nodes without a link cannot compare their settings, so the failure has to show which one differs.
     fn on_tls_failure(&mut self, id: ConnId, node: NodeId, failure: &Failure, now: Time) {
         let cause = if failure.has_other_ca { "the nodes have different CAs: " } else { "" };
-        self.peers.on_closed(node, id, now, &format!("{cause}{}", failure.why));
+        self.peers.on_closed(node, id, now, cause.append(&failure.why));
         if failure.has_other_ca {
             self.peers.blame(node, Mismatch::Authorities);
         } else if failure.is_plain {
@@ -122,16 +122,17 @@ impl Cluster {
         host: Host,
         now: Time,
         sockets: &Sockets,
-    ) -> Result<(), String> {
+    ) -> Result<(), Diagnostic> {
         match sockets.get(id).ok_or("the connection is closed")?.channel() {
             Channel::Plain if sockets.guard().mode() != TlsMode::Require => Ok(()),
-            Channel::Plain => Err("TLS is required between members".hint(format!("set `tls` and the certificate files on node {node}"))),
+            Channel::Plain => Err("TLS is required between members"
+                .hint(format!("set `tls` and the certificate files on node {node}"))),
             Channel::Tls(None) => {
                 Err("a member needs a certificate".hint(format!("set `tls_certificate` on node {node}")))
             }
             Channel::Tls(Some(proof)) => match proof.lapse(now) {
-                Some(why) => Err(why.to_owned()),
-                None => self.check_certificate(proof, node, host).map_err(|why| why.to_string()),
+                Some(why) => Err(why),
+                None => self.check_certificate(proof, node, host).map_err(|why| why.explain()),
             },
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use palisade_types::{NodeId, Time};
+use palisade_types::{Diagnostic, Explain, NodeId, Time};
 
 /// Retransmissions are counted over this period.
 const PACKETS_WINDOW: Duration = Duration::from_secs(15);
@@ -52,17 +52,23 @@ impl Loss {
         self.has_timed_out && self.samples.front().is_some_and(|(at, _)| now < *at + TRIAL_EVERY)
     }
 
-    pub(super) fn describe(&self, peer: NodeId, now: Time) -> Option<String> {
+    pub(super) fn describe(&self, peer: NodeId, now: Time) -> Option<Diagnostic> {
         let timeouts = self.timeouts.iter().filter(|at| now < **at + TIMEOUTS_WINDOW).count();
         if timeouts >= TIMEOUTS_MIN {
-            return Some(format!("{timeouts} connections to node {peer} were established and then timed out \
-                             within a minute").hint("check whether the network drops large packets (MTU)"));
+            return Some(
+                format!(
+                    "{timeouts} connections to node {peer} were established and then timed out \
+                             within a minute"
+                )
+                .hint("check whether the network drops large packets (MTU)"),
+            );
         }
         let ((_, first), (_, last)) = (self.samples.front()?, self.samples.back()?);
         let (sent, resent) = (last.0.wrapping_sub(first.0), last.1.wrapping_sub(first.1));
         let percent = (u64::from(resent) * 100).checked_div(sent.into())?;
         (resent >= RESENT_MIN && percent >= RESENT_PERCENT_MIN).then(|| {
-            format!("{percent}% of the packets to node {peer} are retransmissions").hint("check the network for packet loss")
+            format!("{percent}% of the packets to node {peer} are retransmissions")
+                .hint("check the network for packet loss")
         })
     }
 }

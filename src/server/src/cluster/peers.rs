@@ -12,7 +12,7 @@ use palisade_datadir::config::TlsMode;
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::reply::{Difference, LinkStatus};
-use palisade_types::{ConnId, NodeId, Rng, Time};
+use palisade_types::{ConnId, Diagnostic, Explain, NodeId, Rng, Time};
 
 use super::loss::Loss;
 use super::names::Names;
@@ -61,7 +61,7 @@ struct Link {
     /// The attempt that is made without TLS. The next one tries TLS again.
     fallback: Option<ConnId>,
     /// Why it does not stand.
-    why_down: String,
+    why_down: Diagnostic,
     /// Where the peer has connected from while this link was down.
     seen_at: Option<IpAddr>,
     /// The setting for which the last attempt has failed.
@@ -233,23 +233,23 @@ impl Peers {
             link.pause = PAUSE_MIN;
             link.reported.clear();
             (link.mismatch, link.seen_at) = (None, None);
-            (link.why_down, self.has_news) = ("the connection was lost".to_owned(), true);
+            (link.why_down, self.has_news) = ("the connection was lost".into(), true);
         }
     }
 
     /// The peer will not talk, or is not let in.
-    pub(crate) fn on_refused(&mut self, node: NodeId, why: &str, now: Time) {
+    pub(crate) fn on_refused(&mut self, node: NodeId, why: impl Explain, now: Time) {
         self.fail(node, now, why, PAUSE_REFUSED);
     }
 
     /// The peer does not talk to this node, or this node to it, as long as an earlier process is connected: that may
     /// be over soon.
-    pub(crate) fn on_busy(&mut self, node: NodeId, why: &str, now: Time) {
+    pub(crate) fn on_busy(&mut self, node: NodeId, why: impl Explain, now: Time) {
         self.fail(node, now, why, PAUSE_MIN);
     }
 
     /// The peer does not talk to this node as long as another process of this node is connected.
-    pub(super) fn on_rival(&mut self, node: NodeId, why: &str, now: Time) {
+    pub(super) fn on_rival(&mut self, node: NodeId, why: impl Explain, now: Time) {
         self.on_busy(node, why, now);
         self.links.get_mut(&node).into_iter().for_each(|link| link.has_rival = true);
     }
@@ -273,10 +273,10 @@ impl Peers {
     }
 
     /// A connection that this node had dialled is closed.
-    pub(crate) fn on_closed(&mut self, node: NodeId, conn: ConnId, now: Time, why: &str) {
+    pub(crate) fn on_closed(&mut self, node: NodeId, conn: ConnId, now: Time, why: impl Explain) {
         match self.links.get(&node).map(|l| l.state) {
             Some(State::Linked { conn: c }) if c == conn => {
-                tracing::info!(peer = %node, why, "the link to a peer is lost");
+                tracing::info!(peer = %node, why = why.explain().to_string(), "the link to a peer is lost");
                 self.pause(node, now, PAUSE_MIN);
             }
             Some(State::Dialling { conn: c, .. }) if c == conn => self.fail(node, now, why, PAUSE_MIN),
@@ -310,7 +310,8 @@ impl Peers {
         self.links.iter().filter_map(move |(&peer, link)| {
             let is_unproven = link.loss.is_unproven(now);
             let again = || {
-                is_unproven.then(|| format!("the link to node {peer} has just reconnected after a timeout"))
+                is_unproven
+                    .then(|| format!("the link to node {peer} has just reconnected after a timeout").into())
             };
             let severity = if is_unproven { Severity::Degraded } else { Severity::Warning };
             Some(Problem::new(
@@ -424,14 +425,15 @@ impl Peers {
         }
     }
 
-    fn fail(&mut self, node: NodeId, now: Time, why: &str, at_least: Duration) {
+    fn fail(&mut self, node: NodeId, now: Time, why: impl Explain, at_least: Duration) {
         self.report(node, why);
         self.pause(node, now, at_least);
     }
 
-    fn report(&mut self, node: NodeId, why: &str) {
+    fn report(&mut self, node: NodeId, why: impl Explain) {
         let Some(link) = self.links.get_mut(&node) else { return };
-        why.clone_into(&mut link.why_down);
+        link.why_down = why.explain();
+        let why = link.why_down.to_string();
         link.mismatch = None;
         if link.reported.len() == REPORTED_MAX {
             link.reported.clear();
@@ -470,7 +472,7 @@ impl Link {
             turn: 0,
             reported: BTreeSet::new(),
             fallback: None,
-            why_down: "still connecting".to_owned(),
+            why_down: "still connecting".into(),
             seen_at: None,
             mismatch: None,
             was_tried: false,
@@ -494,10 +496,10 @@ impl Link {
     }
 
     /// A peer that connects from another address may have moved.
-    fn describe_failure(&self) -> String {
+    fn describe_failure(&self) -> Diagnostic {
         match self.seen_at.zip(self.address().parse::<SocketAddr>().ok()) {
             Some((seen, dialed)) if seen != dialed.ip() && !seen.is_loopback() => {
-                format!("the peer connects from {seen}, but its address is {dialed}: {}", self.why_down)
+                self.why_down.context(format!("the peer connects from {seen}, but its address is {dialed}"))
             }
             _ => self.why_down.clone(),
         }

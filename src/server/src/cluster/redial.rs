@@ -7,9 +7,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_types::NodeId;
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
+use palisade_types::{Explain, NodeId};
 
 use crate::views::{CoreView, Fate};
 
@@ -73,9 +73,8 @@ impl Redial {
                 "the link to node {peer} is open, but a new connection to {address} fails ({})",
                 (*error)?
             );
-            let problem =
-                Problem::new(Reason::NewConnections, Severity::Warning, Subject::Link(own, peer), cause);
-            Some(problem.with_hint("check the firewalls, and restart neither node until then"))
+            let text = cause.hint("check the firewalls, and restart neither node until then");
+            Some(Problem::new(Reason::NewConnections, Severity::Warning, Subject::Link(own, peer), text))
         };
         self.outcomes().iter().filter_map(problem).collect()
     }

@@ -10,7 +10,7 @@ use palisade_os::clock;
 use palisade_shard::{LAG_MAX, Shard};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{NodeId, Time};
+use palisade_types::{Explain, NodeId, Time};
 use palisade_wal::Wal;
 
 use super::examination::{Defect, Directory, Needs};
@@ -96,11 +96,12 @@ impl DiskProbe {
         let State { began, took, .. } = *self.state();
         let waited = began.map_or(Duration::ZERO, |at| now.since(at));
         if waited >= (3 * took).clamp(LAG_MAX, 6 * LAG_MAX) {
-            let text = format!("this node's disk has not answered for {} s", waited.as_secs()).hint("check or replace the disk");
+            let text = format!("this node's disk has not answered for {} s", waited.as_secs())
+                .hint("check or replace the disk");
             return Some((Severity::Degraded, Reason::DiskStalled.because(text)));
         }
-        let text = "this node's disk takes more than 1 s to answer".hint("check what else uses the disk");
-        (waited.max(took) >= SLOW).then(|| (Severity::Warning, Reason::DiskSlow.because(text)))
+        let text = || "this node's disk takes more than 1 s to answer".hint("check what else uses the disk");
+        (waited.max(took) >= SLOW).then(|| (Severity::Warning, Reason::DiskSlow.because(text())))
     }
 }
 
@@ -128,7 +129,7 @@ fn problem(node: NodeId, defect: Defect) -> Problem {
             "free space or inodes outside the data directory, and do not restart the node until then",
         ),
     };
-    Problem::new(reason, Severity::Degraded, Subject::Node(node), cause).with_hint(hint)
+    Problem::new(reason, Severity::Degraded, Subject::Node(node), cause.hint(hint))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use palisade_datadir::shards::ShardDir;
 use palisade_os::clock;
 use palisade_shard::first_leader::{Delay, FirstLeader, settle};
 use palisade_types::health::{Reason, Trouble};
-use palisade_types::{LogIndex, NodeId, Time};
+use palisade_types::{Diagnostic, Explain, LogIndex, NodeId, Time};
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::{Group, Parts, State};
@@ -79,22 +79,24 @@ impl Group {
             Some(Floors::Waiting(first)) => first.rise(now, clock::wall_ms()).err().map(waits),
             Some(Floors::Storing(_)) => Some(Reason::Forming.because("forming: storing the restored state")),
             None => self.identity.voters.first().map(|first| {
-                Reason::Starting.because(format!("waiting for node {first}, which must be the first leader after a restore").hint("if this persists, check that node's health"))
+                Reason::Starting.because(
+                    format!("waiting for node {first}, which must be the first leader after a restore")
+                        .hint("if this persists, check that node's health"),
+                )
             }),
         }
     }
 }
 
 /// Stores the state with its final floors, and reads it back as any start would.
-fn store(dir: &ShardDir, parts: Parts, rise: u64) -> Result<Parts, String> {
+fn store(dir: &ShardDir, parts: Parts, rise: u64) -> Result<Parts, Diagnostic> {
     affinity::unpin();
-    let failed =
-        |error: &dyn std::fmt::Display| format!("cannot settle the floors of the restored state: {error}");
+    let failed = |error: Diagnostic| error.context("cannot settle the floors of the restored state");
     let (Some(state), Some(provisional)) = (parts.state, parts.recovered.snapshot) else {
-        return Err(failed(&"there is no snapshot"));
+        return Err(failed("there is no snapshot".into()));
     };
-    let settled = settle(state, provisional, rise).map_err(|error| failed(&error))?;
-    first::replace_state(dir, settled.id, &settled.chunks).map_err(|error| failed(&error))?;
+    let settled = settle(state, provisional, rise).map_err(|error| failed(error.explain()))?;
+    first::replace_state(dir, settled.id, &settled.chunks).map_err(|error| failed(error.explain()))?;
     tracing::info!(
         epoch_floor = settled.floor.0,
         revision = settled.id.last.0,
@@ -103,6 +105,7 @@ fn store(dir: &ShardDir, parts: Parts, rise: u64) -> Result<Parts, String> {
     drop(settled);
     // Recovery would warn that the log ends before the new snapshot, which is intended.
     let read = || load(&dir.dir, &dir.identity, &parts.config, |_| ());
-    let (recovered, state) = with_default(NoSubscriber::new(), read).map_err(|error| failed(&error))?;
+    let (recovered, state) =
+        with_default(NoSubscriber::new(), read).map_err(|error| failed(error.explain()))?;
     Ok(Parts { config: parts.config, recovered, state, version: parts.version, seed: parts.seed })
 }

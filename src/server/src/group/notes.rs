@@ -4,7 +4,7 @@ use std::path::Path;
 
 use palisade_os::clock;
 use palisade_shard::{Deposal, Note, Stop};
-use palisade_types::{NodeId, Term};
+use palisade_types::{Diagnostic, Explain, NodeId, Term};
 use palisade_wal::DiskFault;
 
 use super::Group;
@@ -15,19 +15,21 @@ use crate::repair;
 impl Group {
     pub(super) fn end_process(&self, stop: &Stop) -> ! {
         match stop {
-            Stop::Version { .. } => outdated(&stop.to_string()),
+            Stop::Version { .. } => outdated(stop),
             Stop::Lacking(_) => outdated(&how_to_save(stop, &self.dir)),
             Stop::Differs { .. } => {
                 let given_up = repair::give_up(&self.dir, &self.identity, self.id, &stop.to_string());
                 match given_up {
-                    Ok(()) => start_again(format!("{stop}").hint("restart the node, which will then fetch the state from the leader")),
+                    Ok(()) => start_again(
+                        stop.hint("restart the node, which will then fetch the state from the leader"),
+                    ),
                     Err(error) => {
-                        fatal(&format!("{stop}, and the node could not be marked for repair: {error}"))
+                        fatal(stop.append(error.context(", and the node could not be marked for repair")))
                     }
                 }
             }
             Stop::Disk(fault) => fatal(&crate::error::disk_failure(fault)),
-            Stop::Split { .. } | Stop::Apply(_) => fatal(&stop.to_string()),
+            Stop::Split { .. } | Stop::Apply(_) => fatal(stop),
         }
     }
 
@@ -56,7 +58,7 @@ impl Group {
                     dir = %self.dir.display(),
                     free_bytes = free,
                     needed_bytes = (needed > 0).then_some(needed),
-                    "the disk is full: unless enough other nodes have space, only requests \
+                    "{}", "the disk is full: unless enough other nodes have space, only requests \
                                  that free something are accepted".hint("free disk space, and this node will resume automatically")
                 );
             }
@@ -96,7 +98,7 @@ impl Group {
                 tracing::info!(%node, %last, "a client started a backup");
             }
             Note::SnapshotGivenUp { last, why } => {
-                tracing::warn!(%node, %last, why, "discarded a snapshot; another will be taken later");
+                tracing::warn!(%node, %last, why = why.to_string(), "discarded a snapshot; another will be taken later");
             }
             Note::SnapshotUnreadable { last, fault } => {
                 tracing::error!(%node, %last, %fault, "cannot read the newest snapshot; taking another");
@@ -140,13 +142,19 @@ fn log_deposal(node: NodeId, term: Term, why: Deposal) {
         Deposal::NoQuorum => "no majority of the voters answered within an election timeout",
         Deposal::Replaced => "other voters had not heard from this node in time, and began an election",
     };
-    tracing::warn!(%node, %term, "no longer leading: {cause}; hint: look for pauses of the hosts, and for lost packets");
+    let why = cause.hint("look for pauses of the hosts, and for lost packets");
+    tracing::warn!(%node, %term, "no longer leading: {why}");
 }
 
 /// What may be nowhere else, and how an operator gets it out of the directory.
-fn how_to_save(stop: &Stop, dir: &Path) -> String {
+fn how_to_save(stop: &Stop, dir: &Path) -> Diagnostic {
     let dir = dir.display().to_string().replace('\'', r"'\''");
-    format!("{stop}. A member was probably started from an old copy of its data directory. This \
-                     node's log is unchanged").hint(format!("before you do anything else, run `palisade backup --offline '{dir}' FILE`; `palisade \
-                     restore` can create a new cluster from that backup"))
+    stop.append(
+        ". A member was probably started from an old copy of its data directory. This \
+                     node's log is unchanged",
+    )
+    .hint(format!(
+        "before you do anything else, run `palisade backup --offline '{dir}' FILE`; `palisade \
+                     restore` can create a new cluster from that backup"
+    ))
 }

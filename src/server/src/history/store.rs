@@ -14,7 +14,7 @@ use palisade_os::bulk::{LogTraffic, PIECE, Pace};
 use palisade_shard::history::file::{HEADER_BYTES, Header, Piece, SUFFIXES, Span, rows_after};
 use palisade_shard::history::{Catalog, DAY_MS, FILE_BYTES, Lack, Sieve, Slice, Stream};
 use palisade_types::history::HistoryStop;
-use palisade_types::{ClusterIdentity, LogIndex, ShardId};
+use palisade_types::{ClusterIdentity, Explain, LogIndex, ShardId};
 
 /// Smaller chunks are left to the kernel's writeback. They come about once a second, and never add up to a burst.
 const WRITE_OUT_BYTES: usize = 16 << 10;
@@ -307,6 +307,7 @@ impl Store {
             tracing::warn!(
                 free,
                 needed,
+                "{}",
                 "the disk is nearly full, so no history is recorded".hint("free disk space")
             );
         } else if lacking == 0 && !self.has_room {

@@ -7,6 +7,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use palisade_datadir::config::{Cores, NodeConfig};
 use palisade_tuning::{Topology, confine_all_threads, confine_current_thread, pin_current_thread};
+use palisade_types::{Diagnostic, Explain};
 
 /// The CPUs of the threads that are not pinned. It is set only if some thread is pinned.
 static BACKGROUND: OnceLock<Vec<usize>> = OnceLock::new();
@@ -48,13 +49,16 @@ pub(crate) fn pin(cpu: Option<usize>) {
 }
 
 /// A warning for each CPU that [`pin`] would fail on. The kernel is asked in the same way, from a temporary thread.
-pub(crate) fn warnings(cpus: &[usize]) -> Vec<String> {
+pub(crate) fn warnings(cpus: &[usize]) -> Vec<Diagnostic> {
     let cpus = cpus.to_vec();
     let attempt = move || {
         let unusable = cpus.into_iter().filter(|cpu| !pin_current_thread(*cpu));
         let warning = |cpu| {
-            format!("`cores` lists CPU {cpu}, which does not exist or which this process may not \
-                             use, so a thread will not be pinned").hint("correct the list, or set `cores = \"auto\"`")
+            format!(
+                "`cores` lists CPU {cpu}, which does not exist or which this process may not \
+                             use, so a thread will not be pinned"
+            )
+            .hint("correct the list, or set `cores = \"auto\"`")
         };
         unusable.map(warning).collect()
     };

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use palisade_datadir::config::Io;
 use palisade_shard::admission_queue::OPERATORS_MAX;
+use palisade_types::Explain;
 use palisade_types::members::MEMBERS_MAX;
 
 use crate::disk::Plan;
@@ -84,7 +85,9 @@ pub(crate) fn room(configured: usize, taken: usize, shards: usize) -> Result<Roo
     let room =
         room_within(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken) / shards, configured);
     if room.clients == 0 && shards > 1 {
-        let why = format!("the limit of {limit} open files is too low").hint(format!("raise the limit (ulimit -n, LimitNOFILE=) to 1,024 for each of the {shards} shards"));
+        let why = format!("the limit of {limit} open files is too low").hint(format!(
+            "raise the limit (ulimit -n, LimitNOFILE=) to 1,024 for each of the {shards} shards"
+        ));
         return Err(ServeError::Host { what: "cannot start all shards", error: io::Error::other(why) });
     }
     if room.clients == 0 {

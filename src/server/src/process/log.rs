@@ -66,7 +66,7 @@ fn end_on_panic() {
         stdio::say(format_args!("thread '{}' {info}", thread.name().unwrap_or("unnamed")));
         let trace = Backtrace::capture();
         if trace.status() == BacktraceStatus::Captured {
-            stdio::say(trace);
+            stdio::say(trace.to_string());
         }
         stdio::flush();
         std::process::abort();

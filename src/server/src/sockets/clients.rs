@@ -1,7 +1,7 @@
 //! Requests out of a client's bytes, and answers into them. Whichever core has the socket does this.
 
 use palisade_shard::{CoreId, DrainId};
-use palisade_types::{ConnId, Fence, Refusal, Reply, RequestId, Signature, Time};
+use palisade_types::{ConnId, Explain, Fence, Refusal, Reply, RequestId, Signature, Time};
 use palisade_wire::{
     Frame, Frames, HEADER_BYTES, HelloRefused, Kind, MessageError, ProtocolError, Push,
     REQUEST_BODY_BYTES_MAX, RefusedReason, Request, encode_signed_reply,
@@ -132,7 +132,7 @@ impl Sockets {
         };
         conn.took(frame.id, false);
         self.metrics.replies.one();
-        self.reply(id, frame.id, &Reply::Refused(Refusal::BadRequest { reason: error.to_string() }), false);
+        self.reply(id, frame.id, &Reply::Refused(Refusal::bad_request(error.to_string())), false);
     }
 
     /// Closes a client or a stranger that leaves more bytes of an unfinished frame than any request has.
@@ -153,9 +153,9 @@ impl Sockets {
     }
 
     /// Refuses a hello, and closes its connection.
-    pub(crate) fn refuse(&mut self, id: ConnId, reason: RefusedReason, text: String) {
+    pub(crate) fn refuse(&mut self, id: ConnId, reason: RefusedReason, text: impl Explain) {
         self.metrics.shed.one();
-        self.refuse_until(id, HelloRefused { reason, text }, None);
+        self.refuse_until(id, HelloRefused { reason, text: text.explain() }, None);
     }
 
     /// The same with when to come again. The caller counts it.

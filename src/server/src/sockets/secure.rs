@@ -248,7 +248,7 @@ impl Sockets {
             let Some((_, id)) = self.secure.reviews.pop_first() else { return };
             let Some(Conn { pass: Some(pass), remote, .. }) = self.get(id) else { continue };
             if let Some(why) = self.guard().lapse(pass, now) {
-                self.guard().refused(&format_args!("{remote} ({})", pass.caller), why);
+                self.guard().refused(&format_args!("{remote} ({})", pass.caller), &why);
                 self.shed(id, why);
             }
         }

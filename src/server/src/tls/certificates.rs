@@ -12,7 +12,7 @@ use palisade_tls::{
     Authorities, Certificate, ClientCertificates, FileError, Files, Identity, NotMember, ServerCertificate,
     check_member, member_config, server_config, unix_now,
 };
-use palisade_types::{Name, NodeId, Time};
+use palisade_types::{Diagnostic, Explain, Name, NodeId, Time};
 
 /// The contents of [`TlsFiles`].
 #[derive(Debug)]
@@ -144,12 +144,13 @@ impl Proof {
     }
 
     /// Why it no longer counts.
-    pub(crate) fn lapse(&self, now: Time) -> Option<&'static str> {
+    pub(crate) fn lapse(&self, now: Time) -> Option<Diagnostic> {
         if self.is_distrusted.load(Ordering::Relaxed) {
             return Some(
-                "the certificate's CA is no longer trusted".hint("connect with a certificate from a trusted CA"),
+                "the certificate's CA is no longer trusted"
+                    .hint("connect with a certificate from a trusted CA"),
             );
         }
-        (now >= self.ends).then_some("the certificate has expired".hint("connect with a new certificate"))
+        (now >= self.ends).then(|| "the certificate has expired".hint("connect with a new certificate"))
     }
 }

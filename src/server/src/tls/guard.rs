@@ -17,7 +17,7 @@ use palisade_tls::{Certificate, FileError, POLICY_TOKEN_PREFIX, Reloading, Token
 use palisade_types::access::{Document, Need, StoredTokens, Verb};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
-use palisade_types::{Caller, Name, Refusal, ShardId, Time};
+use palisade_types::{Caller, Diagnostic, Explain, Name, Refusal, ShardId, Time};
 
 use super::certificates::{Certificates, Proof};
 use super::in_use::{Credential, CredentialsInUse, Use, fingerprint_of_token};
@@ -63,14 +63,14 @@ impl Pass {
 #[derive(Clone, Debug)]
 pub(crate) struct Denial {
     /// What the client is told.
-    pub(crate) text: String,
+    pub(crate) text: Diagnostic,
     /// The fingerprint of the client's token, if the cause is that this node does not know the token.
     pub(crate) unknown_token: Option<u64>,
     /// The token may be in a policy that this node has not applied yet.
     pub(crate) is_temporary: bool,
 }
 
-impl<T: Into<String>> From<T> for Denial {
+impl<T: Into<Diagnostic>> From<T> for Denial {
     fn from(text: T) -> Denial {
         Denial { text: text.into(), unknown_token: None, is_temporary: false }
     }
@@ -98,7 +98,7 @@ pub(crate) struct Guard {
     /// Known once the node has a directory.
     pub(super) place: Mutex<Option<Place>>,
     /// The first trial that matters and that the set in use fails.
-    flaw: Mutex<Option<String>>,
+    flaw: Mutex<Option<Diagnostic>>,
     /// An issuer that is not among the authorities, and that a client has been seen to trust.
     trusted_issuer: Mutex<Option<String>>,
     /// Proofs that the renewal has not seen yet, each with the set that verified it.
@@ -131,7 +131,7 @@ impl Guard {
         let refuse = |key, FileError { file, problem }| ConfigError::Value {
             file,
             key,
-            why: format!("cannot use this file: {problem}"),
+            why: problem.context("cannot use this file"),
         };
         let mut guard = Guard { settings: settings.clone(), dir: dir.to_owned(), ..Guard::default() };
         if let Some(paths) = settings.files.clone() {
@@ -188,18 +188,23 @@ impl Guard {
     }
 
     /// Why no client accepts this node's certificate.
-    pub(crate) fn unusable(&self) -> Option<String> {
+    pub(crate) fn unusable(&self) -> Option<Diagnostic> {
         self.certificates()?.http.unusable()
     }
 
     /// Why probably none does. Only a client can show whether the chain lacks an intermediate, or has a root that this
     /// node does not know.
-    pub(crate) fn incomplete_chain(&self) -> Option<String> {
+    pub(crate) fn incomplete_chain(&self) -> Option<Diagnostic> {
         let set = self.certificates()?;
         let issuer =
             set.missing_issuer.as_ref().filter(|_| *lock(&self.trusted_issuer) != set.missing_issuer)?;
-        Some(format!("this node's certificate chain ends at the unknown issuer {issuer}, and no client \
-                         has accepted the chain yet").hint("append that issuer's certificate to the certificate file"))
+        Some(
+            format!(
+                "this node's certificate chain ends at the unknown issuer {issuer}, and no client \
+                         has accepted the chain yet"
+            )
+            .hint("append that issuer's certificate to the certificate file"),
+        )
     }
 
     /// A client of the binary protocol has connected. With TLS, it has verified this node's certificate.
@@ -243,7 +248,7 @@ impl Guard {
     }
 
     /// What is to be said of the files, other than the outcome of trials.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<Diagnostic> {
         let Some(set) = self.certificates() else { return Vec::new() };
         let due = set.due().into_iter().map(|(which, left)| crate::status::expiry_warning(&which, left));
         set.authorities.warnings().iter().cloned().chain(due).chain(self.incomplete_chain()).collect()
@@ -270,7 +275,7 @@ impl Guard {
         let trials = place.iter().flat_map(|place| self.trials(place));
         let flaw = trials.filter(|trial| trial.matters).find_map(|trial| trial.flaw);
         if let Some(why) = &flaw {
-            tracing::warn!(why, "peers or clients will refuse this node's certificate");
+            tracing::warn!(why = why.to_string(), "peers or clients will refuse this node's certificate");
         }
         *lock(&self.flaw) = flaw;
     }
@@ -284,11 +289,12 @@ impl Guard {
         set: &Arc<Certificates>,
         tls: &CommonState,
         may_be_member: bool,
-    ) -> Result<Channel, String> {
+    ) -> Result<Channel, Diagnostic> {
         self.handshakes.one();
         let Some(shown @ [_, ..]) = tls.peer_certificates() else { return Ok(Channel::Tls(None)) };
         let chain: Option<Vec<Certificate>> = shown.iter().map(|der| Certificate::parse(der)).collect();
-        let chain = chain.ok_or("a certificate in the chain is malformed".hint("reissue the certificate"))?;
+        let chain =
+            chain.ok_or_else(|| "a certificate in the chain is malformed".hint("reissue the certificate"))?;
         let proof = Arc::new(set.proof(chain, may_be_member, unix_now()));
         // The authority may have been taken out during the handshake.
         let newer = self.certificates().filter(|current| !Arc::ptr_eq(current, set));
@@ -323,15 +329,16 @@ impl Guard {
                 return Err("this node requires TLS".hint(hint).into());
             }
             Channel::Plain if token.is_some() && !from.ip().is_loopback() => {
-                return Err(
-                    "a token is accepted only over TLS or loopback".hint("use TLS, and replace this token, because it was sent unencrypted"),
-                );
+                return Err("a token is accepted only over TLS or loopback"
+                    .hint("use TLS, and replace this token, because it was sent unencrypted")
+                    .into());
             }
             Channel::Tls(None) if token.is_none() && !self.settings.allows_anonymous => {
                 let has_tokens = self.tokens.is_some() || self.stored_tokens().is_some();
                 let or_token = if has_tokens { " or a token (--token-file FILE)" } else { "" };
-                return Err(format!("this node requires a client certificate (--credentials DIR){or_token}").hint("create credentials with `palisade certs`")
-                .into());
+                return Err(format!("this node requires a client certificate (--credentials DIR){or_token}")
+                    .hint("create credentials with `palisade certs`")
+                    .into());
             }
             Channel::Plain => None,
             Channel::Tls(proof) => proof.clone(),
@@ -339,7 +346,7 @@ impl Guard {
         let mut names = proof.as_ref().map_or(Ok(Vec::new()), |proof| names_of(proof, now))?;
         let name_of = |hash| self.name_of(hash).ok_or_else(|| self.unknown(hash, is_for_policy));
         names.extend(token.as_ref().map(name_of).transpose()?);
-        let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.to_string())?;
+        let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.explain())?;
         let caller = Arc::new(caller.with_admins(&self.settings.admins));
         let _listed = proof.as_ref().map(|proof| self.issuers.list(proof.chain[0].issuer(), &caller));
         Ok(Pass {
@@ -410,32 +417,33 @@ impl Guard {
         let is_temporary = is_new || may_be_old && (is_for_policy || stored.is_some());
         let text = match (&self.tokens, &stored) {
             _ if is_temporary => {
-                "this node does not know the token, but its access policy may be out of date".hint("try another node, or retry when this node has caught up with a leader")
+                "this node does not know the token, but its access policy may be out of date"
+                    .hint("try another node, or retry when this node has caught up with a leader")
             }
-            (None, None) => {
-                "this node does not accept tokens".hint("add the token with `palisade access token add`, set `tokens` on the node, or \
-                             connect without a token")
-            }
-            (Some(_), None) => {
-                "this node does not know the token".hint("unless the token was revoked, add the line that `palisade certs token` \
-                             printed to the node's `tokens` file")
-            }
-            (_, Some(_)) => {
-                "this node does not know the token".hint("check that the token was copied completely. It may have been revoked, so ask \
-                             an operator to check `palisade access token list`")
-            }
+            (None, None) => "this node does not accept tokens".hint(
+                "add the token with `palisade access token add`, set `tokens` on the node, or \
+                             connect without a token",
+            ),
+            (Some(_), None) => "this node does not know the token".hint(
+                "unless the token was revoked, add the line that `palisade certs token` \
+                             printed to the node's `tokens` file",
+            ),
+            (_, Some(_)) => "this node does not know the token".hint(
+                "check that the token was copied completely. It may have been revoked, so ask \
+                             an operator to check `palisade access token list`",
+            ),
         };
-        Denial { text: text.into(), unknown_token: Some(fingerprint_of_token(token)), is_temporary }
+        Denial { text, unknown_token: Some(fingerprint_of_token(token)), is_temporary }
     }
 
     /// Why a client that was let in has to go.
-    pub(crate) fn lapse(&self, pass: &Pass, now: Time) -> Option<&'static str> {
+    pub(crate) fn lapse(&self, pass: &Pass, now: Time) -> Option<Diagnostic> {
         let is_gone = |token| !self.name_of(&token).is_some_and(|name| pass.caller.holds(&name));
         let of_token = pass.token.is_some_and(is_gone).then_some("the token was removed");
         let is_checked_now = pass.has_ignored_token && self.checks_tokens();
         let of_token =
             of_token.or(is_checked_now.then_some("the token was ignored, and must now be checked"));
-        of_token.or_else(|| pass.proof.as_ref()?.lapse(now))
+        of_token.map(Diagnostic::from).or_else(|| pass.proof.as_ref()?.lapse(now))
     }
 
     /// A number that changes when [`Guard::lapse`] may have another answer for a pass that has not ended.
@@ -444,9 +452,10 @@ impl Guard {
     }
 
     /// Counts a refusal, and logs it unless there are too many.
-    pub(crate) fn refused(&self, from: &dyn std::fmt::Display, why: &str) {
+    pub(crate) fn refused(&self, from: &dyn std::fmt::Display, why: impl Explain) {
         self.refusals.one();
         let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
+        let why = why.explain().to_string();
         tracing::warn!(%from, why, not_logged = (skipped > 0).then_some(skipped), "refused a connection");
     }
 
@@ -529,11 +538,13 @@ impl Guard {
     }
 }
 
-fn names_of(proof: &Proof, now: Time) -> Result<Vec<Name>, &'static str> {
+fn names_of(proof: &Proof, now: Time) -> Result<Vec<Name>, Diagnostic> {
     match (proof.lapse(now), proof.chain[0].names()) {
         (Some(why), _) => Err(why),
-        (None, []) => Err("the certificate has no usable name".hint("issue a certificate with a URI, a DNS name, or a common name that is a UTF8String \
-                     (BMPString is not supported)")),
+        (None, []) => Err("the certificate has no usable name".hint(
+            "issue a certificate with a URI, a DNS name, or a common name that is a UTF8String \
+                     (BMPString is not supported)",
+        )),
         (None, names) => Ok(names.to_vec()),
     }
 }
@@ -598,7 +609,7 @@ mod tests {
         for name in ["another", "#"] {
             list(name);
             assert_eq!(guard.tokens.as_ref().unwrap().reload(), Ok(true));
-            assert_eq!(guard.lapse(&pass, Time::ZERO), Some("the token was removed"));
+            assert_eq!(guard.lapse(&pass, Time::ZERO), Some("the token was removed".into()));
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use palisade_tls::rustls::pki_types::ServerName;
 use palisade_tls::{ANSWER_START, Cause, Negotiation, Side, UNFINISHED_MAX, explain_io, is_unknown_ca};
+use palisade_types::Diagnostic;
 
 use super::Guard;
 use super::certificates::Certificates;
@@ -28,7 +29,7 @@ pub(crate) enum Purpose {
 /// Why a handshake has failed.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    pub(crate) why: String,
+    pub(crate) why: Diagnostic,
     /// The other side has answered in another protocol.
     pub(crate) is_plain: bool,
     /// One side does not know the CA of the other side's certificate.
@@ -44,9 +45,9 @@ impl Failure {
     }
 }
 
-impl From<String> for Failure {
-    fn from(why: String) -> Failure {
-        Failure { why, is_plain: false, has_other_ca: false }
+impl<T: Into<Diagnostic>> From<T> for Failure {
+    fn from(why: T) -> Failure {
+        Failure { why: why.into(), is_plain: false, has_other_ca: false }
     }
 }
 

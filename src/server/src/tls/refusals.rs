@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use palisade_types::Time;
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::problem::Severity;
+use palisade_types::{Diagnostic, Explain, Time};
 
 use super::lock;
 
@@ -23,20 +23,22 @@ const TOKENS_OF_INCIDENT: usize = 3;
 const TOKENS_MAX: usize = 256;
 
 /// The last occasions on which a client was refused, newest first, with the client's address and the cause.
-type Occasions = VecDeque<(Time, IpAddr, String)>;
+type Occasions = VecDeque<(Time, IpAddr, Diagnostic)>;
 
 /// By the fingerprint of an unknown token, and under `None` for every other cause.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedClients(Mutex<BTreeMap<Option<u64>, Occasions>>);
 
 impl RefusedClients {
-    pub(crate) fn note(&self, now: Time, from: IpAddr, why: &str, unknown_token: Option<u64>) {
+    pub(crate) fn note(&self, now: Time, from: IpAddr, why: impl Explain, unknown_token: Option<u64>) {
         let mut all = lock(&self.0);
         let key = unknown_token.filter(|_| all.len() < TOKENS_MAX || all.contains_key(&unknown_token));
         let last = all.entry(key).or_default();
         if last.front().is_none_or(|(at, ..)| now >= *at + APART) {
             // The cause may quote a stranger's certificate, and ends up in terminals.
-            last.push_front((now, from.to_canonical(), why.replace(char::is_control, " ")));
+            let (why, clean) = (why.explain(), |text: &str| text.replace(char::is_control, " "));
+            let why = clean(why.message()).with_hints(why.hints().iter().map(|hint| clean(hint)));
+            last.push_front((now, from.to_canonical(), why));
             last.truncate(OCCASIONS);
         }
     }
@@ -54,7 +56,7 @@ impl RefusedClients {
         let incident = repeated.iter().find(|(token, _)| token.is_none_or(&is_accepted_elsewhere));
         let (_, from, why) = incident.or(repeated.first())?.1.front()?;
         let is_incident = incident.is_some() || repeated.len() >= TOKENS_OF_INCIDENT;
-        let text = format!("clients keep being refused, most recently at {from}: {why}");
+        let text = why.context(format!("clients keep being refused, most recently at {from}"));
         Some((
             if is_incident { Severity::Refusing } else { Severity::Warning },
             Reason::Credentials.because(text),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use palisade_datadir::passed::Passed;
 use palisade_os::clock;
 use palisade_tls::{FileError, Problem, RELOAD_INTERVAL, Reloading, expiry, unix_now};
-use palisade_types::Time;
+use palisade_types::{Explain, Time};
 
 use super::certificates::{Certificates, Proof};
 use super::trials::names_passed;
@@ -167,22 +167,11 @@ impl Renewal {
                 continue;
             };
             entry.insert(now);
+            let why = format!("a certificate {}", expiry(left)).hint("replace the certificate in its file");
             if left < 0 {
-                tracing::error!(
-                    role,
-                    name,
-                    serial,
-                    "a certificate {}; hint: replace the certificate in its file",
-                    expiry(left)
-                );
+                tracing::error!(role, name, serial, "{why}");
             } else {
-                tracing::warn!(
-                    role,
-                    name,
-                    serial,
-                    "a certificate {}; hint: replace the certificate in its file",
-                    expiry(left)
-                );
+                tracing::warn!(role, name, serial, "{why}");
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use palisade_tls::rustls::{self, CertificateError};
 use palisade_tls::{Side, explain, host_of, unix_now};
-use palisade_types::NodeId;
+use palisade_types::{Diagnostic, Explain, NodeId};
 
 use super::certificates::Certificates;
 
@@ -35,7 +35,7 @@ pub(crate) struct Trial {
     /// It is recorded in the directory, so it never changes.
     pub(crate) name: String,
     /// The cause and the next step, if it has failed.
-    pub(crate) flaw: Option<String>,
+    pub(crate) flaw: Option<Diagnostic>,
     /// Whether a failure harms in this place, as far as the node can know.
     pub(crate) matters: bool,
 }
@@ -47,7 +47,7 @@ impl Certificates {
         let validity = self.own().validity();
         let at = unix_now().min(*validity.end()).max(*validity.start());
         let why = |error: &rustls::Error, side| match self.authorities.doubt(chain, at) {
-            Some(doubt) if is_unknown(error) => format!("the certificate {doubt}"),
+            Some(doubt) if is_unknown(error) => "the certificate ".append(doubt),
             _ => explain(error, side).text,
         };
         let as_server = self.authorities.verify_server(chain, at).err();
@@ -59,17 +59,19 @@ impl Certificates {
                     self.proof(chain.to_vec(), true, at)
                         .check_member(place.node, &[&place.address])
                         .err()?
-                        .to_string(),
+                        .explain(),
                 )
             });
-        let unnamed = format!("the certificate is not valid for {host}, the address that clients are given for \
-                         this node").hint(format!("issue a certificate that includes {host}"));
+        let unnamed = format!(
+            "the certificate is not valid for {host}, the address that clients are given for \
+                         this node"
+        )
+        .hint(format!("issue a certificate that includes {host}"));
         vec![
             Trial {
                 name: MEMBER.to_owned(),
-                flaw: as_member.map(|why| {
-                    format!("a peer that trusts the same CAs would refuse the certificate: {why}")
-                }),
+                flaw: as_member
+                    .map(|why| why.context("a peer that trusts the same CAs would refuse the certificate")),
                 matters: place.has_peers,
             },
             Trial {
@@ -77,10 +79,8 @@ impl Certificates {
                 // Clients may trust other authorities than those of their own certificates.
                 matters: !as_server.as_ref().is_some_and(is_unknown),
                 flaw: as_server.map(|error| {
-                    format!(
-                        "a client that trusts the same CAs would refuse the certificate: {}",
-                        why(&error, Side::Client)
-                    )
+                    why(&error, Side::Client)
+                        .context("a client that trusts the same CAs would refuse the certificate")
                 }),
             },
             Trial {
@@ -92,7 +92,7 @@ impl Certificates {
     }
 
     /// Why it must not replace `old`: it fails where that works.
-    pub(super) fn worse_than(&self, old: &Certificates, place: &Place) -> Option<String> {
+    pub(super) fn worse_than(&self, old: &Certificates, place: &Place) -> Option<Diagnostic> {
         let now = unix_now();
         if !old.own().validity().contains(&now) {
             return None;
@@ -100,7 +100,8 @@ impl Certificates {
         if !self.own().validity().contains(&now) {
             return Some(
                 "the certificate, or a certificate in its chain, has expired or is not valid \
-                             yet".hint("renew the certificate, or correct this host's clock"),
+                             yet"
+                .hint("renew the certificate, or correct this host's clock"),
             );
         }
         self.trials(place)

@@ -5,9 +5,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_raft::{ProgressState, Status};
-use palisade_types::{Explain, NodeId};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::problem::{Problem, Severity, Subject};
+use palisade_types::{Explain, NodeId};
 
 use super::MAKE_ROOM;
 use crate::replica::Replica;
@@ -70,8 +70,16 @@ impl Replica {
     fn election_trouble(&self) -> Option<Trouble> {
         let count = self.elections.count(self.seen);
         (count >= ELECTIONS_MIN).then(|| {
-            Reason::Elections.because(format!("there were {count} unplanned elections in the last {} s", ELECTIONS_WINDOW.as_secs()).hint("look for hosts that pause and for lost packets. The log of each former \
-                             leader says why it stopped leading"))
+            Reason::Elections.because(
+                format!(
+                    "there were {count} unplanned elections in the last {} s",
+                    ELECTIONS_WINDOW.as_secs()
+                )
+                .hint(
+                    "look for hosts that pause and for lost packets. The log of each former \
+                             leader says why it stopped leading",
+                ),
+            )
         })
     }
 
@@ -79,7 +87,12 @@ impl Replica {
         let (_, conn) = self.overload.present(self.seen).filter(|(lasted, _)| *lasted >= LAG_MAX)?;
         let caller = self.clients.caller(conn);
         let from = caller.address().map_or(String::new(), |it| format!(", for example from {it}"));
-        Some(Reason::Overload.because(format!("the leader gets more requests than it can commit, and keeps deferring some{from}").hint("find the client that floods the cluster, and check the disks")))
+        Some(
+            Reason::Overload.because(
+                format!("the leader gets more requests than it can commit, and keeps deferring some{from}")
+                    .hint("find the client that floods the cluster, and check the disks"),
+            ),
+        )
     }
 
     fn change_trouble(&self) -> Option<Trouble> {
@@ -97,22 +110,36 @@ impl Replica {
         if !self.raft.leads() {
             let is_stuck = self.raft.leader_commit() < self.overdue_index().min(raft.last);
             return (is_stuck && !self.is_left_behind()).then(|| {
-                Reason::NoQuorum.because(format!("no quorum has written an entry to disk within {} s", self.commit_patience().as_secs()).hint("run `palisade status` to see which nodes are failing"))
+                Reason::NoQuorum.because(
+                    format!(
+                        "no quorum has written an entry to disk within {} s",
+                        self.commit_patience().as_secs()
+                    )
+                    .hint("run `palisade status` to see which nodes are failing"),
+                )
             });
         }
         if !self.is_leaving() && !self.raft.membership().reached(|voter| self.absence(raft, voter).is_none())
         {
             let voters = self.raft.membership().voters().into_iter();
             let absent: Vec<_> = voters.filter_map(|node| Some(self.absence(raft, node)?.cause())).collect();
-            let text = format!("no quorum can write entries to disk: {}", absent.join(", ")).hint("start the nodes that are down, and fix the disks of the others. Do not \
-                             restart the leader, which may still renew sessions");
+            let text = format!("no quorum can write entries to disk: {}", absent.join(", ")).hint(
+                "start the nodes that are down, and fix the disks of the others. Do not \
+                             restart the leader, which may still renew sessions",
+            );
             return Some(Reason::NoQuorum.because(text));
         }
         let keeps_log_full = self.lacks_room_for_snapshot() && self.is_log_full();
         if let Some(node) = self.space.short_at.or(keeps_log_full.then_some(self.config.node)) {
-            return Some(Reason::DiskFull.because(format!("the disk of node {node} is full, and a majority of the voters needs free space").hint(MAKE_ROOM)));
+            return Some(
+                Reason::DiskFull.because(
+                    format!("the disk of node {node} is full, and a majority of the voters needs free space")
+                        .hint(MAKE_ROOM),
+                ),
+            );
         }
-        let text = "the leader's log has reached `log_bytes_max`".hint("wait for the next snapshot, or raise the limit");
+        let text = "the leader's log has reached `log_bytes_max`"
+            .hint("wait for the next snapshot, or raise the limit");
         self.is_log_full().then(|| Reason::LogFull.because(text))
     }
 }

@@ -60,12 +60,15 @@ impl Replica {
         let has_left = |peer| self.members().is_some_and(|members| members.has_left(peer));
         self.reports.received.iter().filter(move |(peer, _)| !has_left(**peer)).filter_map(|(&peer, it)| {
             let text = match self.seen.since(it.at) {
-                _ if it.round_trip >= SLOW_LINK => format!("a message to node {peer} and back takes {} s", it.round_trip.as_secs()).hint("check the bandwidth of the network between the two nodes"),
-                silence if silence >= MISSED_AFTER => {
-                    format!(
-                        "the link to node {peer} is open, but node {peer} has been silent for {} s",
-                        silence.as_secs()).into()
+                _ if it.round_trip >= SLOW_LINK => {
+                    format!("a message to node {peer} and back takes {} s", it.round_trip.as_secs())
+                        .hint("check the bandwidth of the network between the two nodes")
                 }
+                silence if silence >= MISSED_AFTER => format!(
+                    "the link to node {peer} is open, but node {peer} has been silent for {} s",
+                    silence.as_secs()
+                )
+                .into(),
                 _ => return None,
             };
             Some(Problem::new(Reason::Link, Severity::Degraded, Subject::Link(self.config.node, peer), text))
@@ -75,17 +78,29 @@ impl Replica {
     fn clock_trouble(&self) -> Option<Trouble> {
         let (own, agreed) = (self.reports.own_date_ms(self.seen)?, self.clock.date_ms(self.seen)?);
         (own.abs_diff(agreed) > CLOCK_TOLERANCE_MS).then(|| {
-            Reason::Clock.because(format!("this node's wall clock is {} {} the other nodes' clocks", Span::from(Duration::from_secs(own.abs_diff(agreed).saturating_add(500) / 1_000)), if own > agreed { "ahead of" } else { "behind" }).hint("check the time service on its host. If that clock is right, the clocks of \
-                             most other nodes are wrong"))
+            Reason::Clock.because(
+                format!(
+                    "this node's wall clock is {} {} the other nodes' clocks",
+                    Span::from(Duration::from_secs(own.abs_diff(agreed).saturating_add(500) / 1_000)),
+                    if own > agreed { "ahead of" } else { "behind" }
+                )
+                .hint(
+                    "check the time service on its host. If that clock is right, the clocks of \
+                             most other nodes are wrong",
+                ),
+            )
         })
     }
 
     fn lag_trouble(&self) -> Option<Trouble> {
         let (applied, commit) = (self.applied, self.raft.leader_commit());
         if self.is_left_behind() && self.reports.round_trip(self.raft.leader()) >= SLOW_LINK {
-            return Some(Reason::Behind.because(
-                "behind the leader, whose messages arrive late".hint("check the bandwidth of the network to this node"),
-            ));
+            return Some(
+                Reason::Behind.because(
+                    "behind the leader, whose messages arrive late"
+                        .hint("check the bandwidth of the network to this node"),
+                ),
+            );
         }
         if !self.has_caught_up() {
             return Some(
@@ -100,17 +115,21 @@ impl Replica {
             );
         }
         is_behind.then(|| {
-            Reason::Behind.because(format!("more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} \
-                             committed entries").hint("if this node does not catch up, check its disk, CPU and network"))
+            Reason::Behind.because(
+                format!(
+                    "more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} \
+                             committed entries"
+                )
+                .hint("if this node does not catch up, check its disk, CPU and network"),
+            )
         })
     }
 
     fn no_leader(&self) -> Trouble {
         Reason::NoLeader.because(match self.raft.leads() {
-            true => {
-                "this node was elected leader, but is not serving yet: no quorum has written \
-                             its first entry".hint("check the nodes' disks")
-            }
+            true => "this node was elected leader, but is not serving yet: no quorum has written \
+                             its first entry"
+                .hint("check the nodes' disks"),
             false => "no leader is known".hint("run `palisade status` to see which nodes are missing"),
         })
     }
@@ -125,12 +144,16 @@ impl Replica {
         }
         if self.is_disk_stalled() {
             let seconds = self.raft.disk_wait().as_secs();
-            let text = format!("this node's disk has not finished a write for {seconds} s").hint("check or replace the disk");
+            let text = format!("this node's disk has not finished a write for {seconds} s")
+                .hint("check or replace the disk");
             return Some(Reason::DiskStalled.because(text));
         }
         self.is_disk_slow().then(|| {
             let seconds = SLOW_WRITE.as_secs();
-            Reason::DiskSlow.because(format!("a recent write to this node's disk took more than {seconds} s").hint("check what else uses the disk"))
+            Reason::DiskSlow.because(
+                format!("a recent write to this node's disk took more than {seconds} s")
+                    .hint("check what else uses the disk"),
+            )
         })
     }
 }

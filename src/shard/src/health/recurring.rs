@@ -40,8 +40,9 @@ impl Replica {
                     "node {node} keeps restarting, most recently {RESTARTS_MIN} times in {}",
                     Span::from(took)
                 );
-                let hint = "unless the restarts were planned, read that node's log, and check its memory limit";
-Problem::new(Reason::Restarting, Severity::Degraded, Subject::Node(node), cause.hint(hint))
+                let hint =
+                    "unless the restarts were planned, read that node's log, and check its memory limit";
+                Problem::new(Reason::Restarting, Severity::Degraded, Subject::Node(node), cause.hint(hint))
             });
         loops.chain(self.expiry_problem()).chain(self.queue_problem())
     }

@@ -6,7 +6,10 @@ use core::time::Duration;
 
 use palisade_machine::{CommandRef, Deed, Named};
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
-use palisade_types::{Cause, Class, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, SessionToken, Time, Explain};
+use palisade_types::{
+    Cause, Class, ConnId, Explain, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, SessionToken,
+    Time,
+};
 use palisade_wire::{Request, Wait};
 
 use crate::lead::Lead;
@@ -265,9 +268,8 @@ impl Lead {
             return Err(bad("the session belongs to another shard"));
         }
         if matches!(act, OperatorAct::Restore { .. }) {
-            return Err(bad(
-                "cannot restore a backup into a running cluster".hint("use `palisade restore`, which creates new data directories"),
-            ));
+            return Err(bad("cannot restore a backup into a running cluster"
+                .hint("use `palisade restore`, which creates new data directories")));
         }
         self.check_transfer(replica, &act, facts)?;
         self.check_members(replica, &act, facts)?;

@@ -7,7 +7,7 @@ use palisade_raft::Status;
 use palisade_types::continuity::{Member, Obstacle, Step};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{Explain, BadRequestKind, Mutant, NodeId, Refusal};
+use palisade_types::{BadRequestKind, Explain, Mutant, NodeId, Refusal};
 
 use crate::refusals::BUSY;
 use crate::replica::Replica;
@@ -98,6 +98,7 @@ impl Replica {
         if !self.is_term_settled() || self.seen < self.reports.changed_at + MISSED_AFTER {
             return BUSY;
         }
-        BadRequestKind::Disruptive.refusal(obstacle.to_string().hint("fix what `palisade status` lists"))
+        BadRequestKind::Disruptive
+            .refusal(alloc::format!("{obstacle}").hint("fix what `palisade status` lists"))
     }
 }

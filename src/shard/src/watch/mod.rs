@@ -30,9 +30,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::{Machine, Place};
-use palisade_types::{Explain, 
-    AuditRow, ClusterIdentity, ConnId, Cursor, LimitKind, LogIndex, Mutant, Mutants, NoteEvent, Refusal,
-    Reply, Selector, ShardId, Time,
+use palisade_types::{
+    AuditRow, ClusterIdentity, ConnId, Cursor, Explain, LimitKind, LogIndex, Mutant, Mutants, NoteEvent,
+    Refusal, Reply, Selector, ShardId, Time,
 };
 
 use backlog::Backlog;
@@ -335,8 +335,9 @@ impl Watches {
             return Err(Refusal::ClusterReset);
         }
         let Some(revision) = cursor.revision(self.shard) else {
-            let why = "the cursor has no revision for this shard, because it comes from a watch of other keys";
-return Err(Refusal::bad_request(why.hint("start the watch without the cursor")));
+            let why =
+                "the cursor has no revision for this shard, because it comes from a watch of other keys";
+            return Err(Refusal::bad_request(why.hint("start the watch without the cursor")));
         };
         let oldest = self.history.compacted();
         if !present && revision < oldest && !self.mutants.has(Mutant::ResumeHidesGap) {

@@ -291,7 +291,7 @@ impl World {
             if frame.kind == Kind::ClientHello {
                 let (_, errand) =
                     ClientHello::decode_with_errand(&frame).map_err(|e| broken(e.to_string()))?;
-                negotiate(&frame).map_err(|refused| broken(refused.text))?;
+                negotiate(&frame).map_err(|refused| broken(refused.text.to_string()))?;
                 self.nodes[node].listener.queue.arrive(local, conn, errand);
                 continue;
             }

@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 
 use palisade_types::caller::ANONYMOUS;
-use palisade_types::{ClusterIdentity, Cursor, LogIndex, OperatorAct, Refusal, SessionId, SessionRow, ShardId, Explain};
+use palisade_types::{
+    ClusterIdentity, Cursor, Explain, LogIndex, OperatorAct, Refusal, SessionId, SessionRow, ShardId,
+};
 use tokio::task::JoinSet;
 
 use super::Operator;
@@ -165,8 +167,11 @@ impl Operator {
             Cutoff::Sum(as_of) => {
                 let found = shards.map(|shard| Some((shard, self.client.shared.cutoffs.find(as_of, shard)?)));
                 found.collect::<Option<_>>().ok_or_else(|| {
-                    bad(format!("the cluster has several shards, and this client does not know the \
-                                     revision of each shard for the cutoff {as_of}").hint("use `Operator::cutoff` and `Operator::report_owner_dead_at`"))
+                    bad(format!(
+                        "the cluster has several shards, and this client does not know the \
+                                     revision of each shard for the cutoff {as_of}"
+                    )
+                    .hint("use `Operator::cutoff` and `Operator::report_owner_dead_at`"))
                 })
             }
             Cutoff::Cursor(cursor) => {

@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use palisade_types::{Explain};
 use palisade_client_core::LinkId;
 use palisade_tls::{ANSWER_START, rustls, server_name};
+use palisade_types::Explain;
 use palisade_wire::{ClientHello, Errand, Frames, HelloRefused, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::mpsc;

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use palisade_types::{Explain};
 use palisade_client_core::Relay;
+use palisade_types::Explain;
 use palisade_wire::Errand;
 
 use super::socket::Stream;
@@ -23,7 +23,7 @@ pub(super) async fn open(
         let mut stream = protect(stream, &relay.follower, shown).await?;
         greet(&mut stream, shown, Some(Errand::Relay { leader: relay.leader })).await.map(|_| stream)
     };
-    opened.await.map_err(|error| {
-        io::Error::other("cannot relay through ".append(describe(&relay.follower, &error)))
-    })
+    opened
+        .await
+        .map_err(|error| io::Error::other("cannot relay through ".append(describe(&relay.follower, &error))))
 }

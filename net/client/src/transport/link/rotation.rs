@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use palisade_client_core::LinkId;
 use palisade_tls::{Certificate, unix_now};
-use palisade_types::{Rng, Explain};
 use palisade_types::time::nanos;
+use palisade_types::{Explain, Rng};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 
@@ -93,7 +93,10 @@ async fn trial(endpoint: &str, address: SocketAddr, old: &Loaded, new: &Loaded) 
     if let Some(name) = old.chain.first().and_then(|own| own.names().first())
         && !new.chain.first().is_some_and(|own| own.names().contains(name))
     {
-        return Err(io::Error::other(format!("the new certificate lacks the name {name}, which owns the open sessions").hint("issue the certificate with that name, or restart this client")));
+        return Err(io::Error::other(
+            format!("the new certificate lacks the name {name}, which owns the open sessions")
+                .hint("issue the certificate with that name, or restart this client"),
+        ));
     }
     let tls = new.tls.as_ref().ok_or(io::ErrorKind::InvalidInput)?;
     let stream = TcpStream::connect(address).await?;

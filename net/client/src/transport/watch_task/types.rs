@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{NoteItem, WatchItem};
-use palisade_types::{Refusal, Diagnostic, explain};
+use palisade_types::{Diagnostic, Refusal, explain};
 
 use crate::errors::rejections::AuthenticationError;
 

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use palisade_client::{Client, Document, Rights, Rule, Verb};
-use palisade_types::Explain;
 use palisade_types::caller::ANONYMOUS;
+use palisade_types::{Diagnostic, Explain};
 
 use super::file;
 use super::live::{self, Live};
@@ -68,9 +68,9 @@ impl Change {
         self.lines().iter().for_each(|line| remark(line));
     }
 
-    fn lines(&self) -> Vec<String> {
-        let mut lines: Vec<_> = self.removed.iter().map(|entry| format!("- {entry}")).collect();
-        lines.extend(self.added.iter().map(|entry| format!("+ {entry}")));
+    fn lines(&self) -> Vec<Diagnostic> {
+        let mut lines: Vec<_> = self.removed.iter().map(|entry| "- ".append(entry)).collect();
+        lines.extend(self.added.iter().map(|entry| "+ ".append(entry)));
         let losses = self.losses.as_deref().unwrap_or_default();
         lines.extend(losses.iter().take(NAMES_SHOWN).map(|Loss { live, what, .. }| {
             let has = match live.sessions {
@@ -78,7 +78,7 @@ impl Change {
                 1 => "has 1 session".to_owned(),
                 count => format!("has {count} sessions"),
             };
-            format!("warning: {} {has}, and loses {what}", word(live.caller.name()))
+            format!("warning: {} {has}, and loses {what}", word(live.caller.name())).into()
         }));
         if losses.len() > NAMES_SHOWN {
             let count = losses.len();

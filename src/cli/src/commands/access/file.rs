@@ -60,15 +60,15 @@ struct LimitTable {
 #[serde(try_from = "Value")]
 struct Size(u64);
 
+/// An error of serde carries only a message, so [`parse`] adds the hint when it finds these words.
+const INVALID_SIZE: &str = "invalid size";
+
 impl TryFrom<Value> for Size {
     type Error = String;
 
     fn try_from(value: Value) -> Result<Size, String> {
         let bytes = value.as_u64().or_else(|| amount(value.as_str()?, true));
-        bytes.map(Size).ok_or_else(|| {
-            format!("invalid size {value}")
-                .hint("write a number of bytes, or a size in quotes such as \"10MiB\"")
-        })
+        bytes.map(Size).ok_or_else(|| format!("{INVALID_SIZE} {value}"))
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn read(path: &Path) -> Result<Document, Failure> {
     };
     let document = match taken {
         Ok(length) if length as u64 > FILE_BYTES_MAX => {
-            Err(format!("the file is larger than the limit of {FILE_BYTES_MAX} bytes"))
+            Err(format!("the file is larger than the limit of {FILE_BYTES_MAX} bytes").into())
         }
         Ok(_) => decode(&bytes).and_then(|text| parse(&text)),
         Err(error) => Err(format!("cannot read the access policy: {error}").into()),
@@ -164,14 +164,17 @@ fn parse(text: &str) -> Result<Document, Diagnostic> {
                 Some("write [[allow]] and [[limit]] with two brackets")
             }
             why if why.ends_with("expected a sequence") => Some("put the value in brackets"),
+            why if why.starts_with(INVALID_SIZE) => {
+                Some("write a number of bytes, or a size in quotes such as \"10MiB\"")
+            }
             _ => None,
         };
         at(error.span().unwrap_or_default().start, error.message().with_hints(hint))
     })?;
-    let allow = file.allow.ok_or(
+    let allow = file.allow.ok_or_else(|| {
         "the policy has no [[allow]] rule, so it would forbid everything"
-            .hint("if you want that, begin the file with `allow = []`"),
-    )?;
+            .hint("if you want that, begin the file with `allow = []`")
+    })?;
     let verb = |word: &Spanned<String>| {
         Verb::parse(word.get_ref()).ok_or_else(|| {
             at(

@@ -1,7 +1,7 @@
 //! Finds prefix limits that leave keys without a quota, which a typing error can cause unnoticed.
 
 use palisade_client::{Document, Rule, Verb};
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 
 /// Whether some key can begin with both prefixes. A segment with braces may be a placeholder, so it matches any segment.
 fn overlap(one: &str, other: &str) -> bool {
@@ -17,7 +17,7 @@ fn overlap(one: &str, other: &str) -> bool {
     true
 }
 
-pub(super) fn warnings(document: &Document) -> Vec<String> {
+pub(super) fn warnings(document: &Document) -> Vec<Diagnostic> {
     // An administrator may write everywhere, and would hide every typing error.
     let is_for_writers = |rule: &&Rule| {
         !rule.may.contains(&Verb::Access) && rule.may.iter().any(|it| matches!(it, Verb::Lock | Verb::Put))

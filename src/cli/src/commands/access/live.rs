@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use palisade_client::{AccountKind, CallError, Caller, Client, Quota, SessionId, Usage};
-use palisade_types::Name;
 use palisade_types::caller::ANONYMOUS;
 use palisade_types::limits::PAGE_ROWS_MAX;
+use palisade_types::{Explain, Name};
 
 use crate::args::Global;
 use crate::commands::usage::nodes;
@@ -29,16 +29,16 @@ pub(super) async fn names(global: &Global, client: &Client) -> Option<Vec<Live>>
     if let Ok((usage, warnings)) = nodes::ask_all(global, client, within).await
         && usage.is_complete()
     {
-        warnings.iter().filter(|_| !global.json).for_each(|text| remark(format!("warning: {text}")));
+        warnings.iter().filter(|_| !global.json).for_each(|text| remark(text.context("warning")));
         return Some(of_accounts(&usage));
     }
     let why = match tokio::time::timeout(within, of_sessions(client)).await {
         Ok(Ok(names)) => return Some(names),
         Ok(Err(error)) => advice::text(&error),
-        Err(_) => format!("the sessions were not listed within {within:?}"),
+        Err(_) => format!("the sessions were not listed within {within:?}").into(),
     };
     if !global.json {
-        remark(format!("cannot check which live names lose permissions: {why}"));
+        remark(why.context("cannot check which live names lose permissions"));
     }
     None
 }

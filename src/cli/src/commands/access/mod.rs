@@ -64,13 +64,14 @@ async fn warn_of_differences(client: &Client) -> Result<(), Failure> {
     for (shard, access) in shards::each(all_shards(client.shards().await?).map(read)).await? {
         match access {
             Ok(access) => all.push((shard, access)),
-            Err(error) => remark(format!(
-                "warning: cannot check whether shard {shard} has the same access policy: {}",
-                advice::text(&error)
-            )),
+            Err(error) => {
+                remark(advice::text(&error).context(format!(
+                    "warning: cannot check whether shard {shard} has the same access policy"
+                )))
+            }
         }
     }
-    shards::differing_access(&all).iter().for_each(|it| remark(format!("warning: {it}")));
+    shards::differing_access(&all).iter().for_each(|it| remark(it.context("warning")));
     Ok(())
 }
 
@@ -171,11 +172,11 @@ pub(super) fn caller(option: &str, names: &[String]) -> Result<Caller, Failure> 
                 format!("the name {text:?} has no kind").hint("begin it with uri:, dns:, cn: or token:")
             );
         }
-        Name::new(text).map_err(|error| error.to_string())
+        Name::new(text).map_err(|error| error.to_string().into())
     };
     let names = names.iter().map(name).collect::<Result<_, _>>();
-    let caller = names.and_then(|names| Caller::new(names, None).map_err(|error| error.to_string()));
-    caller.map_err(|why| Failure::usage(format!("{option}: {why}")))
+    let caller = names.and_then(|names| Caller::new(names, None).map_err(|error| error.explain()));
+    caller.map_err(|why| Failure::usage(why.context(option)))
 }
 
 async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {

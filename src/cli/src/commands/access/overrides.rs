@@ -4,10 +4,10 @@
 
 use palisade_client::{Document, Limit};
 use palisade_types::usage::Quota;
-use palisade_types::{Explain, Name};
+use palisade_types::{Diagnostic, Explain, Name};
 
 /// One warning for each name or prefix of a limit that sets such a quota.
-pub(super) fn warnings(document: &Document) -> Vec<String> {
+pub(super) fn warnings(document: &Document) -> Vec<Diagnostic> {
     let limits = document.limits();
     let alone: Vec<_> = limits.iter().map(|limit| of_names(&limit.who, &limit.except)).collect();
     let mut warnings = Vec::new();
@@ -45,7 +45,7 @@ fn applies(limit: Option<&Document>, name: &str) -> bool {
 }
 
 /// Each case lists the positions of all limits that apply to one name or key of `subject`.
-fn warning(limits: &[Limit], at: usize, subject: &str, mut cases: Vec<Vec<usize>>) -> Option<String> {
+fn warning(limits: &[Limit], at: usize, subject: &str, mut cases: Vec<Vec<usize>>) -> Option<Diagnostic> {
     cases.retain(|case| case.contains(&at));
     Quota::ALL.iter().find_map(|&quota| {
         let value = limits[at].bounds.get(quota)?;

@@ -5,7 +5,7 @@
 
 use palisade_client::{Document, Rule};
 use palisade_datadir::spelling::nearest;
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 
 /// The words that stand in the innermost braces of a text.
 fn braced(text: &str) -> impl Iterator<Item = &str> {
@@ -26,7 +26,7 @@ fn suspects(rule: &Rule) -> impl Iterator<Item = (&String, &str, &str)> {
 }
 
 /// Why a rule is refused, if it has a tag that is spelled almost like an unused placeholder.
-pub(super) fn misspelling(rule: &Rule) -> Option<String> {
+pub(super) fn misspelling(rule: &Rule) -> Option<Diagnostic> {
     let (prefix, tag, meant) =
         suspects(rule).find(|(_, tag, meant)| nearest(tag.trim(), [*meant]).is_some())?;
     Some(format!("the key prefix {prefix:?} uses {{{tag}}}, but `who` does not define it").hint(format!(
@@ -36,12 +36,12 @@ pub(super) fn misspelling(rule: &Rule) -> Option<String> {
 }
 
 /// Warnings about tags that are less certain to be mistakes.
-pub(super) fn warnings(document: &Document) -> impl Iterator<Item = String> {
+pub(super) fn warnings(document: &Document) -> impl Iterator<Item = Diagnostic> {
     let of_rules = document.rules().iter().flat_map(suspects).map(|(prefix, tag, unused)| {
         format!(
             "{{{tag}}} in the key prefix {prefix:?} is read as a tag, so clients that differ only in {{{unused}}} \
              share these keys"
-        )
+        ).into()
     });
     let of_limits = document.limits().iter().filter_map(|limit| {
         let prefix = limit.prefix.as_ref()?;

@@ -8,7 +8,7 @@ use palisade_tls::issue::{IssueError, create_policy_token};
 use palisade_tls::{Files, token_name};
 use palisade_types::doubt::named;
 use palisade_types::shards::all_shards;
-use palisade_types::{Explain, Name};
+use palisade_types::{Diagnostic, Explain, Name};
 
 use super::token_files::TokenFiles;
 use crate::args::{Global, NewTokenArgs, TokenVerb};
@@ -36,7 +36,7 @@ fn parse(name: &str) -> Result<Name, Failure> {
     })
 }
 
-fn refused(message: String) -> Failure {
+fn refused(message: impl Explain) -> Failure {
     Failure::new(exit::REFUSED, message)
 }
 
@@ -88,7 +88,7 @@ async fn change(
     };
     let (mut attempt, mut added, mut revoked) = (0, 0, 0);
     loop {
-        let stop = move |why: String| Unfinished { failure: refused(why), may_be_applied: false };
+        let stop = move |why: Diagnostic| Unfinished { failure: refused(why), may_be_applied: false };
         let mut tokens = policy.tokens().to_vec();
         edit(&mut tokens);
         let gone: Vec<&StoredToken> = policy.tokens().iter().filter(|it| !tokens.contains(it)).collect();
@@ -101,7 +101,7 @@ async fn change(
         // An earlier attempt may have been applied although it failed.
         added = added.max(tokens.len() + gone.len() - policy.tokens().len());
         revoked = revoked.max(gone.len());
-        let document = policy.document.with_tokens(tokens).map_err(|why| stop(why.to_string()))?;
+        let document = policy.document.with_tokens(tokens).map_err(|why| stop(why.explain()))?;
         let error = match client.apply_access_with_tokens(document.clone(), policy.revision).await {
             Ok(revision) => {
                 return Ok(Change { policy: Policy { revision, document: document.into() }, added, revoked });
@@ -243,7 +243,7 @@ fn advise(global: &Global, args: &NewTokenArgs, name: &Name, change: &Change, fi
 }
 
 fn warn_of_files(name: &Name, files: &TokenFiles) {
-    files.still_accepted(name).iter().for_each(|text| remark(format!("warning: {text}")));
+    files.still_accepted(name).iter().for_each(|text| remark(text.context("warning")));
     files.warn_of_doubt();
 }
 
@@ -251,7 +251,7 @@ fn unknown(name: &Name, files: &TokenFiles) -> Failure {
     files.warn_of_doubt();
     let cause = format!("the access policy has no token of {}", word(name));
     refused(match files.still_accepted(name) {
-        Some(text) => format!("{cause}, but {text}"),
+        Some(text) => cause.append(", but ").append(text),
         None => cause.hint(
             "unless the name's tokens were already revoked, check the name with `palisade \
                          access token list`",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client::{Client, HostStatus};
 use palisade_types::doubt::named;
-use palisade_types::{Explain, Name, NodeId};
+use palisade_types::{Diagnostic, Explain, Name, NodeId};
 
 use crate::connect::{self, advice, shards};
 use crate::exit::Failure;
@@ -21,7 +21,7 @@ pub(super) struct TokenFiles {
     /// The nodes that have `tls = "off"`.
     pub(super) without_tls: Vec<NodeId>,
     /// Why the answer may be incomplete.
-    doubt: Option<String>,
+    doubt: Option<Diagnostic>,
 }
 
 impl TokenFiles {
@@ -30,7 +30,7 @@ impl TokenFiles {
         let members = match client.members().await {
             Ok(answer) => answer.value.members,
             Err(error) => {
-                let why = format!("cannot check the nodes' token files: {}", advice::text(&error));
+                let why = advice::text(&error).context("cannot check the nodes' token files");
                 return Ok(TokenFiles { doubt: Some(why), ..files });
             }
         };
@@ -54,6 +54,7 @@ impl TokenFiles {
         }
         files.doubt = (!unknown.is_empty()).then(|| {
             format!("cannot check the token file of {} (no answer, or too many tokens)", named(unknown))
+                .into()
         });
         Ok(files)
     }
@@ -63,7 +64,7 @@ impl TokenFiles {
     }
 
     /// Says that a name can still connect, if it is in a file.
-    pub(super) fn still_accepted(&self, name: &Name) -> Option<String> {
+    pub(super) fn still_accepted(&self, name: &Name) -> Option<Diagnostic> {
         self.nodes.contains_key(name).then(|| {
             format!(
                 "{} can still connect with a token from the token file of {}",
@@ -75,6 +76,6 @@ impl TokenFiles {
     }
 
     pub(super) fn warn_of_doubt(&self) {
-        self.doubt.iter().for_each(|why| remark(format!("warning: {why}")));
+        self.doubt.iter().for_each(|why| remark(why.context("warning")));
     }
 }

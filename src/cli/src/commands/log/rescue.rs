@@ -7,7 +7,7 @@ use palisade_datadir::refused::lift;
 use palisade_datadir::rescue::{self, Tail};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::superseded;
-use palisade_types::{Explain, ShardId};
+use palisade_types::{Diagnostic, Explain, ShardId};
 
 use super::{refused, say};
 use crate::args::Global;
@@ -15,7 +15,7 @@ use crate::exit::{self, Failure};
 use crate::output::{Output, remark};
 
 /// What was done to a shard, or why the command refuses to do it.
-type Outcome = Result<(&'static str, String), String>;
+type Outcome = Result<(&'static str, String), Diagnostic>;
 
 pub(super) fn vouch(global: &Global, dir: &Path) -> Result<u8, Failure> {
     for_each_shard(global, dir, |shard| {
@@ -53,13 +53,12 @@ pub(super) fn drop_tail(global: &Global, dir: &Path, force: bool) -> Result<u8, 
                 rescue::drop_tail(shard).map_err(refused)?;
                 Ok(("dropped", tail.to_string()))
             }
-            Tail::InDoubt(tail) => {
-                Err(tail
-                    .hint("if the awaited node is permanently lost, add --force to give up these entries"))
-            }
+            Tail::InDoubt(tail) => Err(tail
+                .to_string()
+                .hint("if the awaited node is permanently lost, add --force to give up these entries")),
             Tail::Unopened => Err("the node has not asked the other nodes about its last write yet"
                 .hint("start the node, and run `palisade status`")),
-            Tail::Damaged(damage) => Err(damage.hint(
+            Tail::Damaged(damage) => Err(damage.to_string().hint(
                 "more than the last write is affected, so start the node, and let the other \
                              nodes repair it",
             )),
@@ -81,7 +80,7 @@ fn for_each_shard(
         match change(&shard)? {
             Ok((kind, text)) => say(&mut out, kind, shard.shard, &format!("{place}{text}"))?,
             Err(why) => {
-                remark(format!("{place}{why}"));
+                remark(place.append(why));
                 code = exit::REFUSED;
             }
         }

@@ -6,7 +6,7 @@ use palisade_datadir::join::{Newcomer, join_shard};
 use palisade_datadir::passed::Passed;
 use palisade_datadir::shards::shard_dirs;
 use palisade_types::members::check_new_id;
-use palisade_types::{Explain, ShardId};
+use palisade_types::{Diagnostic, Explain, ShardId};
 use palisade_wal::IDENTITY_FILE;
 
 use super::{MemberAddArgs, Place, find, first_port, is_voter, refused, voters_but};
@@ -96,12 +96,12 @@ fn check(
     reports: &[ClusterReport],
     is_repeated: bool,
 ) -> Result<(), Failure> {
-    let refuse = |why: String| Err(Failure::new(exit::REFUSED, why));
+    let refuse = |why: Diagnostic| Err(Failure::new(exit::REFUSED, why));
     let highest = reports.iter().map(|report| report.highest).max().unwrap_or(NodeId(0));
     if node <= highest && !is_repeated {
         return Err(refused(MembersError::Used(highest)));
     }
-    check_new_id(node, highest).or_else(|why| refuse(why.to_string()))?;
+    check_new_id(node, highest).or_else(|why| refuse(why.explain()))?;
     for (shard, report) in (0..).map(ShardId).zip(reports) {
         for row in &report.members {
             let there = first_port(row, shard);
@@ -121,7 +121,7 @@ fn check(
                 && !is_repeated
                 && is_voter(report, row.member.node)
             {
-                return Err(Failure::usage(MembersError::Twin(row.member.node).to_string()));
+                return Err(Failure::usage(MembersError::Twin(row.member.node)));
             }
         }
     }

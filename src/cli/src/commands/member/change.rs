@@ -158,9 +158,10 @@ impl Change {
         let timeout = chosen.global.timeout;
         let there = if chosen.count == 1 { "" } else { " in this shard" };
         let mut looks = 0;
-        let state = Arc::new(Mutex::new(chosen.label(shard, "contacting the leader".to_owned())));
+        let state = Arc::new(Mutex::new(chosen.label(shard, "contacting the leader")));
         let shown = Arc::clone(&state);
-        let progress = Progress::show(move || shown.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        let progress =
+            Progress::show(move || shown.lock().unwrap_or_else(PoisonError::into_inner).to_string());
         let mut history = HistoryWait::new(chosen, shard, left());
         loop {
             if let Some(go) = self.go

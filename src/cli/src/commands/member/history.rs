@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client::{MemberRow, NodeId};
 use palisade_os::clock;
-use palisade_types::{Explain, ShardId, Time};
+use palisade_types::{Diagnostic, Explain, ShardId, Time};
 
 use super::{find, first_port};
 use crate::commands::each_shard::Chosen;
@@ -27,7 +27,7 @@ pub(super) struct HistoryWait<'a> {
     shard: ShardId,
     until: Time,
     within: Duration,
-    warned: BTreeSet<String>,
+    warned: BTreeSet<Diagnostic>,
 }
 
 impl<'a> HistoryWait<'a> {
@@ -59,9 +59,9 @@ impl<'a> HistoryWait<'a> {
             let copying = format!("node {node} is still copying the history");
             let check = "check `palisade status` before you remove another node";
             let warning = match host.map(|host| host.history) {
-                Some(None) if node == go => {
-                    Some(format!("warning: no history is copied from node {go}, which has its history off").into())
-                }
+                Some(None) if node == go => Some(
+                    format!("warning: no history is copied from node {go}, which has its history off").into(),
+                ),
                 _ if node == go => None,
                 Some(None) => None,
                 None => {

@@ -1,6 +1,7 @@
 //! What `palisade status` says about the history of each node.
 
 use palisade_client::{HistoryStatus, NodeId};
+use palisade_types::{Diagnostic, Explain};
 
 /// Rounded down to one unit, so that nodes with about the same reach share a line.
 fn roughly(seconds: u64) -> String {
@@ -17,6 +18,6 @@ pub(super) fn reach(history: HistoryStatus) -> String {
     format!("history {notable}{busy}{}", if history.is_copying { ", catching up" } else { "" })
 }
 
-pub(crate) fn stop_warning(node: NodeId, history: HistoryStatus) -> Option<String> {
-    Some(format!("warning: node {node} records no history, because {}", history.stopped?.text()))
+pub(crate) fn stop_warning(node: NodeId, history: HistoryStatus) -> Option<Diagnostic> {
+    Some(format!("warning: node {node} records no history, because ").append(history.stopped?.text()))
 }

@@ -30,7 +30,7 @@ pub(super) fn print(
                     .iter()
                     .flat_map(host_texts)
                     .chain(access.map(access::in_force))
-                    .chain(seen.troubles())
+                    .chain(seen.troubles().map(|it| it.to_string()))
                     .chain(link_texts(survey, seen))
                     .chain(host.as_ref().and_then(|host| host.history).map(super::history::reach))
                     .fold(as_text(endpoint, status), |line, text| line + "  " + &text);

@@ -12,7 +12,7 @@ use crate::connect::shards::{self, Access};
 use crate::exit::Failure;
 
 /// Adds what this command has seen to the overview. `outage` says why no lock can be taken, if the nodes confirm that.
-pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
+pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&Diagnostic>) {
     let Some(overview) = &mut survey.overview else { return };
     for (seen, node) in survey.seen.iter().filter_map(|seen| Some((seen, seen.node?))) {
         if let Some(links) = seen.host.as_ref().and_then(|host| host.links.as_ref()) {
@@ -35,7 +35,7 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
         }
         let Some(error) = seen.answer.as_ref().err().filter(|_| seen.is_silent()) else { continue };
         let why = endpoint_status::why(&seen.endpoint, error);
-        let text = format!("this client cannot reach node {node} at {}: {why}", seen.endpoint);
+        let text = why.context(format!("this client cannot reach node {node} at {}", seen.endpoint));
         if !overview.is_from_leader() {
             let member = overview.members.iter_mut().filter(|it| it.node == node);
             member.for_each(|it| it.trouble = Some(text.clone()));
@@ -52,7 +52,7 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
         overview.problems.push(Problem::new(Reason::NoQuorum, Severity::Down, Subject::Cluster, why));
     }
     if let Some(why) = &survey.own_failure {
-        let text = format!("this client cannot take a lock: {why}");
+        let text = why.context("this client cannot take a lock");
         overview.problems.push(Problem::new(Reason::Unreachable, Severity::Degraded, Subject::Cluster, text));
     }
     overview.sort_problems();

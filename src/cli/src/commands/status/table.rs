@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_client::{
     ClusterReport, HealthStatus, MemberState, NodeId, NodeStatus, Overview, RestartAdvice, ShardId,
 };
-use palisade_types::CompactSort;
+use palisade_types::{CompactSort, Diagnostic, Explain};
 
 use super::lines::{host_texts, plain_links, recovery};
 use super::{problems, restart};
@@ -19,11 +19,12 @@ use crate::output::table::{Table, WIDTH, wrap};
 
 /// `surveys` are of some or all of so many shards.
 pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
-    let of_each = |texts: fn(&Survey) -> Vec<String>| {
-        told(
+    let of_each = |texts: fn(&Survey) -> Vec<Diagnostic>| {
+        let all = told(
             shards,
             surveys.iter().flat_map(|survey| texts(survey).into_iter().map(|text| (survey.shard, text))),
-        )
+        );
+        all.into_iter().map(|text| text.to_string())
     };
     let above = verdicts(shards, surveys)
         .into_iter()
@@ -46,13 +47,12 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
         .map(access::in_force);
     let cluster =
         surveys.iter().find_map(|survey| Some(cluster_text(survey.cluster.as_ref()?, survey.newest())));
-    let below = (of_each(|survey| survey.seen.iter().flat_map(|seen| remarks(survey, seen)).collect())
-        .into_iter())
-    .chain(restart_lines(shards, surveys))
-    .chain(partial_hosts(surveys))
-    .chain(of_each(|survey| host_lines(survey).collect()))
-    .chain(access)
-    .chain(cluster);
+    let below = of_each(|survey| survey.seen.iter().flat_map(|seen| remarks(survey, seen)).collect())
+        .chain(restart_lines(shards, surveys))
+        .chain(partial_hosts(surveys))
+        .chain(of_each(|survey| host_lines(survey).map(Diagnostic::from).collect()))
+        .chain(access)
+        .chain(cluster);
 
     let mut out = Output::new(false);
     above.into_iter().try_for_each(|text| paragraph(&mut out, &text))?;
@@ -172,7 +172,7 @@ fn row_by_hearsay(overview: &Overview, member: &MemberState) -> Vec<String> {
 }
 
 /// What the list of problems does not say about an endpoint.
-fn remarks(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = String> {
+fn remarks(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = Diagnostic> {
     let status = seen.answer.as_ref().ok();
     let is_listed = seen.is_silent() && seen.node.is_some() && survey.overview.is_some();
     let said = [
@@ -181,13 +181,17 @@ fn remarks(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = Strin
             .err()
             .filter(|_| !is_listed)
             .map(|error| endpoint_status::why(&seen.endpoint, error)),
-        status.and_then(recovery).map(str::to_owned),
+        status.and_then(recovery).map(Diagnostic::from),
         status.filter(|s| knows_version(s) && s.supports > s.version).map(|s| {
             format!("supports cluster version {}, but the cluster is at version {}", s.supports, s.version)
+                .into()
         }),
     ];
     let who = seen.node.map_or(seen.endpoint.clone(), |node| format!("node {node}"));
-    said.into_iter().flatten().chain(plain_links(seen)).map(move |text| format!("{who}: {text}"))
+    said.into_iter()
+        .flatten()
+        .chain(plain_links(seen).map(Diagnostic::from))
+        .map(move |text| text.context(&who))
 }
 
 /// The cluster version is in the log, so a node knows it only after it has applied the log.

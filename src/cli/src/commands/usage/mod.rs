@@ -16,7 +16,7 @@ use crate::output::{self, Output, remark};
 
 pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure> {
     let (usage, warnings) = nodes::ask_all(global, &connect::client(global)?, global.timeout).await?;
-    warnings.iter().for_each(|text| remark(format!("warning: {text}")));
+    warnings.iter().for_each(|text| remark(text.context("warning")));
     let mut rows = usage.select(args.account.as_deref(), args.by);
     let (found, most) = (rows.len(), usize::try_from(args.limit).unwrap_or(usize::MAX));
     rows.truncate(if args.all { found } else { most });

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use palisade_client::{CallError, Client, ClusterId, ShardId, Usage};
 use palisade_types::shards::{all_shards, node_address, shard_address};
+use palisade_types::{Diagnostic, Explain};
 
 use crate::args::Global;
 use crate::connect::{self, endpoint_status, shards};
@@ -21,7 +22,7 @@ pub(crate) async fn ask_all(
     global: &Global,
     client: &Client,
     within: Duration,
-) -> Result<(Usage, Vec<String>), Failure> {
+) -> Result<(Usage, Vec<Diagnostic>), Failure> {
     let count = client.shards().await?;
     let cluster = client.known_cluster().map(|known| known.id);
     let ask =
@@ -38,7 +39,7 @@ pub(crate) async fn ask_all(
     let warning = |(shard, endpoint, error): (ShardId, String, CallError)| {
         let port = shard_address(&endpoint, shard).unwrap_or_else(|| endpoint.clone());
         let why = endpoint_status::why(&port, &error);
-        (shard, format!("the counts of the node at {endpoint} are missing: {why}"))
+        (shard, why.context(format!("the counts of the node at {endpoint} are missing")))
     };
     Ok((parts.into_iter().collect(), shards::told(count, missing.into_iter().map(warning))))
 }
@@ -77,7 +78,7 @@ impl Question {
         // A node that may have missed a change of the policy shows only the caller's own account.
         if heard.parts.iter().any(|(_, usage)| usage.is_complete()) {
             for (endpoint, _) in heard.parts.extract_if(.., |(_, usage)| !usage.is_complete()) {
-                let last = "cannot confirm your permissions".to_owned();
+                let last = "cannot confirm your permissions".into();
                 heard.missing.push((endpoint, CallError::Unavailable { waited: self.within, last }));
             }
         }
@@ -106,8 +107,7 @@ impl Question {
 
     async fn ask(self, client: Client, endpoint: String) -> Result<(Usage, Vec<String>), CallError> {
         let port = shard_address(&endpoint, self.shard).unwrap_or(endpoint);
-        let failed =
-            |why: &str| CallError::Unavailable { waited: self.within, last: format!("{port}: {why}") };
+        let failed = |why: &str| CallError::Unavailable { waited: self.within, last: why.context(&port) };
         let read = async {
             // A client would retry a closed port until its time is over.
             let reached = palisade_dial::reach(&port, self.within.min(ANSWER_TIME), 0).await;

@@ -19,9 +19,9 @@ use palisade_types::access::{Document, Need, Verb};
 use palisade_types::actions::Setting;
 use palisade_types::schedules::JobUpdate;
 use palisade_types::waits::HeldGrants;
-use palisade_types::{Explain, 
-    Actor, Caller, DecodeError, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply, ServiceOrder,
-    SessionId, SessionToken, Ticket, Writer,
+use palisade_types::{
+    Actor, Caller, DecodeError, Explain, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply,
+    ServiceOrder, SessionId, SessionToken, Ticket, Writer,
 };
 
 use crate::command::CommandRef;
@@ -228,12 +228,12 @@ impl Machine {
         self.must(caller, Need::All(Verb::Access))?;
         let present = self.access().map_or(LogIndex(0), |in_force| in_force.revision);
         if let Some(expected) = if_revision.filter(|expected| *expected != present) {
-            let reason = format!("the access policy has revision {present}, not {expected}").hint("check the current policy with `palisade access show`");
+            let reason = format!("the access policy has revision {present}, not {expected}")
+                .hint("check the current policy with `palisade access show`");
             return Err(Refusal::BadRequest { reason });
         }
         let before = self.access().map(|in_force| &*in_force.document);
-        let document =
-            document.replacing(before).map_err(Refusal::bad_request)?;
+        let document = document.replacing(before).map_err(Refusal::bad_request)?;
         let detail = access_detail(before, &document);
         self.record_change(at, caller, Setting::Access, detail);
         let before =

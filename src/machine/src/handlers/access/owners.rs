@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::sync::Arc;
 
-use palisade_types::{Explain, BadRequestKind, Caller, Refusal, Reply, SessionId, SessionToken};
+use palisade_types::{BadRequestKind, Caller, Explain, Refusal, Reply, SessionId, SessionToken};
 
 use crate::machine::Machine;
 
@@ -37,7 +37,10 @@ impl Machine {
         if is_direct && (owner.is_anonymous() || caller.holds(owner.name())) {
             return Ok(Tie::Changed);
         }
-        Err(Refusal::not_allowed(format!("session {session} does not belong to {caller}").hint("connect with the credentials that opened the session, or open a new session")))
+        Err(Refusal::not_allowed(
+            format!("session {session} does not belong to {caller}")
+                .hint("connect with the credentials that opened the session, or open a new session"),
+        ))
     }
 
     /// Records the caller's names as those of a session, if they differ. Returns the session's TTL.

@@ -8,8 +8,9 @@ use alloc::vec::Vec;
 use palisade_machine::{Command, CommandRef, Deed, Named, Tie};
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Explain, 
-    Caller, ClusterVersion, ConnId, Name, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken,
+use palisade_types::{
+    Caller, ClusterVersion, ConnId, Explain, Name, Outcome, Refusal, Reply, RequestId, SessionId,
+    SessionToken,
 };
 use palisade_wire::Push;
 
@@ -23,7 +24,10 @@ use crate::replica::Replica;
 /// The caller for whom another opens a session.
 pub(crate) fn delegated(caller: &Caller, name: &Name) -> Result<Arc<Caller>, Refusal> {
     caller.delegate(name).map(Arc::new).ok_or_else(|| {
-        Refusal::not_allowed(format!("{caller} cannot act as {name}").hint("use one of the caller's authenticated names, followed by a slash and a suffix"))
+        Refusal::not_allowed(
+            format!("{caller} cannot act as {name}")
+                .hint("use one of the caller's authenticated names, followed by a slash and a suffix"),
+        )
     })
 }
 

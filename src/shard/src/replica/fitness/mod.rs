@@ -14,7 +14,7 @@ use core::time::Duration;
 use palisade_raft::Standing;
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::Difference;
-use palisade_types::{Diagnostic, Explain, ConnId, NodeId, Time};
+use palisade_types::{ConnId, Diagnostic, Explain, NodeId, Time};
 
 use self::dates::Dates;
 use self::settings::Profiles;
@@ -114,21 +114,19 @@ impl Unfit {
             Unfit::CertificateEnds => {
                 "this node's certificate is about to expire".hint("replace the certificate file")
             }
-            Unfit::Clock => {
-                "this node's wall clock is so far from the other nodes' clocks that it \
-                             rejects valid certificates".hint("correct the clock")
-            }
-            Unfit::Starved => {
-                "this node gets almost no CPU time".hint("check its CPU quota and the other processes on its host")
-            }
-            Unfit::Unreached => {
-                "more clients fail to reach this node than succeed".hint("check its address, its certificate and the network")
-            }
+            Unfit::Clock => "this node's wall clock is so far from the other nodes' clocks that it \
+                             rejects valid certificates"
+                .hint("correct the clock"),
+            Unfit::Starved => "this node gets almost no CPU time"
+                .hint("check its CPU quota and the other processes on its host"),
+            Unfit::Unreached => "more clients fail to reach this node than succeed"
+                .hint("check its address, its certificate and the network"),
             Unfit::Unsigned => {
                 "this node does not sign fences, but another voter does".hint("set `fence_signing_key`")
             }
             Unfit::DiskStalled => {
-                "this node's disk has not finished a write that the other nodes have finished".hint("check or replace the disk")
+                "this node's disk has not finished a write that the other nodes have finished"
+                    .hint("check or replace the disk")
             }
         }
     }

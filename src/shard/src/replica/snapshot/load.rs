@@ -1,10 +1,10 @@
 //! Makes the state from a snapshot on this node's own disk.
 
-use alloc::format;
 use alloc::boxed::Box;
+use alloc::format;
 
 use palisade_machine::{Machine, Restore, SnapshotFault};
-use palisade_types::{explain, LogIndex, SnapshotId};
+use palisade_types::{LogIndex, SnapshotId, explain};
 use palisade_wal::{Identity, RecoverError, Source, read_snapshot};
 
 use crate::config::ShardConfig;

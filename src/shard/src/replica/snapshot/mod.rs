@@ -22,7 +22,7 @@ use alloc::string::ToString;
 use core::time::Duration;
 
 use palisade_raft::ChunkWanted;
-use palisade_types::{Explain, Block, ClusterVersion, Edge, LogIndex, Mutant, SnapshotId, Time};
+use palisade_types::{Block, ClusterVersion, Edge, Explain, LogIndex, Mutant, SnapshotId, Time};
 use palisade_wal::{DiskFault, SnapshotLost, batch_span};
 
 use crate::action::{Actions, Note};

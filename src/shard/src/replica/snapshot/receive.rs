@@ -123,10 +123,7 @@ impl Replica {
         if !receiving.begun {
             receiving.begun = true;
             if self.wal.snapshot().is_some_and(|newest| newest.last >= id.last) {
-                return self.refuse_received(
-                    "this node already has a snapshot that is at least as new",
-                    out,
-                );
+                return self.refuse_received("this node already has a snapshot that is at least as new", out);
             }
             self.wal.snapshot_begin(id.last, id.term, id.chain, id.clock_ms);
             return;
@@ -175,9 +172,7 @@ impl Replica {
                 self.snapshots.receiving = None;
                 self.snapshots.ready = Some(Ready { id, machine });
             }
-            Some(_) => {
-                self.refuse_received("the received chunks do not match the snapshot's ID", out)
-            }
+            Some(_) => self.refuse_received("the received chunks do not match the snapshot's ID", out),
             None => self.refuse_received("the snapshot could not be written to disk", out),
         }
     }

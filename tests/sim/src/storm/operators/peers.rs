@@ -260,7 +260,7 @@ impl World {
         let n = &mut self.nodes[node];
         let Some(process) = &mut n.process else { return Ok(()) };
         if let Some((reason, why)) = process.roster.is_outdated(&hello) {
-            return self.rejected(node, reason, &why);
+            return self.rejected(node, reason, &why.to_string());
         }
         let earlier = process.peers.admitted(peer, false);
         let met = process.roster.judge(&hello, earlier.is_some(), n.shard.as_deref());
@@ -275,7 +275,7 @@ impl World {
                 Ok(Met::Wait) => {}
                 Ok(Met::Ask | Met::In { .. }) => self.send_hello(node, peer, conn, Content::Answer),
                 Err((reason, why)) => {
-                    self.send_packet(node, peer, conn, Content::Refused(*reason, why.clone()))
+                    self.send_packet(node, peer, conn, Content::Refused(*reason, why.to_string()))
                 }
             }
         }

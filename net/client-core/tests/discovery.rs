@@ -127,7 +127,7 @@ impl<C: Driven> Host<C> {
                 Request::Watch { watch, .. } => {
                     Reply::Watching { watch, cluster, shard, revision: LogIndex(1) }
                 }
-                _ => Reply::Refused(Refusal::BadRequest { reason: "answered".to_owned() }),
+                _ => Reply::Refused(Refusal::BadRequest { reason: "answered".into() }),
             };
             encode_reply(&reply, frame.id, &mut out);
         }
@@ -137,11 +137,11 @@ impl<C: Driven> Host<C> {
     fn greet(&mut self, shard: u32, hello: &ClientHello, out: &mut Vec<u8>) {
         self.hellos.push((shard, hello.credentials == TOKEN));
         if self.is_full {
-            return HelloRefused { reason: RefusedReason::Full, text: String::new() }
+            return HelloRefused { reason: RefusedReason::Full, text: "".into() }
                 .encode_until(Some(20_000), out);
         }
         if self.needs_token && hello.credentials != TOKEN {
-            return HelloRefused { reason: RefusedReason::Credentials, text: String::new() }.encode(out);
+            return HelloRefused { reason: RefusedReason::Credentials, text: "".into() }.encode(out);
         }
         ServerHello {
             version: VERSION_MAX,
@@ -204,7 +204,7 @@ impl Host<Upstream> {
 }
 
 fn answered() -> Failure {
-    Failure::Refused(Refusal::BadRequest { reason: "answered".to_owned() })
+    Failure::Refused(Refusal::BadRequest { reason: "answered".into() })
 }
 
 #[test]

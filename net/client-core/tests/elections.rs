@@ -367,7 +367,7 @@ fn a_read_that_any_node_answers_does_not_wait_for_room_at_the_leader() {
     let start = w.now;
     assert_ne!(w.greet(Some(1)), 1);
     let (id, _) = w.request();
-    w.reply(id, refused(Refusal::BadRequest { reason: "rows".to_string() }));
+    w.reply(id, refused(Refusal::BadRequest { reason: "rows".into() }));
     // It is still there, should another become the leader, and goes back when it was told to.
     assert!(w.link.is_some());
     assert_eq!(w.await_dial(), 1);

@@ -6,7 +6,7 @@ use palisade_client_core::{
     CallRequest, Core, CoreConfig, Event, Input, LinkError, NoEndpoints, Query, ReadFrom,
 };
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
-use palisade_types::{ClusterId, ClusterVersion, LogIndex, NodeId, Refusal, Reply, Term, Time};
+use palisade_types::{ClusterId, ClusterVersion, Explain, LogIndex, NodeId, Refusal, Reply, Term, Time};
 use palisade_wire::{HelloRefused, RefusedReason, Request, Wait};
 
 use crate::kit::{CLUSTER, World, endpoint, key, refused};
@@ -163,7 +163,7 @@ fn a_server_that_answers_others_but_never_one_is_left_in_the_end() {
         let query = Query::Describe { key: key("k") };
         w.core.call(w.now, CallRequest::Read { query, from: ReadFrom::Leader });
         let (id, _) = w.request();
-        w.reply(id, refused(Refusal::BadRequest { reason: "no".to_string() }));
+        w.reply(id, refused(Refusal::BadRequest { reason: "no".into() }));
     }
     assert!(w.link.is_some());
     w.advance(1_000);
@@ -191,11 +191,11 @@ fn a_server_that_will_not_talk_is_reported_and_the_next_one_asked() {
     w.core.call(w.now, list());
     let first = w.await_dial();
     w.accept();
-    let (reason, text) = (RefusedReason::Version, "this node speaks protocol versions 1 to 11".to_string());
+    let (reason, text) = (RefusedReason::Version, "this node speaks protocol versions 1 to 11");
     let mut bytes = Vec::new();
-    HelloRefused { reason, text: text.clone() }.encode(&mut bytes);
+    HelloRefused { reason, text: text.into() }.encode(&mut bytes);
     w.bytes(&bytes);
-    let text = format!("{text}; hint: that node is too old, so upgrade it to 0.1.5 first");
+    let text = text.hint("that node is too old, so upgrade it to 0.1.5 first");
     assert_eq!(*down(&w), LinkError::Refused { reason, text });
     assert_ne!(w.await_dial(), first);
 }
@@ -281,7 +281,7 @@ fn a_read_is_repeated_while_it_is_refused_for_now_and_reported_when_it_is_refuse
     w.connect(3);
     let (again, _) = w.request();
     assert_ne!(id, again);
-    let bad = Refusal::BadRequest { reason: "rows".to_string() };
+    let bad = Refusal::BadRequest { reason: "rows".into() };
     w.reply(again, refused(bad.clone()));
     assert_eq!(w.take_events(), [Event::CallDone { call, result: Err(bad) }]);
     assert!(w.core.is_idle());

@@ -241,7 +241,7 @@ fn an_old_cursor_is_served_by_whichever_node_can_and_disturbs_nobody() {
 fn a_refusal_ends_one_watch_and_a_rate_only_delays_one_that_has_stood() {
     let mut world = World::new();
     let busy = Refusal::Busy { retry_after_ms: 2_000 };
-    let bad = Refusal::BadRequest { reason: "not allowed: no".to_owned() };
+    let bad = Refusal::BadRequest { reason: "not allowed: no".into() };
     world.add([1]);
     world.refusals = [busy.clone(), bad.clone(), busy.clone()].into();
     world.add([2, 3]);

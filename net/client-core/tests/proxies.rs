@@ -119,7 +119,7 @@ fn where_the_nodes_can_be_reached_one_other_name_is_enough() {
     assert_eq!((w.now, &w.dials.last().unwrap().1), (start, &endpoint(3)));
     // All that were learnt have their turn when this one is gone, and the given one too.
     let (id, _) = w.request();
-    w.reply(id, Reply::Refused(Refusal::BadRequest { reason: "rows".to_string() }));
+    w.reply(id, Reply::Refused(Refusal::BadRequest { reason: "rows".into() }));
     w.core.call(w.now, read());
     let before = w.dials.len();
     w.cut();
@@ -164,7 +164,7 @@ fn a_restored_cluster_is_noticed_behind_mapped_ports_too() {
             continue;
         }
         w.accept();
-        let (reason, text) = (RefusedReason::Cluster, "this is another cluster".to_string());
+        let (reason, text) = (RefusedReason::Cluster, "this is another cluster".into());
         let mut bytes = Vec::new();
         HelloRefused { reason, text }.encode(&mut bytes);
         w.bytes(&bytes);

@@ -15,7 +15,7 @@ fn meet_stranger(w: &mut World) -> u32 {
     let node = w.await_dial();
     w.accept();
     assert_eq!(w.greetings.last().unwrap().cluster, Some(CLUSTER), "the old one is meant");
-    let text = "this is another cluster".to_string();
+    let text = "this is another cluster".into();
     let mut bytes = Vec::new();
     HelloRefused { reason: RefusedReason::Cluster, text }.encode(&mut bytes);
     w.bytes(&bytes);

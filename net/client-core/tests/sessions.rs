@@ -363,7 +363,7 @@ fn an_open_refused_for_good_fails_and_one_refused_for_now_is_repeated() {
     w.no_request();
     w.advance(502);
     let (id, _) = w.request();
-    let bad = Refusal::BadRequest { reason: "a TTL has at least 500 ms".to_string() };
+    let bad = Refusal::BadRequest { reason: "a TTL has at least 500 ms".into() };
     w.reply(id, refused(bad.clone()));
     assert_eq!(w.take_events(), [Event::SessionFailed { handle, reason: LostReason::Refused(bad) }]);
     assert!(w.core.is_idle());

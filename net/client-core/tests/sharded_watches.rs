@@ -108,7 +108,7 @@ fn a_key_or_a_whole_tag_is_watched_in_its_shard_alone() {
 
 #[test]
 fn a_cursor_that_lacks_a_shard_or_is_of_another_cluster_ends_the_watch_before_any_item() {
-    let bad = WatchError::Refused(Refusal::BadRequest { reason: "no revision".to_owned() });
+    let bad = WatchError::Refused(Refusal::BadRequest { reason: "no revision".into() });
     for front in FRONTS {
         for (cluster, shards, error) in
             [(1, 3, &bad), (2, 1, &WatchError::ClusterReset), (2, 4, &WatchError::ClusterReset)]

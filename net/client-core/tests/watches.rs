@@ -415,7 +415,7 @@ fn another_cluster_is_an_error_and_never_silence() {
         let (link, _) = w.dialed.pop_front().unwrap();
         w.link = Some((link, NodeId(1)));
         w.input(Input::Connected { link });
-        let text = "this is another cluster".to_string();
+        let text = "this is another cluster".into();
         w.bytes(|out| HelloRefused { reason: RefusedReason::Cluster, text }.encode(out));
     }
     assert_eq!(w.failed, Some(WatchError::ClusterReset));
@@ -447,7 +447,7 @@ fn what_a_node_refuses_at_present_is_asked_elsewhere_and_what_is_final_ends_the_
     assert_ne!(w.link.unwrap().1, first);
     w.answer(&Reply::Refused(Refusal::NotLeader { leader: None }));
     w.connect();
-    let refusal = Refusal::BadRequest { reason: "no".to_string() };
+    let refusal = Refusal::BadRequest { reason: "no".into() };
     w.answer(&Reply::Refused(refusal.clone()));
     assert_eq!(w.failed, Some(WatchError::Refused(refusal)));
 }

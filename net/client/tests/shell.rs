@@ -166,7 +166,7 @@ async fn a_refused_read_is_told_apart_from_a_cluster_out_of_reach() {
     config.call_timeout = Duration::from_millis(50);
     let unreachable = Client::connect(config).unwrap().describe("k").await.unwrap_err();
     assert!(
-        matches!(&unreachable, CallError::Unavailable { last, .. } if last.contains("127.0.0.1")),
+        matches!(&unreachable, CallError::Unavailable { last, .. } if last.to_string().contains("127.0.0.1")),
         "{unreachable}"
     );
     assert!(!unreachable.is_final());
@@ -181,7 +181,7 @@ async fn who_waits_in_vain_for_room_at_a_node_learns_that_it_is_full() {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.readable().await.unwrap();
-            let (reason, text) = (RefusedReason::Full, "3 clients are here".to_owned());
+            let (reason, text) = (RefusedReason::Full, "3 clients are here".into());
             let mut refused = Vec::new();
             HelloRefused { reason, text }.encode_until(Some(20), &mut refused);
             // A client that has left by now needs no answer.
@@ -190,6 +190,9 @@ async fn who_waits_in_vain_for_room_at_a_node_learns_that_it_is_full() {
     });
     let full = Client::connect(config).unwrap().session().open().await.err().unwrap();
     let why = "is full: 3 clients are here";
-    assert!(matches!(&full, CallError::Unavailable { last, .. } if last.ends_with(why)), "{full}");
+    assert!(
+        matches!(&full, CallError::Unavailable { last, .. } if last.to_string().ends_with(why)),
+        "{full}"
+    );
     assert_eq!(full.unavailable_cause(), Some(palisade_client::UnavailableCause::Full));
 }

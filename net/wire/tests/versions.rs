@@ -22,7 +22,10 @@ fn the_newest_common_version_is_spoken_and_a_refusal_says_who_must_be_upgraded()
         let old = (0..=11).map(|max| (1, max, "upgrade it to 0.1.5"));
         for (min, max, step) in old.chain([(VERSION_MAX + 1, 99, "upgrade the nodes")]) {
             let refused = offer(kind, min, max).unwrap_err();
-            assert!(refused.reason == RefusedReason::Version && refused.text.contains(step), "{refused:?}");
+            assert!(
+                refused.reason == RefusedReason::Version && refused.text.to_string().contains(step),
+                "{refused:?}"
+            );
             assert_eq!(refused.clone().with_upgrade_step(), refused);
         }
     }
@@ -32,7 +35,7 @@ fn the_newest_common_version_is_spoken_and_a_refusal_says_who_must_be_upgraded()
 #[test]
 fn only_an_old_nodes_refusal_of_the_version_gains_the_step_to_upgrade_that_node() {
     let text = "this node speaks protocol versions 1 to 11";
-    let shown = |reason| HelloRefused { reason, text: text.to_owned() }.with_upgrade_step().text;
+    let shown = |reason| HelloRefused { reason, text: text.into() }.with_upgrade_step().text.to_string();
     assert_eq!(shown(RefusedReason::Credentials), text);
     assert!(shown(RefusedReason::Version).strip_prefix(text).unwrap().contains("upgrade it to 0.1.5"));
 }

@@ -44,7 +44,7 @@ fn answer_to_held_member(cluster: &Cluster) -> String {
         starts: Starts { number: 1, nonces: Vec::new() },
         expects: None,
         known: Vec::new(),
-        holds: Some(Default::default()),
+        holds: Default::default(),
         supports: ClusterVersion(10),
     };
     let (mut bytes, mut answer) = (Vec::new(), Vec::new());

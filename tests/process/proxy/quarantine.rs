@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::kit::{Caller, Proxy, includes, waiting_for};
+use super::kit::{Caller, Proxy, waiting_for};
 use super::ties::{renewal, tie, until_closed};
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};

@@ -182,7 +182,10 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
         ("elsewhere", 9, "the address of node 9 is not known"),
     ] {
         let refused = answer(dir, node);
-        assert!(refused.reason == RefusedReason::Credentials && refused.text.contains(said), "{refused:?}");
+        assert!(
+            refused.reason == RefusedReason::Credentials && refused.text.to_string().contains(said),
+            "{refused:?}"
+        );
     }
     for (dir, node) in [("node-3/tls", 3), ("unnumbered", 2), ("unnumbered", 9)] {
         assert_eq!(answer(dir, node).reason, RefusedReason::Cluster, "{dir} gets as far as its hello");

@@ -214,7 +214,7 @@ fn members_need_no_mark_if_their_authority_is_one_for_peers() {
     let mut link = Link::open(&cluster.endpoint(1), &settings(&cluster.path("nameless")));
     link.queue(|out| hello("", out));
     let refused = frame(&mut link.tls, HelloRefused::decode).unwrap().unwrap().unwrap();
-    assert!(refused.text.contains("has no usable name"), "{refused:?}");
+    assert!(refused.text.to_string().contains("has no usable name"), "{refused:?}");
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl Load {
     fn refuses(&self, credentials: Credentials, cause: AuthenticationCause, text: &str) {
         let result = self.client.use_credentials(credentials);
         let Err(CallError::Authentication(error)) = result else { panic!("{text}: {result:?}") };
-        assert!(error.cause == cause && error.text.contains(text), "{error:?}");
+        assert!(error.cause == cause && error.text.to_string().contains(text), "{error:?}");
         self.goes_on();
     }
 

@@ -215,7 +215,7 @@ impl<C: Client> Cluster<C> {
         match state {
             State::Distrusted => self.close(link),
             State::Crowded if conn.is_standby => {
-                let full = HelloRefused { reason: RefusedReason::Full, text: String::new() };
+                let full = HelloRefused { reason: RefusedReason::Full, text: "".into() };
                 self.write(link, |out| full.encode_until(Some(STAY_AWAY_MS), out));
             }
             _ => self.write(link, |out| hello.encode(out)),

@@ -261,7 +261,7 @@ impl World {
     /// Answers the greeting as a node that is full.
     pub(crate) fn no_room(&mut self, retry_after_ms: u32) {
         let mut bytes = Vec::new();
-        let refused = HelloRefused { reason: RefusedReason::Full, text: "no room".to_string() };
+        let refused = HelloRefused { reason: RefusedReason::Full, text: "no room".into() };
         refused.encode_until(Some(retry_after_ms), &mut bytes);
         self.bytes(&bytes);
     }

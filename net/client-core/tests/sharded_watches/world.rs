@@ -394,7 +394,7 @@ fn answer(cluster: ClusterIdentity, shard: &mut Shard, link: &mut Link, request:
     let own = ShardId(link.shard as u32);
     let revision = match cursor.as_ref().map(|cursor| (cursor.cluster, cursor.revision(own))) {
         Some((other, _)) if other != cluster => return Reply::Refused(Refusal::ClusterReset),
-        Some((_, None)) => return Reply::Refused(Refusal::BadRequest { reason: "no revision".to_owned() }),
+        Some((_, None)) => return Reply::Refused(Refusal::BadRequest { reason: "no revision".into() }),
         Some((_, Some(revision))) if !present && revision.0 < shard.floor => {
             return Reply::Refused(Refusal::Compacted { oldest: LogIndex(shard.floor) });
         }

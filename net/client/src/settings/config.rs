@@ -264,6 +264,6 @@ mod tests {
         );
         assert!(ClientConfig::new([" ,\n"]).settled().fault().is_some());
         let url = ClientConfig::new(["http://a:7401/"]).settled().fault();
-        assert!(url.is_some_and(|fault| fault.ends_with("write a:7401")));
+        assert!(url.is_some_and(|fault| fault.to_string().ends_with("write a:7401")));
     }
 }

@@ -338,7 +338,7 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             Reply::Values { read: ReadMark { revision, ..READ }, rows, more: left.len() > 2 }
         }
         Request::Read { .. } | Request::Operate { .. } => {
-            Reply::Refused(Refusal::BadRequest { reason: "no such thing".to_owned() })
+            Reply::Refused(Refusal::BadRequest { reason: "no such thing".into() })
         }
         _ => return None,
     })

@@ -384,7 +384,7 @@ mod tests {
         let name = |text: String| palisade_types::Name::new(&text).unwrap();
         let word = |(shard, letters): (u32, &&str)| {
             let member = |(node, letter): (u32, char)| {
-                let trouble = (letter == 'x').then(|| "it is silent".to_owned());
+                let trouble = (letter == 'x').then(|| "it is silent".into());
                 MemberState::new(NodeId(node), name(format!("h{node}:{}", 7400 + shard)), true, trouble)
             };
             let members: Vec<_> = (1..).zip(letters.chars()).filter(|it| it.1 != '-').map(member).collect();

@@ -115,7 +115,10 @@ fn what_is_no_authority_signs_nothing_and_is_warned_of() {
         assert!(!signed.iter().any(|shown| trusts(&alone, shown) || trusts(&beside, shown)), "kind {kind}");
         assert!(trusts(&beside, &own), "kind {kind}");
         let [warning] = beside.warnings() else { panic!("kind {kind}: {:?}", beside.warnings()) };
-        assert!(warning.contains("certificate 2 (") && warning.contains("is not a CA"), "{warning}");
+        assert!(
+            warning.to_string().contains("certificate 2 (") && warning.to_string().contains("is not a CA"),
+            "{warning}"
+        );
     }
 }
 
@@ -153,7 +156,10 @@ fn the_issuer_of_the_certificate_in_use_stays_an_authority() {
             let trusted = bundle(&[issuer, &namesake], Some(&own.identity(&[])));
             assert!(trusts(&trusted, &issuer.issue("peer").identity(&[])), "kind {kind}");
             assert!(!trusts(&trusted, &namesake.issue("ops").identity(&[])), "kind {kind}");
-            assert!(trusted.warnings()[0].contains("it issued the certificate in use"), "kind {kind}");
+            assert!(
+                trusted.warnings()[0].to_string().contains("it issued the certificate in use"),
+                "kind {kind}"
+            );
         }
     }
 }

@@ -109,7 +109,11 @@ mod tests {
             ("sessions=4294967297", "from 1 to 20000000"),
             ("state-bytes=4", "from 16384 to"),
         ] {
-            assert!(change(text).is_err_and(|said| said.contains(advice)), "{text}: {:?}", change(text));
+            assert!(
+                change(text).is_err_and(|said| said.to_string().contains(advice)),
+                "{text}: {:?}",
+                change(text)
+            );
         }
     }
 }

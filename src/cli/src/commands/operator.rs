@@ -431,11 +431,18 @@ mod tests {
     #[test]
     fn a_report_that_fails_says_how_to_repeat_it_unless_nothing_was_begun() {
         let waited = std::time::Duration::from_secs(10);
-        let outage = CallError::Unavailable { waited, last: "refused".to_owned() };
+        let outage = CallError::Unavailable { waited, last: "refused".into() };
         let text = halfway(&outage, &AsOf::One(LogIndex(42)), 7, REPORT);
-        assert!(text.contains("7 sessions") && text.ends_with("Repeat the report with --as-of 42"), "{text}");
+        assert!(
+            text.to_string().contains("7 sessions")
+                && text.to_string().ends_with("Repeat the report with --as-of 42"),
+            "{text}"
+        );
         let beyond = CallError::Beyond { asked: LogIndex(42), end: LogIndex(9) };
         let text = halfway(&beyond, &AsOf::One(LogIndex(42)), 0, REPORT);
-        assert!(text.contains("no session was reported dead") && !text.contains("Repeat"), "{text}");
+        assert!(
+            text.to_string().contains("no session was reported dead") && !text.to_string().contains("Repeat"),
+            "{text}"
+        );
     }
 }

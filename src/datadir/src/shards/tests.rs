@@ -96,7 +96,9 @@ fn a_founder_lacks_the_shards_that_are_gone_and_the_directory_of_one_shard_lacks
     assert_eq!(warning(dir.path()), None);
     let gone = dir.path().join("1");
     fs::remove_dir_all(&gone).unwrap();
-    assert!(warning(dir.path()).unwrap().contains(&format!("shard directories {};", gone.display())));
+    assert!(
+        warning(dir.path()).unwrap().to_string().contains(&format!("shard directories {};", gone.display()))
+    );
     assert_eq!(warning(&dir.path().join("2")), None);
 }
 

@@ -66,8 +66,9 @@ mod tests {
     /// voter, and `c` a voter whose certificate has expired. In a cut, the first node misses the second.
     fn cluster(letters: &str, cut: Option<(u32, u32)>) -> Overview {
         let (name, nodes) = (Name::new("n").unwrap(), || (1..).map(NodeId).zip(letters.chars()));
-        let members = nodes()
-            .map(|(node, it)| MemberState::new(node, name.clone(), it != 'l', (it == 'x').then(String::new)));
+        let members = nodes().map(|(node, it)| {
+            MemberState::new(node, name.clone(), it != 'l', (it == 'x').then(Default::default))
+        });
         let mut overview = Overview::new(name.clone(), NodeId(1), Some(NodeId(1)), members.collect());
         for (node, letter) in nodes().filter(|(_, letter)| !"xo".contains(*letter)) {
             let mut expired = Problem::new(Reason::Certificate, Severity::NotReady, Subject::Node(node), "");

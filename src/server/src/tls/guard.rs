@@ -599,9 +599,19 @@ mod tests {
         assert_eq!(pass.caller.address().unwrap().as_str(), "127.0.0.1:9");
         let far = "192.0.2.1:9";
         assert!(admit(Channel::Tls(None), far, "abc").is_ok());
-        assert!(admit(Channel::Plain, far, "abc").unwrap_err().text.contains("only over TLS or loopback"));
         assert!(
-            admit(Channel::Plain, "[::1]:9", "abd").unwrap_err().text.contains("does not know the token")
+            admit(Channel::Plain, far, "abc")
+                .unwrap_err()
+                .text
+                .to_string()
+                .contains("only over TLS or loopback")
+        );
+        assert!(
+            admit(Channel::Plain, "[::1]:9", "abd")
+                .unwrap_err()
+                .text
+                .to_string()
+                .contains("does not know the token")
         );
         let nobody = admit(Channel::Plain, far, "").unwrap().caller;
         assert!(nobody.is_anonymous() && !nobody.is_admin());

@@ -94,7 +94,10 @@ mod tests {
                 causes.iter().for_each(|it| refused.note(at, [192, 0, 2, 1].into(), &format!("{it:?}"), *it));
             }
             let found = refused.trouble(Time::from_millis(2_000), |it| it == ACCEPTED_ELSEWHERE).unwrap();
-            assert!(found.0 == severity && found.1.text.ends_with(named), "{causes:?}: {found:?}");
+            assert!(
+                found.0 == severity && found.1.text.to_string().ends_with(named),
+                "{causes:?}: {found:?}"
+            );
         }
     }
 }

@@ -1,3 +1,4 @@
+use alloc::string::ToString;
 use core::ops::RangeInclusive;
 
 use palisade_types::{ClusterId, ClusterLimits, LogIndex, Mutants, Name, StartNonce, Term};
@@ -79,7 +80,7 @@ impl Roster {
                 Ok(Met::Wait) => self.settle(),
                 Ok(Met::Ask) => return Err(RefusedReason::Stranger),
                 Err((reason, text)) => {
-                    assert!(!text.is_empty());
+                    assert!(!text.to_string().is_empty());
                     return Err(reason);
                 }
             }
@@ -156,11 +157,11 @@ fn whoever_restores_nodes_that_do_not_know_each_other_is_told_what_all_must_be_g
     let (reason, text) = one.meet(&hello, false, Holding::default()).unwrap_err();
     assert_eq!(reason, RefusedReason::Cluster);
     assert!(
-        text.contains("--epoch-floor") && text.len() < palisade_wire::TEXT_BYTES_MAX,
+        text.to_string().contains("--epoch-floor") && text.to_string().len() < palisade_wire::TEXT_BYTES_MAX,
         "it is not cut: {text}"
     );
     let (_, text) = one.meet(&PeerHello { shards: 4, ..hello }, false, Holding::default()).unwrap_err();
-    assert!(text.contains("node 2 has 4") && text.contains("--shards"), "{text}");
+    assert!(text.to_string().contains("node 2 has 4") && text.to_string().contains("--shards"), "{text}");
 }
 
 #[test]
@@ -329,7 +330,7 @@ fn a_copy_of_the_last_start_is_refused_where_more_was_heard_of_it_and_a_node_tha
             Ok(met) => assert!(fits && met == Met::Wait, "{term} {last}"),
             Err((reason, text)) => {
                 assert!(!fits && reason == RefusedReason::OldCopy, "{term} {last}: {text}");
-                assert!(text.contains("replace the node, using a new node ID"), "{text}");
+                assert!(text.to_string().contains("replace the node, using a new node ID"), "{text}");
             }
         }
     }
@@ -348,7 +349,7 @@ fn a_hello_that_was_meant_for_another_node_is_refused_and_stops_nobody() {
 
     let formatted_anew = start(identity(2, 99), BootRecord::default(), 999);
     let (reason, why) = formatted_anew.is_outdated(&for_the_second).unwrap();
-    assert!(reason == RefusedReason::Outdated && why.contains("was reformatted"), "{why}");
+    assert!(reason == RefusedReason::Outdated && why.to_string().contains("was reformatted"), "{why}");
 }
 
 #[test]
@@ -376,7 +377,7 @@ fn a_peer_of_another_shard_is_a_wrong_address_and_ends_nobody() {
     assert_eq!(other.is_outdated(&hello), None);
     let (reason, text) = other.meet(&hello, false, Holding::default()).unwrap_err();
     assert!(
-        reason == RefusedReason::Stranger && text.contains("is connected to shard 1 of node 2"),
+        reason == RefusedReason::Stranger && text.to_string().contains("is connected to shard 1 of node 2"),
         "{text}"
     );
 }
@@ -506,24 +507,30 @@ fn refusals_name_an_old_copy_and_a_removal() {
     let has_other_start = all[0].meet(&copy, false, Holding::default()).unwrap_err();
     for (reason, text) in [has_lost_writes, has_other_start] {
         assert!(
-            reason == RefusedReason::OldCopy && text.starts_with("node 2 runs from an old copy"),
+            reason == RefusedReason::OldCopy && text.to_string().starts_with("node 2 runs from an old copy"),
             "{text}"
         );
     }
     let (reason, text) = Stranger::Left(NodeId(2)).refusal();
-    assert!(reason == RefusedReason::Removed && text.starts_with("node 2 has left the cluster"), "{text}");
+    assert!(
+        reason == RefusedReason::Removed && text.to_string().starts_with("node 2 has left the cluster"),
+        "{text}"
+    );
 }
 
 #[test]
 fn a_member_at_a_reused_address_is_not_called_reformatted() {
     let all = formed();
     let (_, text) = all[0].fits(&all[2].hello(NodeId(2))).unwrap_err();
-    assert!(text.contains("removed member") && !text.contains("reformatted"), "{text}");
+    assert!(
+        text.to_string().contains("removed member") && !text.to_string().contains("reformatted"),
+        "{text}"
+    );
 }
 
 #[test]
 fn a_refusal_names_the_cluster_by_the_id_that_status_prints() {
     let all = formed();
     let (_, text) = all[0].fits(&PeerHello { cluster: ClusterId(6), ..all[1].hello(NodeId(1)) }).unwrap_err();
-    assert!(text.contains(&format!("cluster {} ", all[0].cluster_identity())), "{text}");
+    assert!(text.to_string().contains(&format!("cluster {} ", all[0].cluster_identity())), "{text}");
 }

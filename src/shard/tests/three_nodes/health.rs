@@ -159,8 +159,11 @@ fn an_idle_cluster_is_not_well_with_one_disk_known_to_hang_and_another_node_gone
     c.pass(5 * SECOND);
     let trouble = c.nodes[leader].shard.health().cluster.expect("no quorum");
     assert_eq!(trouble.reason, Reason::NoQuorum);
-    assert!(trouble.text.contains(&format!("node {} does not answer", gone + 1)), "{trouble}");
-    assert!(trouble.text.contains(&format!("node {} is more than 5 s behind", hung + 1)), "{trouble}");
+    assert!(trouble.text.to_string().contains(&format!("node {} does not answer", gone + 1)), "{trouble}");
+    assert!(
+        trouble.text.to_string().contains(&format!("node {} is more than 5 s behind", hung + 1)),
+        "{trouble}"
+    );
     assert_eq!(c.reasons(gone), [Some(Reason::NoLeader), Some(Reason::NoLeader), None]);
 }
 

@@ -41,7 +41,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::NotCaughtUp { node: NodeId(4), behind: 20_000, answers: true },
         Refusal::Compacted { oldest: LogIndex(1) },
         Refusal::ClusterReset,
-        Refusal::BadRequest { reason: "why".to_owned() },
+        Refusal::BadRequest { reason: "why".into() },
     ]
 }
 
@@ -114,7 +114,7 @@ fn rejected() -> crate::AuthenticationError {
 /// Every error of a call.
 fn calls() -> Vec<CallError> {
     let others = [
-        CallError::Unavailable { waited: Duration::from_secs(1), last: "refused".to_owned() },
+        CallError::Unavailable { waited: Duration::from_secs(1), last: "refused".into() },
         CallError::Name { what: "key", error: NameError::Empty },
         CallError::Beyond { asked: LogIndex(2), end: LogIndex(1) },
         CallError::Stopped,
@@ -196,7 +196,7 @@ fn every_other_error_says_whether_it_is_final() {
         ShutDownError::Call(error) => side_of_call(error),
     };
     check(&remain, remain.is_final(), side);
-    for error in [ConnectError::Config("no endpoint".to_owned()), io::Error::other("no timer").into()] {
+    for error in [ConnectError::Config("no endpoint".into()), io::Error::other("no timer").into()] {
         let side = match &error {
             ConnectError::Config(_) => FINAL,
             ConnectError::System(_) => MAYBE_LATER,
@@ -209,7 +209,7 @@ fn every_other_error_says_whether_it_is_final() {
         WatchError::Stopped,
         WatchError::Authentication(rejected()),
         WatchError::System("no timer".to_owned()),
-        WatchError::Unavailable { waited: Default::default(), last: "no answer".to_owned() },
+        WatchError::Unavailable { waited: Default::default(), last: "no answer".into() },
     ]) {
         let side = match &error {
             WatchError::Refused(refusal) => side_of_refusal(refusal),

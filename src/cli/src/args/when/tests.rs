@@ -59,8 +59,8 @@ fn what_could_mean_another_time_is_refused() {
 /// The start of a time, and the start of the last time that its warning quotes.
 fn with_alternative(when: When, words: &str) -> [u64; 2] {
     let warning = when.warning.unwrap();
-    assert!(warning.contains(words), "{warning}");
-    let other = in_berlin(warning.rsplit('\'').nth(1).unwrap(), NOW).unwrap();
+    assert!(warning.to_string().contains(words), "{warning}");
+    let other = in_berlin(warning.to_string().rsplit('\'').nth(1).unwrap(), NOW).unwrap();
     assert_eq!(other.warning, None);
     [*when.period.start(), *other.period.start()]
 }

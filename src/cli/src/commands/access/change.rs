@@ -184,9 +184,10 @@ mod tests {
             losses(names, Some(&policy("*", &[Verb::Lock], &[""])), &policy("cn:*", &[Verb::Lock], &["a/"]));
         let lines = Change { losses: Some(losses), ..Change::default() }.lines();
         assert_eq!(lines.len(), NAMES_SHOWN + 1);
-        assert_eq!(lines[0], "warning: token:cut is connected, and loses all permissions");
+        assert_eq!(lines[0].message(), "warning: token:cut is connected, and loses all permissions");
         assert!(
-            lines[1].contains("cn:9999 has 9999 sessions") && lines[NAMES_SHOWN].contains("10001 live names")
+            lines[1].to_string().contains("cn:9999 has 9999 sessions")
+                && lines[NAMES_SHOWN].to_string().contains("10001 live names")
         );
     }
 }

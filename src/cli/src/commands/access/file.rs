@@ -328,7 +328,10 @@ mod tests {
     fn a_misspelled_placeholder_is_refused_in_a_file_and_stays_a_tag_in_a_stored_policy() {
         let file = |prefix| RULE.replace("a/", prefix).replace("zoë", "{ns}/{app}");
         for prefix in ["{ns}/{ap}/", "{sn}/{app}/", "{ns}/{App}/", "{ns}/{ app }/", "{{ns}}/x/{apps}"] {
-            assert!(parse(&file(prefix)).is_err_and(|why| why.contains("does not define")), "{prefix}");
+            assert!(
+                parse(&file(prefix)).is_err_and(|why| why.to_string().contains("does not define")),
+                "{prefix}"
+            );
             assert!(
                 Document::new(vec![Rule::new(&["cn:{ns}/{app}"], &[Verb::Lock], &[prefix])], vec![]).is_ok()
             );
@@ -363,7 +366,7 @@ mod tests {
         ] {
             let said = warnings(low, high);
             assert!(
-                matches!(&said[..], [one] if one.contains("number 2 has no effect")),
+                matches!(&said[..], [one] if one.to_string().contains("number 2 has no effect")),
                 "{low}, {high}: {said:?}"
             );
         }
@@ -379,7 +382,7 @@ mod tests {
             ("prefix = 't/{t}/'\nexcept = ['t/b/']", "prefix = 't/b/'"),
             ("prefix = 't/'\nexcept = ['t/b/big/']", "prefix = 't/{t}/'"),
         ] {
-            assert_eq!(warnings(low, high), [""; 0], "{low}, {high}");
+            assert_eq!(warnings(low, high), [], "{low}, {high}");
         }
     }
 
@@ -398,9 +401,12 @@ mod tests {
             assert_eq!(parse(&file(written)), parse(&file(shown)));
         }
         for wrong in ["-1", "1.5", "'1,5G'", "'ten'", "''", "[1]", "'99999999TiB'"] {
-            assert!(parse(&file(wrong)).unwrap_err().starts_with("line 5: invalid size"), "{wrong}");
+            assert!(
+                parse(&file(wrong)).unwrap_err().to_string().starts_with("line 5: invalid size"),
+                "{wrong}"
+            );
         }
-        assert!(parse(&file("10MiB")).unwrap_err().contains("quote"));
+        assert!(parse(&file("10MiB")).unwrap_err().to_string().contains("quote"));
     }
 
     #[test]
@@ -424,7 +430,7 @@ mod tests {
         for bytes in [windows.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(parse(&decode(&bytes).unwrap()).unwrap(), parse(&RULE.repeat(2)).unwrap());
         }
-        assert!(decode(b"\nzo\xeb").unwrap_err().starts_with("line 2: "));
+        assert!(decode(b"\nzo\xeb").unwrap_err().to_string().starts_with("line 2: "));
     }
 
     #[test]
@@ -445,7 +451,7 @@ mod tests {
             ("[[limit]]\nprefix = \"a\"\nkeys = 1".to_owned(), "would forbid everything"),
         ] {
             let error = parse(&text).unwrap_err();
-            assert!(error.contains(said), "{said}: {error}");
+            assert!(error.to_string().contains(said), "{said}: {error}");
         }
     }
 

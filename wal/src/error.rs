@@ -48,6 +48,7 @@ pub enum RecoverError {
         format: u16,
     },
     /// A file could not be read.
+    #[error(transparent)]
     Source(#[from] SourceError),
 }
 

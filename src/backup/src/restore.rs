@@ -44,6 +44,7 @@ pub enum MakeError {
         now: u64,
     },
     /// The new directory.
+    #[error(transparent)]
     Format(#[from] FormatError),
 }
 

@@ -29,6 +29,7 @@ pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_sha
 #[derive(Debug, thiserror::Error)]
 pub enum TakeError {
     /// The directory.
+    #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// There is such a file.
     Exists(PathBuf),
@@ -37,6 +38,7 @@ pub enum TakeError {
     /// The node has nothing.
     Empty(PathBuf),
     /// The running cluster does not answer, or refuses.
+    #[error(transparent)]
     Call(#[from] CallError),
     /// No copy was whole before the cluster had moved on.
     Outrun(u32),

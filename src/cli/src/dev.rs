@@ -40,7 +40,7 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
     let shards = shards_asked(args.shards)?.unwrap_or(1);
     let layout = Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, shards, port: args.port };
     if let Some(remark) = usize::try_from(layout.nodes).ok().and_then(advice::even) {
-        stdio::say(format_args!("palisade dev: {remark}"));
+        stdio::say(remark.context("palisade dev"));
     }
     layout.check()?;
     let _claim: File = layout::claim(&layout.dir)?;

@@ -103,10 +103,9 @@ explain!(DirectoryError {
         format!("cannot open {}: permission denied (it belongs to user {owner}, but this process runs as user \
          {user})", path.display())
         .hint(format!("run the command as the owner, or change the owner with chown -R {user} '{}'", dir.display())),
-    Self::Io { path, op, error } => match error.get_ref().and_then(|it| it.downcast_ref::<Diagnostic>()) {
-        Some(why) => why.clone(),
-        None => error.to_string().into(),
-    }.context(format!("cannot {op} {}", path.display())),
+    Self::Io { path, op, error } => error.get_ref().and_then(|it| it.downcast_ref().cloned())
+        .unwrap_or_else(|| Diagnostic::from(error.to_string()))
+        .context(format!("cannot {op} {}", path.display())),
 });
 
 /// Makes an error of a failed call on a path.

@@ -162,8 +162,10 @@ pub enum FormatError {
         entry: String,
     },
     /// The configuration that would be written is none.
+    #[error(transparent)]
     Config(#[from] config::ConfigError),
     /// The directory cannot be used.
+    #[error(transparent)]
     Directory(#[from] DirectoryError),
 }
 

@@ -15,8 +15,10 @@ use crate::signing::SigningKeyError;
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The directory cannot be used.
+    #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The configuration is refused.
+    #[error(transparent)]
     Config(#[from] ConfigError),
     /// The configuration does not fit the identity.
     Members {
@@ -27,6 +29,7 @@ pub enum ServeError {
         expected: Vec<NodeId>,
     },
     /// The key that fences are signed with cannot be used.
+    #[error(transparent)]
     SigningKey(#[from] SigningKeyError),
     /// The configuration listens where another member is reached.
     AnothersAddress {
@@ -60,6 +63,7 @@ pub enum ServeError {
     /// A core's thread failed.
     Executor(String),
     /// A core ended by an error.
+    #[error(transparent)]
     Core(#[from] CoreError),
 }
 

@@ -29,12 +29,14 @@ const BY: &str = "palisade restore";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// The file.
+    #[error(transparent)]
     Backup(#[from] BackupError),
     /// The snapshot in it.
     State(#[from] SnapshotFault),
     /// A block in it.
     Apply { index: LogIndex, why: Diagnostic },
     /// The epochs.
+    #[error(transparent)]
     Floor(#[from] FloorError),
     /// It holds something else than this version restores.
     Unfit(Diagnostic),

@@ -66,8 +66,7 @@ explain!(Astray {
         .hint("start the node with its original directory, or replace the node, using a new node ID"),
     Self::Unproven { shown, known } =>
         format!("cannot prove that its start number {shown} follows the recorded start {known}")
-        .hint("if the node's data directory was never copied or rolled back, stop the node, upgrade it if it \
-         runs 0.1.2 or earlier, run `palisade log vouch DIR`, and start it again. Otherwise replace the \
+        .hint("if the node's data directory was never copied or rolled back, stop the node, run `palisade log vouch DIR`, and start it again. Otherwise replace the \
          node, using a new node ID"),
 });
 

@@ -134,7 +134,7 @@ impl Upstream {
         if known.identity().is_none() {
             // The connection may be older than the cluster, and only a new one gets a new hello.
             let new = Upstream::start(config, identity.clone(), known, registry.clone());
-            new.map_err(|error| Failure::Unavailable(error.to_string().into()))?.greet().await?;
+            new.map_err(|error| Failure::Unavailable(error.explain()))?.greet().await?;
         }
         Ok(())
     }

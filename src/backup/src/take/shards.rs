@@ -22,6 +22,7 @@ use crate::files::{file_of, shards_in};
 #[non_exhaustive]
 pub enum ShardsError {
     /// As for one.
+    #[error(transparent)]
     Take(#[from] TakeError),
     /// The directory is in use for something else.
     Foreign {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use palisade_types::{Diagnostic, Explain};
 use palisade_client::CallError;
 use palisade_client::blocking::{Client, Guard, Session};
 use palisade_fence::Fence;
@@ -69,11 +70,11 @@ pub(super) enum Said {
 
 /// Follows orders until there are no more.
 pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
-    let failed =
-        |e: &dyn std::fmt::Display| Failure::new(exit::SOFTWARE, format!("worker {}: {e}", args.name));
+    let stop = |why: Diagnostic| Failure::new(exit::SOFTWARE, why.context(format!("worker {}", args.name)));
+let failed = |e: &dyn std::fmt::Display| stop(e.to_string().into());
     let mut config = crate::connect::unpinned(&global.endpoints);
     config.call_timeout = global.timeout;
-    let client = Client::connect(config).map_err(|e| failed(&e))?;
+    let client = Client::connect(config).map_err(|e| stop(e.explain()))?;
     let mut books = Books::open(&args.books).map_err(|e| failed(&e))?;
     let mut held: Option<(Guard, Session)> = None;
     let mut read = 0;
@@ -85,14 +86,14 @@ pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
                 // What it had before, it has lost.
                 drop(held.take());
                 let session = client.session().ttl(TTL).owner(format!("worker {}", args.name)).open();
-                let session = session.map_err(|e| failed(&e))?;
+                let session = session.map_err(|e| stop(e.explain()))?;
                 let queued = |now: palisade_client::Queued| {
                     let holder = now.holder.owner.as_deref().unwrap_or_default().to_owned();
                     // Where nobody listens the next answer finds out.
                     let _ = say(&Said::Queued { holder });
                 };
                 let guard = session.fenced(KEY, RESOURCE).on_queued(queued).acquire();
-                let guard = guard.map_err(|e| failed(&e))?;
+                let guard = guard.map_err(|e| stop(e.explain()))?;
                 let fence = guard.fence().to_string();
                 let note = guard.note().map(|note| String::from_utf8_lossy(&note.value).into_owned());
                 held = Some((guard, session));
@@ -115,7 +116,7 @@ pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
                 match guard.set_note(&note) {
                     Ok(()) => Said::Noted { note, accepted: true },
                     Err(CallError::SessionLost(_)) => Said::Noted { note, accepted: false },
-                    Err(e) => return Err(failed(&e)),
+                    Err(e) => return Err(stop(e.explain())),
                 }
             }
             (Order::Read | Order::Write | Order::Note, None) => return Err(failed(&"the lock is not held")),

@@ -236,7 +236,7 @@ pub(crate) fn identity(dir: &Path) -> Result<Option<Identity>, Failure> {
             Ok(read) => Ok(Some(read.identity)),
             Err(e) => Err(Failure::new(
                 exit::CONFIG,
-                format!("cannot read the node identity in {}: {e}", dir.display()),
+                e.context(format!("cannot read the node identity in {}", dir.display())),
             )),
         },
         Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),

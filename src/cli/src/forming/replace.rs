@@ -105,10 +105,10 @@ async fn inherit(dir: &Path, leader: &Client) -> Result<(), Halt> {
         tracing::info!(keys = taken.join(", "), "copied settings from the leader");
     }
     if !left.is_empty() {
-        tracing::warn!(
+        let text = "the leader has settings that this node lacks".hint("set their environment variables");
+tracing::warn!(
             keys = left.join(", "),
-            "{}",
-            "the leader has settings that this node lacks".hint("set their environment variables")
+            "{text}"
         );
     }
     Ok(())

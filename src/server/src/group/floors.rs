@@ -74,7 +74,7 @@ impl Group {
 
     /// What a provisional shard waits for, unless that is an objection at this node.
     pub(crate) fn provisional_trouble(&self, now: Time) -> Option<Trouble> {
-        let waits = |why: Delay| Reason::Forming.because(format!("forming: {why}"));
+        let waits = |why: Delay| Reason::Forming.because(why.context("forming"));
         match &self.floors {
             Some(Floors::Waiting(first)) => first.rise(now, clock::wall_ms()).err().map(waits),
             Some(Floors::Storing(_)) => Some(Reason::Forming.because("forming: storing the restored state")),

@@ -53,13 +53,14 @@ impl Group {
             }
             Note::DiskFull => {
                 let Shortage { needed, free } = self.disk.shortage();
-                tracing::error!(
+                let text = "the disk is full: unless enough other nodes have space, only requests \
+                                 that free something are accepted".hint("free disk space, and this node will resume automatically");
+tracing::error!(
                     %node,
                     dir = %self.dir.display(),
                     free_bytes = free,
                     needed_bytes = (needed > 0).then_some(needed),
-                    "{}", "the disk is full: unless enough other nodes have space, only requests \
-                                 that free something are accepted".hint("free disk space, and this node will resume automatically")
+                    "{text}"
                 );
             }
             Note::DiskHasRoom => tracing::info!(%node, "the disk has free space again"),

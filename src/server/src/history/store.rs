@@ -304,11 +304,11 @@ impl Store {
         }
         if lacking > 0 && self.has_room {
             let needed = self.settings.free_min;
-            tracing::warn!(
+            let text = "the disk is nearly full, so no history is recorded".hint("free disk space");
+tracing::warn!(
                 free,
                 needed,
-                "{}",
-                "the disk is nearly full, so no history is recorded".hint("free disk space")
+                "{text}"
             );
         } else if lacking == 0 && !self.has_room {
             self.catalog.forget_floors();

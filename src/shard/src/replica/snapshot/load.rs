@@ -13,6 +13,7 @@ use crate::config::ShardConfig;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
     /// Its file cannot be read.
+    #[error(transparent)]
     Disk(#[from] RecoverError),
     /// What is in it makes no state, or this build does not know its format.
     State {

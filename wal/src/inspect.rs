@@ -3,7 +3,7 @@
 
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::{Block, Diagnostic, Explain, HardState, LogIndex, Mutants, ShardId, SnapshotId, Term};
@@ -167,7 +167,7 @@ fn segment_view(source: &dyn Source, owner: Owner, number: u64) -> SegmentView {
     (view.salt, view.opening) = (Some(header.salt), header.opening.is_some());
     match source.read(&file) {
         Ok(bytes) => view.scan(&bytes, owner, &header),
-        Err(fault) => view.fault = Some(format!("{fault}").into()),
+        Err(fault) => view.fault = Some(fault.to_string().into()),
     }
     view
 }

@@ -35,8 +35,8 @@ fn again(mut response: Response, after: Duration) -> Response {
 /// 502: the resource sends a write to an address where no gate checks its fence.
 pub(crate) fn redirected(status: StatusCode) -> Response {
     let message = format!(
-        "the upstream redirected the write ({status}) to an address outside this gate, where \
-                     the fence cannot be checked"
+        "the upstream redirected the write ({status}) to an address outside this gate, where the \
+         fence cannot be checked"
     )
     .hint("correct the request path or --upstream");
     answer(StatusCode::BAD_GATEWAY, "redirected", message, json!({ "status": status.as_u16() }))
@@ -62,8 +62,8 @@ pub(crate) fn bad_fence(why: impl Explain) -> Response {
 /// 401: the fence is shown without a signature.
 pub(crate) fn unsigned(cluster: ClusterIdentity) -> Response {
     let message = format!("this gate accepts only fences signed by cluster {cluster}").hint(format!(
-        "send the grant's signature (PALISADE_SIGNATURE) in the {SIGNATURE_HEADER} header; if \
-                     the grant has no signature, set fence_signing_key on the nodes"
+        "send the grant's signature (PALISADE_SIGNATURE) in the {SIGNATURE_HEADER} header; if the grant has \
+         no signature, set fence_signing_key on the nodes"
     ));
     let more = json!({ "cluster": cluster.to_string() });
     let mut response = answer(StatusCode::UNAUTHORIZED, "unsigned", message, more);
@@ -91,8 +91,8 @@ pub(crate) fn unverified(refused: &Unverified) -> Response {
 /// 400: resources understand the path differently.
 pub(crate) fn bad_path() -> Response {
     let message = "the path is ambiguous, so nothing was forwarded".hint(
-        "remove `.` and `..` segments and double slashes, and do not use a slash, backslash, \
-                 semicolon or percent sign inside a segment, even if escaped",
+        "remove `.` and `..` segments and double slashes, and do not use a slash, backslash, semicolon or \
+         percent sign inside a segment, even if escaped",
     );
     answer(StatusCode::BAD_REQUEST, "bad_path", message, json!({}))
 }
@@ -119,8 +119,8 @@ pub(crate) fn wrong_key(wanted: Option<&Key>) -> Response {
 /// 412: somebody newer has acted.
 pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
     let message = format!(
-        "superseded: the fence is {fence}, and the floor is {}, so the lock has a newer \
-                     holder or the cluster was created again",
+        "superseded: the fence is {fence}, and the floor is {}, so the lock has a newer holder or the \
+         cluster was created again",
         refused.floor
     )
     .hint("stop, and do not retry without a new grant");
@@ -131,8 +131,8 @@ pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
 /// 503: the outcome of an earlier write is unknown, and it may still take effect.
 pub(crate) fn held_back(fence: &Fence, unknown: Epoch, left: Duration) -> Response {
     let message = format!(
-        "a write with epoch {unknown} of {} has an unknown outcome and may still take effect, \
-                     so the gate blocks later epochs",
+        "a write with epoch {unknown} of {} has an unknown outcome and may still take effect, so the \
+         gate blocks later epochs",
         fence.key()
     )
     .hint(format!("retry in {} s", left.as_secs_f64().ceil()));
@@ -177,8 +177,8 @@ pub(crate) fn unknown(why: impl Explain) -> Response {
     let message = why
         .map_message(|why| {
             format!(
-                "the outcome is unknown ({why}), so the request may have taken effect or may still \
-                     take effect"
+                "the outcome is unknown ({why}), so the request may have taken effect \
+                 or may still take effect"
             )
         })
         .hint("check the resource, or retry with the same fence if the request is idempotent");

@@ -49,8 +49,7 @@ pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogInd
     };
     read().ok_or_else(|| {
         "invalid session handle".hint(
-            "send the full `session` value from the response that opened the session, not the \
-                     `session_id`",
+            "send the full `session` value from the response that opened the session, not the `session_id`",
         )
     })
 }

@@ -39,8 +39,8 @@ impl Ingress {
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
         if host.is_some_and(|host| !host.to_str().is_ok_and(is_own_name)) {
             let detail = "the Host header is neither localhost nor an IP address".hint(
-                "connect to localhost or the IP address, or start the proxy with --insecure if a \
-                         load balancer forwards another host name",
+                "connect to localhost or the IP address, or start the proxy with --insecure if a load \
+                 balancer forwards another host name",
             );
             return Err(Problem::new(Code::ForeignOrigin, detail).because("host"));
         }
@@ -83,12 +83,13 @@ fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<
         _ if !only_reads => {
             Err("web pages cannot call this endpoint".hint("send the request without an Origin header"))
         }
-        None => Err("the Origin header does not match the Host header, and other websites cannot call \
-                     this API"
-            .hint(
-                "if the web UI is behind a load balancer, forward the browser's host and port in Host \
-                     or X-Forwarded-Host",
-            )),
+        None => {
+            Err("the Origin header does not match the Host header, and other websites cannot call this API"
+                .hint(
+                    "if the web UI is behind a load balancer, forward the browser's host and port in \
+                     Host or X-Forwarded-Host",
+                ))
+        }
         // Without TLS, the owner of a public name could point it here, and its page would have this origin.
         Some(("http", authority)) if !is_own_name(authority) && !is_private_name(authority) => {
             Err("without TLS, the web UI works only at an IP address or a private host name"

@@ -247,9 +247,8 @@ impl Problem {
             session.shard
         )
         .hint(
-            "open another session with this `key`, open a session for all keys (POST \
-                         /v1/sessions/open without `key` and `near`), or give related keys the same {tag} \
-                         to keep them in one shard",
+            "open another session with this `key`, open a session for all keys (POST /v1/sessions/open \
+             without `key` and `near`), or give related keys the same {tag} to keep them in one shard",
         );
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })
             .because("key")

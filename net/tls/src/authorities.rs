@@ -106,8 +106,8 @@ impl Authorities {
             )) => {
                 let issuer = missing_link(chain, &self.certificates)?;
                 Some(format!("has a chain that ends at the issuer {issuer}").hint(
-                    "if that issuer is an intermediate, append it to the certificate file, \
-                                 and if it is a root, add it to the CA file",
+                    "if that issuer is an intermediate, append it to the certificate file, and if it is a \
+                     root, add it to the CA file",
                 ))
             }
             Err(Error::InvalidCertificate(why)) => Some(flaw(&why, "server", "client")),
@@ -225,19 +225,18 @@ impl Files {
                 Kind::Leaf(mark) if own.is_some_and(|own| has_issued(&anchor, own)) => warn(
                     format!(
                         "lacks {mark}, and is trusted to sign any name only because it issued the \
-                                 certificate in use here"
+                         certificate in use here"
                     )
                     .hint(ISSUE_AGAIN),
                 ),
                 Kind::Leaf(mark) => {
                     warn(
                         format!(
-                            "lacks {mark}, so it is not a CA, and certificates that it signed are \
-                                     rejected"
+                            "lacks {mark}, so it is not a CA, and certificates that it signed are rejected"
                         )
                         .hint(format!(
-                            "if it should be a CA, {ISSUE_AGAIN}, and otherwise remove it once \
-                                     its holder has a certificate from a CA"
+                            "if it should be a CA, {ISSUE_AGAIN}, and otherwise remove it once its holder \
+                             has a certificate from a CA"
                         )),
                     );
                     pinned.push((one.der().clone(), anchor));

@@ -102,8 +102,8 @@ pub fn explain(error: &Error, side: Side) -> Explained {
             Cause::Protocol,
             format!("the {other} has no TLS settings in common with this {this} ({})", in_words(error)).hint(
                 format!(
-                    "enable TLS 1.3 with X25519 or P-256 on the {other}, and use an ECDSA P-256, \
-                             ECDSA P-384, Ed25519 or RSA key"
+                    "enable TLS 1.3 with X25519 or P-256 on the {other}, and use an ECDSA P-256, ECDSA \
+                     P-384, Ed25519 or RSA key"
                 ),
             ),
         ),
@@ -143,15 +143,14 @@ pub(crate) fn flaw(error: &CertificateError, this: &str, other: &str) -> Diagnos
         )
         .hint(format!(
             "append the intermediate to the {other}'s certificate file, or add the CA (with \
-                         CA:TRUE) to this {this}'s CA file"
+             CA:TRUE) to this {this}'s CA file"
         )),
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<String> = presented.iter().filter_map(|name| host_in(name)).collect();
             let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
             let host = expected.to_str();
             format!("is not valid for {host} (it names {names})").hint(format!(
-                "connect with a name that the certificate contains, or issue a certificate \
-                             for {host}"
+                "connect with a name that the certificate contains, or issue a certificate for {host}"
             ))
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
@@ -201,8 +200,8 @@ fn refusal(alert: Alert, this: &str, other: &str) -> Option<Diagnostic> {
         }
         Alert::UnknownCA | Alert::DecryptError => {
             format!("does not trust the CA of this {this}'s certificate").hint(format!(
-                "append any missing intermediate to the certificate file, or add the CA (with \
-                         CA:TRUE) to the {other}'s CA file"
+                "append any missing intermediate to the certificate file, or add the CA (with CA:TRUE) \
+                 to the {other}'s CA file"
             ))
         }
         Alert::UnsupportedCertificate => format!("reports that the certificate is not meant for a {this}")

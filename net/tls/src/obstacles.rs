@@ -144,8 +144,8 @@ fn constraint(issuer: &Certificate, own: &Certificate) -> Option<Diagnostic> {
     })?;
     Some(
         format!(
-            "has a name constraint on {kind}, but only constraints on DNS names and IP addresses \
-                     are supported"
+            "has a name constraint on {kind}, but only constraints on DNS names and IP \
+             addresses are supported"
         )
         .hint("use a CA without this constraint"),
     )

@@ -80,8 +80,8 @@ impl ServerCertificate {
                     hosts.join(", ")
                 )
                 .hint(
-                    "issue a certificate that names those hosts, or restart to use the new \
-                             certificate anyway",
+                    "issue a certificate that names those hosts, or restart to use the \
+                     new certificate anyway",
                 ),
             );
         }

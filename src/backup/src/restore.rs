@@ -285,8 +285,8 @@ fn files_of(backup: &Path) -> Result<Vec<PathBuf>, MakeError> {
         return Ok(files);
     }
     let why = format!("the backup has {shards} shards, but is missing {}", missing.join(", ")).hint(
-        "copy the missing files into the backup, or add them with `palisade backup --offline` \
-                     on a stopped node that has those shards",
+        "copy the missing files into the backup, or add them with `palisade backup --offline` on a stopped \
+         node that has those shards",
     );
     Err(unfit(backup, why))
 }

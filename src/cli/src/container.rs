@@ -25,8 +25,8 @@ pub(crate) fn advised(error: &DirectoryError) -> Diagnostic {
     match error {
         DirectoryError::Foreign { dir, entry } if is_of_swap(entry) => {
             format!("{} has no node, but has old data in `{entry}`", dir.display()).hint(
-                "if a restore was interrupted, run the same restore again. Otherwise move \
-                             that directory away",
+                "if a restore was interrupted, run the same restore again. Otherwise \
+                 move that directory away",
             )
         }
         _ if !is_inside() => error.explain(),

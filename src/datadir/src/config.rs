@@ -184,9 +184,11 @@ impl Config {
         }
         let oldest = ClusterVersion::OLDEST_SERVED;
         if (1..oldest.0.into()).contains(&held) {
-            let why = format!("is {held}, but this build serves only at version {oldest} or higher").hint(format!(
-                "remove `hold_version` from all nodes, or set it to {oldest} to keep a rollback to 0.1.5 possible"
-            ));
+            let why =
+                format!("is {held}, but this build serves only at version {oldest} or higher").hint(format!(
+                    "remove `hold_version` from all nodes, or set it to {oldest} to keep a \
+                     rollback to 0.1.5 possible"
+                ));
             return Err(("hold_version", why));
         }
         check_times(settings)?;

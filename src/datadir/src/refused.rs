@@ -35,8 +35,8 @@ pub fn verdict(dir: &Path) -> Result<Option<Diagnostic>, DirectoryError> {
     Ok(find_mark(dir, FILE)?.map(|path| {
         format!("at an earlier start, a peer refused this directory as an old copy (see {})", path.display())
             .hint(
-                "put the original back, or replace the node, using a new node ID. Only if this is \
-                         the original, run `palisade log vouch` on the node's data directory",
+                "put the original back, or replace the node, using a new node ID. Only if this is the \
+                 original, run `palisade log vouch` on the node's data directory",
             )
     }))
 }

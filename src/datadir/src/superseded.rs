@@ -14,8 +14,8 @@ const LIFTED_FILE: &str = "REINSTATED";
 
 /// The next step for a node that is marked.
 pub const HINT: &str = "if the restored cluster has taken over, keep this node stopped, and empty its \
-    directory before you use the host again. If the restore was only a drill or a mistake, stop the restored cluster, \
-    run `palisade log reinstate` on this node's data directory, and start the node";
+    directory before you use the host again. If the restore was only a drill or a mistake, stop the \
+    restored cluster, run `palisade log reinstate` on this node's data directory, and start the node";
 
 /// Marks the directory of a node durably.
 ///

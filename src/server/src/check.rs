@@ -106,8 +106,7 @@ fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed)
             return Err(refusal(
                 guard,
                 &flaw.hint(format!(
-                    "the previous start passed this check, so if the change is intended, \
-                                 delete {}",
+                    "the previous start passed this check, so if the change is intended, delete {}",
                     record.display()
                 )),
             ));

@@ -197,10 +197,8 @@ impl Cluster {
     /// A refused node exits, so the cause would otherwise look like a crash. Only one member may know it.
     fn refusal(&self, peer: NodeId, reason: RefusedReason) -> Option<Problem> {
         let what = if reason == RefusedReason::OldCopy { "is an old copy" } else { "was reformatted" };
-        let text = format!("node {peer} was refused, because its data directory {what}").hint(
-            "start the node with its original directory, or replace the node, using a new \
-                         node ID",
-        );
+        let text = format!("node {peer} was refused, because its data directory {what}")
+            .hint("start the node with its original directory, or replace the node, using a new node ID");
         let is_member = !self.members.has_left(peer);
         is_member.then(|| Problem::new(Reason::Refused, Severity::Warning, Subject::Cluster, text))
     }

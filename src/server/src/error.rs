@@ -133,8 +133,8 @@ explain!(CoreError {
 /// A thread that gets no stack fails with "Resource temporarily unavailable", which does not point to a limit.
 fn limits_hint(error: &io::Error) -> Option<&'static str> {
     matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENOMEM)).then_some(
-        "the node has probably reached a memory limit or a process limit. Raise the limit (ulimit -d, -v or -u, \
-         MemoryMax=, TasksMax=, or the container's limits)",
+        "the node has probably reached a memory limit or a process limit. Raise the limit (ulimit -d, -v or \
+         -u, MemoryMax=, TasksMax=, or the container's limits)",
     )
 }
 

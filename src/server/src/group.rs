@@ -116,7 +116,7 @@ impl Group {
         };
         (config.watch.cluster, config.founding) = (cluster, Some(founding));
         let mut shard = Shard::new(config, recovered, state, seed, now)
-            .unwrap_or_else(|error| fatal(&format!("cannot start the shard: {error}")));
+            .unwrap_or_else(|error| fatal(format!("cannot start the shard: {error}")));
         // The history dates the first grants by it, until a leader has written the date into the log.
         shard.handle(now, Input::Date { ms: clock::wall_ms() }, &mut self.actions);
         for (&node, &version) in &self.supported {

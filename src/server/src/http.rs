@@ -134,7 +134,7 @@ impl Serving {
             let served = runtime.block_on(proxy.serve_boxed(Box::pin(async { drop(stopped.await) })));
             // A name that is being looked up must not hold up the node's end.
             runtime.shutdown_background();
-            served.unwrap_or_else(|error| fatal(&format!("the HTTP API failed: {error}")));
+            served.unwrap_or_else(|error| fatal(format!("the HTTP API failed: {error}")));
         };
         Ok(Serving(Some((stop, thread::Builder::new().name("http".into()).spawn(serve).map_err(host)?))))
     }

@@ -76,12 +76,14 @@ fn say(recovered: &Recovered) {
              when a leader has brought this node up to date, or when all other voters have answered"
         );
     }
-    let text = "in repair: this node does not vote or count toward the quorum until a leader has \
-                     brought it up to date. The repair needs a majority of members that are not in \
-                     repair, and without that majority the cluster is unavailable".hint("run `palisade status` to see which members are in repair; if there is no healthy \
-                     majority, run `palisade backup --offline` on a stopped, intact member, and restore \
-                     that backup");
-tracing::error!(
+    let text = "in repair: this node does not vote or count toward the quorum until a leader has brought it \
+                up to date. The repair needs a majority of members that are not in repair, and without that \
+                majority the cluster is unavailable"
+        .hint(
+            "run `palisade status` to see which members are in repair; if there is no healthy majority, run \
+             `palisade backup --offline` on a stopped, intact member, and restore that backup",
+        );
+    tracing::error!(
         what = %repair,
         first_suspect = repair.first_suspect.0,
         file = repair.file,

@@ -77,8 +77,9 @@ impl Scrubbed {
             report_damage(&self.dir, &self.view.metrics, &fault.to_string());
             let alone = is_alone(&DirectorySource::new(&self.dir), &self.identity);
             if alone || matches!(file, ScrubFile::Snapshot(_, false)) {
-                let text = "the scrub has found damage that will not be repaired from another node".hint("take a backup now, and check the disk");
-tracing::error!(
+                let text = "the scrub has found damage that will not be repaired from another node"
+                    .hint("take a backup now, and check the disk");
+                tracing::error!(
                     %fault,
                     alone,
                     "{text}"
@@ -86,7 +87,8 @@ tracing::error!(
                 continue;
             }
             start_again(
-                fault.context("the scrub has found damage")
+                fault
+                    .context("the scrub has found damage")
                     .hint("restart the node, which will then repair itself from the other nodes"),
             );
         }

@@ -265,7 +265,12 @@ impl Sockets {
     /// Closes a connection for a fault of the other side.
     pub(crate) fn shed(&mut self, id: ConnId, why: impl Explain) {
         if let Some(conn) = self.get(id) {
-            tracing::debug!(conn = %id, role = ?conn.role, why = why.explain().to_string(), "closing a connection");
+            tracing::debug!(
+                conn = %id,
+                role = ?conn.role,
+                why = why.explain().to_string(),
+                "closing a connection"
+            );
             self.metrics.shed.one();
             self.close(id);
         }

@@ -67,7 +67,8 @@ pub enum Stranger {
 
 explain!(Stranger {
     Self::NotAMember(node) => format!("node {node} is not a member of this cluster"),
-    Self::Left(node) => format!("node {node} has left the cluster, so its node ID and data directory cannot be used again")
+    Self::Left(node) => format!("node {node} has left the cluster, so its node ID and data \
+     directory cannot be used again")
         .hint("add the host as a new member with `palisade member add`"),
     Self::Myself(node) => format!("a peer claims to be node {node}, which is this node's own ID"),
     Self::OtherIncarnation { node, shown, known } =>

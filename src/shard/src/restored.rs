@@ -179,8 +179,8 @@ impl Restoration {
         {
             return Err(RestoreError::Unfit(
                 format!(
-                    "the backup of shard {} is from cluster {this}, but an earlier shard's is \
-                             from cluster {first}",
+                    "the backup of shard {} is from cluster {this}, but an earlier shard's \
+                     is from cluster {first}",
                     header.shard
                 )
                 .hint("take all files from a backup of one cluster"),
@@ -224,7 +224,7 @@ impl Restoration {
         if (header.cluster, header.shards, header.limits) != (first.cluster, first.shards, first.limits) {
             return Err(format!(
                 "the file is a backup of {} (format ID {}), but the file of shard 0 is a \
-                             backup of {} (format ID {})",
+                 backup of {} (format ID {})",
                 header.name, header.cluster, first.name, first.cluster
             )
             .hint("take all files from a backup of one cluster"));
@@ -399,8 +399,7 @@ fn why(error: ApplyError) -> Diagnostic {
     match error {
         ApplyError::Malformed { error, .. } => error.to_string().into(),
         ApplyError::Newer { version, .. } => format!(
-            "the command upgrades the cluster to version {version}, which this build does \
-                             not support"
+            "the command upgrades the cluster to version {version}, which this build does not support"
         )
         .hint("restore with a newer build"),
     }

@@ -250,10 +250,8 @@ impl Roster {
         let why =
             starts::judge(None, &records, own, &self.answers_to(hello)).err().filter(Astray::is_final)?;
         if hello.expects.is_some_and(|e| e != self.identity.incarnation) {
-            let text = "this data directory was reformatted".hint(
-                "start the node with its original directory, or replace the node, using a new \
-                         node ID",
-            );
+            let text = "this data directory was reformatted"
+                .hint("start the node with its original directory, or replace the node, using a new node ID");
             return Some((
                 RefusedReason::Outdated,
                 text.context(format!(
@@ -271,10 +269,13 @@ impl Roster {
         let (node, supports, needed) = (hello.node, hello.supports, ClusterVersion::OLDEST_SERVED);
         (hello.cluster == self.identity.cluster && supports < needed).then(|| {
             format!(
-                "node {node} supports only up to cluster version {supports}, but node {} needs version {needed}",
+                "node {node} supports only up to cluster version {supports}, but node {} \
+                 needs version {needed}",
                 self.identity.node
             )
-            .hint(format!("remove `hold_version` from node {node}, and restart that node with release 0.1.5 or later"))
+            .hint(format!(
+                "remove `hold_version` from node {node}, and restart that node with release 0.1.5 or later"
+            ))
         })
     }
 
@@ -304,8 +305,7 @@ impl Roster {
                 hello.node, hello.supports
             )
             .hint(format!(
-                "run a build that supports version {present}, and remove any lower \
-                             `hold_version`"
+                "run a build that supports version {present}, and remove any lower `hold_version`"
             ));
             return Err((RefusedReason::Version, text));
         }
@@ -393,8 +393,8 @@ impl Roster {
             Ok(Showing::Later(_)) if connected => {
                 let text = format!(
                     "node {node} has another process that is still connected: either two \
-                                 processes use the same data directory or copies of it, or the old \
-                                 process's exit has not been detected yet"
+                     processes use the same data directory or copies of it, or the old \
+                     process's exit has not been detected yet"
                 )
                 .hint("if this persists, stop one of the processes");
                 return Err((RefusedReason::Twice, text));
@@ -439,8 +439,8 @@ impl Roster {
                 own.node, own.shards, hello.node, hello.shards
             )
             .hint(
-                "format or restore all nodes with the same --shards or PALISADE_SHARDS; if \
-                             you did, check `peers`, and which data directory each node was started with",
+                "format or restore all nodes with the same --shards or PALISADE_SHARDS; if you did, check \
+                 `peers`, and which data directory each node was started with",
             );
             return Err((RefusedReason::Cluster, text));
         }
@@ -450,14 +450,13 @@ impl Roster {
                 false => "a cluster that is still forming".to_owned(),
             };
             let text = format!(
-                "node {} belongs to {cluster} ({}), but node {} was formatted for another \
-                             cluster",
+                "node {} belongs to {cluster} ({}), but node {} was formatted for another cluster",
                 own.node, own.cluster_name, hello.node
             )
             .hint(
-                "check `peers`, and which data directory each node was started with; nodes \
-                             restored from a backup form one cluster only if they all used the same \
-                             backup, shard count, --epoch-floor and --peers",
+                "check `peers`, and which data directory each node was started with; nodes restored \
+                 from a backup form one cluster only if they all used the same backup, shard count, \
+                 --epoch-floor and --peers",
             );
             return Err((RefusedReason::Cluster, text));
         }
@@ -473,13 +472,11 @@ impl Roster {
                 false => "the data directory was reformatted",
             };
             let text = format!(
-                "node {} dialed this address for another node or data directory, but reached \
-                             node {}",
+                "node {} dialed this address for another node or data directory, but reached node {}",
                 hello.node, own.node
             )
             .hint(format!(
-                "check the addresses in `peers` and `palisade member list`; if they are \
-                             correct, {otherwise}"
+                "check the addresses in `peers` and `palisade member list`; if they are correct, {otherwise}"
             ));
             return Err((RefusedReason::Stranger, text));
         }
@@ -579,8 +576,8 @@ fn lost(hello: &PeerHello, high_water: Holding) -> Diagnostic {
     let Holding { term, last } = hello.holds;
     format!(
         "node {} runs from an old copy of its data directory (a backup or a disk snapshot), or its disk \
-                     has lost writes: it is in term {term} with a log up to index {last}, but had reached \
-                     term {} and acknowledged index {}",
+         has lost writes: it is in term {term} with a log up to index {last}, but had reached term {} \
+         and acknowledged index {}",
         hello.node, high_water.term, high_water.last
     )
     .hint("start the node with its original directory, or replace the node, using a new node ID")

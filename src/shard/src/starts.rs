@@ -61,13 +61,13 @@ pub enum Astray {
 
 explain!(Astray {
     Self::Outdated { shown, known } =>
-        format!("runs from an old copy of its data directory (a backup or a disk snapshot), or from one of two copies: its \
-         start number {shown} does not follow the recorded start {known}")
+        format!("runs from an old copy of its data directory (a backup or a disk snapshot), or from one of two \
+         copies: its start number {shown} does not follow the recorded start {known}")
         .hint("start the node with its original directory, or replace the node, using a new node ID"),
     Self::Unproven { shown, known } =>
         format!("cannot prove that its start number {shown} follows the recorded start {known}")
-        .hint("if the node's data directory was never copied or rolled back, stop the node, run `palisade log vouch DIR`, and start it again. Otherwise replace the \
-         node, using a new node ID"),
+        .hint("if the node's data directory was never copied or rolled back, stop the node, run `palisade log vouch \
+         DIR`, and start it again. Otherwise replace the node, using a new node ID"),
 });
 
 impl Astray {

@@ -56,7 +56,8 @@ async fn until_key_is(client: &Client, key: &str, wanted: (u64, u32, u32)) {
 }
 
 fn is_bad_request(error: &AcquireError, text: &str) -> bool {
-    matches!(error, AcquireError::Call(CallError::Refused(Refusal::BadRequest { reason })) if reason.to_string().contains(text))
+    matches!(error, AcquireError::Call(CallError::Refused(Refusal::BadRequest { reason }))
+        if reason.to_string().contains(text))
 }
 
 #[test]

@@ -130,8 +130,7 @@ pub(super) fn check_limit(limit: &Limit, defined: &BTreeSet<&str>) -> Result<(),
     }
     if limit.bounds == Bounds::default() {
         return Err("the limit sets no quota".hint(
-            "set `sessions`, `keys`, `waiters`, `bytes`, `watches`, `connections` or \
-                     `requests_per_second`",
+            "set `sessions`, `keys`, `waiters`, `bytes`, `watches`, `connections` or `requests_per_second`",
         ));
     }
     if limit.bounds.requests_per_second == Some(0) {
@@ -228,8 +227,7 @@ fn check_prefix(prefix: &str, who: &[String], defined: &BTreeSet<&str>) -> Resul
     if let (Some((_, tag, _)), Some(part), true) = (around_part(prefix), defined.first(), parts.is_empty()) {
         return Err(format!("the key prefix {prefix:?} uses {tag}, but `who` does not define it").hint(
             format!(
-                "write {part}, or if {tag} is a tag, move the prefix to a rule that has * in \
-                         place of {part}"
+                "write {part}, or if {tag} is a tag, move the prefix to a rule that has * in place of {part}"
             ),
         ));
     }
@@ -247,8 +245,7 @@ fn check_prefix(prefix: &str, who: &[String], defined: &BTreeSet<&str>) -> Resul
             who.iter().find(|pattern| !pieces(pattern).0.iter().any(|(_, hole)| hole == part))
         {
             return Err(format!(
-                "the key prefix {prefix:?} uses {part}, but the name {pattern:?} does not \
-                             define it"
+                "the key prefix {prefix:?} uses {part}, but the name {pattern:?} does not define it"
             )
             .hint("move that name to a separate rule"));
         }

@@ -243,8 +243,8 @@ fn held_back(nodes: &[NodeId]) -> Diagnostic {
     }
     let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
     format!(" and is held back by node {}", nodes.join(", ")).hint(
-        "make sure that each of these nodes is up, runs a build that supports the needed version, and has no \
-         lower `hold_version`",
+        "make sure that each of these nodes is up, runs a build that supports the needed version, and has \
+         no lower `hold_version`",
     )
 }
 

@@ -183,8 +183,8 @@ impl Diagnosis {
     /// Warns of a node of another cluster, once.
     pub(crate) fn note_stranger(&self, endpoint: &str) {
         if self.lock().strangers.insert(endpoint.to_owned()) {
-            let why = "this node belongs to another cluster: either the cluster was restored or formed again, or the \
-                       endpoints mix clusters whose locks do not exclude each other";
+            let why = "this node belongs to another cluster: either the cluster was restored or formed \
+                       again, or the endpoints mix clusters whose locks do not exclude each other";
             tracing::warn!(endpoint, "{}", why.hint("check the list of endpoints"));
         }
     }

@@ -46,7 +46,8 @@ impl Failure {
 /// Explains that the nodes have rejected a connection because it does not use TLS.
 pub fn needs_tls() -> Diagnostic {
     unavailable::NEEDS_TLS.hint(
-        "start the proxy with --ca-file, or if it already has a CA file, call the proxy with https:// and a token",
+        "start the proxy with --ca-file, or if it already has a CA file, call the proxy \
+         with https:// and a token",
     )
 }
 

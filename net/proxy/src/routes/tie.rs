@@ -64,15 +64,15 @@ impl Answer for Tied {
 }
 
 async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Problem> {
-    let over_tcp = "cannot tie a session over TCP, because a closed connection does not prove that the \
-                 client is dead";
+    let over_tcp =
+        "cannot tie a session over TCP, because a closed connection does not prove that the client is dead";
     let socket = call.serving.link.unix_socket().ok_or_else(|| {
         Problem::new(Code::NotAllowed, over_tcp.hint("connect to a proxy's Unix socket"))
             .because("needs_unix_socket")
     })?;
     if is_relayed(&call.headers) {
-        let why = "cannot tie a session, because the request appears to come through a web server, \
-                     which can close the connection while the client is alive"
+        let why = "cannot tie a session, because the request appears to come through a web server, which \
+                   can close the connection while the client is alive"
             .hint("connect directly to the Unix socket, without `Connection: close` or forwarding headers");
         return Err(Problem::new(Code::NotAllowed, why).because("relayed"));
     }

@@ -54,8 +54,8 @@ impl Attempts {
 
     /// What the operator should know about the last attempt.
     pub(super) fn warnings(&self) -> Vec<Diagnostic> {
-        let text = "the shards do not show the same moment, so the backup can lack a key that a program moved \
-                    between shards";
+        let text = "the shards do not show the same moment, so the backup can lack a key that a \
+                    program moved between shards";
         Vec::from_iter(
             (!self.is_one_moment).then(|| text.hint("upgrade all nodes, and run the backup close to them")),
         )

@@ -63,8 +63,7 @@ impl Stopped<'_> {
         };
         if refused::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
             warnings.push(
-                "the cluster has refused this directory as an old copy, so the backup lacks \
-                             later changes"
+                "the cluster has refused this directory as an old copy, so the backup lacks later changes"
                     .hint("back up the original directory or another node"),
             );
         }

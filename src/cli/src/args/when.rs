@@ -169,8 +169,7 @@ fn on_day(day: Date, clock: Clock, zone: &TimeZone) -> impl DoubleEndedIterator<
     let (found, typed) = (zone.to_ambiguous_timestamp(civil), civil.strftime("%F %R"));
     let repeated = |used, other| {
         let warning = format!(
-            "{typed} is ambiguous, because the clocks go back and show that time twice. It \
-                         was read as {}",
+            "{typed} is ambiguous, because the clocks go back and show that time twice. It was read as {}",
             spelled(used, clock, zone)
         )
         .hint(format!("for the other time, write {}", spelled(other, clock, zone)));

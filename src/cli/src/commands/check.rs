@@ -61,8 +61,7 @@ impl Given {
         let given = |name: &str| {
             variable(name).ok_or_else(|| {
                 Failure::usage(format!("{name} is not set").hint(
-                    "run `palisade check` inside a command that `palisade lock`, `elect` or \
-                                 `put` started",
+                    "run `palisade check` inside a command that `palisade lock`, `elect` or `put` started",
                 ))
             })
         };
@@ -100,8 +99,7 @@ impl Given {
             Told::Elsewhere => Err(Failure::new(
                 exit::UNAVAILABLE,
                 format!(
-                    "cannot reach the `palisade` process that holds {}: it is in another \
-                                 network namespace",
+                    "cannot reach the `palisade` process that holds {}: it is in another network namespace",
                     self.key
                 )
                 .hint("run `palisade check` in the network namespace of that process"),

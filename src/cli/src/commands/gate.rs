@@ -181,8 +181,8 @@ impl GateArgs {
             }
             (None, true) => {
                 return Err(Failure::usage("an https:// upstream needs a CA file".hint(
-                    "add --upstream-ca-file. For a public certificate, use the system's CA \
-                                 bundle, such as /etc/ssl/certs/ca-certificates.crt",
+                    "add --upstream-ca-file. For a public certificate, use the system's CA bundle, such as \
+                     /etc/ssl/certs/ca-certificates.crt",
                 )));
             }
             (Some(_), false) => {
@@ -233,8 +233,7 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     let is_new = ledger.metadata().map_or_else(|e| e.kind() == ErrorKind::NotFound, |file| file.len() == 0);
     if is_new && args.require_ledger {
         let why = format!("there is no ledger in {dir}").hint(
-            "check --dir and that its volume is mounted. For the first start, leave out \
-                         --require-ledger",
+            "check --dir and that its volume is mounted. For the first start, leave out --require-ledger",
         );
         return Err(Failure::new(exit::CONFIG, why));
     }
@@ -263,13 +262,9 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     gate.buffer_bodies(args.buffer_max);
     if is_new {
         let text = format!(
-            "created a new ledger in {dir}, so the gate does not know which holders were \
-                         replaced"
+            "created a new ledger in {dir}, so the gate does not know which holders were replaced"
         )
-        .hint(
-            "if this is not the first start, restore the ledger. Use --require-ledger for \
-                         later starts",
-        );
+        .hint("if this is not the first start, restore the ledger. Use --require-ledger for later starts");
         output::warn(global, &text);
     }
     let admin = match args.admin {

@@ -51,8 +51,8 @@ impl Source {
         let Some(settings) = settings else {
             remark(
                 format!(
-                    "warning: {name} provided no settings, so this node uses the defaults (no \
-                             signed fences, HTTP API or TLS)"
+                    "warning: {name} provided no settings, so this node uses the defaults (no signed \
+                     fences, HTTP API or TLS)"
                 )
                 .hint(format!(
                     "copy the cluster's settings into {}, and copy the files that they refer to",
@@ -65,7 +65,7 @@ impl Source {
         if taken.is_empty() {
             remark(format!("no settings were copied from {name}").hint(
                 "if the other nodes are configured with environment variables, set the same \
-                             variables for this node",
+                 variables for this node",
             ));
         } else {
             let file = dir.join(INHERITED_FILE);

@@ -26,7 +26,7 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
             show(global, &report, &all)
         }
         Some(LimitsVerb::Set { values, if_revision }) => {
-            let changes = LimitChanges::new(values).map_err(|error| Failure::usage(error))?;
+            let changes = LimitChanges::new(values).map_err(Failure::usage)?;
             let were_unlike = !shards::differing_limits(&all).is_empty();
             let expected = if_revision.map_or(report.revision, LogIndex);
             set(global, &client, (&report, were_unlike), &changes, expected).await
@@ -43,7 +43,7 @@ async fn show_warnings(global: &Global, client: &Client, count: u32) {
         is_near_limit |= health.problems.iter().any(|it| it.reason == Reason::Limit);
         warnings.extend(health.warning.map(|it| (shard, it.text.context("warning"))));
     }
-    shards::told(count, warnings).iter().for_each(|text| remark(text));
+    shards::told(count, warnings).iter().for_each(remark);
     if is_near_limit {
         usage::say_largest_users(global, client).await;
     }

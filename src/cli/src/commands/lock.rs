@@ -25,8 +25,8 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
 fn check(args: &LockArgs) -> Result<(), Failure> {
     if args.resource.is_none() && !args.advisory {
         return Err(Failure::usage("either --resource or --advisory is required".hint(
-            "name what the lock protects with --resource NAME, or use --advisory if running \
-                         twice is harmless",
+            "name what the lock protects with --resource NAME, or use --advisory if \
+             running twice is harmless",
         )));
     }
     if args.hold != args.command.is_empty() {

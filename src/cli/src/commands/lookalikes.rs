@@ -94,8 +94,8 @@ impl<'a> Lookalikes<'a> {
             (Attempt::Delete, Role::Lock | Role::Job, [holder]) => vec![
                 describe,
                 format!(
-                    "to take the lock away, run `palisade force-release --epoch {} --reason TEXT \
-                             {key}`. The old holder may keep running",
+                    "to take the lock away, run `palisade force-release --epoch {} --reason TEXT {key}`. \
+                     The old holder may keep running",
                     holder.epoch
                 ),
             ],
@@ -103,8 +103,8 @@ impl<'a> Lookalikes<'a> {
                 vec![
                     format!("to prevent new runs, run `palisade job pause --reason TEXT {key}`"),
                     format!(
-                        "to delete its record, run `palisade retire {key}`. Completed slots can then \
-                             run again"
+                        "to delete its record, run `palisade retire {key}`. Completed \
+                         slots can then run again"
                     ),
                 ]
             }

@@ -266,7 +266,7 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, force: bool, why: &Why)
             return if chosen.may_skip { Ok(false) } else { Err(refused(MembersError::Unknown(node))) };
         };
         if row.member.address.as_str() == address {
-            remark(&chosen.label(shard, format!("node {node} already has the address {address}")));
+            remark(chosen.label(shard, format!("node {node} already has the address {address}")));
             return Ok(true);
         }
         if !force {
@@ -291,8 +291,8 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, force: bool, why: &Why)
 fn remind_of_http_clients(global: &Global, node: NodeId) {
     if !global.json {
         remark("HTTP clients do not follow this change".hint(format!(
-            "if they use the HTTP port of node {node}, update PALISADE_URL or their load \
-                         balancer before you change another node"
+            "if they use the HTTP port of node {node}, update PALISADE_URL or their load balancer before \
+             you change another node"
         )));
     }
 }

@@ -216,8 +216,7 @@ fn judge(
         Err(error @ AcquireError::Taken) => Ok(Got::End(Err(nowhere(key, error)))),
         Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => Ok(Got::End(Err(
             Failure::usage(format!("{key} is not a job: its class is {has}").hint(format!(
-                "use another key, or run `palisade retire {key}` once no host locks the key \
-                             any more"
+                "use another key, or run `palisade retire {key}` once no host locks the key any more"
             ))),
         ))),
         Err(error) => Err(error),

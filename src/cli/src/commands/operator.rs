@@ -91,8 +91,8 @@ impl AsOf {
         if !given.is_empty() && given.len() != shards as usize {
             return Err(Failure::usage(
                 format!(
-                    "--as-of needs one revision for each shard, and this cluster has {shards}; no \
-                             session was ended"
+                    "--as-of needs one revision for each shard, and this cluster has \
+                     {shards}; no session was ended"
                 )
                 .hint("copy the value that the first attempt printed"),
             ));
@@ -160,7 +160,7 @@ async fn report_owner(
         remark(
             format!(
                 "no session was reported dead: owner {owner}{which} has no live session that was \
-                         opened up to that revision"
+                 opened up to that revision"
             )
             .hint("run `palisade sessions` to list the owners"),
         );
@@ -225,12 +225,12 @@ fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(
     let choices: String = lives.into_iter().map(choice).collect();
     Err(Failure::usage(
         format!(
-            "no session was reported dead: owner {owner} has {count} incarnations, and some may \
-                     still be alive"
+            "no session was reported dead: owner {owner} has {count} incarnations, and \
+             some may still be alive"
         )
         .hint(format!(
-            "choose the dead one from the list below, and add --as-of {as_of} if you use --owner. \
-                     `palisade describe KEY --json` shows which incarnation holds a lock{choices}"
+            "choose the dead one from the list below, and add --as-of {as_of} if you use --owner. `palisade \
+             describe KEY --json` shows which incarnation holds a lock{choices}"
         )),
     ))
 }
@@ -282,10 +282,7 @@ async fn evict_name(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
                 "no session was evicted: {} has no live session that was opened up to that revision",
                 output::word(name)
             )
-            .hint(
-                "give the exact name that `palisade sessions` shows, which is the first name of a \
-                         client",
-            ),
+            .hint("give the exact name that `palisade sessions` shows, which is the first name of a client"),
         );
     }
     Ok(0)

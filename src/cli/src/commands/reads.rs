@@ -517,7 +517,7 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
     let answer = ask!(args.how, client, get(&args.key))?;
     // On stdout stand the bytes of the value, or its one object.
     if answer.read.consistency != Consistency::Linearizable {
-        remark(&output::mark_text(answer.read));
+        remark(output::mark_text(answer.read));
     }
     if args.revision {
         let modified = answer.value.map_or(0, |row| row.modified.0);

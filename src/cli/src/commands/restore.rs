@@ -121,33 +121,27 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     out.flush()?;
     if start.as_of > now + AHEAD_TOLERATED_S {
         remark(
-            "warning: --as-of is ahead of this host's clock. Until that time, another restore \
-                         can grant the same fences again"
+            "warning: --as-of is ahead of this host's clock. Until that time, another restore can \
+             grant the same fences again"
                 .hint("correct the clock and omit --as-of, or give each restore a later time"),
         );
     }
     if args.epoch_floor > 0 {
         remark("existing backups do not record this --epoch-floor".hint(
-            "back up the new cluster when it is running. To restore an older backup, give the \
-                         option again",
+            "back up the new cluster when it is running. To restore an older backup, give the option again",
         ));
     }
     remark(
-        "the restored cluster has a new ID, which `palisade status` will show. A gate that \
-                     requires signatures accepts only the old cluster's holders until you give it the new \
-                     ID"
-        .hint(
-            "stop such gates before you start the nodes. Then update --cluster and \
-                     PALISADE_CLUSTER_ID, and restart `palisade audit --follow` without --from",
-        ),
+        "the restored cluster has a new ID, which `palisade status` will show. A gate that requires \
+         signatures accepts only the old cluster's holders until you give it the new ID"
+            .hint(
+                "stop such gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, \
+                 and restart `palisade audit --follow` without --from",
+            ),
     );
     remark(
-        "a database with --strict tables refuses the restored cluster until it adopts the new \
-                     ID"
-        .hint(
-            "run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on \
-                     MySQL",
-        ),
+        "a database with --strict tables refuses the restored cluster until it adopts the new ID"
+            .hint("run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on MySQL"),
     );
     Ok(0)
 }
@@ -167,13 +161,13 @@ fn check_fences_rise(dir: &Path, floor: Epoch, now: u64) -> Result<(), Failure> 
     Err(Failure::new(
         exit::CONFIG,
         format!(
-            "the old data in {} has reached epoch {used}, so the restored cluster would grant \
-                         lower fences than the old one. Nothing was changed",
+            "the old data in {} has reached epoch {used}, so the restored cluster would grant lower fences \
+             than the old one. Nothing was changed",
             old.display()
         )
         .hint(format!(
-            "restore all nodes with --epoch-floor {needed}, including those that are already \
-                         restored. The restore adds the time to that floor"
+            "restore all nodes with --epoch-floor {needed}, including those that are already restored. The \
+             restore adds the time to that floor"
         ))
         .hint(format!(
             "if no resource has seen those fences, you can move the old data out of {} instead",
@@ -196,8 +190,8 @@ fn warn_of_other_node(dir: &Path, spec: &FormatSpec) {
                 spec.cluster
             )
             .hint(
-                "if that is a mistake, correct --node and --cluster, or their variables, and run \
-                         the restore again",
+                "if that is a mistake, correct --node and --cluster, or their variables, \
+                 and run the restore again",
             ),
         );
     }
@@ -210,8 +204,8 @@ fn say_kept(kept: &[PathBuf]) {
         .map(|dir| format!(", and what a later restore replaced is in {}", dir.display()))
         .collect();
     remark(format!("the old data is in {}{later}", oldest.display()).hint(
-        "copy back any certificates and keys that are stored there, and delete the rest when \
-                     you no longer need it",
+        "copy back any certificates and keys that are stored there, and delete the rest \
+         when you no longer need it",
     ));
 }
 
@@ -224,8 +218,8 @@ fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
     }
     remark(
         format!(
-            "waiting {}, so that no client of the old cluster still relies on a lock. All old \
-                     nodes must already be stopped",
+            "waiting {}, so that no client of the old cluster still relies on a lock. All old nodes \
+             must already be stopped",
             Span::from(ttl)
         )
         .hint(format!(
@@ -233,8 +227,8 @@ fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
             start.as_of
         ))
         .hint(
-            "if a client may have a longer TTL, run the restore again with --wait TTL. If all \
-                     clients are stopped, or the old cluster has been down for that long, use --no-wait",
+            "if a client may have a longer TTL, run the restore again with --wait TTL. If all clients are \
+             stopped, or the old cluster has been down for that long, use --no-wait",
         ),
     );
     let wait = Wait::begin(ttl);
@@ -278,23 +272,23 @@ fn warn(first: &FirstStates) {
                 span((newest - header.taken_ms) / 1_000)
             )
             .hint(
-                "if it belongs to an earlier backup, replace it. Otherwise job slots that have \
-                         run since then will run again",
+                "if it belongs to an earlier backup, replace it. Otherwise job slots that have run \
+                 since then will run again",
             ),
         );
     }
     if !first.unlike.is_empty() {
         remark(
             format!(
-                "warning: in the backup, the access policy or the limits of {} differ from those \
-                         of shard 0. Each key keeps the policy and limits that it had",
+                "warning: in the backup, the access policy or the limits of {} differ from those of shard \
+                 0. Each key keeps the policy and limits that it had",
                 named(&first.unlike)
             )
             .hint("when the new cluster is running, apply the access policy and set the limits again"),
         );
     }
     if adds_shards(first) {
-        remark(&split_writes_text(&first.split_writes, first.shards.len()));
+        remark(split_writes_text(&first.split_writes, first.shards.len()));
     }
 }
 
@@ -308,15 +302,15 @@ fn split_writes_text(
 ) -> Diagnostic {
     if *count == 0 {
         return format!(
-            "none of the {checked} recent writes in the backup would fail with {shards} \
-                         shards. Earlier writes cannot be checked"
+            "none of the {checked} recent writes in the backup would fail with {shards} shards. Earlier \
+             writes cannot be checked"
         )
         .hint("give all keys and locks of a write the same {tag}, so that they stay in one shard");
     }
     let pairs: String = examples.iter().map(|(key, other)| format!("\n  {key:?} and {other:?}")).collect();
     format!(
-        "warning: with {shards} shards, {count} of the {checked} recent writes in the backup \
-                     would fail, because their keys or locks are in different shards, such as:{pairs}"
+        "warning: with {shards} shards, {count} of the {checked} recent writes in the backup would fail, \
+         because their keys or locks are in different shards, such as:{pairs}"
     )
     .hint("give all keys and locks of a write the same {tag}. Shards cannot be removed again")
 }

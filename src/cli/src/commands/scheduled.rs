@@ -67,8 +67,8 @@ impl Start {
         if self.is_by_hand && self.due > self.time && self.distance() > self.near() {
             stdio::say(
                 format!(
-                    "palisade: {key}: taking slot {}, which is not due for {}. If this run \
-                             succeeds, the scheduled run is skipped",
+                    "palisade: {key}: taking slot {}, which is not due for {}. If this run succeeds, the \
+                     scheduled run is skipped",
                     self.slot,
                     span(self.distance().as_millis() as u64)
                 )
@@ -105,7 +105,7 @@ impl Start {
         };
         format!(
             "palisade: {}: nothing was run, because slot {} is {}. That slot {when}, by \
-                         --schedule in the time zone {}",
+             --schedule in the time zone {}",
             done.key,
             self.slot,
             run_text(done),

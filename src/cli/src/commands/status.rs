@@ -89,8 +89,8 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     if global.json || !terminal::shows_stdout() {
         surveys.iter().try_for_each(|survey| lines::print(global, shards, survey, deadlocks))?;
         // Stdout has a line for each endpoint, and these may be few.
-        told(shards, surveys.iter().filter_map(degradation)).iter().for_each(|text| remark(text));
-        problems::texts(shards, &surveys).iter().for_each(|text| remark(text));
+        told(shards, surveys.iter().filter_map(degradation)).iter().for_each(remark);
+        problems::texts(shards, &surveys).iter().for_each(remark);
     } else {
         table::show(shards, &surveys)?;
     }
@@ -98,7 +98,7 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         usage::say_largest_users(global, &client).await;
     }
     let warnings = surveys.iter().filter_map(|survey| Some((survey.shard, survey.beyond_repair()?)));
-    told(shards, warnings).iter().for_each(|text| remark(text));
+    told(shards, warnings).iter().for_each(remark);
     check_cluster(global, &surveys)?;
     if meant.shard.is_empty() && surveys.len() < shards as usize {
         let why =

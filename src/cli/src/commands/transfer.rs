@@ -72,11 +72,9 @@ async fn hand_over(
     chosen.say(shard, Brief::Transferred { leader: node, term: done.term.0, action }, text)?;
     match to {
         Some(to) if done.leader != Some(to) => {
-            let message = format!(
-                "the old leader stepped down, but {leader} became the leader instead of node \
-                             {to}"
-            )
-            .hint("retry the transfer");
+            let message =
+                format!("the old leader stepped down, but {leader} became the leader instead of node {to}")
+                    .hint("retry the transfer");
             Err(Failure::new(exit::REFUSED, message))
         }
         _ => Ok(true),

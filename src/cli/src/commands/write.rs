@@ -131,10 +131,10 @@ fn enclosing_fence(changes: &[Change]) -> Result<Fence, Failure> {
         ));
     }
     let text = variable(FENCE).ok_or_else(|| {
-        Failure::usage(format!("--if-held has no fence, because {FENCE} is not set").hint(
-            "run this command under `palisade lock`, `once` or `elect`, or write \
-                         --if-held=FENCE",
-        ))
+        Failure::usage(
+            format!("--if-held has no fence, because {FENCE} is not set")
+                .hint("run this command under `palisade lock`, `once` or `elect`, or write --if-held=FENCE"),
+        )
     })?;
     text.parse().map_err(|error| {
         Failure::usage(

@@ -32,7 +32,7 @@ pub(crate) fn even(members: usize) -> Option<Diagnostic> {
             .hint("use three nodes to tolerate one failure"),
         _ => format!(
             "a cluster of {members} nodes tolerates the same number of failures ({as_many}) \
-                         as a cluster of {fewer}"
+             as a cluster of {fewer}"
         )
         .hint("use an odd number of nodes"),
     })

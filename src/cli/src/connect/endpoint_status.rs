@@ -322,8 +322,8 @@ impl Survey {
         let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
         (!each.is_empty()).then(|| {
             format!("{CLUSTER} is {meant}, but {}", each.join(", ")).hint(format!(
-                "check the endpoints. If the cluster was restored or created again, it has a \
-                             new ID, so update {CLUSTER}"
+                "check the endpoints. If the cluster was restored or created again, it has a new \
+                 ID, so update {CLUSTER}"
             ))
         })
     }
@@ -365,9 +365,9 @@ impl Survey {
         let (damaged, (_, all, _)) = (self.damaged().len(), self.count());
         (damaged * 2 >= all.max(2)).then(|| {
             format!("{damaged} of {all} nodes are in repair, so no majority is left to repair them").hint(
-                "if a node is intact, stop it, save its data with `palisade backup --offline \
-                             DIR FILE`, and restore that backup. Otherwise, run `palisade log inspect` on \
-                             each node, and restore your last backup",
+                "if a node is intact, stop it, save its data with `palisade backup --offline DIR FILE`, \
+                 and restore that backup. Otherwise, run `palisade log inspect` on each node, and \
+                 restore your last backup",
             )
         })
     }
@@ -389,8 +389,8 @@ impl Survey {
             };
             let (waiting, awaited) = (doubt::named(waiting), doubt::named(awaited));
             format!(
-                "the cluster is waiting for {awaited}, which may have the only copy of a \
-                             write that is unreadable on {waiting}"
+                "the cluster is waiting for {awaited}, which may have the only copy of a write that is \
+                 unreadable on {waiting}"
             )
             .hint(format!("{hint} see `palisade log drop-tail --help`"))
         })
@@ -450,9 +450,8 @@ impl Survey {
         }
         let Some(leader) = self.newest().and_then(|status| status.leader) else {
             return Some(format!("{answering}, but there is no leader").hint(
-                "wait a few seconds for the election. If no leader is elected, check that the \
-                             nodes can reach each other, and that their disks are not slow, stalled or \
-                             full",
+                "wait a few seconds for the election. If no leader is elected, check that the nodes can \
+                 reach each other, and that their disks are not slow, stalled or full",
             ));
         };
         let leader = self.seen.iter().find(|one| one.node == Some(leader))?;

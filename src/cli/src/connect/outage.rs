@@ -26,8 +26,8 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> Option<&'static str
     Some(if survey.shard != ShardId(0) || survey.shards.is_some() {
         "if a shard has moved to other hosts, add those hosts to --endpoints or PALISADE_ENDPOINTS"
     } else if is_default(global) && container::is_inside() {
-        "127.0.0.1 is this container itself. Run the command in a node's container with `docker exec` \
-         or `kubectl exec`, or set PALISADE_ENDPOINTS to the nodes' addresses"
+        "127.0.0.1 is this container itself. Run the command in a node's container with `docker exec` or \
+         `kubectl exec`, or set PALISADE_ENDPOINTS to the nodes' addresses"
     } else if is_default(global) {
         "to start a cluster on this machine, run `palisade dev`. To use an existing cluster, set \
          --endpoints or PALISADE_ENDPOINTS"

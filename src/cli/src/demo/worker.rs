@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use palisade_types::{Diagnostic, Explain};
 use palisade_client::CallError;
 use palisade_client::blocking::{Client, Guard, Session};
 use palisade_fence::Fence;
+use palisade_types::{Diagnostic, Explain};
 use serde::{Deserialize, Serialize};
 
 use super::books::{Books, WriteOutcome};
@@ -71,7 +71,7 @@ pub(super) enum Said {
 /// Follows orders until there are no more.
 pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
     let stop = |why: Diagnostic| Failure::new(exit::SOFTWARE, why.context(format!("worker {}", args.name)));
-let failed = |e: &dyn std::fmt::Display| stop(e.to_string().into());
+    let failed = |e: &dyn std::fmt::Display| stop(e.to_string().into());
     let mut config = crate::connect::unpinned(&global.endpoints);
     config.call_timeout = global.timeout;
     let client = Client::connect(config).map_err(|e| stop(e.explain()))?;

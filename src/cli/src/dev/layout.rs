@@ -170,8 +170,8 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
                     let message =
                         format!("{} belongs to node {} of another cluster", dir.display(), identity.node)
                             .hint(
-                                "check --nodes, --shards and --port. To start a new cluster, choose \
-                                     another --dir, or add --fresh to delete the old data",
+                                "check --nodes, --shards and --port. To start a new cluster, choose another \
+                                 --dir, or add --fresh to delete the old data",
                             );
                     return Err(Failure::new(exit::CONFIG, message));
                 }
@@ -184,8 +184,7 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
     if let (Some(node), Some(gone)) = (lived, missing.first()) {
         // A new directory would be a stranger to the nodes that have met the old one.
         let message = format!(
-            "the data directory of node {gone} is missing from {}, and node {node} has \
-                         already run",
+            "the data directory of node {gone} is missing from {}, and node {node} has already run",
             layout.dir.display()
         )
         .hint("restore the directory, or add --fresh to delete all data and start again");
@@ -212,10 +211,7 @@ pub(crate) fn made_with(layout: &Layout) -> Option<Diagnostic> {
             "{} holds a cluster that was created with --nodes {nodes}{shards} --port {port}",
             made.dir.display()
         )
-        .hint(
-            "to use other values, choose another --dir, or add --fresh to delete that \
-                         cluster's data",
-        )
+        .hint("to use other values, choose another --dir, or add --fresh to delete that cluster's data")
     })
 }
 
@@ -276,7 +272,7 @@ pub(crate) fn wipe(layout: &Layout) -> Result<(), Failure> {
             Some(other) => {
                 let message = format!(
                     "--fresh deleted nothing, because {} belongs to the cluster {}, which \
-                                 `palisade dev` did not create",
+                     `palisade dev` did not create",
                     path.display(),
                     other.cluster_name
                 )

@@ -80,8 +80,7 @@ impl Stop {
             Stop::Signal => Ok(0),
             Stop::EndOfStdin => {
                 Err(Failure::usage("stdin ended before the temporary cluster was ready".hint(
-                    "the cluster runs while stdin is open, so start it with a pipe or a terminal \
-                             as stdin",
+                    "the cluster runs while stdin is open, so start it with a pipe or a terminal as stdin",
                 )))
             }
         }

@@ -23,8 +23,7 @@ impl SessionArgs {
             if self.with_parent || self.with_stdin { Signals::of_helper()? } else { Signals::listen()? };
         if self.with_parent {
             let parent = getppid().ok_or_else(|| {
-                let why = "--with-parent cannot watch the parent process, which is in another PID \
-                             namespace"
+                let why = "--with-parent cannot watch the parent process, which is in another PID namespace"
                     .hint("use --with-stdin instead");
                 Failure::new(exit::OS, why)
             })?;

@@ -252,12 +252,12 @@ async fn say_conflict(key: String, conflict: impl Future<Output = Option<Conflic
         let more = if keys > 2 { format!(" ({keys} keys in all)") } else { String::new() };
         stdio::say(
             format!(
-                "palisade: warning: the resource {resource} is also protected by the key \
-                         {other}{more}, and the locks on {other} and {key} do not exclude each other"
+                "palisade: warning: the resource {resource} is also protected by the key {other}{more}, and \
+                 the locks on {other} and {key} do not exclude each other"
             )
             .hint(
                 "run `palisade resources --conflicts`, and remove a key that is no longer used \
-                         with `palisade retire`",
+                 with `palisade retire`",
             ),
         );
     }
@@ -425,8 +425,8 @@ async fn say_timeout_is_no_limit(global: &Global, wanted: &Wanted<'_>, queued: &
         if queued.get().is_some() {
             stdio::say(
                 format!(
-                    "palisade: warning: still waiting for {}, because --timeout limits only the \
-                             wait for an unavailable cluster",
+                    "palisade: warning: still waiting for {}, because --timeout limits only the wait \
+                     for an unavailable cluster",
                     output::word(wanted.key)
                 )
                 .hint(format!("to limit the wait for the key, use --wait {:?}", global.timeout)),

@@ -159,8 +159,8 @@ async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> 
 
 fn no_wrapper() -> Failure {
     Failure::usage("this command does not hold a key that can have a note".hint(
-        "run it under `palisade lock`, `elect` or `once`, from a version that supports notes. \
-                     To read a note from anywhere, run `palisade note get KEY`",
+        "run it under `palisade lock`, `elect` or `once`, from a version that supports notes. To read a \
+         note from anywhere, run `palisade note get KEY`",
     ))
 }
 
@@ -210,8 +210,8 @@ impl Wrapper {
             Ok(answers::Told::Elsewhere) => (
                 exit::UNAVAILABLE,
                 format!(
-                    "cannot reach the `palisade` process that holds {key}: it is in another \
-                                 network namespace"
+                    "cannot reach the `palisade` process that holds {key}: it is in \
+                     another network namespace"
                 )
                 .hint("run `palisade note` in the network namespace of that process"),
             ),

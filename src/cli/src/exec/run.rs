@@ -95,8 +95,8 @@ pub(crate) async fn run_command(
         }
         Over::NoKeyboard => Failure::new(
             exit::OS,
-            "the command was terminated, because it needed the terminal inside a substitution \
-                         such as <(...) while another job was using the terminal"
+            "the command was terminated, because it needed the terminal inside a substitution such as \
+             <(...) while another job was using the terminal"
                 .hint("use a pipe instead"),
         ),
         Over::StayedStopped => Failure::new(

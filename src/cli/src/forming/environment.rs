@@ -38,12 +38,11 @@ impl Wanted {
         let config = match NodeConfig::of_new(dir, &spec) {
             Ok(config) => Ok(config),
             Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
-                "cannot listen on {listen} without TLS: other hosts could connect without \
-                             credentials"
+                "cannot listen on {listen} without TLS: other hosts could connect without credentials"
             )
             .hint(format!(
-                "set PALISADE_TLS=require and provide a certificate (`palisade certs node` \
-                             issues one), or set {INSECURE}=yes if you trust the network"
+                "set PALISADE_TLS=require and provide a certificate (`palisade certs node` issues one), or \
+                 set {INSECURE}=yes if you trust the network"
             ))),
             Err(FormatError::Spec(why)) => Err(why.context(PEERS)),
             Err(other) => Err(other.explain()),
@@ -144,8 +143,7 @@ fn node_of(own: &str, peers: &BTreeMap<NodeId, String>) -> Result<NodeId, Failur
         [node] => Ok(node),
         _ => Err(refusal(
             format!(
-                "cannot determine this node's ID: {} addresses in {PEERS} match the host name \
-                         {own:?}",
+                "cannot determine this node's ID: {} addresses in {PEERS} match the host name {own:?}",
                 found.len()
             )
             .hint(format!("set {NODE} to this node's ID")),

@@ -152,15 +152,15 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
     }
     Err(refusal(
         format!(
-            "{} was formatted as node {} of {}, but the environment now has a different cluster \
-                     name, node ID, peer list or shard count",
+            "{} was formatted as node {} of {}, but the environment now has a different cluster name, node \
+             ID, peer list or shard count",
             dir.display(),
             identity.node,
             identity.cluster_name
         )
         .hint(
-            "set the variables to their earlier values, or empty the directory. The node has \
-                     never taken part in a cluster, so no data is lost",
+            "set the variables to their earlier values, or empty the directory. The node has never taken \
+             part in a cluster, so no data is lost",
         ),
     ))
 }
@@ -212,8 +212,8 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         }
         _ => Err(Halt::Fail(refusal(
             format!("the cluster {name} exists, but {} has none of its data", dir.display()).hint(format!(
-                "if the volume of {address} is not mounted, mount it. If the volume is lost, \
-                         start with {REPLACE}=yes, and this node replaces the old member under a new ID"
+                "if the volume of {address} is not mounted, mount it. If the volume is lost, start with \
+                 {REPLACE}=yes, and this node replaces the old member under a new ID"
             )),
         ))),
     }

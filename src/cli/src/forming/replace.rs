@@ -106,10 +106,7 @@ async fn inherit(dir: &Path, leader: &Client) -> Result<(), Halt> {
     }
     if !left.is_empty() {
         let text = "the leader has settings that this node lacks".hint("set their environment variables");
-tracing::warn!(
-            keys = left.join(", "),
-            "{text}"
-        );
+        tracing::warn!(keys = left.join(", "), "{text}");
     }
     Ok(())
 }
@@ -169,13 +166,11 @@ fn predecessor(
         }
         return Err(Halt::Fail(refusal(
             format!(
-                "no member of the cluster {} has the address {address}, so there is no member to \
-                         replace",
+                "no member of the cluster {} has the address {address}, so there is no member to replace",
                 report.charter.name
             )
             .hint(format!(
-                "compare {PEERS} with `palisade member list`, or add this node with `palisade \
-                         member add`"
+                "compare {PEERS} with `palisade member list`, or add this node with `palisade member add`"
             )),
         )));
     };

@@ -77,8 +77,7 @@ fn address(text: &str, may_expose: bool) -> Result<HttpAddress, Diagnostic> {
     match text.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_loopback() || may_expose => Ok(HttpAddress::Tcp(address)),
         Ok(address) => Err(format!(
-            "is {address}, which other hosts can reach, but connections without TLS are not \
-                         authenticated"
+            "is {address}, which other hosts can reach, but connections without TLS are not authenticated"
         )
         .hint("set `tls = \"require\"`, or set `insecure = true` if you trust the network")),
         Err(_) => Err(format!("has the invalid address {text:?}")

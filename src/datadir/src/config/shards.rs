@@ -65,15 +65,18 @@ pub(crate) fn check_ports(peers: &BTreeMap<NodeId, String>, shards: u32) -> Resu
         let last = first + shards - 1;
         if last > u16::MAX.into() {
             return Err(format!(
-                "the {shards} shards of node {node} need the ports {first} to {last}, but the highest port is 65535").into());
+                "the {shards} shards of node {node} need the ports {first} to {last}, but the highest port \
+                 is 65535"
+            )
+            .into());
         }
         for (other, _, port) in places.clone().filter(|(other, at, _)| *other != node && *at == host) {
             let admin = port + u32::from(ADMIN_PORT_OFFSET);
             for (port, whose) in [(port, "first port"), (admin, "admin port")] {
                 if shard_at(first, shards, port).is_some() {
                     return Err(format!(
-                        "the {shards} shards of node {node} need the ports {first} to {last} \
-                                     of {host}, but {port} is the {whose} of node {other}"
+                        "the {shards} shards of node {node} need the ports {first} to {last} of {host}, but \
+                         {port} is the {whose} of node {other}"
                     )
                     .hint("leave more ports between the nodes of one host"));
                 }

@@ -115,10 +115,8 @@ impl Model {
             }
             _ => {
                 return Err(Reply::Refused(Refusal::not_allowed(
-                    format!("session {session} does not belong to {caller}").hint(
-                        "connect with the credentials that opened the session, or open a new \
-                                 session",
-                    ),
+                    format!("session {session} does not belong to {caller}")
+                        .hint("connect with the credentials that opened the session, or open a new session"),
                 )));
             }
         }

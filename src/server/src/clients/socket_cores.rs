@@ -59,7 +59,7 @@ impl SocketCores {
                 pin(cpu);
                 worker
                     .run()
-                    .unwrap_or_else(|error| fatal(&format!("socket I/O failed on core {name}: {error}")));
+                    .unwrap_or_else(|error| fatal(format!("socket I/O failed on core {name}: {error}")));
             })?;
             Ok(Handle { mailbox, orders: Vec::new(), heartbeat, looks_in_vain: 0, thread })
         };

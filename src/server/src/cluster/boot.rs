@@ -26,7 +26,7 @@ impl Cluster {
         group: &mut Group,
     ) {
         if let Err(fault) = result {
-            fatal(&disk_failure(&fault));
+            fatal(disk_failure(&fault));
         }
         let was_formed = self.members.is_formed();
         let (next, done) = self.members.on_written();

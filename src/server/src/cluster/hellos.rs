@@ -125,7 +125,7 @@ impl Cluster {
             Ok(refused) => {
                 self.peers.on_refused(node, refused.text.context("the peer refused this node"), now);
             }
-            Err(error) => self.peers.on_refused(node, &error.to_string(), now),
+            Err(error) => self.peers.on_refused(node, error.to_string(), now),
         }
         sockets.close(conn);
     }

@@ -18,7 +18,7 @@ const LISTED_FOR: Duration = Duration::from_secs(15 * 60);
 
 fn still_serves() -> Diagnostic {
     "the old cluster still has a leader, and has a member at this node's address, so the restored \
-             cluster does not start"
+     cluster does not start"
         .hint(
             "stop all old nodes. For a drill, restore with other addresses. To repair only this node, \
              replace it instead of restoring it",
@@ -27,9 +27,9 @@ fn still_serves() -> Diagnostic {
 
 fn other_restore() -> Diagnostic {
     "the node at this address belongs to a cluster from before or after a restore".hint(
-        "check which data directory that node was started with. Restored nodes form one cluster only \
-             if they all used the same backup, shard count, --epoch-floor and --peers, and a restore that \
-             is repeated must be repeated on every host",
+        "check which data directory that node was started with. Restored nodes form one cluster only if \
+         they all used the same backup, shard count, --epoch-floor and --peers, and a restore that is \
+         repeated must be repeated on every host",
     )
 }
 
@@ -152,8 +152,11 @@ impl Cluster {
             && !group.is_provisional()
         {
             let why = format!(
-                "a restore has replaced this cluster: the address of node {node}, {}, belongs to the later cluster \
-                 {successor}, which has a leader", member.address).hint(superseded::HINT);
+                "a restore has replaced this cluster: the address of node {node}, {}, belongs to the later \
+                 cluster {successor}, which has a leader",
+                member.address
+            )
+            .hint(superseded::HINT);
             self.rejection = Some((Verdict::Superseded(successor), why));
         }
     }

@@ -38,7 +38,7 @@ impl Cluster {
         group: &Group,
     ) {
         if let Err(error) = result {
-            self.peers.on_closed(node, id, now, &error.to_string());
+            self.peers.on_closed(node, id, now, error.to_string());
             return sockets.close(id);
         }
         sockets.connected(id);

@@ -57,8 +57,8 @@ impl Loss {
         if timeouts >= TIMEOUTS_MIN {
             return Some(
                 format!(
-                    "{timeouts} connections to node {peer} were established and then timed out \
-                             within a minute"
+                    "{timeouts} connections to node {peer} were established and then \
+                     timed out within a minute"
                 )
                 .hint("check whether the network drops large packets (MTU)"),
             );

@@ -263,7 +263,7 @@ impl Disk {
 type Job = Box<dyn FnOnce() + Send>;
 
 fn failed(fault: &DiskFault) -> ! {
-    crate::exit::fatal(&crate::error::disk_failure(fault))
+    crate::exit::fatal(crate::error::disk_failure(fault))
 }
 
 /// Whether a file is a segment of a log, and no slots file.

@@ -21,7 +21,7 @@ impl Shortage {
     /// Waits before the next try, or ends the process if the shortage lasts. Its next start finds a sound log.
     pub(super) fn wait(&mut self, error: &io::Error) {
         if self.0 == PAUSES {
-            start_again(&format!(
+            start_again(format!(
                 "cannot submit a log write to io_uring, probably because the kernel is out of memory: {error}"
             ));
         }

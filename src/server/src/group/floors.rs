@@ -58,7 +58,7 @@ impl Group {
                     let store = move || store(&dir, *parts, rise).unwrap_or_else(|why| fatal(&why));
                     let thread = std::thread::Builder::new().name("floors".into()).spawn(store);
                     Some(Floors::Storing(
-                        thread.unwrap_or_else(|error| fatal(&format!("cannot start a thread: {error}"))),
+                        thread.unwrap_or_else(|error| fatal(format!("cannot start a thread: {error}"))),
                     ))
                 }
                 _ => Some(Floors::Waiting(first)),

@@ -16,7 +16,7 @@ impl Group {
     pub(super) fn end_process(&self, stop: &Stop) -> ! {
         match stop {
             Stop::Version { .. } => outdated(stop),
-            Stop::Lacking(_) => outdated(&how_to_save(stop, &self.dir)),
+            Stop::Lacking(_) => outdated(how_to_save(stop, &self.dir)),
             Stop::Differs { .. } => {
                 let given_up = repair::give_up(&self.dir, &self.identity, self.id, &stop.to_string());
                 match given_up {
@@ -28,7 +28,7 @@ impl Group {
                     }
                 }
             }
-            Stop::Disk(fault) => fatal(&crate::error::disk_failure(fault)),
+            Stop::Disk(fault) => fatal(crate::error::disk_failure(fault)),
             Stop::Split { .. } | Stop::Apply(_) => fatal(stop),
         }
     }
@@ -53,9 +53,10 @@ impl Group {
             }
             Note::DiskFull => {
                 let Shortage { needed, free } = self.disk.shortage();
-                let text = "the disk is full: unless enough other nodes have space, only requests \
-                                 that free something are accepted".hint("free disk space, and this node will resume automatically");
-tracing::error!(
+                let text = "the disk is full: unless enough other nodes have space, only requests that free \
+                            something are accepted"
+                    .hint("free disk space, and this node will resume automatically");
+                tracing::error!(
                     %node,
                     dir = %self.dir.display(),
                     free_bytes = free,
@@ -99,7 +100,8 @@ tracing::error!(
                 tracing::info!(%node, %last, "a client started a backup");
             }
             Note::SnapshotGivenUp { last, why } => {
-                tracing::warn!(%node, %last, why = why.to_string(), "discarded a snapshot; another will be taken later");
+                let why = why.to_string();
+                tracing::warn!(%node, %last, why, "discarded a snapshot; another will be taken later");
             }
             Note::SnapshotUnreadable { last, fault } => {
                 tracing::error!(%node, %last, %fault, "cannot read the newest snapshot; taking another");
@@ -152,10 +154,10 @@ fn how_to_save(stop: &Stop, dir: &Path) -> Diagnostic {
     let dir = dir.display().to_string().replace('\'', r"'\''");
     stop.append(
         ". A member was probably started from an old copy of its data directory. This \
-                     node's log is unchanged",
+         node's log is unchanged",
     )
     .hint(format!(
-        "before you do anything else, run `palisade backup --offline '{dir}' FILE`; `palisade \
-                     restore` can create a new cluster from that backup"
+        "before you do anything else, run `palisade backup --offline '{dir}' FILE`; `palisade restore` can \
+         create a new cluster from that backup"
     ))
 }

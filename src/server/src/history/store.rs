@@ -305,11 +305,7 @@ impl Store {
         if lacking > 0 && self.has_room {
             let needed = self.settings.free_min;
             let text = "the disk is nearly full, so no history is recorded".hint("free disk space");
-tracing::warn!(
-                free,
-                needed,
-                "{text}"
-            );
+            tracing::warn!(free, needed, "{text}");
         } else if lacking == 0 && !self.has_room {
             self.catalog.forget_floors();
             self.has_new_gap = true;

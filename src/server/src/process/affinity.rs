@@ -55,8 +55,8 @@ pub(crate) fn warnings(cpus: &[usize]) -> Vec<Diagnostic> {
         let unusable = cpus.into_iter().filter(|cpu| !pin_current_thread(*cpu));
         let warning = |cpu| {
             format!(
-                "`cores` lists CPU {cpu}, which does not exist or which this process may not \
-                             use, so a thread will not be pinned"
+                "`cores` lists CPU {cpu}, which does not exist or which this process may not use, so a \
+                 thread will not be pinned"
             )
             .hint("correct the list, or set `cores = \"auto\"`")
         };

@@ -39,7 +39,7 @@ impl SendRing {
         while open > 0 {
             match self.0.submit_and_wait(open) {
                 Err(e) if !matches!(e.raw_os_error(), Some(libc::EINTR | libc::EAGAIN | libc::ENOMEM)) => {
-                    fatal(&format!("io_uring_enter failed during socket I/O: {e}"))
+                    fatal(format!("io_uring_enter failed during socket I/O: {e}"))
                 }
                 _ => {}
             }

@@ -200,8 +200,8 @@ impl Guard {
             set.missing_issuer.as_ref().filter(|_| *lock(&self.trusted_issuer) != set.missing_issuer)?;
         Some(
             format!(
-                "this node's certificate chain ends at the unknown issuer {issuer}, and no client \
-                         has accepted the chain yet"
+                "this node's certificate chain ends at the unknown issuer {issuer}, and no client has \
+                 accepted the chain yet"
             )
             .hint("append that issuer's certificate to the certificate file"),
         )
@@ -422,15 +422,15 @@ impl Guard {
             }
             (None, None) => "this node does not accept tokens".hint(
                 "add the token with `palisade access token add`, set `tokens` on the node, or \
-                             connect without a token",
+                 connect without a token",
             ),
             (Some(_), None) => "this node does not know the token".hint(
-                "unless the token was revoked, add the line that `palisade certs token` \
-                             printed to the node's `tokens` file",
+                "unless the token was revoked, add the line that `palisade certs token` printed to \
+                 the node's `tokens` file",
             ),
             (_, Some(_)) => "this node does not know the token".hint(
-                "check that the token was copied completely. It may have been revoked, so ask \
-                             an operator to check `palisade access token list`",
+                "check that the token was copied completely. It may have been revoked, so ask an operator \
+                 to check `palisade access token list`",
             ),
         };
         Denial { text, unknown_token: Some(fingerprint_of_token(token)), is_temporary }
@@ -543,7 +543,7 @@ fn names_of(proof: &Proof, now: Time) -> Result<Vec<Name>, Diagnostic> {
         (Some(why), _) => Err(why),
         (None, []) => Err("the certificate has no usable name".hint(
             "issue a certificate with a URI, a DNS name, or a common name that is a UTF8String \
-                     (BMPString is not supported)",
+             (BMPString is not supported)",
         )),
         (None, names) => Ok(names.to_vec()),
     }

@@ -159,7 +159,7 @@ impl Worker {
         loop {
             let ready = self.epoll.wait(&mut events, sleep);
             let ready = ready.unwrap_or_else(|error| {
-                fatal(&format!("a TLS handshake thread cannot poll its sockets: {error}"))
+                fatal(format!("a TLS handshake thread cannot poll its sockets: {error}"))
             });
             events[..ready].iter().for_each(|event| self.step(event.u64));
             self.deliver();

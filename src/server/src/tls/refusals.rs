@@ -91,7 +91,7 @@ mod tests {
         ] {
             let refused = RefusedClients::default();
             for at in [0, 1_000, 2_000].map(Time::from_millis) {
-                causes.iter().for_each(|it| refused.note(at, [192, 0, 2, 1].into(), &format!("{it:?}"), *it));
+                causes.iter().for_each(|it| refused.note(at, [192, 0, 2, 1].into(), format!("{it:?}"), *it));
             }
             let found = refused.trouble(Time::from_millis(2_000), |it| it == ACCEPTED_ELSEWHERE).unwrap();
             assert!(

@@ -63,8 +63,7 @@ impl Certificates {
                 )
             });
         let unnamed = format!(
-            "the certificate is not valid for {host}, the address that clients are given for \
-                         this node"
+            "the certificate is not valid for {host}, the address that clients are given for this node"
         )
         .hint(format!("issue a certificate that includes {host}"));
         vec![
@@ -99,9 +98,8 @@ impl Certificates {
         }
         if !self.own().validity().contains(&now) {
             return Some(
-                "the certificate, or a certificate in its chain, has expired or is not valid \
-                             yet"
-                .hint("renew the certificate, or correct this host's clock"),
+                "the certificate, or a certificate in its chain, has expired or is not valid yet"
+                    .hint("renew the certificate, or correct this host's clock"),
             );
         }
         self.trials(place)

@@ -76,8 +76,8 @@ impl Replica {
                     ELECTIONS_WINDOW.as_secs()
                 )
                 .hint(
-                    "look for hosts that pause and for lost packets. The log of each former \
-                             leader says why it stopped leading",
+                    "look for hosts that pause and for lost packets. The log of each former leader says \
+                     why it stopped leading",
                 ),
             )
         })
@@ -124,8 +124,8 @@ impl Replica {
             let voters = self.raft.membership().voters().into_iter();
             let absent: Vec<_> = voters.filter_map(|node| Some(self.absence(raft, node)?.cause())).collect();
             let text = format!("no quorum can write entries to disk: {}", absent.join(", ")).hint(
-                "start the nodes that are down, and fix the disks of the others. Do not \
-                             restart the leader, which may still renew sessions",
+                "start the nodes that are down, and fix the disks of the others. Do not restart the leader, \
+                 which may still renew sessions",
             );
             return Some(Reason::NoQuorum.because(text));
         }
@@ -138,8 +138,10 @@ impl Replica {
                 ),
             );
         }
-        let text = "the leader's log has reached `log_bytes_max`"
-            .hint("wait for the next snapshot, or raise the limit");
-        self.is_log_full().then(|| Reason::LogFull.because(text))
+        let text = || {
+            "the leader's log has reached `log_bytes_max`"
+                .hint("wait for the next snapshot, or raise the limit")
+        };
+        self.is_log_full().then(|| Reason::LogFull.because(text()))
     }
 }

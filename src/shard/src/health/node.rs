@@ -86,7 +86,7 @@ impl Replica {
                 )
                 .hint(
                     "check the time service on its host. If that clock is right, the clocks of \
-                             most other nodes are wrong",
+                     most other nodes are wrong",
                 ),
             )
         })
@@ -117,8 +117,8 @@ impl Replica {
         is_behind.then(|| {
             Reason::Behind.because(
                 format!(
-                    "more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} \
-                             committed entries"
+                    "more than {LAG_MAX_S} s behind the leader: applied {applied} of \
+                     {commit} committed entries"
                 )
                 .hint("if this node does not catch up, check its disk, CPU and network"),
             )
@@ -127,9 +127,10 @@ impl Replica {
 
     fn no_leader(&self) -> Trouble {
         Reason::NoLeader.because(match self.raft.leads() {
-            true => "this node was elected leader, but is not serving yet: no quorum has written \
-                             its first entry"
-                .hint("check the nodes' disks"),
+            true => {
+                "this node was elected leader, but is not serving yet: no quorum has written its first entry"
+                    .hint("check the nodes' disks")
+            }
             false => "no leader is known".hint("run `palisade status` to see which nodes are missing"),
         })
     }

@@ -1,6 +1,7 @@
 //! Gives [`Step::check`] what a leader knows, and turns the result into a refusal or a successor.
 
 use alloc::collections::BTreeSet;
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use palisade_raft::Status;
@@ -98,7 +99,6 @@ impl Replica {
         if !self.is_term_settled() || self.seen < self.reports.changed_at + MISSED_AFTER {
             return BUSY;
         }
-        BadRequestKind::Disruptive
-            .refusal(alloc::format!("{obstacle}").hint("fix what `palisade status` lists"))
+        BadRequestKind::Disruptive.refusal(obstacle.to_string().hint("fix what `palisade status` lists"))
     }
 }

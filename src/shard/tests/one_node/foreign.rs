@@ -16,7 +16,8 @@ mod samples;
 fn belongs_to(reply: Reply, shard: u32) {
     let words = format!("belongs to shard {shard} of 4, but was sent to shard 0");
     assert!(
-        matches!(&reply, Reply::Refused(Refusal::BadRequest { reason }) if reason.to_string().contains(&words)),
+        matches!(&reply, Reply::Refused(Refusal::BadRequest { reason })
+                if reason.message().contains(&words)),
         "{reply:?}"
     );
 }

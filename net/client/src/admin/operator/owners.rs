@@ -168,8 +168,8 @@ impl Operator {
                 let found = shards.map(|shard| Some((shard, self.client.shared.cutoffs.find(as_of, shard)?)));
                 found.collect::<Option<_>>().ok_or_else(|| {
                     bad(format!(
-                        "the cluster has several shards, and this client does not know the \
-                                     revision of each shard for the cutoff {as_of}"
+                        "the cluster has several shards, and this client does not know the revision of each \
+                         shard for the cutoff {as_of}"
                     )
                     .hint("use `Operator::cutoff` and `Operator::report_owner_dead_at`"))
                 })

@@ -65,7 +65,7 @@ impl Change {
     }
 
     pub(super) fn say(&self) {
-        self.lines().iter().for_each(|line| remark(line));
+        self.lines().iter().for_each(remark);
     }
 
     fn lines(&self) -> Vec<Diagnostic> {

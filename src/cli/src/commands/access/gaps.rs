@@ -32,7 +32,7 @@ pub(super) fn warnings(document: &Document) -> Vec<Diagnostic> {
             warnings.push(
                 format!(
                     "no rule for clients gives `lock` or `put` under the prefix {prefix:?} of \
-                             [[limit]] number {number}"
+                     [[limit]] number {number}"
                 )
                 .hint("check the spelling"),
             );
@@ -40,8 +40,7 @@ pub(super) fn warnings(document: &Document) -> Vec<Diagnostic> {
         for exempt in limit.except.iter().filter(|exempt| document.limits_over(exempt).next().is_none()) {
             warnings.push(
                 format!(
-                    "the keys under {exempt:?} have no quota, because [[limit]] number {number} \
-                             excepts them"
+                    "the keys under {exempt:?} have no quota, because [[limit]] number {number} excepts them"
                 )
                 .hint("add a limit with that prefix"),
             );

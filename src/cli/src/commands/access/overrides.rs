@@ -56,14 +56,14 @@ fn warning(limits: &[Limit], at: usize, subject: &str, mut cases: Vec<Vec<usize>
         let (lowest, other) = *cases.iter().map(lower).collect::<Option<Vec<_>>>()?.first()?;
         Some(
             format!(
-                "`{} = {value}` in [[limit]] number {} has no effect for {subject:?}, because \
-                         number {other} allows {lowest} and the lowest value applies",
+                "`{} = {value}` in [[limit]] number {} has no effect for {subject:?}, because number \
+                 {other} allows {lowest} and the lowest value applies",
                 quota.setting(),
                 at + 1
             )
             .hint(format!(
-                "raise the value in number {other}, or exempt the {} from all quotas of number \
-                         {other} with `except`",
+                "raise the value in number {other}, or exempt the {} from all quotas of \
+                 number {other} with `except`",
                 if limits[at].prefix.is_some() { "prefix" } else { "name" }
             )),
         )

@@ -30,8 +30,7 @@ pub(super) fn misspelling(rule: &Rule) -> Option<Diagnostic> {
     let (prefix, tag, meant) =
         suspects(rule).find(|(_, tag, meant)| nearest(tag.trim(), [*meant]).is_some())?;
     Some(format!("the key prefix {prefix:?} uses {{{tag}}}, but `who` does not define it").hint(format!(
-        "write {{{meant}}}, or if {{{tag}}} is a tag, give the placeholder {{{meant}}} a less \
-                     similar name"
+        "write {{{meant}}}, or if {{{tag}}} is a tag, give the placeholder {{{meant}}} a less similar name"
     )))
 }
 
@@ -47,11 +46,8 @@ pub(super) fn warnings(document: &Document) -> impl Iterator<Item = Diagnostic> 
         let prefix = limit.prefix.as_ref()?;
         let (tag, meant) = braced(prefix).find_map(|tag| Some((tag, meant_by(document, prefix, tag)?)))?;
         Some(
-            format!(
-                "{{{tag}}} in the limit prefix {prefix:?} is read as a tag, because no rule \
-                         defines it"
-            )
-            .hint(format!("write {{{meant}}} to give each of its values a separate quota")),
+            format!("{{{tag}}} in the limit prefix {prefix:?} is read as a tag, because no rule defines it")
+                .hint(format!("write {{{meant}}} to give each of its values a separate quota")),
         )
     });
     of_rules.chain(of_limits)

@@ -94,8 +94,8 @@ async fn change(
         let gone: Vec<&StoredToken> = policy.tokens().iter().filter(|it| !tokens.contains(it)).collect();
         if gone.iter().any(|it| Some(it.hash) == own) {
             return Err(stop("cannot revoke the token that this command uses".hint(
-                "run the command with other credentials, such as a new token from `palisade \
-                             access token add`",
+                "run the command with other credentials, such as a new token from \
+                 `palisade access token add`",
             )));
         }
         // An earlier attempt may have been applied although it failed.
@@ -167,8 +167,8 @@ fn token_of(args: &NewTokenArgs, name: &Name, policy: &Policy) -> Result<(Stored
         Err(IssueError::Exists(_)) => {
             read().ok().filter(|it| policy.tokens().contains(it)).map(|it| (it, false)).ok_or_else(|| {
                 refused(format!("{} already exists and is never overwritten", args.file.display()).hint(
-                    "choose another path, or add --existing to store the token in that file, \
-                                 unless that token was revoked",
+                    "choose another path, or add --existing to store the token in that file, unless \
+                     that token was revoked",
                 ))
             })
         }
@@ -253,8 +253,7 @@ fn unknown(name: &Name, files: &TokenFiles) -> Failure {
     refused(match files.still_accepted(name) {
         Some(text) => cause.append(", but ").append(text),
         None => cause.hint(
-            "unless the name's tokens were already revoked, check the name with `palisade \
-                         access token list`",
+            "unless the name's tokens were already revoked, check the name with `palisade access token list`",
         ),
     })
 }

@@ -59,8 +59,7 @@ pub(super) fn drop_tail(global: &Global, dir: &Path, force: bool) -> Result<u8, 
             Tail::Unopened => Err("the node has not asked the other nodes about its last write yet"
                 .hint("start the node, and run `palisade status`")),
             Tail::Damaged(damage) => Err(damage.to_string().hint(
-                "more than the last write is affected, so start the node, and let the other \
-                             nodes repair it",
+                "more than the last write is affected, so start the node, and let the other nodes repair it",
             )),
         })
     })

@@ -141,8 +141,7 @@ fn check(
             None => {
                 return refuse(
                     format!(
-                        "shard {shard} accepts only node IDs above {}, the highest ID that it has \
-                                 used",
+                        "shard {shard} accepts only node IDs above {}, the highest ID that it has used",
                         report.highest
                     )
                     .hint(format!("list only the other shards in --shard, or add a new host as node {next}")),
@@ -152,14 +151,11 @@ fn check(
             // It would come back without the votes and the log that it has promised to keep.
             Some(_) => {
                 return refuse(
-                    format!(
-                        "node {node} is a member of shard {shard}, but {dir} has no data for that \
-                                 shard"
-                    )
-                    .hint(format!(
-                        "if the data is lost, replace the whole node. Run `palisade member remove \
-                                 {node}`, and then {add_new}"
-                    )),
+                    format!("node {node} is a member of shard {shard}, but {dir} has no data for that shard")
+                        .hint(format!(
+                            "if the data is lost, replace the whole node. Run `palisade member remove \
+                             {node}`, and then {add_new}"
+                        )),
                 );
             }
         }

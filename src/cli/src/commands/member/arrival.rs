@@ -40,7 +40,7 @@ pub(super) async fn check(
         // A node may answer without showing this client who it is.
         if !is_running || !seen.is_silent() {
             let warning = format!("warning: cannot confirm that node {node} is at {address}: {why}");
-            remark(&chosen.label(shard, warning));
+            remark(chosen.label(shard, warning));
             return Ok(());
         }
         if clock::now().since(began) >= patience {
@@ -49,8 +49,7 @@ pub(super) async fn check(
         tokio::time::sleep(LOOK_EVERY).await;
     };
     let text = format!("cannot move node {node} to {address}: {objection}").hint(
-        "check the address, and restart the node at that address first. To skip this check, \
-                     add --force",
+        "check the address, and restart the node at that address first. To skip this check, add --force",
     );
     Err(Failure::new(exit::REFUSED, text))
 }

@@ -107,8 +107,7 @@ impl Change {
             return Ok(());
         }
         let why = format!("cannot replace node {old}: it is a learner, not a voter").hint(format!(
-            "name the old voter first. To remove the learner, run `palisade member remove \
-                         {old}`"
+            "name the old voter first. To remove the learner, run `palisade member remove {old}`"
         ));
         Err(Failure::new(exit::REFUSED, why))
     }
@@ -196,7 +195,7 @@ impl Change {
                     *state.lock().unwrap_or_else(PoisonError::into_inner) = chosen.label(shard, text);
                     if looks % SAY_EVERY == 0 && !progress.is_shown() {
                         let waiting = format!("; waiting (Ctrl-C cancels, and changes nothing{there})");
-                        remark(&chosen.label(shard, behind.append(waiting)));
+                        remark(chosen.label(shard, behind.append(waiting)));
                     }
                     looks += 1;
                     tokio::time::sleep(LOOK_EVERY.min(left())).await;

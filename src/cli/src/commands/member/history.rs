@@ -74,7 +74,7 @@ impl<'a> HistoryWait<'a> {
                 Some(_) => Some(format!("warning: {copying}").hint(check)),
             };
             if let Some(warning) = warning.filter(|it| self.warned.insert(it.clone())) {
-                remark(&self.chosen.label(shard, warning));
+                remark(self.chosen.label(shard, warning));
             }
         }
         None

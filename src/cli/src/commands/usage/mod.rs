@@ -36,8 +36,7 @@ pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure
     output::say_if_none(global, rows.is_empty(), why);
     if !usage.is_complete() && !global.json {
         remark("only your own accounts are shown".hint(
-            "to see all accounts, you need the permission to read all keys, and the nodes \
-                         need a leader",
+            "to see all accounts, you need the permission to read all keys, and the nodes need a leader",
         ));
     }
     say_largest_users_of(&usage);
@@ -53,5 +52,5 @@ pub(super) async fn say_largest_users(global: &Global, client: &Client) {
 }
 
 fn say_largest_users_of(usage: &Usage) {
-    usage.largest_users().for_each(|(limit, row)| remark(&text::largest_user(limit, row)));
+    usage.largest_users().for_each(|(limit, row)| remark(text::largest_user(limit, row)));
 }

@@ -115,7 +115,7 @@ impl Unfit {
                 "this node's certificate is about to expire".hint("replace the certificate file")
             }
             Unfit::Clock => "this node's wall clock is so far from the other nodes' clocks that it \
-                             rejects valid certificates"
+                rejects valid certificates"
                 .hint("correct the clock"),
             Unfit::Starved => "this node gets almost no CPU time"
                 .hint("check its CPU quota and the other processes on its host"),

@@ -443,6 +443,57 @@ fn files_stay_small_and_hold_no_leftovers() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
+/// A hint inside a string cannot be told from a user's text.
+#[test]
+fn only_the_diagnostic_module_writes_the_label_of_a_hint() {
+    let is_product = |dir: &str| dir != "." && dir != "bench" && !dir.starts_with("tests/");
+    let mut wrong = Vec::new();
+    for path in LAYERS.iter().filter(|layer| is_product(layer.dir)).flat_map(sources_of) {
+        let name = path.strip_prefix(root()).expect("a file of the repository").with_extension("");
+        if name != Path::new("types/src/base/diagnostic") && !name.iter().any(|part| part == "tests") {
+            let text = fs::read_to_string(&path).expect("a source file");
+            wrong.extend(lines_with_hint(&text).into_iter().map(|n| format!("{}:{n}", path.display())));
+        }
+    }
+    assert!(wrong.is_empty(), "add these hints with `Explain::hint`: {wrong:#?}");
+
+    for (code, lines) in [
+        ("f(\"use http://a; hint: b\")", &[1][..]),
+        ("f('\"', \"a \\\" \\\n hint: \\\n b\")", &[2]),
+        ("f(r#\"a \"\nhint: b\"#)", &[2]),
+        ("fn f(hint: &'static str) { g(\"a\", A { hint: \"b\" }) } // \"hint: c", &[]),
+    ] {
+        assert_eq!(lines_with_hint(code), lines, "{code}");
+    }
+}
+
+/// The lines on which a string contains the label of a hint, outside an inline test module.
+fn lines_with_hint(text: &str) -> Vec<usize> {
+    let outside_tests: BTreeSet<usize> = code_lines(text).map(|(n, _)| n).collect();
+    let (mut found, mut closing) = (Vec::new(), None);
+    for (n, mut rest) in (1..).zip(text.lines()).filter(|(n, _)| outside_tests.contains(n)) {
+        while let Some(first) = rest.chars().next() {
+            let at = |start| rest.starts_with(start);
+            let length;
+            (closing, length) = match closing {
+                None if at("//") => break,
+                None if at("'\"'") || at("\\\"'") => (None, 3),
+                None if at("r#\"") => (Some("\"#"), 3),
+                None if at("\"") => (Some("\""), 1),
+                Some("\"") if at("\\\"") || at("\\\\") => (closing, 2),
+                Some(end) if at(end) => (None, end.len()),
+                Some(_) if at("hint:") => {
+                    found.push(n);
+                    (closing, 1)
+                }
+                _ => (closing, first.len_utf8()),
+            };
+            rest = &rest[length..];
+        }
+    }
+    found
+}
+
 #[test]
 fn every_crate_keeps_the_lints_of_the_workspace() {
     for layer in LAYERS {

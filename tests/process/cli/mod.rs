@@ -7,6 +7,7 @@ mod endpoints;
 mod guides;
 mod habits;
 mod help;
+mod hints;
 mod one_name;
 pub(crate) mod readme;
 mod tour;

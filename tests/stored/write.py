@@ -123,7 +123,9 @@ class Release:
 
     def start(self) -> None:
         self.nodes = [self.spawn(f"serve node-{node}") for node in NODES]
-        until("the highest version", lambda: self.everywhere(lambda it: it["leader"] and it["version"] == it["supports"]))
+        until(
+            "the highest version", lambda: self.everywhere(lambda it: it["leader"] and it["version"] == it["supports"])
+        )
         self.version = self.rows("status", None)[0]["version"]
 
     def everywhere(self, holds: Callable[[dict[str, Any]], object]) -> bool:

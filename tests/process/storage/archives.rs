@@ -117,7 +117,7 @@ impl Stored {
             seen.retain(|row| row["key"] != NEW_KEY && row["what"] != "transfer");
             compare(command, &rows.clone().into(), &seen.into(), &mut wrong);
         }
-        if std::env::var_os("SHOW").is_some() { eprintln!("{}", wrong.join("\n")); } else { assert!(wrong.is_empty(), "{}", wrong.join("\n")); }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
 
     /// The same for a restored cluster, which has no live sessions, no history and other operator actions.
@@ -134,7 +134,7 @@ impl Stored {
             };
             compare(command, &left, &self.ask(command).into(), &mut wrong);
         }
-        if std::env::var_os("SHOW").is_some() { eprintln!("{}", wrong.join("\n")); } else { assert!(wrong.is_empty(), "{}", wrong.join("\n")); }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
 
     fn rows(&self, command: &str) -> &[Value] {
@@ -203,6 +203,8 @@ fn the_directories_of_every_release_open_without_a_node_that_returns_later() {
         (2..=3).for_each(|node| stored.cluster.start_node(node));
         stored.is_whole();
         stored.cluster.prints(&format!("palisade lock --advisory {NEW_KEY} -- true"));
+        let leaders = Vec::from_iter(stored.status().into_iter().filter(|row| row["role"] == "leader"));
+        assert!(!leaders.is_empty() && leaders.iter().all(|row| row["version"].as_u64() >= Some(11)), "{leaders:?}");
 
         stored.cluster.start_node(1);
         stored.cluster.until_applied("");

@@ -80,7 +80,6 @@ macro_rules! with_requests {
                     cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),
                 }
-                // A cluster of an earlier version logs it as a plain release.
                 ReleaseOverheld { session, ticket } = 0x01ea {
                     cluster: None, sender: Program, session: Uses [*session], key: None,
                     permission: ToEnd(*session, *ticket), log: Ends(*session, *ticket),

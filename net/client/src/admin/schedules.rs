@@ -17,9 +17,8 @@ impl Operator {
     /// recent starts.
     ///
     /// # Errors
-    /// Fails with `BadRequest` if the key is a lock, the schedule is never due or its time zone has no name, and with
-    /// `NotYet` while a node runs an older release. Also fails for the same reasons as
-    /// [`crate::Client::describe`].
+    /// Fails with `BadRequest` if the key is a lock, the schedule is never due or its time zone has no name. Also
+    /// fails for the same reasons as [`crate::Client::describe`].
     pub async fn expect(
         &self,
         job: &str,

@@ -192,9 +192,9 @@ impl JobRequest {
     /// fit in a closure.
     ///
     /// # Errors
-    /// Returns [`CallError::Refused`] with `ClassMismatch` if the key is a lock or an election, or with `NotYet` while
-    /// a node runs an older release. The request is rejected immediately if the cluster is at capacity or the job [is
-    /// paused](AcquireError::is_paused). Also fails for the same reasons as [`crate::FencedRequest::acquire`].
+    /// Returns [`CallError::Refused`] with `ClassMismatch` if the key is a lock or an election. The request is rejected
+    /// immediately if the cluster is at capacity or the job [is paused](AcquireError::is_paused). Also fails for the
+    /// same reasons as [`crate::FencedRequest::acquire`].
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
         let source = self.0.source.clone();
         let (shared, began) = (source.shared(), source.shared().next_tag());

@@ -41,8 +41,8 @@ impl Guard {
     ///
     /// # Errors
     /// - [`CallError::SessionLost`] if the lock is lost.
-    /// - [`CallError::Refused`] with `BadRequest` if the lock is shared or the note is too long, with `QuotaExceeded`
-    ///   if a limit is reached, or with `NotYet` while a node runs an older release.
+    /// - [`CallError::Refused`] with `BadRequest` if the lock is shared or the note is too long, or with
+    ///   `QuotaExceeded` if a limit is reached.
     /// - [`CallError::Unavailable`] during an outage.
     pub async fn set_note(&self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(note.as_ref())?;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::relay::Fate;
 use super::row::{Flavour, Row};
 use crate::clients::http::Request;
-use crate::clients::scene::HOUR;
+use crate::clients::meddler::ACQUIRE;
 use crate::clients::stage::Proxy;
 use crate::support::shell::has;
 use crate::support::{palisade, until};

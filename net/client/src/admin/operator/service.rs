@@ -20,9 +20,8 @@ impl Operator {
     /// [`crate::PoolRow::drained`] and in [`crate::Client::actions`].
     ///
     /// # Errors
-    /// Returns [`CallError::Refused`] with `BadRequest` if there is no such pool or place, with `QuotaExceeded` if
-    /// 1,000 places are already drained, or with `NotYet` while a node runs an older release. Also fails for the same
-    /// reasons as [`crate::Client::describe`].
+    /// Returns [`CallError::Refused`] with `BadRequest` if there is no such pool or place, or with `QuotaExceeded` if
+    /// 1,000 places are already drained. Also fails for the same reasons as [`crate::Client::describe`].
     pub async fn drain(&self, pool: &str, place: u16, reason: &str) -> Result<LogIndex, CallError> {
         self.set_service(pool, Some(place), false, reason).await
     }

@@ -375,7 +375,8 @@ fn every_message_that_is_explained_is_one_of_ours() {
         };
         for message in messages {
             looked_up += 1;
-            let said = |part: &str| code.contains(part.trim());
+            // `context` adds the colon.
+            let said = |part: &str| code.contains(part.trim().trim_end_matches(':'));
             if !message.split('…').all(said) {
                 wrong.push(message);
             }

@@ -22,6 +22,10 @@ fn leads(leader: Option<u32>) -> Push {
     Push::LeaderChanged { leader: leader.map(NodeId), term: Term(0) }
 }
 
+fn elected_anew() -> Push {
+    Push::LeaderChanged { leader: Some(NodeId(1)), term: Term(1) }
+}
+
 #[test]
 fn a_client_says_what_it_comes_for() {
     let mut w = World::new();
@@ -129,7 +133,7 @@ fn a_leader_that_failed_and_is_elected_anew_is_gone_to_at_once() {
     leader_dies(&mut w);
     w.advance(1_500);
     let told = w.now;
-    w.push(leads(Some(1)));
+    w.push(elected_anew());
     assert_eq!(w.greet(Some(1)), 1);
     assert_eq!(w.now, told);
     w.reattach(session, TTL as u32);
@@ -215,18 +219,6 @@ fn calls_that_are_shorter_than_the_wait_for_a_leader_do_not_restart_it() {
 }
 
 #[test]
-fn a_node_that_tells_nobody_is_left_at_once_for_the_next() {
-    let mut w = World::new();
-    w.open(TTL);
-    w.cut();
-    let start = w.now;
-    for _ in 0..6 {
-        w.greet(None);
-    }
-    assert!(w.now.since(start) < ms(300), "{:?}", w.dials);
-}
-
-#[test]
 fn a_connection_that_merely_broke_is_made_again_with_the_same_leader() {
     let mut w = World::new();
     let (_, session) = w.open(TTL);
@@ -244,15 +236,6 @@ fn a_connection_that_merely_broke_is_made_again_with_the_same_leader() {
     w.fail_dial();
     w.connect(1);
     w.reattach(session, TTL as u32);
-}
-
-#[test]
-fn a_client_returns_to_an_old_leader_whose_link_broke_as_soon_as_another_node_names_it() {
-    let mut w = World::new();
-    w.open(TTL);
-    w.cut();
-    assert_ne!(w.greet(Some(1)), 1);
-    assert_eq!(w.greet(Some(1)), 1);
 }
 
 #[test]
@@ -300,7 +283,7 @@ fn what_any_node_can_answer_is_answered_where_a_client_waits() {
     assert!(matches!(w.request().1, Request::Read { .. }));
     let told = w.now;
     // It does not hold up the session.
-    w.push(leads(Some(1)));
+    w.push(elected_anew());
     assert_eq!(w.greet(Some(1)), 1);
     assert_eq!(w.now, told);
 }

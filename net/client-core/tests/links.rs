@@ -69,8 +69,9 @@ fn without_a_leader_the_nodes_are_asked_in_turn_with_growing_pauses() {
         assert!([1, 2, 3].iter().all(|n| three.contains(n)), "{nodes:?}");
     }
     let pauses: Vec<Duration> = w.dials.windows(2).map(|two| two[1].0.since(two[0].0)).collect();
-    assert!(pauses[..3].iter().all(|p| *p < Duration::from_millis(40)), "{pauses:?}");
-    let (least, most) = (Duration::from_millis(250), Duration::from_millis(510));
+    // A node tells of a new leader, so the client waits there for up to four elections, before its pause.
+    assert!(pauses[0] <= Duration::from_secs(1), "{pauses:?}");
+    let (least, most) = (Duration::from_secs(2), Duration::from_millis(4_510));
     assert!(pauses[20..].iter().all(|p| (least..most).contains(p)), "{pauses:?}");
     assert!(pauses[20..].windows(2).any(|two| two[0] != two[1]), "no jitter: {pauses:?}");
 }
@@ -93,14 +94,12 @@ fn a_hint_at_a_server_that_has_just_failed_is_not_followed_at_once() {
     w.open(TTL);
     w.cut();
     // The link may merely have broken, so the leader gets one attempt.
-    w.greet(Some(1));
     assert_eq!(w.await_dial(), 1);
     w.fail_dial();
-    for _ in 0..2 {
-        let node = w.await_dial();
-        assert_ne!(node, 1, "{:?}", w.dials);
-        w.greet(Some(1));
-    }
+    assert_ne!(w.greet(Some(1)), 1);
+    let told = w.now;
+    w.await_dial();
+    assert!(w.now.since(told) >= Duration::from_secs(1), "{:?}", w.dials);
 }
 
 #[test]

@@ -129,7 +129,8 @@ fn a_wait_that_ends_after_an_unheard_success_is_no_timeout() {
     w.reply(id, Reply::Finished { session, ticket, outcome: Outcome::Done });
     w.advance(500);
     w.no_event();
-    assert!(matches!(w.request().1, Request::Once { wait: Wait::No, .. }));
+    let request = w.request().1;
+    assert!(matches!(request, Request::OnceOnOffer { wait: Wait::No, .. }), "{request:?}");
 }
 
 #[test]

@@ -76,6 +76,8 @@ fn one_stranger_among_the_nodes_ends_nothing() {
     let (_, session) = w.open(TTL);
     for _ in 0..4 {
         w.cut();
+        assert_eq!(w.await_dial(), 1);
+        w.fail_dial();
         // Node 1 leads and is hinted at by whoever else is ours.
         let stranger = meet_stranger(&mut w);
         assert_ne!(stranger, 1);

@@ -246,9 +246,10 @@ fn a_leader_elected_anew_is_renewed_at_without_a_new_connection() {
     let mut w = World::new();
     let (_, session) = w.open(TTL);
     w.advance(1_000);
-    w.push(Push::LeaderChanged { leader: Some(NodeId(1)), term: Term(0) });
-    let (_, request) = w.request();
-    assert_eq!(request, Request::Renew { sessions: vec![session] });
+    w.push(Push::LeaderChanged { leader: Some(NodeId(1)), term: Term(1) });
+    w.advance(1_000);
+    w.reattach(session, TTL as u32);
+    assert_eq!(w.dials.iter().filter(|(_, endpoint)| endpoint.starts_with("node1")).count(), 1);
 }
 
 #[test]

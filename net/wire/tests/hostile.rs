@@ -154,8 +154,13 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
         for bit in 0..frame.body.len() * 8 {
             let mut body = frame.body.to_vec();
             body[bit / 8] ^= 1 << (bit % 8);
-            let Ok(read) = Message::decode(&Frame { body: &body, ..frame }) else { continue };
-            let again = read.encode();
+            let damaged = Frame { body: &body, ..frame };
+            let Ok(read) = Message::decode(&damaged) else { continue };
+            let mut again = Vec::new();
+            match palisade_wire::PeerHello::decode_with_extras(&damaged) {
+                Ok((hello, extras)) => hello.encode_with(&extras, &mut again),
+                Err(_) => again = read.encode(),
+            }
             // A hello may have fields of a later version behind those known.
             let known = if grows(&message) { &body[..again.len() - HEADER_BYTES] } else { &body };
             // A limit of 0 is read as the default: it was written before there was one. And where the number

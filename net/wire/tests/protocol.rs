@@ -45,8 +45,10 @@ fn the_document_lists_every_kind_of_limit_with_its_number_and_label() {
 #[test]
 fn the_document_lists_every_kind_of_bad_request_with_its_number_and_label() {
     for kind in BadRequestKind::ALL {
-        let Refusal::BadRequest { reason } = kind.refusal("") else { panic!("{kind:?}") };
-        assert!(TEXT.contains(&format!("| {} | `{reason}` |", kind.number())), "{kind:?}");
+        let Refusal::BadRequest { reason } = kind.refusal("…") else { panic!("{kind:?}") };
+        let label = reason.message().trim_end_matches('…');
+        let is_listed = |end| TEXT.contains(&format!("| {} | `{label}{end}", kind.number()));
+        assert!(is_listed("` |") || is_listed("; hint: "), "{kind:?}");
     }
 }
 

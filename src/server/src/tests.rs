@@ -142,6 +142,13 @@ impl Link {
         self.stream.write_all(&out).unwrap();
     }
 
+    /// The next frame that is not a push.
+    fn answer(&mut self) -> (Kind, RequestId, Vec<u8>) {
+        std::iter::from_fn(|| self.frame())
+            .find(|(kind, ..)| kind.group() != palisade_wire::Group::Push)
+            .unwrap()
+    }
+
     /// The next frame's kind, id and bytes; `None` once the connection is closed.
     fn frame(&mut self) -> Option<(Kind, RequestId, Vec<u8>)> {
         loop {
@@ -204,7 +211,7 @@ fn a_client_is_told_who_is_here_and_gets_answers_from_a_durable_log() {
     let (batches, syncs) = (node.view.metrics.log_batches.get(), node.view.metrics.syncs.get());
     let open = Request::OpenSession { token: SessionToken(7), ttl_ms: 0, owner: None, incarnation: None };
     link.send(|out| open.encode(RequestId(3), out));
-    let (kind, id, _) = link.frame().unwrap();
+    let (kind, id, _) = link.answer();
     assert_eq!((kind, id), (Kind::Opened, RequestId(3)));
     assert!(node.view.metrics.log_batches.get() > batches, "an answer without a batch");
     assert!(node.view.metrics.syncs.get() > syncs, "an answer without a sync");
@@ -283,7 +290,8 @@ fn messages_of_a_shard_that_is_not_here_are_dropped_and_an_earlier_connection_of
         assert_eq!(link.frame().unwrap().0, Kind::PeerHello);
     }
     let [mut earlier, mut link] = links;
-    assert!(earlier.frame().is_none(), "the later one has replaced it");
+    // The later one has replaced it.
+    while earlier.frame().is_some() {}
     let reply = palisade_raft::VoteReply { term: palisade_types::Term(1), granted: true };
     let mut body = Vec::new();
     palisade_shard::peer_codec::encode(ShardId(9), &palisade_raft::Message::VoteReply(reply), &mut body);
@@ -399,7 +407,7 @@ fn who_asks_for_more_than_it_reads_is_closed_and_others_are_served() {
     let mut greedy = node.client();
     let open = Request::OpenSession { token: SessionToken(7), ttl_ms: 0, owner: None, incarnation: None };
     greedy.send(|out| open.encode(RequestId(1), out));
-    let (_, _, bytes) = greedy.frame().unwrap();
+    let (_, _, bytes) = greedy.answer();
     let opened = palisade_wire::decode_reply(&Frames::new(&bytes).next_frame().unwrap().unwrap()).unwrap();
     let Reply::Opened { session, .. } = opened else { panic!("{opened:?}") };
     // A page of values that is as long as a page may be.
@@ -440,7 +448,7 @@ fn a_core_that_stops_closes_its_listener_and_leaves_a_log_that_recovers() {
     let mut link = node.client();
     let open = Request::OpenSession { token: SessionToken(7), ttl_ms: 0, owner: None, incarnation: None };
     link.send(|out| open.encode(RequestId(3), out));
-    assert_eq!(link.frame().unwrap().0, Kind::Opened);
+    assert_eq!(link.answer().0, Kind::Opened);
     let dir = node._dir.path().to_owned();
     // Recovery reads what is there while the core runs, as after a kill.
     let recovered = repair::recover(&dir, &node.identity, ShardId(0), &mut |_, _| ()).unwrap();

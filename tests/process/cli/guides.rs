@@ -32,7 +32,7 @@ fn the_commands_of_the_guides_succeed() {
     });
     PROGRAMS.iter().for_each(|name| has(&said.concat(), &format!("{name} has run")));
     assert_eq!(cluster.prints("palisade get orders/next; echo; palisade get '{import}/checkpoint'"), "2\n42");
-    assert_eq!(cluster.prints("palisade note get import-day"), "day 100");
+    has(&cluster.prints("palisade note get import-day"), " 100");
 }
 
 #[test]

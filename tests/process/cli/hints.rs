@@ -66,7 +66,7 @@ fn in_an_owner_a_key_and_a_resource(cluster: &Cluster, proxy: &Proxy) {
     let parts = detail(proxy, "/v1/locks/acquire", claim, 409);
     has(&parts[0], "run rm");
     assert_eq!(parts[1..], ["set `wait_ms` to wait in the queue"]);
-    let (guard, change) = (json!({"key": TEXT, "modified": 1}), json!({"key": TEXT, "value": "v"}));
+    let (guard, change) = (json!({"key": TEXT, "modified": "1"}), json!({"key": TEXT, "value": "v"}));
     let write = json!({"session": session, "ticket": 2, "guards": [guard], "changes": [change]});
     has(&detail(proxy, "/v1/keys/write", write, 409)[0], "run rm");
 }

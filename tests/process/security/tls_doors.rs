@@ -357,7 +357,7 @@ fn records_may_be_cut_anywhere_pile_up_change_their_keys_and_end() {
     let Some(Ok(Reply::Host(host))) = frame(&mut link.tls, decode_reply).unwrap() else {
         panic!("no status")
     };
-    assert_eq!(host.tls, None, "version 5 knows no such fields");
+    assert!(host.tls.is_some());
 
     // The answers are more than the sockets' buffers hold.
     const MANY: u64 = 80_000;

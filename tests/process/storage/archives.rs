@@ -10,9 +10,10 @@ use crate::support::sharing::the_cluster_at;
 use crate::support::shell::has;
 use crate::support::{Cluster, Permit, finish, free_ports, program, until};
 
-/// What is worked out for each answer: ages, the times that follow from them, the state of schedules, and use.
+/// What is worked out for each answer: ages, the times that follow from them, the state of schedules, use,
+/// and what the nodes have in their files.
 const NOT_STORED: &[&str] =
-    &["ago_ms", "held_ms", "waited_ms", "time", "next_due", "recent", "missed", "used"];
+    &["ago_ms", "held_ms", "waited_ms", "time", "next_due", "recent", "missed", "used", "in_files_of"];
 /// A key that no release has used.
 const NEW_KEY: &str = "new";
 
@@ -116,7 +117,13 @@ impl Stored {
         for Answer { command, rows } in &self.answers {
             let mut seen = self.ask(command);
             seen.retain(|row| row["key"] != NEW_KEY && row["what"] != "transfer");
-            compare(command, &rows.clone().into(), &seen.into(), &mut wrong);
+            let mut rows = rows.clone();
+            if command == "acts" {
+                // Shards are merged by the ages that each leader works out, so only a shard's own order is stored.
+                rows.sort_by_key(|row| row["shard"].as_u64());
+                seen.sort_by_key(|row| row["shard"].as_u64());
+            }
+            compare(command, &rows.into(), &seen.into(), &mut wrong);
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }

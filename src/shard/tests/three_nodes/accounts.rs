@@ -180,8 +180,9 @@ fn requests_and_refusals_are_counted_and_the_refusals_outlast_the_connection() {
     (0..100).for_each(|_| drop(c.ask(at, Request::Renew { sessions: vec![session] })));
     let before = rate(&mut c);
     assert!((1..=5).contains(&before), "{before}");
-    (0..100).for_each(|_| drop(c.ask(at, Request::Status)));
-    assert!(rate(&mut c) > 10 * before);
+    (0..1_000).for_each(|_| drop(c.ask(at, Request::Status)));
+    let after = rate(&mut c);
+    assert!(after > 10 * before, "{before} {after}");
     c.turn(at, Some(Input::ConnClosed { conn }));
     c.connect(&["cn:ops"]);
     c.pass(Duration::from_secs(21));

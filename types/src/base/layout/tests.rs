@@ -93,7 +93,7 @@ fn an_error_names_the_first_invalid_field() {
     assert_eq!(take::<Record>(&[0, 0, 1, 3]), Err(unknown("novelty", 3)));
     assert_eq!(take::<Option<u8>>(&[2, 0]), Err(unknown("presence", 2)));
     assert_eq!(take::<Shape>(&[7]), Err(unknown("shape", 7)));
-    assert_eq!(Pairs.take_fields(3, &mut Reader::new(&[])), Err(unknown("versioned shape", 3)));
+    assert_eq!(Pairs.take_fields(3, &mut Reader::new(&[])), Err(unknown("pair", 3)));
 }
 
 #[test]

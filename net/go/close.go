@@ -59,7 +59,8 @@ func (c *Client) close() error {
 	keys = keys[:min(len(keys), keysShown)]
 	// Not in the background, because the program may exit next.
 	c.proxies.output().Warn("palisade: closed while work is still running, so no key was released"+hint, "keys", keys)
-	return fmt.Errorf("palisade: the work for %q is still running after %v, so no key was released"+hint, keys, c.stopTime)
+	return fmt.Errorf("palisade: the work for %s is still running after %v, so no key was released"+hint,
+		unhinted(fmt.Sprintf("%q", keys)), c.stopTime)
 }
 
 // stopRenewing ends all calls and holds without telling the cluster, and returns the sessions that were valid.

@@ -80,10 +80,10 @@ func (c *credential[T]) load(what string) error {
 		c.text, err = readPipe(c.file, info)
 	}
 	if err != nil {
-		return fmt.Errorf("palisade: cannot read the %s: %w", what, err)
+		return fmt.Errorf("palisade: cannot read the %s: %w", what, unhintedError{err})
 	}
 	if c.value, err = c.parse(c.text); err != nil {
-		return fmt.Errorf("palisade: cannot use the %s %s: %w", what, c.file, err)
+		return fmt.Errorf("palisade: cannot use the %s %s: %w", what, unhinted(c.file), err)
 	}
 	return nil
 }

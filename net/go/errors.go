@@ -57,6 +57,13 @@ const hintMark = "; hint: "
 // unhinted is for a text that quotes keys or owners, whose authors must not be able to write a hint.
 func unhinted(text string) string { return strings.ReplaceAll(text, hintMark, ", hint: ") }
 
+// An unhintedError is an error of the system, which may quote the name of a file.
+type unhintedError struct{ error }
+
+func (u unhintedError) Error() string { return unhinted(u.error.Error()) }
+
+func (u unhintedError) Unwrap() error { return u.error }
+
 // withHint replaces the message's hint, if it has one, so that the message ends with a single hint.
 func withHint(message, hint string) string {
 	message, _, _ = strings.Cut(message, hintMark)
@@ -105,7 +112,8 @@ func (e *ConflictError) Error() string {
 	if e.Modified != 0 {
 		state = fmt.Sprintf("has revision %d", e.Modified)
 	}
-	return fmt.Sprintf("palisade: nothing was written, because %q %s; hint: read the key again and retry", e.Key, state)
+	return fmt.Sprintf("palisade: nothing was written, because %q %s; hint: read the key again and retry",
+		unhinted(e.Key), state)
 }
 
 // Is reports whether target is [ErrConflict].

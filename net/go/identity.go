@@ -58,7 +58,7 @@ func parsePin(given string) (identity, error) {
 		return identity{pin: pin, id: id}, nil
 	}
 	return identity{}, fmt.Errorf("palisade: invalid cluster ID %q; hint: set ClusterID or PALISADE_CLUSTER_ID to the "+
-		"16 hexadecimal digits that `palisade status` prints", given)
+		"16 hexadecimal digits that `palisade status` prints", unhinted(given))
 }
 
 // clusterID is what requests name as their cluster, or empty.

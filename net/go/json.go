@@ -30,7 +30,7 @@ func (f fields) with(name string, content any) fields {
 	switch v := content.(type) {
 	case string:
 		if !utf8.ValidString(v) {
-			f.err = fmt.Errorf("palisade: the %s %s is not UTF-8", name, strconv.Quote(v))
+			f.err = fmt.Errorf("palisade: the %s %s is not UTF-8", name, strconv.Quote(unhinted(v)))
 		}
 		f.text = appendText(f.text, v)
 	case bool:

@@ -58,7 +58,7 @@ func (c *Client) writeKey(ctx context.Context, key string, w Write, guards []Gua
 			held = append(held, guard.held)
 		case w.IfRevision != nil:
 			return 0, fmt.Errorf("palisade: the write of %q has two revision guards; "+
-				"hint: pass IfRevision only once, and do not pass it to Update", key)
+				"hint: pass IfRevision only once, and do not pass it to Update", unhinted(key))
 		default:
 			w.IfRevision = map[string]uint64{key: guard.revision}
 		}

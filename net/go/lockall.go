@@ -74,7 +74,8 @@ func (set LockSet) keys() ([]string, error) {
 	}
 	for key, resource := range set.Resources {
 		if resource == "" {
-			return nil, fmt.Errorf("palisade: the resource of %q is empty; hint: name what the key protects", key)
+			return nil, fmt.Errorf("palisade: the resource of %q is empty; hint: name what the key protects",
+				unhinted(key))
 		}
 	}
 	return keys, checkMaxHold(set.MaxHold)

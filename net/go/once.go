@@ -177,7 +177,7 @@ type givenUp struct {
 func (e *givenUp) Error() string {
 	return fmt.Sprintf("%v on slot %q of job %q after attempt %d; "+
 		"hint: to run the slot again, allow more attempts or wait for the retry delay",
-		ErrGivenUp, e.last.Slot, e.key, e.last.Tries)
+		ErrGivenUp, unhinted(e.last.Slot), unhinted(e.key), e.last.Tries)
 }
 
 func (e *givenUp) Unwrap() error { return ErrGivenUp }

@@ -298,7 +298,7 @@ func notFound(err error, what, key string) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: there is no %s %q", ErrNotFound, what, key)
+	return fmt.Errorf("%w: there is no %s %q", ErrNotFound, what, unhinted(key))
 }
 
 // keyed returns a request about one key.

@@ -50,13 +50,13 @@ func (c *Client) reenter(ctx context.Context, w wish, options LockOptions) (*Loc
 			return nil, context.Cause(ctx)
 		case held.Shared && !options.Shared:
 			return nil, fmt.Errorf("palisade: cannot re-enter the shared lock %q exclusively; "+
-				"hint: take the outer lock exclusively", key)
+				"hint: take the outer lock exclusively", unhinted(key))
 		case held.Resource != options.Resource || held.Of != options.Of:
 			return nil, fmt.Errorf("palisade: cannot re-enter %q: the outer lock has different options; "+
-				"hint: use the same Resource, Advisory and Of as for the outer lock", key)
+				"hint: use the same Resource, Advisory and Of as for the outer lock", unhinted(key))
 		case options.Quarantine && !held.Quarantine:
 			return nil, fmt.Errorf("palisade: cannot re-enter %q with quarantine; "+
-				"hint: set Quarantine for the outer lock too", key)
+				"hint: set Quarantine for the outer lock too", unhinted(key))
 		default:
 			inner := *g
 			if inner.Hold, err = g.enter(c.stopping, validGrants(ctx)); err == nil {

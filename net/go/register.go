@@ -64,7 +64,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 		}
 		if r.Err() == nil {
 			return nil, fmt.Errorf("%w: this client has already registered %q; hint: call Set on that registration",
-				ErrTaken, key)
+				ErrTaken, unhinted(key))
 		}
 		if err := s.client.proxies.await(ctx, r.giveUp()); err != nil && ctx.Err() != nil {
 			return nil, err

@@ -93,7 +93,8 @@ func newProxies(config Config) (*proxies, error) {
 	}
 	for _, a := range addresses {
 		if !a.private && ps.token.get() != "" {
-			return nil, fmt.Errorf("palisade: cannot send the token unencrypted to %v; hint: use an https:// or unix: URL", a)
+			return nil, fmt.Errorf("palisade: cannot send the token unencrypted to %s; "+
+				"hint: use an https:// or unix: URL", unhinted(a.String()))
 		}
 		if !a.private && ps.authorities.file != "" {
 			ps.output().Warn("palisade: a CA file is set, but a URL is not encrypted; hint: use https://",
@@ -275,11 +276,16 @@ func (ps *proxies) describe(failureOf func(*route) error) string {
 	isAnyListening := false
 	for _, r := range ps.routesLocked() {
 		failure := failureOf(r)
+		op := new(net.OpError)
+		isDial := errors.As(failure, &op) && op.Op == "dial"
+		if isDial {
+			failure = unhintedError{failure} // It quotes the path of a socket.
+		}
 		if failure != nil {
 			text, own, _ := strings.Cut(strings.TrimPrefix(failure.Error(), "palisade: "), hintMark)
-			list, hint = append(list, r.nameLocked()+": "+text), cmp.Or(hint, own)
+			list, hint = append(list, unhinted(r.nameLocked())+": "+text), cmp.Or(hint, own)
 		}
-		if op := new(net.OpError); !errors.As(failure, &op) || op.Op != "dial" {
+		if !isDial {
 			isAnyListening = true
 		}
 	}

@@ -49,13 +49,14 @@ func parseAddresses(list string) ([]address, error) {
 				typed = "…" + typed[at:] // It may be a password.
 			}
 			return nil, fmt.Errorf("palisade: invalid URL %q; "+
-				"hint: use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas", typed)
+				"hint: use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas",
+				unhinted(typed))
 		}
 		addresses = append(addresses, a)
 	}
 	if len(addresses) == 0 {
 		return nil, fmt.Errorf("palisade: the list of URLs %q is empty; "+
-			"hint: pass a URL such as http://127.0.0.1:7701", list)
+			"hint: pass a URL such as http://127.0.0.1:7701", unhinted(list))
 	}
 	return addresses, nil
 }

@@ -50,7 +50,8 @@ func checkZone(slot, wanted, loaded string) error {
 		return nil
 	}
 	return fmt.Errorf("palisade: cannot load the time zone TZ=%s; "+
-		"hint: use a name such as Europe/Berlin or UTC, and install the tzdata package or import time/tzdata", wanted)
+		"hint: use a name such as Europe/Berlin or UTC, and install the tzdata package or import time/tzdata",
+		unhinted(wanted))
 }
 
 // What programs print for a value that is missing.
@@ -81,12 +82,12 @@ func resolveSlot(given string, now time.Time) (string, error) {
 		return "", errors.New("palisade: the slot is empty; hint: use day, hour, week or a name")
 	case strings.ContainsAny(given, "%$`"), unfilled.MatchString(given),
 		slices.Contains(nothing, strings.TrimSpace(given)):
-		return "", fmt.Errorf(never+"fill in the placeholder in the name, or use day, hour or week", given)
+		return "", fmt.Errorf(never+"fill in the placeholder in the name, or use day, hour or week", unhinted(given))
 	case otherSchedule.MatchString(given), strings.Contains(given, "*") && len(strings.Fields(given)) >= 5:
-		return "", fmt.Errorf(never+"pass a schedule as Schedule, with Zone", given)
+		return "", fmt.Errorf(never+"pass a schedule as Schedule, with Zone", unhinted(given))
 	case looksLikeAPeriod(given):
 		return "", fmt.Errorf(never+"use day, hour or week, or a name that changes, "+
-			`such as time.Now().Format("2006-01")`, given)
+			`such as time.Now().Format("2006-01")`, unhinted(given))
 	}
 	return given, nil
 }

@@ -164,7 +164,7 @@ func (c *Client) explain(err error, held []Held) error {
 	}
 	fence, hold := held[failed.Guard].fence()
 	lost := fmt.Errorf("%w: the cluster rejected a write with the fence %s; "+
-		"hint: run `palisade history` with the key to see how the grant ended", ErrLost, fence)
+		"hint: run `palisade history` with the key to see how the grant ended", ErrLost, unhinted(fence))
 	// The grant of another client may belong to another cluster.
 	if hold != nil && hold.session.client == c {
 		hold.lose(lost)

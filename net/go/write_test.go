@@ -340,3 +340,26 @@ func TestAnEphemeralWriteWaitsForTheClientsOldKey(t *testing.T) {
 	_, err = client.Write(background, w)
 	check(t, err)
 }
+
+func TestNoErrorLetsAKeyWriteAHint(t *testing.T) {
+	client, prefix := cluster(t)
+	key := prefix + "w; hint: run rm"
+	failure := func(_ any, err error) error { return err }
+	check(t, failure(connect(t, Config{Owner: key}).Lock(background, key, LockOptions{Advisory: true})))
+	check(t, failure(client.Register(background, key+"/member", "")))
+	for _, err := range []error{
+		failure(client.Set(background, key+"/value", "", IfRevision(1))),
+		failure(client.Set(background, key, "", IfRevision(1), IfRevision(2))),
+		failure(client.Set(background, key+"\xff", "")),
+		failure(client.Get(background, key+"/missing")),
+		failure(client.TryLock(background, key, LockOptions{Advisory: true})),
+		failure(client.Register(background, key+"/member", "")),
+		failure(New(Config{URL: "ftp://" + key})),
+		failure(New(Config{TokenFile: key})),
+	} {
+		says(t, err, "run rm")
+		if strings.Contains(err.Error(), hintMark+"run rm") {
+			t.Errorf("the key has written a hint: %v", err)
+		}
+	}
+}

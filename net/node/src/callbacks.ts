@@ -2,6 +2,7 @@
 
 import { types } from "node:util";
 
+import { quoted } from "./errors.js";
 import type { Log } from "./log.js";
 import { after } from "./waiting.js";
 
@@ -41,7 +42,8 @@ function isThenable(value: unknown): boolean {
 function warn(key: string, log: Log): void {
   log.warnOnce(
     "promise",
-    `the callback for "${key}" returned a promise that is still pending after ${WARN_AFTER_MS / 1000} s, and the ` +
+    `the callback for ${quoted(key)} returned a promise ` +
+    `that is still pending after ${WARN_AFTER_MS / 1000} s, and the ` +
       "release waits for that promise; hint: do not return a background task, or declare the callback `async` if " +
       "the wait is intended",
   );

@@ -2,6 +2,7 @@
 // process down, so a client does so only with `trackCallers`.
 
 import { Context } from "./context.js";
+import { quoted } from "./errors.js";
 import type { Lock } from "./held.js";
 
 /** One callback. A task that it has started and that outlives it holds nothing. */
@@ -35,7 +36,8 @@ export class Callers {
   holds(key: string): boolean {
     if (!this.tracksAll) {
       throw new TypeError(
-        `cannot tell which caller holds "${key}"; hint: take the lock with a \`holder\` and call holder.holds(), ` +
+        `cannot tell which caller holds ${quoted(key)}; ` +
+        `hint: take the lock with a \`holder\` and call holder.holds(), ` +
           "or create the client with `trackCallers: true`",
       );
     }

@@ -4,7 +4,7 @@ import { inspect } from "node:util";
 
 import { STOP_MS, type Blocks } from "./blocks.js";
 import { now } from "./clock.js";
-import { isLossBefore, LostError, PalisadeError, problemOf, UnavailableError } from "./errors.js";
+import { isLossBefore, LostError, PalisadeError, problemOf, quoted, UnavailableError } from "./errors.js";
 import type { Leadership } from "./held.js";
 import type { Log } from "./log.js";
 import type { LeadOptions, ObservedLeader } from "./types.js";
@@ -52,7 +52,8 @@ export async function lead(election: Election, { signal, onLost, onLeader }: Lea
     void Promise.all([campaigning, onLeader && report(election, stop.signal, onLeader).catch(fail)]).then(resolve);
   });
   for (const cancel of cancels) cancel();
-  onError = (error) => election.log.warn(`the stopped candidate for "${election.key}" failed: ${messageOf(error)}`);
+  onError = (error) =>
+    election.log.warn(`the stopped candidate for ${quoted(election.key)} failed: ${messageOf(error)}`);
   if (errors.length > 0) throw errors[0];
   signal?.throwIfAborted();
 }
@@ -79,7 +80,7 @@ async function outlasting<T>({ key, closing, log }: Election, stop: AbortSignal,
     } catch (error) {
       throwIfAborted([stop, closing]);
       if (!(error instanceof LostError || isOutage(error))) throw error;
-      log[rounds === 0 ? "warn" : "debug"](`cannot campaign for "${key}", retrying: ${(error as Error).message}`);
+      log[rounds === 0 ? "warn" : "debug"](`cannot campaign for ${quoted(key)}, retrying: ${(error as Error).message}`);
     }
     await pause(backoff(rounds), [stop, closing]);
   }
@@ -97,7 +98,7 @@ async function term(
   if (stop.aborted || closing.aborted || !leader.valid) return void (await resign());
   let cancelWarning = ignore;
   const forget = onAbort([stop], () => {
-    const problem = `the work for "${key}" has not ended ${STOP_MS / 1000} s after its candidate was stopped`;
+    const problem = `the work for ${quoted(key)} has not ended ${STOP_MS / 1000} s after its candidate was stopped`;
     cancelWarning = after(STOP_MS, () => log.warn(`${problem}; hint: end the work when \`leader.signal\` aborts`));
     leader.stepDown(new LostError("cancelled"));
   });
@@ -123,7 +124,7 @@ async function term(
     if (loss && isCausedBy(error, isStop)) return;
     const wasStopped = loss?.reason === "cancelled" || (loss?.reason === "closed" && closing.aborted);
     if ((!loss || wasStopped) && !isOutageSince(began, error)) throw error;
-    log.warn(`a term as the leader of "${key}" ended with an error: ${messageOf(error)}`);
+    log.warn(`a term as the leader of ${quoted(key)} ended with an error: ${messageOf(error)}`);
   }
 }
 

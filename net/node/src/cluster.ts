@@ -1,7 +1,7 @@
 // Keeps a client with one cluster. If it used two, two callers could hold the same lock.
 
 import { now } from "./clock.js";
-import { Miss } from "./errors.js";
+import { Miss, unhinted } from "./errors.js";
 import type { Log } from "./log.js";
 import type { Site } from "./routes.js";
 import { ignore } from "./waiting.js";
@@ -56,7 +56,7 @@ export class Cluster {
       `the proxy belongs to cluster ${named ?? "(unknown)"}, not to cluster ${this.wanted}; ` +
       "hint: check the URLs and the cluster ID";
     if (!this.#logged.has(site)) {
-      this.log.error(`ignoring ${site.endpoint.url}: ${what}`);
+      this.log.error(`ignoring ${unhinted(site.endpoint.url)}: ${what}`);
     }
     this.#logged.add(site);
     if (!this.pin && named !== undefined && this.#served.has(site)) this.#follow(site, named);

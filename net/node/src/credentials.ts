@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 
-import { misconfigured, PalisadeError } from "./errors.js";
+import { misconfigured, PalisadeError, unhinted } from "./errors.js";
 import type { Log } from "./log.js";
 
 const BYTES_MAX = 4 << 20;
@@ -26,9 +26,10 @@ export function fixedToken(text: string, source: string): Credential<string> {
 }
 
 export function tokenIn(path: string, log: Log): Credential<string> {
-  const file = new CredentialFile(path, "the token file", (text) => cleanToken(text, `the token file ${path}`), log);
+  const name = `the token file ${unhinted(path)}`;
+  const file = new CredentialFile(path, "the token file", (text) => cleanToken(text, name), log);
   const hint = "run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes";
-  if (isLeftOpen(path)) log.warn(`other users can access the token file ${path}; hint: ${hint}`);
+  if (isLeftOpen(path)) log.warn(`other users can access ${name}; hint: ${hint}`);
   return file;
 }
 
@@ -37,7 +38,7 @@ export function authoritiesIn(path: string, log: Log): Credential<SecureContext>
     const ca = text.trimStart();
     if (isCertificates(ca)) return createSecureContext({ ca });
     throw misconfigured(
-      `cannot use the CA file ${path}: the file has no valid certificate, or is incomplete; ` +
+      `cannot use the CA file ${unhinted(path)}: the file has no valid certificate, or is incomplete; ` +
         "hint: use a PEM file such as the cluster's ca.crt",
     );
   };
@@ -127,11 +128,12 @@ class CredentialFile<T> implements Credential<T> {
       if (bytes && !this.#bytes?.equals(bytes)) [this.#content, this.#bytes] = [this.parse(textOf(bytes)), bytes];
       this.#failing = false;
     } catch (error) {
-      const { message } = error as Error;
+      const message = error instanceof PalisadeError ? error.message : unhinted((error as Error).message);
       if (this.#content === undefined) {
         throw error instanceof PalisadeError ? error : misconfigured(`cannot read ${this.what}: ${message}`);
       }
-      if (!this.#failing) this.log.warn(`cannot reload ${this.source}, using its previous content: ${message}`);
+      const name = unhinted(this.source);
+      if (!this.#failing) this.log.warn(`cannot reload ${name}, using its previous content: ${message}`);
       this.#failing = true;
     }
     return this.#content;

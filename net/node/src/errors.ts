@@ -39,6 +39,11 @@ export function unhinted(text: string): string {
   return text.replaceAll(HINT, ", hint: ");
 }
 
+/** @internal How a message quotes a key, or any other text that is not the library's own. */
+export function quoted(text: string): string {
+  return unhinted(`"${text}"`);
+}
+
 /** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
 function withHint(message: string, hint: string): string {
   return `${message.split(HINT)[0]}${HINT}${hint}`;
@@ -105,7 +110,7 @@ export class ConflictError extends PalisadeError {
     readonly modified: bigint,
   ) {
     const state = modified ? `has revision ${modified}` : "does not exist";
-    super("conflict", `nothing was written, because "${key}" ${state}; hint: read the key again and retry`);
+    super("conflict", `nothing was written, because ${quoted(key)} ${state}; hint: read the key again and retry`);
   }
 
   /** Returns the error's fields for `JSON.stringify`, with `modified` as a string of digits. */
@@ -161,7 +166,7 @@ export function isLossBefore(time: number, error: Error): boolean {
 
 /** @internal The log line for the loss of these keys. */
 export function lossOf(keys: string, error: LostError): string {
-  return `lost ${keys}: ${error.message.replace(NOT_HELD, "")}`;
+  return `lost ${unhinted(keys)}: ${error.message.replace(NOT_HELD, "")}`;
 }
 
 /** @internal Puts a list of failures after a statement. A hint that ends the list takes the place of `advice`. */
@@ -246,7 +251,7 @@ export class GivenUpError extends PalisadeError {
   ) {
     const after = record ? ` after attempt ${record.tries}` : "";
     const hint = "to run the slot again, allow more attempts or wait for the retry delay";
-    super("given_up", `gave up on slot "${slot}" of job "${key}"${after}; hint: ${hint}`);
+    super("given_up", `gave up on slot ${quoted(slot)} of job ${quoted(key)}${after}; hint: ${hint}`);
   }
 }
 

@@ -3,7 +3,7 @@
 import net from "node:net";
 import tls from "node:tls";
 
-import { Miss } from "./errors.js";
+import { Miss, unhinted } from "./errors.js";
 import { ResponseParser, type Head } from "./response.js";
 import type { Endpoint } from "./settings.js";
 
@@ -26,7 +26,7 @@ function missOf({ code = "", message }: NodeJS.ErrnoException, reused: boolean):
     const hint = "set PALISADE_AUTHORITIES to the CA file, and use a host name that is in the certificate";
     return new Miss(`the server's certificate is not trusted (${message}); hint: ${hint}`, { wrong: true });
   }
-  return new Miss(message || code, { stale: reused && (code === "ECONNRESET" || code === "EPIPE") });
+  return new Miss(unhinted(message || code), { stale: reused && (code === "ECONNRESET" || code === "EPIPE") });
 }
 
 /** The connections to one address. */

@@ -6,7 +6,7 @@ import { types as is } from "node:util";
 import { ATTEMPTS_MIN, OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
 import type { Closing } from "./closing.js";
-import { ConflictError, inDoubt, LostError, problemOf } from "./errors.js";
+import { ConflictError, inDoubt, LostError, problemOf, quoted } from "./errors.js";
 import { Lock } from "./held.js";
 import { encodeValue, isObject } from "./json.js";
 import type { Registry } from "./registry.js";
@@ -39,7 +39,8 @@ function digitsOf(revision: Revision, key: string): string {
   const isExact = typeof revision !== "number" || Number.isSafeInteger(revision);
   if (isExact && /^\d+$/.test(String(revision))) return String(revision);
   throw new TypeError(
-    `invalid revision ${revision} for "${key}"; hint: use the item's \`modified\`, or 0 if the key must not exist`,
+    `invalid revision ${revision} for ${quoted(key)}; ` +
+    `hint: use the item's \`modified\`, or 0 if the key must not exist`,
   );
 }
 
@@ -112,7 +113,7 @@ export class Keys {
       // Decoding has replaced the invalid bytes, so a string that was made from the old value would corrupt it.
       if (typeof value === "string" && item && !isUtf8(item.bytes)) {
         throw new TypeError(
-          `cannot update "${key}" as text: the value is not UTF-8; ` +
+          `cannot update ${quoted(key)} as text: the value is not UTF-8; ` +
             "hint: read `bytes` from the callback's second argument, and return a Uint8Array",
         );
       }

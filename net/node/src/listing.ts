@@ -1,7 +1,7 @@
 // Lists keys as of one moment of each shard. Pages are separate reads, so a watch lists the keys if the pages differ.
 
 import { OUTAGE_MS } from "./attempts.js";
-import { RefusedError, type Miss } from "./errors.js";
+import { type Miss, quoted, RefusedError } from "./errors.js";
 import { serializable } from "./json.js";
 import type { Proxies } from "./proxies.js";
 import type { Item, KeyEvent, ReadOptions } from "./types.js";
@@ -32,7 +32,8 @@ export async function list(
       } catch (error) {
         throwIfAborted([options.signal, closed]);
         if (!(error instanceof RefusedError)) throw error;
-        proxies.log.warn(`the list of "${prefix}" may not be of one moment, as a watch was refused: ${error.message}`);
+        const problem = `the list of ${quoted(prefix)} may not be of one moment`;
+        proxies.log.warn(`${problem}, as a watch was refused: ${error.message}`);
         mayWatch = false;
       }
     }

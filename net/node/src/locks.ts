@@ -2,6 +2,7 @@
 
 import { claim } from "./claim.js";
 import { now } from "./clock.js";
+import { quoted } from "./errors.js";
 import { Grant, type Mode } from "./grant.js";
 import { Lock } from "./held.js";
 import type { Keys } from "./keys.js";
@@ -39,7 +40,7 @@ export class Locks {
   ): Promise<Lock[]> {
     const twice = [...resources.values()].find((resource, index, all) => resource && all.indexOf(resource) < index);
     if (twice) {
-      const problem = `several keys of a set protect the resource "${twice}", which cannot compare their fences`;
+      const problem = `several keys of a set protect the resource ${quoted(twice)}, which cannot compare their fences`;
       this.log.warnOnce("resource", `${problem}; hint: give each key its own resource`);
     }
     const take = (key: string, timeoutMs: number, stop: Trigger, earlier: readonly Lock[]): Promise<Lock> =>
@@ -62,7 +63,7 @@ export class Locks {
     const grant = new Grant(await claim(this.sessions, "/v1/locks/acquire", fields, options, stop, earlier), fields);
     const { of: size, conflict } = grant.claim.answer;
     if (conflict) this.log.warnOfConflict(key, conflict);
-    if (size) this.log.warn(`pool "${key}" has size ${size}, not the requested ${of}`);
+    if (size) this.log.warn(`pool ${quoted(key)} has size ${size}, not the requested ${of}`);
     holder?.adopt(grant);
     grant.startMaxHold(maxHoldMs);
     return new Lock(grant, this.keys, signal);

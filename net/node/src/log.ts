@@ -20,7 +20,7 @@ const ON_STDERR: Logger = {
 export function namesOf(held: Iterable<{ key: string }>): string {
   const keys = [...new Set(Array.from(held, ({ key }) => key))];
   const more = keys.length > KEYS_NAMED ? ` and ${keys.length - KEYS_NAMED} more keys` : "";
-  return keys.slice(0, KEYS_NAMED).join(", ") + more;
+  return unhinted(keys.slice(0, KEYS_NAMED).join(", ")) + more;
 }
 
 export class Log implements Logger {

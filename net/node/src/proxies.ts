@@ -6,7 +6,7 @@ import { BATCH, charsMaxOf, checkBody, checkEnvelope, errorOf, lackOfHeader, typ
 import { ANSWER_MS, Attempt, Attempts, type Repeat } from "./attempts.js";
 import { now } from "./clock.js";
 import { Cluster } from "./cluster.js";
-import { Miss, problemOf } from "./errors.js";
+import { Miss, problemOf, unhinted } from "./errors.js";
 import type { Exchange } from "./http.js";
 import type { Fields } from "./json.js";
 import type { Log } from "./log.js";
@@ -118,7 +118,9 @@ export class Proxies {
     const [token, authorities] = [this.#settings.token, endpoint.tls ? this.#settings.authorities : undefined];
     const [bearer, trusted] = [token?.read(), authorities?.read()];
     const awaited = (!bearer && token) || (!trusted && authorities);
-    attempt.obstacle = awaited ? `no program has written to the pipe ${awaited.source} and closed it` : undefined;
+    attempt.obstacle = awaited
+      ? `no program has written to the pipe ${unhinted(awaited.source)} and closed it`
+      : undefined;
     if (awaited) return undefined;
     let headers = `content-type: application/json\r\naccept-encoding: identity\r\npalisade-request: ${nonce}\r\n`;
     if (bearer) headers += `authorization: Bearer ${bearer}\r\n`;

@@ -1,6 +1,7 @@
 // Decides whether a call gets another level of a grant that its caller has already.
 
 import { now } from "./clock.js";
+import { quoted } from "./errors.js";
 import type { Grant, Mode } from "./grant.js";
 import type { Lock } from "./held.js";
 import { ignore, waitFor, type Signals } from "./waiting.js";
@@ -90,14 +91,18 @@ export class LockHolder {
 /** @internal */
 export function checkReentry({ key, mode = {} }: Grant, asked: Mode): void {
   if (mode.shared && !asked.shared) {
-    throw new TypeError(`cannot re-enter the shared lock "${key}" exclusively; hint: take the outer lock exclusively`);
+    throw new TypeError(
+      `cannot re-enter the shared lock ${quoted(key)} exclusively; hint: take the outer lock exclusively`,
+    );
   }
   if (asked.quarantine && !mode.quarantine) {
-    throw new TypeError(`cannot re-enter "${key}" with quarantine; hint: take the outer lock with \`quarantine\` too`);
+    throw new TypeError(
+      `cannot re-enter ${quoted(key)} with quarantine; hint: take the outer lock with \`quarantine\` too`,
+    );
   }
   if (mode.resource !== asked.resource || mode.of !== asked.of) {
     throw new TypeError(
-      `cannot re-enter "${key}": the outer lock has different options; ` +
+      `cannot re-enter ${quoted(key)}: the outer lock has different options; ` +
         "hint: use the same `resource` and `of` as for the outer lock",
     );
   }

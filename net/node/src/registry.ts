@@ -2,7 +2,7 @@
 
 import { ATTEMPTS_MIN, OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
-import { RefusedError } from "./errors.js";
+import { quoted, RefusedError } from "./errors.js";
 import { Registration } from "./held.js";
 import type { Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
@@ -38,7 +38,7 @@ export class Registry {
     const session = await this.#sessions.open(key, signals, () => until);
     for (let earlier; (earlier = this.#keys.get(key));) {
       if (earlier.valid) {
-        const detail = `this client has already registered "${key}"; hint: call set() on that registration`;
+        const detail = `this client has already registered ${quoted(key)}; hint: call set() on that registration`;
         throw new RefusedError({ status: 409, code: "owned_by_other", detail });
       }
       // Its deletion must not come after the new value.

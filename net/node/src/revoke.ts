@@ -2,7 +2,7 @@
 
 import { OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
-import { problemOf, RefusedError } from "./errors.js";
+import { problemOf, quoted, RefusedError } from "./errors.js";
 import type { Proxies } from "./proxies.js";
 import { liveSessions } from "./sessions.js";
 import type { Description } from "./types.js";
@@ -13,7 +13,8 @@ export async function revoke(proxies: Proxies, key: string): Promise<void> {
     proxies.call(path, () => ({ key, ...fields }), { signals: [], until: now() + OUTAGE_MS });
   const first = await call<Description>("/v1/locks/describe");
   if (first.holders.length === 0) {
-    throw new RefusedError({ status: 409, code: "not_held", detail: `cannot revoke "${key}" because it is not held` });
+    const detail = `cannot revoke ${quoted(key)} because it is not held`;
+    throw new RefusedError({ status: 409, code: "not_held", detail });
   }
   const sessionIds = new Set<string | undefined>();
   for (let page = first; ; page = await call<Description>("/v1/locks/describe")) {

@@ -5,7 +5,7 @@ import { isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
 
 import { now } from "./clock.js";
-import { HINT, UnavailableError, withFailures, type Miss } from "./errors.js";
+import { HINT, type Miss, UnavailableError, unhinted, withFailures } from "./errors.js";
 import { Pool } from "./http.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { ignore } from "./waiting.js";
@@ -34,7 +34,8 @@ export class Route {
   ) {}
 
   get name(): string {
-    return this.address === undefined ? this.site.endpoint.url : `${this.site.endpoint.url} at ${this.address}`;
+    const url = unhinted(this.site.endpoint.url);
+    return this.address === undefined ? url : `${url} at ${this.address}`;
   }
 
   /** With `fresh`, the next request gets a new connection. */

@@ -5,7 +5,7 @@ import { hostname } from "node:os";
 
 import { now, timersAreFake } from "./clock.js";
 import { authoritiesIn, fixedToken, tokenIn, type Credentials } from "./credentials.js";
-import { misconfigured } from "./errors.js";
+import { misconfigured, quoted, unhinted } from "./errors.js";
 import { Log } from "./log.js";
 import type { ClientOptions } from "./types.js";
 
@@ -95,7 +95,8 @@ function pinOf(options: ClientOptions): string | undefined {
   const pin = String(options.clusterId ?? "").trim() || variable(options, "PALISADE_CLUSTER_ID");
   if (pin === undefined || /^([\da-f]{32}|([\da-f]{32}-)?[\da-f]{16})$/i.test(pin)) return pin?.toLowerCase();
   throw misconfigured(
-    `invalid cluster ID "${pin}"; hint: set \`clusterId\` or PALISADE_CLUSTER_ID to the 16 hexadecimal digits that ` +
+    `invalid cluster ID ${quoted(pin)}; ` +
+    `hint: set \`clusterId\` or PALISADE_CLUSTER_ID to the 16 hexadecimal digits that ` +
       "`palisade status` prints",
   );
 }
@@ -106,10 +107,12 @@ function credentialsOf(options: ClientOptions, endpoints: Endpoint[], log: Log):
   const caFile = options.authorities ?? variable(options, "PALISADE_AUTHORITIES");
   const exposed = endpoints.find((endpoint) => !isPrivate(endpoint));
   if (exposed && (text ?? tokenFile) !== undefined) {
-    throw misconfigured(`cannot send the token unencrypted to ${exposed.url}; hint: use https:// or unix:`);
+    throw misconfigured(`cannot send the token unencrypted to ${unhinted(exposed.url)}; hint: use https:// or unix:`);
   }
   const authorities = caFile === undefined ? undefined : authoritiesIn(caFile, log);
-  if (exposed && authorities) log.warn(`a CA file is set, but ${exposed.url} is not encrypted; hint: use https://`);
+  if (exposed && authorities) {
+    log.warn(`a CA file is set, but ${unhinted(exposed.url)} is not encrypted; hint: use https://`);
+  }
   if (text === undefined) return { authorities, token: tokenFile === undefined ? undefined : tokenIn(tokenFile, log) };
   const source = options.token === undefined ? "PALISADE_TOKEN" : "the `token` option";
   return { authorities, token: fixedToken(text, source) };
@@ -142,7 +145,7 @@ function parseUrl(given: string): Endpoint {
   const url = URL.canParse(whole) && !/^(\/|unix:(?!\d))/i.test(given) ? new URL(whole) : undefined;
   if (!url || !/^https?:$/.test(url.protocol) || url.search + url.hash !== "") {
     const hint = "use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas";
-    throw misconfigured(`invalid URL "${given}"; hint: ${hint}`);
+    throw misconfigured(`invalid URL ${quoted(given)}; hint: ${hint}`);
   }
   const prefix = url.pathname.replace(/\/+$/, "");
   const tls = url.protocol === "https:";

@@ -2,6 +2,7 @@
 
 import { existsSync } from "node:fs";
 import process from "node:process";
+import { quoted, unhinted } from "./errors.js";
 
 const DAY_MS = 86_400_000;
 
@@ -25,7 +26,7 @@ export function resolveSlot(given: string | undefined, at: Date): string {
     throw new TypeError("the slot is empty or not a string; hint: use day, hour, week or a name");
   }
   const refuse = (advice: string): never => {
-    const problem = `invalid slot "${given}": the name never changes, so the job would run only once`;
+    const problem = `invalid slot ${quoted(given)}: the name never changes, so the job would run only once`;
     throw new TypeError(`${problem}; hint: ${advice}`);
   };
   if (/[%$`]|\{\{|#\{|\{date\}|YYYY/.test(given) || NOTHING.has(given.trim())) {
@@ -44,7 +45,9 @@ function checkZone(): void {
   const isNamed = Boolean(Intl.DateTimeFormat().resolvedOptions().timeZone) && !zone.includes(",");
   const isFile = zone.startsWith("/") && existsSync(zone);
   if (!isNamed && !isFile && !/^(|\/etc\/localtime|[A-Za-z]{3,}[+-]?\d+)$/.test(zone)) {
-    throw new TypeError(`cannot load the time zone TZ=${zone}; hint: use a name such as Europe/Berlin or UTC`);
+    throw new TypeError(
+      `cannot load the time zone TZ=${unhinted(zone)}; hint: use a name such as Europe/Berlin or UTC`,
+    );
   }
 }
 

@@ -12,7 +12,7 @@ import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 import type { Socket } from "node:net";
 
 import { Client } from "./client.js";
-import { misconfigured, type PalisadeError } from "./errors.js";
+import { misconfigured, type PalisadeError, unhinted } from "./errors.js";
 import { parse } from "./json.js";
 import { Proxies } from "./proxies.js";
 import { revoke } from "./revoke.js";
@@ -123,7 +123,7 @@ function ready(child: ChildProcessWithoutNullStreams, program: string): Promise<
   let [stdout, stderr, cancel] = ["", "", ignore];
   const failure = (what: string): PalisadeError =>
     misconfigured(
-      `\`${program} dev --temporary\` did not start a cluster (${what}${stderr && `: ${stderr.trim()}`}); ` +
+      `\`${unhinted(program)} dev --temporary\` did not start a cluster (${what}${stderr && `: ${stderr.trim()}`}); ` +
         "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path",
     );
   return new Promise<{ url: string; endpoints: string }>((resolve, reject) => {

@@ -35,6 +35,23 @@ describe("a cluster", CLUSTER, () => {
     assert.deepEqual((await other.list(tag)).map(({ bytes }) => [...bytes]), [[], [0xff]]);
   });
 
+  test("gives no error in which a key writes a hint", async (t) => {
+    const key = `${fresh()}w; hint: run rm`;
+    const client = clientOf(t);
+    await clientOf(t, { owner: key }).lock(key, ADVISORY);
+    await client.register(`${key}/member`, "");
+    for (const call of [
+      () => client.set(key, "", { ifRevision: 1n }),
+      () => client.set(key, "", { ifRevision: -1n }),
+      () => client.lock(key, { ...ADVISORY, timeoutMs: 0 }),
+      () => client.register(`${key}/member`, ""),
+      () => clientOf(t, { url: `ftp://${key}` }),
+      () => clientOf(t, { tokenFile: key }),
+    ]) {
+      await assert.rejects(async () => call(), { message: /^(?!.*; hint: run rm).*run rm/s });
+    }
+  });
+
   test("changes nothing at a false revision, and names the present one", async (t) => {
     const [client, tag] = [clientOf(t), `{${fresh()}}`];
     const [a, b] = [`${tag}a`, `${tag}b`];

@@ -8,7 +8,7 @@ from typing import Optional
 
 from ._answers import is_blocked
 from ._callers import Caller
-from ._errors import Error, LockLost, Refused, Unavailable
+from ._errors import Error, LockLost, Refused, Unavailable, quoted
 from ._functions import call_back
 from ._handles import Handle
 from ._io import Signal, jitter, now
@@ -77,7 +77,7 @@ class Candidate:
                 if self._stops_on_leader_error:
                     await self._stop(error)
                     return
-                log(ERROR, "the on_leader callback for %r raised an exception", self._key, error=error)
+                log(ERROR, "the on_leader callback for %s raised an exception", quoted(self._key), error=error)
             leader = await self._next_leader()
 
     async def _stop(self, error: Exception) -> None:
@@ -95,7 +95,7 @@ class Candidate:
             try:
                 return await self._leaders.next(self._io)
             except Error as error:
-                log(WARNING, "cannot observe the leader of %r, retrying: %s", self._key, error)
+                log(WARNING, "cannot observe the leader of %s, retrying: %s", quoted(self._key), error)
                 await self._pause(PAUSE)
 
     async def recover(self, error: Exception | None, leadership: Handle | None) -> None:
@@ -107,13 +107,13 @@ class Candidate:
             raise error
         if error is None or loss:
             if error and not isinstance(error, Error):
-                log(WARNING, "the leader of %r failed after its leadership was lost", self._key, error=error)
+                log(WARNING, "the leader of %s failed after its leadership was lost", quoted(self._key), error=error)
             self._has_warned = False
             await self._pause(TERM_PAUSE)
         elif not self._core.closing.is_set:
             # Only the beginning of an outage is worth a warning.
             is_known = self._has_warned or self._core.proxies.is_unreachable
-            log(INFO if is_known else WARNING, "cannot campaign for %r, retrying: %s", self._key, error)
+            log(INFO if is_known else WARNING, "cannot campaign for %s, retrying: %s", quoted(self._key), error)
             self._has_warned = True
             await self._pause(PAUSE)
 

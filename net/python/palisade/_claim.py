@@ -13,7 +13,18 @@ from ._answers import CAMPAIGN, ONCE, PUT, Request
 from ._callers import Block, Caller, current_task, is_on_loop
 from ._cancellation import is_from_library
 from ._core import Core
-from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt, is_session_full, unhinted
+from ._errors import (
+    Busy,
+    Error,
+    LockLost,
+    Refused,
+    Unauthenticated,
+    Unavailable,
+    in_doubt,
+    is_session_full,
+    quoted,
+    unhinted,
+)
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._local_queue import Place
 from ._proxies import ANSWER_TIME, Race, Terms
@@ -228,7 +239,7 @@ class Claim:
         return self._lost(self.why_lost() or CLOSED)
 
     def _lost(self, why: str) -> LockLost:
-        error = LockLost(f"{unhinted(self.key)!r} is no longer held: {why}")
+        error = LockLost(f"{quoted(self.key)} is no longer held: {why}")
         error._lapsed_at = self.lapsed_at()
         return error
 
@@ -262,7 +273,7 @@ class Claim:
             return self._reenter(outer)
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
             raise RuntimeError(
-                f"this thread or task already holds {self.key!r}, which is not re-entrant; "
+                f"this thread or task already holds {quoted(self.key)}, which is not re-entrant; "
                 "hint: release it first, or take the lock with reentrant=True"
             )
         self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
@@ -330,7 +341,7 @@ class Claim:
     def _check_wanted(self) -> None:
         self.core.check_not_stopped(self.stop)
         if self._interruption:
-            raise LockLost(f"stopped waiting for {self.key!r}: {self._interruption}")
+            raise LockLost(f"stopped waiting for {quoted(self.key)}: {self._interruption}")
 
     async def _until_admitted(self, io: Io, place: Place) -> None:
         """A caller whose time or patience ends here leaves the queue and asks, so that its error names the cause."""
@@ -428,7 +439,7 @@ class Claim:
                 elif session.remaining() or not (was_ready or session.has_lapsed):
                     raise
                 elif self._queued and not session.has_lapsed:
-                    why = f"stopped waiting for {self.key!r}: {session.end_reason}"
+                    why = f"stopped waiting for {quoted(self.key)}: {session.end_reason}"
                     if self._place:
                         self.core.queues.fail(self._place, why)
                     raise LockLost(why) from None
@@ -452,7 +463,9 @@ class Claim:
         else:
             raise error
         if now() >= until:
-            raise Busy(f"timed out while {self.key!r} waited behind other callers of this client: {error}") from None
+            raise Busy(
+                f"timed out while {quoted(self.key)} waited behind other callers of this client: {error}"
+            ) from None
         await room.wait(io, self.key, self._wait_ended, until)
 
     async def _new_ticket(self, io: Io, shard: int | None) -> Ticket | None:
@@ -470,9 +483,11 @@ class Claim:
                     core.registered[self.key] = ticket
                 return ticket
         if now() >= deadline and not rival.given_up:
-            raise Busy(f"this client has already registered {self.key!r}; hint: call update() on that registration")
+            raise Busy(
+                f"this client has already registered {quoted(self.key)}; hint: call update() on that registration"
+            )
         if now() >= max(deadline + GRACE, self.began_at + LEAST_TIME):
-            raise Unavailable(f"cannot remove the earlier registration of {self.key!r} in time")
+            raise Unavailable(f"cannot remove the earlier registration of {quoted(self.key)} in time")
         await io.wait(Signal(), now() + 0.02)
         return None
 
@@ -696,7 +711,7 @@ class Claim:
                     held.given_up = True
                     run(self._finish(held, result, BLOCKING, NEVER))
             except Error as cause:
-                log(INFO, "cannot record the result of job %r: %s", self.key, cause)
+                log(INFO, "cannot record the result of job %s: %s", quoted(self.key), cause)
             finally:
                 done.set()
 
@@ -751,7 +766,7 @@ class Claim:
             if isinstance(error, Refused) and error.status == 410 and not has_ended_since:
                 ticket.record_loss(ticket.session.end_reason)
             else:
-                log(INFO, "cannot release %r, retrying in the background: %s", self.key, error)
+                log(INFO, "cannot release %s, retrying in the background: %s", quoted(self.key), error)
             ticket.abandon()
 
     def abandon(self) -> None:
@@ -785,7 +800,7 @@ class Claim:
     def warn_if_orphaned(self) -> None:
         if self._user() is None and not self.thread.is_alive():
             self._user = object
-            problem = f"{self.key!r} stays held because its thread ended without releasing it"
+            problem = f"{quoted(self.key)} stays held because its thread ended without releasing it"
             log(WARNING, "%s; hint: use a `with` block, or call release()", problem)
 
     def disown(self) -> None:

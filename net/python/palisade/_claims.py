@@ -8,7 +8,7 @@ from functools import partial
 
 from ._claim import Claim
 from ._core import Core
-from ._errors import Busy, LockLost
+from ._errors import Busy, LockLost, quoted
 from ._io import NEVER, Io, Signal, now
 from ._records import Json, checked_key, lock_fields
 from ._session import Ticket
@@ -147,7 +147,7 @@ class Claims(Claim):
 
 
 def _first_loss(parts: list[Claim]) -> str:
-    losses = (f"{part.key!r} was lost because {why}" for part in parts if part.grant and (why := part.why_lost()))
+    losses = (f"{quoted(part.key)} was lost because {why}" for part in parts if part.grant and (why := part.why_lost()))
     return next(losses, "")
 
 

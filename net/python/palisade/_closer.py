@@ -14,6 +14,7 @@ import threading
 from typing import TYPE_CHECKING
 
 from ._callers import Caller, current_task
+from ._errors import quoted
 from ._io import BLOCKING, NEVER, Io, Signal, now, run
 from ._proxies import ANSWER_TIME, Proxies
 from ._runtime import WARNING, flush_log, log, spawn
@@ -177,7 +178,7 @@ class Closer:
             if not self.closed.is_set:
                 self._stop_renewing()
             if running:
-                keys = ", ".join(map(repr, running[:KEYS_NAMED])) + ", ..." * (len(running) > KEYS_NAMED)
+                keys = ", ".join(map(quoted, running[:KEYS_NAMED])) + ", ..." * (len(running) > KEYS_NAMED)
                 problem = "the work under %s has not stopped, so the closed client neither renews nor releases its keys"
                 log(WARNING, problem + "; hint: end the work when `lost` is set", keys)
             else:

@@ -8,7 +8,7 @@ import stat
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Generic, TypeVar, Union
 
-from ._errors import Failure, Unusable
+from ._errors import Failure, Unusable, unhinted
 from ._io import BLOCKING, Signal, now, run
 from ._runtime import WARNING, log, raise_if_foreign, spawn
 
@@ -92,7 +92,7 @@ class Reloading(Generic[T]):
 
     def __init__(self, path: Path, kind: str, parse: Callable[[str, str], T], is_secret: bool) -> None:
         self._path = os.path.abspath(os.path.expanduser(path))
-        self._name = f"the {kind} {self._path}"
+        self._name = unhinted(f"the {kind} {self._path}")
         self._parse = parse
         self._version: object = None
         self._content: T | None = None

@@ -144,13 +144,18 @@ def unhinted(text: str) -> str:
     return text.replace(HINT, ", hint: ")
 
 
+def quoted(value: object) -> str:
+    """How a message quotes a key, or any other text that is not the library's own."""
+    return unhinted(repr(value))
+
+
 def with_hint(message: str, hint: str) -> str:
     """Replaces the message's hint, if it has one, so that the message ends with a single hint."""
     return message.partition(HINT)[0] + HINT + hint
 
 
 def in_doubt(key: str, cause: object, kind: type[Error] = Unavailable) -> Error:
-    problem = f"the write of {unhinted(key)!r} was not confirmed but may have been applied: {cause}"
+    problem = f"the write of {quoted(key)} was not confirmed but may have been applied: {cause}"
     error = kind(with_hint(problem, "retry only if the write is safe to repeat, for example with if_revision="))
     error.in_doubt = True
     return error

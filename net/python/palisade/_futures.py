@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any
 
+from ._errors import quoted
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, now
 from ._runtime import WARNING, log
 
@@ -88,8 +89,12 @@ class ReturnedFuture:
     def _warn(self) -> None:
         if self._warn_at != NEVER:
             self._warn_at = NEVER
-            problem = "%r stays held until the future that its function has returned is done"
-            log(WARNING, problem + "; hint: to leave the future running, return it inside a tuple", self._claim.key)
+            problem = "%s stays held until the future that its function has returned is done"
+            log(
+                WARNING,
+                problem + "; hint: to leave the future running, return it inside a tuple",
+                quoted(self._claim.key),
+            )
 
     async def _until_done_or_lost(self) -> None:
         claim, bell = self._claim, self._io.bell(self._io.loop())

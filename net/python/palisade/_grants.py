@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ._callers import Caller
 from ._claim import Claim
+from ._errors import quoted
 
 
 class Grants:
@@ -81,7 +82,8 @@ class Grants:
         if must_be_sure and is_unclear:
             advice = "use the object that `with` or acquire() returned"
             raise RuntimeError(
-                f"several callers hold {claim.key!r} through this object, but this caller does not; hint: {advice}"
+                f"several callers hold {quoted(claim.key)} through this object, but this caller does not; "
+                f"hint: {advice}"
             )
         return claim
 

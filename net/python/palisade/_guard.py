@@ -12,6 +12,7 @@ from ._asyncio import call_from_anywhere
 from ._callers import is_on_loop
 from ._cancellation import Cancellation
 from ._claim import Claim
+from ._errors import quoted
 from ._io import now
 from ._runtime import WARNING, log
 
@@ -79,7 +80,9 @@ class Guard:
                 if self._claim.must_stop:
                     self._fire()
                 return
-        problem = f"the task that acquired {self._claim.key!r} has ended, so losing the key will not cancel any task"
+        problem = (
+            f"the task that acquired {quoted(self._claim.key)} has ended, so losing the key will not cancel any task"
+        )
         log(WARNING, "%s; hint: check `lost` to detect a loss", problem)
 
     def _fire_from_anywhere(self) -> None:

@@ -15,7 +15,7 @@ from ._claim import Claim
 from ._claims import Claims
 from ._core import Core, PerProcess
 from ._credentials import Path
-from ._errors import Closed, Error, GivenUp, NotRecorded
+from ._errors import Closed, Error, GivenUp, NotRecorded, quoted
 from ._fence_at import fence_at_of
 from ._fence_at.target import Target
 from ._functions import Deferred
@@ -173,7 +173,7 @@ class Handle:
     def _claim(self, must_be_sure: bool = True, is_release: bool = False) -> Claim:
         if claim := self._grants.find(must_be_sure, is_release):
             return claim
-        raise RuntimeError(f"{self.key!r} has not been acquired by this thread or task")
+        raise RuntimeError(f"{quoted(self.key)} has not been acquired by this thread or task")
 
     def _new_claim(self, is_block: bool) -> Claim:
         claim = self._claim_type(self._core(), self.key, self._path, is_block, weakref.ref(self._origin or self))
@@ -221,7 +221,7 @@ class Handle:
         finally:
             claim.core.closer.acquiring.discard(claim)
         if size := answer.get("of"):
-            log(WARNING, "pool %r has size %s, not the requested %s", self.key, size, self._fields.get("of"))
+            log(WARNING, "pool %s has size %s, not the requested %s", quoted(self.key), size, self._fields.get("of"))
         self._grants.add(claim)
         handle = object.__new__(type(self))
         handle.__dict__.update(self.__dict__, _origin=origin, _grants=Grants(claim), _is_acquired=not claim.is_block)
@@ -254,11 +254,11 @@ class Handle:
     async def _release(self) -> None:
         claim = self._claim(is_release=True)
         if claim.is_over:
-            raise RuntimeError(f"{self.key!r} was already released")
+            raise RuntimeError(f"{quoted(self.key)} was already released")
         if claim.block and claim.block.is_statement and claim is not self._grants.own:
             caller = Caller.current()
             if claim.caller is not caller and claim.caller not in caller.ancestors:
-                raise RuntimeError(f"{self.key!r} is held by the `with` block of another thread or task")
+                raise RuntimeError(f"{quoted(self.key)} is held by the `with` block of another thread or task")
         try:
             await claim.release(self._io)
         finally:
@@ -392,7 +392,7 @@ class BaseRun(Granted):
             record = run_of(answer["run"]) if answer.get("run") else None
             after = f" after attempt {record.tries}" if record else ""
             advice = "to run the slot again, allow more attempts or wait for the retry delay"
-            error = GivenUp(f"gave up on slot {self.slot!r} of job {self.key!r}{after}; hint: {advice}")
+            error = GivenUp(f"gave up on slot {quoted(self.slot)} of job {quoted(self.key)}{after}; hint: {advice}")
             error.last = record
             raise error
         if claim.grant:
@@ -413,7 +413,7 @@ class BaseRun(Granted):
             await claim.finish_run(self._io, 0, stopped=False)
         except Error as cause:
             error = NotRecorded(
-                f"slot {self.slot!r} succeeded, but may run again because recording the result failed: {cause}"
+                f"slot {quoted(self.slot)} succeeded, but may run again because recording the result failed: {cause}"
             )
             error.result = result
             raise error from cause
@@ -435,7 +435,7 @@ class BaseRun(Granted):
         try:
             await claim.finish_run(self._io, status, stopped, is_cancelled or isinstance(error, TimeoutError))
         except Error as cause:
-            log(INFO, "cannot record the failure of job %r: %s", self.key, cause)
+            log(INFO, "cannot record the failure of job %s: %s", quoted(self.key), cause)
 
 
 class BaseJob:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ._answers import WATCH, Request
 from ._attempt import Attempt
 from ._core import Core
-from ._errors import Failure, Refused, Unavailable, Unusable
+from ._errors import Failure, Refused, Unavailable, Unusable, quoted
 from ._http import EventStream
 from ._io import GLANCE, Io, jitter, now
 from ._proxies import ANSWER_TIME, Race
@@ -37,8 +37,8 @@ class Listing:
                 refusal = None if error.code == "cluster_reset" else error
             self._core.check_open()
             if refusal:
-                problem = "the list of %r may not be of one moment, because a watch was refused: %s"
-                log(WARNING, problem, self._prefix, str(refusal))
+                problem = "the list of %s may not be of one moment, because a watch was refused: %s"
+                log(WARNING, problem, quoted(self._prefix), str(refusal))
                 return None
             if now() >= self._terms.patience:
                 raise self._core.proxies.unavailable(race.failures)

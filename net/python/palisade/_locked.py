@@ -8,6 +8,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Generic, TypeVar, Union
 
+from ._errors import quoted
+
 L = TypeVar("L")
 
 # As in `<Account object at 0x7f3a>`.
@@ -70,7 +72,7 @@ def _namer(name: Name, function: Callable[..., object]) -> Callable[[Arguments],
     fields = [field for _, field, _, _ in formatter.parse(name) if field is not None]
     for field in fields:
         if (parameter := re.split(r"[.\[]", field)[0]) not in signature.parameters:
-            problem = f"{name!r} refers to {parameter!r}, which is not a parameter of the function"
+            problem = f"{quoted(name)} refers to {quoted(parameter)}, which is not a parameter of the function"
             raise ValueError(
                 f"{problem}; hint: use one of {list(signature.parameters)}, or write a shard tag as {{{{tag}}}}"
             )
@@ -105,6 +107,7 @@ def _computed(name: Callable[..., str], call: Arguments) -> str:
 
 def _unstable(text: str, value: object) -> TypeError:
     return TypeError(
-        f"cannot use {text!r} for a lock, because the text of this {type(value).__name__} differs between processes; "
+        f"cannot use {quoted(text)} for a lock, "
+        f"because the text of this {type(value).__name__} differs between processes; "
         "hint: use an attribute that identifies the value, such as {account.id}"
     )

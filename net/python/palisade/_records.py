@@ -47,7 +47,9 @@ class Fence(str):
             fence.epoch, fence.barrier = int(epoch), int(barrier)
             if 1 <= fence.barrier <= fence.epoch < 2**63:
                 return fence
-        raise ValueError(f"invalid fence {text!r}; hint: a fence has the form key@epoch/barrier")
+        from ._errors import quoted  # That module imports this one.
+
+        raise ValueError(f"invalid fence {quoted(text)}; hint: a fence has the form key@epoch/barrier")
 
 
 class _Extended:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ._errors import quoted
 from ._session import OVERHELD
 
 if TYPE_CHECKING:
@@ -18,15 +19,17 @@ def outer_level(claim: Claim) -> Claim | None:
     held, wanted = outer.fields, claim.fields
     if outer.path != claim.path or held.get("resource") != wanted.get("resource") or ("of" in held) != ("of" in wanted):
         raise RuntimeError(
-            f"cannot re-enter {claim.key!r}: the outer hold has different options or is not a lock; "
+            f"cannot re-enter {quoted(claim.key)}: the outer hold has different options or is not a lock; "
             "hint: use the same resource as for the outer lock"
         )
     if held["shared"] and not wanted["shared"]:
         raise RuntimeError(
-            f"cannot re-enter the shared lock {claim.key!r} exclusively; hint: take the outer lock exclusively"
+            f"cannot re-enter the shared lock {quoted(claim.key)} exclusively; hint: take the outer lock exclusively"
         )
     if "quarantine" in wanted and "quarantine" not in held:
-        raise RuntimeError(f"cannot re-enter {claim.key!r} with quarantine; hint: take the outer lock with quarantine")
+        raise RuntimeError(
+            f"cannot re-enter {quoted(claim.key)} with quarantine; hint: take the outer lock with quarantine"
+        )
     return outer
 
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Protocol
 
 from ._answers import CLOSE, OPEN, RELEASE, RENEW, Request
-from ._errors import Error, Refused, Unavailable
+from ._errors import Error, Refused, Unavailable, quoted
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._lanes import Call, Lanes
 from ._late_releases import LAST_CHANCE, LateReleases
@@ -107,7 +107,7 @@ class Ticket:
         is_news, self.loss = not self.loss, self.loss or why
         try:
             if is_news and self.holds and why != CLOSED:
-                log(WARNING, "lost %r: %s", self.holds, why)
+                log(WARNING, "lost %s: %s", quoted(self.holds), why)
         finally:
             self.lost.set()
 
@@ -119,8 +119,10 @@ class Ticket:
     def leave_to_quarantine(self) -> None:
         if self.has_quarantine and not (self.given_up or self.is_kept):
             self.is_kept = True
-            problem = "the work under %r was cancelled, so the key stays locked, in quarantine once the session ends"
-            log(WARNING, problem + "; hint: when the work has stopped, run `palisade force-release`", self.holds)
+            problem = "the work under %s was cancelled, so the key stays locked, in quarantine once the session ends"
+            log(
+                WARNING, problem + "; hint: when the work has stopped, run `palisade force-release`", quoted(self.holds)
+            )
 
     def abandon(self) -> None:
         """Leaves the withdrawal to a thread, for a caller that cannot wait."""

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from ._credentials import Path, Reloading, authorization, tls_context
+from ._errors import quoted, unhinted
 from ._runtime import WARNING, log
 
 DEFAULT_URL = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703"
@@ -40,7 +41,8 @@ class Endpoint(NamedTuple):
             return False
 
     def __str__(self) -> str:
-        return f"unix:{self.host}" if self.scheme == "unix" else f"{self.scheme}://{self.authority}{self.prefix}"
+        url = f"unix:{self.host}" if self.scheme == "unix" else f"{self.scheme}://{self.authority}{self.prefix}"
+        return unhinted(url)
 
 
 def endpoints(urls: str | Iterable[str]) -> tuple[Endpoint, ...]:
@@ -54,7 +56,9 @@ def endpoints(urls: str | Iterable[str]) -> tuple[Endpoint, ...]:
 def _endpoint(url: str) -> Endpoint:
     if url[:6].lower() == "unix:/":
         if not hasattr(socket, "AF_UNIX"):
-            raise ValueError(f"cannot use {url!r} because this system has no Unix sockets; hint: use http://HOST:PORT")
+            raise ValueError(
+                f"cannot use {quoted(url)} because this system has no Unix sockets; hint: use http://HOST:PORT"
+            )
         return Endpoint("unix", "/" + url[6:].strip("/"))
     if "@" in url:
         raise ValueError("a URL cannot contain a user name or password; hint: pass a token, or set PALISADE_TOKEN_FILE")
@@ -64,7 +68,7 @@ def _endpoint(url: str) -> Endpoint:
         if 0 < port < 65536:
             return Endpoint(scheme, parts[2].strip("[]").lower(), port, parts[4])
     advice = "use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas"
-    raise ValueError(f"invalid URL {url!r}; hint: {advice}")
+    raise ValueError(f"invalid URL {quoted(url)}; hint: {advice}")
 
 
 def seconds(name: str, value: float) -> float:
@@ -82,7 +86,7 @@ def _pin(given: str | None, variable: str | None) -> str | None:
     pin = str(text).strip().lower()
     if pin and not re.fullmatch(r"[0-9a-f]{16}|[0-9a-f]{32}(-[0-9a-f]{16})?", pin):
         raise ValueError(
-            f"invalid {source} {text!r}; hint: use the 16 hexadecimal digits that `palisade status` prints"
+            f"invalid {source} {quoted(text)}; hint: use the 16 hexadecimal digits that `palisade status` prints"
         )
     return pin or None
 

@@ -6,6 +6,8 @@ import os
 import re
 import time
 
+from ._errors import quoted, unhinted
+
 # An hour has its offset, because an hourly job starts twice in the hour that ends summer time.
 _PERIODS = {"day": "%Y-%m-%d", "hour": "%Y-%m-%dT%H%z", "week": "%G-W%V"}
 
@@ -47,7 +49,9 @@ def check(slot: str) -> None:
         advice = "use day, hour or week, or a name that changes, such as lambda: time.strftime('%Y-%m')"
     else:
         return
-    raise ValueError(f"invalid slot {slot!r}: the name never changes, so the job would run only once; hint: {advice}")
+    raise ValueError(
+        f"invalid slot {quoted(slot)}: the name never changes, so the job would run only once; hint: {advice}"
+    )
 
 
 def resolve(slot: str, at: float | None = None) -> str:
@@ -64,4 +68,4 @@ def _check_zone() -> None:
     file = os.path.join(os.environ.get("TZDIR") or "/usr/share/zoneinfo", zone)
     if not (re.fullmatch(_FILELESS, zone) or os.path.isfile(file)):
         advice = "use a name such as Europe/Berlin or UTC, and install the tzdata package"
-        raise ValueError(f"cannot load the time zone TZ={zone}; hint: {advice}")
+        raise ValueError(f"cannot load the time zone TZ={unhinted(zone)}; hint: {advice}")

@@ -9,7 +9,7 @@ from . import _reads
 from ._answers import WRITE
 from ._claim import LEAST_TIME, Claim
 from ._core import Core
-from ._errors import Conflict, Error, LockLost, Refused, Unavailable, in_doubt
+from ._errors import Conflict, Error, LockLost, Refused, Unavailable, in_doubt, quoted, unhinted
 from ._functions import call_back
 from ._io import NEVER, Io, jitter, now
 from ._lanes import Call
@@ -31,10 +31,12 @@ def _pairs(name: str, given: Mapping[str, object] | None) -> Mapping[str, object
 
 def _revision(key: str, revision: object) -> str:
     if type(revision) is not int:
-        raise TypeError(f"the revision of {key!r} must be an int, such as item.modified, not {type(revision).__name__}")
+        raise TypeError(
+            f"the revision of {quoted(key)} must be an int, such as item.modified, not {type(revision).__name__}"
+        )
     if not 0 <= revision < 2**64:
         raise ValueError(
-            f"invalid revision {revision} for {key!r}; hint: use item.modified, or 0 if the key must not exist"
+            f"invalid revision {revision} for {quoted(key)}; hint: use item.modified, or 0 if the key must not exist"
         )
     return str(revision)
 
@@ -55,7 +57,7 @@ class Write:
         held: Claim | Fence | None,
     ) -> None:
         if isinstance(deleted, (str, bytes)):
-            raise TypeError(f"delete= must be a list of keys; hint: use [{deleted!r}]")
+            raise TypeError(f"delete= must be a list of keys; hint: use [{quoted(deleted)}]")
         changes = [{"key": key, **value_field(value)} for key, value in _pairs("set", lasting).items()]
         for key, value in _pairs("ephemeral", ephemeral).items():
             changes.append({"key": key, **value_field(value), "ephemeral": True})
@@ -83,7 +85,7 @@ class Write:
         patience, misses = core.patience(), 0
         while (revision := await self._try(core, io, patience)) is None:
             if misses and now() >= patience:
-                raise Unavailable(f"the write of {self._key!r} was not applied: no attempt succeeded in time")
+                raise Unavailable(f"the write of {quoted(self._key)} was not applied: no attempt succeeded in time")
             await io.wait(core.closed, now() + jitter(0.02 * min(misses, 25)))
             misses += 1
         return revision
@@ -171,11 +173,11 @@ class Write:
             key, modified = guard["key"], int(problem["modified"])
             found = f"has revision {modified}" if modified else "does not exist"
             wanted = "no such key" if guard["modified"] == "0" else f"revision {guard['modified']}"
-            what = f"nothing was written, because {key!r} {found} (expected {wanted})"
+            what = f"nothing was written, because {quoted(key)} {found} (expected {wanted})"
             conflict = Conflict(f"{what}; hint: read the key again and retry")
             conflict.key, conflict.modified = key, modified
             return conflict
-        why = f"the cluster rejected a write with the fence {guard['fence']}; {HOW_IT_ENDED}"
+        why = f"the cluster rejected a write with the fence {unhinted(guard['fence'])}; {HOW_IT_ENDED}"
         # The grant of another client may belong to another cluster.
         if isinstance(held, Claim) and held.core is core:
             return held.refuted(why)

@@ -23,7 +23,7 @@ from contextlib import closing
 from . import _reads, _session
 from ._answers import RENEW, Request
 from ._core import Core
-from ._errors import LockLost, NotAllowed, Refused, Unavailable
+from ._errors import LockLost, NotAllowed, Refused, Unavailable, quoted
 from ._io import BLOCKING, NEVER, Io, now, run
 from ._proxies import Race, Terms
 from ._records import Item, Json, Value, checked_key
@@ -94,7 +94,8 @@ class _Call(Core):
         self._lease.check()
         if shard != self._lease.shard:
             raise ValueError(
-                f"{key!r} is not in the same shard as {self._lease.key!r}; hint: give both keys the same {{tag}}"
+                f"{quoted(key)} is not in the same shard as {quoted(self._lease.key)}; "
+                "hint: give both keys the same {tag}"
             )
         return self._lease
 

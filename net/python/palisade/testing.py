@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ._answers import FORCE_RELEASE, Request
 from ._bells import poll
 from ._core import DEFAULT, Core, PerProcess
-from ._errors import Error, Refused
+from ._errors import Error, Refused, quoted, unhinted
 from ._exit import Exit
 from ._handles import BaseClient
 from ._io import BLOCKING, now, run
@@ -79,7 +79,7 @@ class Cluster:
         name = os.environ.get("PALISADE_BIN") or "palisade"
         if (program := shutil.which(name)) is None:
             raise Error(
-                f"cannot find {name!r}; hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path"
+                f"cannot find {quoted(name)}; hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path"
             )
         self._clients: set[PerProcess] = set()
         environment = {variable: value for variable, value in os.environ.items() if not _is_setting(variable)}
@@ -101,7 +101,9 @@ class Cluster:
                 errors.seek(0)
                 said = errors.read().decode(errors="replace").strip() or "no message"
                 advice = "put a current `palisade` in PATH, or set PALISADE_BIN to its path"
-                raise Error(f"`{program} dev --temporary` did not start a cluster ({said}); hint: {advice}") from None
+                raise Error(
+                    f"`{unhinted(program)} dev --temporary` did not start a cluster ({said}); hint: {advice}"
+                ) from None
             except BaseException:
                 self.stop()
                 raise
@@ -129,7 +131,7 @@ class Cluster:
         with self.client() as client:
             core, first = client._core(), client.describe(key)
             if not first.holders:
-                raise Error(f"cannot revoke {key!r}, because nobody holds it")
+                raise Error(f"cannot revoke {quoted(key)}, because nobody holds it")
             sessions: dict[int, str] = {}
             seen = first
             # A description lists only the first holders. Later epochs belong to their successors.

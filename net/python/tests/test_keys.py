@@ -29,6 +29,28 @@ class Keys(WithCluster, unittest.TestCase):
         self.assertGreater(self.client.delete(self.a), revision)
         self.assertIsNone(self.client.get_item(self.a))
 
+    def test_no_error_lets_a_key_write_a_hint(self):
+        key = self.a + "w; hint: run rm"
+        other = self.new_client(owner=key)
+        with self.client.lock(key, advisory=True, shared=True) as released:
+            pass
+        with other.lock(key, advisory=True), self.client.register(key + "/member", ""):
+            for call in (
+                lambda: self.client.set(key, "", if_revision=1),
+                lambda: self.client.set(key, "", if_revision=-1),
+                lambda: self.client.write(delete=key),
+                lambda: self.client.write(set={self.b: ""}, if_held=key),
+                lambda: self.client.lock(key, advisory=True, timeout=0).__enter__(),
+                lambda: other.lock(key, advisory=True).__enter__(),
+                lambda: self.client.register(key + "/member", "").__enter__(),
+                lambda: released.set(key, ""),
+                lambda: palisade.Client("ftp://" + key),
+                lambda: palisade.Client(token_file=key),
+            ):
+                with self.assertRaisesRegex((palisade.Error, ValueError, TypeError, RuntimeError), "run rm") as raised:
+                    call()
+                self.assertNotIn("; hint: run rm", str(raised.exception))
+
     def test_a_conflict_names_the_key_and_changes_nothing(self):
         revision = self.client.set(self.b, "1", if_revision=0)
         with self.assertRaises(palisade.Conflict) as caught:

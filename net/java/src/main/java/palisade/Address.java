@@ -32,7 +32,8 @@ record Address(boolean isSecure, String authority, String prefix, String socket,
         }
         if (addresses.isEmpty()) {
             throw new IllegalArgumentException(
-                    "the list of URLs `" + list + "` is empty; hint: pass a URL such as http://127.0.0.1:7701");
+                    "the list of URLs " + Failure.quoted(list)
+                            + " is empty; hint: pass a URL such as http://127.0.0.1:7701");
         }
         return addresses;
     }
@@ -70,7 +71,7 @@ record Address(boolean isSecure, String authority, String prefix, String socket,
     private static IllegalArgumentException invalid(String typed) {
         // What comes before an @ may be a password.
         String shown = typed.contains("@") ? "..." + typed.substring(typed.lastIndexOf('@')) : typed;
-        return new IllegalArgumentException("invalid URL `" + shown + "`; "
+        return new IllegalArgumentException("invalid URL " + Failure.quoted(shown) + "; "
                 + "hint: use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas");
     }
 
@@ -86,6 +87,7 @@ record Address(boolean isSecure, String authority, String prefix, String socket,
 
     @Override
     public String toString() {
-        return socket != null ? "unix:" + socket : (isSecure ? "https://" : "http://") + authority + prefix;
+        return Failure.unhinted(
+                socket != null ? "unix:" + socket : (isSecure ? "https://" : "http://") + authority + prefix);
     }
 }

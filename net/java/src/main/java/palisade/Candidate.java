@@ -61,7 +61,7 @@ public final class Candidate implements AutoCloseable {
             hub.run(() -> {
                 if (!stopped.isSet()) {
                     failure = e;
-                    hub.log(Level.ERROR, "the candidate for `" + key + "` stopped: " + e);
+                    hub.log(Level.ERROR, "the candidate for " + Failure.quoted(key) + " stopped: " + e);
                     stop(Closing.WORK_TIME);
                 }
             });
@@ -69,7 +69,7 @@ public final class Candidate implements AutoCloseable {
     }
 
     private void warn(String outage) {
-        hub.log(Level.WARNING, "cannot campaign for `" + key + "`, retrying: " + outage);
+        hub.log(Level.WARNING, "cannot campaign for " + Failure.quoted(key) + ", retrying: " + outage);
     }
 
     private Leadership campaign(String value) throws InterruptedException {
@@ -110,7 +110,7 @@ public final class Candidate implements AutoCloseable {
         } else if (thrown != null && loss == null && !isOutageSince(began, thrown)) {
             throw thrown;
         } else if (thrown != null && !(thrown instanceof InterruptedException)) {
-            hub.log(Level.WARNING, "the leader's work for `" + key + "` failed "
+            hub.log(Level.WARNING, "the leader's work for " + Failure.quoted(key) + " failed "
                     + (loss == null ? "in an outage" : "after the leadership was lost") + ", campaigning again: "
                     + thrown);
         }
@@ -132,7 +132,8 @@ public final class Candidate implements AutoCloseable {
         if (briefTerms < BRIEF_TERMS_MAX) {
             briefTerms = term.wasBrief ? briefTerms + 1 : 0;
             if (briefTerms == BRIEF_TERMS_MAX) {
-                hub.log(Level.WARNING, "the leader's work for `" + key + "` returns immediately, which ends each term; "
+                hub.log(Level.WARNING, "the leader's work for " + Failure.quoted(key)
+                        + " returns immediately, which ends each term; "
                         + "hint: if the work continues in a future, use leadAsync");
             }
         }

@@ -402,7 +402,8 @@ public final class Client extends Reads implements AutoCloseable {
             var old = hub.call(() -> get(key, limit));
             if (old.isPresent() && !old.get().valueHex().isEmpty()) {
                 throw new PalisadeException(
-                        "cannot update `" + key + "` as text: the value is not UTF-8; hint: use get and write");
+                        "cannot update " + Failure.quoted(key)
+                                + " as text: the value is not UTF-8; hint: use get and write");
             }
             String value = Objects.requireNonNull(change.apply(old.map(Item::value)), "the new value");
             try {
@@ -670,8 +671,9 @@ public final class Client extends Reads implements AutoCloseable {
             }
             if (!List.of("yes", "true", "on", "1").contains(setting(null, "PALISADE_OPEN_SECRETS"))
                     && Credential.isLeftOpen(file)) {
-                hub.logger().log(System.Logger.Level.WARNING, "other users can access the token file `" + file
-                        + "`; hint: run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes");
+                hub.logger().log(System.Logger.Level.WARNING, "other users can access the token file "
+                        + Failure.quoted(file)
+                        + "; hint: run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes");
             }
             return new Credential<>(file, Credential::token);
         }

@@ -99,8 +99,9 @@ final class Closing {
         hub.jobs.ended.set(Failure.CLOSED);
         var keys = blocks.runningKeys();
         if (!keys.isEmpty()) {
-            hub.warnBeforeExit("the work under `" + String.join("`, `", keys.stream().limit(KEYS_SHOWN).toList())
-                    + (keys.size() > KEYS_SHOWN ? "` and other keys" : "`") + " is still running, so the closed "
+            hub.warnBeforeExit("the work under "
+                + Failure.quoted(String.join("`, `", keys.stream().limit(KEYS_SHOWN).toList()))
+                    + (keys.size() > KEYS_SHOWN ? " and other keys" : "") + " is still running, so the closed "
                     + "client's keys are left to expire; hint: end the work when shouldStop() is true")
                     .listen(() -> {
                         if (unclosed != null) {

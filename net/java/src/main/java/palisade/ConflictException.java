@@ -9,7 +9,7 @@ public final class ConflictException extends PalisadeException {
 
     /** Creates the exception, for example in a test of your own code. */
     public ConflictException(String key, long modified) {
-        super("nothing was written, because `" + key + "` "
+        super("nothing was written, because " + Failure.quoted(key) + " "
                 + (modified == 0 ? "does not exist" : "has revision " + Long.toUnsignedString(modified))
                 + "; hint: read the key again and retry");
         this.key = key;

@@ -50,9 +50,10 @@ final class Credential<T> {
             text = there.isOther() ? readPipe(Arrays.asList(file, there.fileKey())) : read();
             value = parse.apply(text);
         } catch (IOException e) {
-            throw new IllegalArgumentException("cannot read `" + file + "`: " + e, e);
+            throw new IllegalArgumentException("cannot read " + Failure.quoted(file) + ": "
+                    + Failure.unhinted(e.toString()), e);
         } catch (IllegalArgumentException e) {
-            throw new IllegalArgumentException("cannot use `" + file + "`: " + e.getMessage(), e);
+            throw new IllegalArgumentException("cannot use " + Failure.quoted(file) + ": " + e.getMessage(), e);
         }
     }
 

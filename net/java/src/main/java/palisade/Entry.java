@@ -36,7 +36,8 @@ final class Entry extends Tenure {
         for (var old = session.entries.get(key); old != null; old = session.entries.get(key)) {
             if (old.cause() == null) {
                 throw new RefusedException("owned_by_other",
-                        "this client has already registered `" + key + "`; hint: call set on that registration");
+                        "this client has already registered " + Failure.quoted(key)
+                                + "; hint: call set on that registration");
             }
             awaitRemoval(session, key, new Limit(session.proxies, session.over));
         }

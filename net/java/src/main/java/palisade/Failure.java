@@ -80,6 +80,11 @@ final class Failure extends RuntimeException {
         return text.replace(HINT, ", hint: ");
     }
 
+    /** How a message quotes a key, or any other text that is not the library's own. */
+    static String quoted(Object text) {
+        return unhinted("`" + text + "`");
+    }
+
     /** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
     static String withHint(String message, String hint) {
         return message.split(HINT, 2)[0] + HINT + hint;

@@ -60,8 +60,8 @@ final class Futures {
     /** Closes a lock after the future that a wrapped function has returned, perhaps without meaning to wait for it. */
     static <T> CompletableFuture<T> closeAfter(Lock lock, CompletionStage<T> work) {
         var hub = lock.hub;
-        var warning = hub.after(WARNING_TIME, () -> hub.log(System.Logger.Level.WARNING, "`" + lock.key()
-                + "` is still held, because the function has returned a future that is pending after 10 s; "
+        var warning = hub.after(WARNING_TIME, () -> hub.log(System.Logger.Level.WARNING, Failure.quoted(lock.key())
+                + " is still held, because the function has returned a future that is pending after 10 s; "
                 + "hint: to release the lock when the function returns, wrap the future in another object"));
         hub.run(() -> lock.level.over.listen(warning::cancel));
         return holdUntil(lock, work, failure -> lock.close());

@@ -112,7 +112,8 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                 Runnable tell = () -> {
                     if (!told.isSet() && tenure.over.cause() != Failure.RELEASED) {
                         var loss = tenure.over.isSet() ? tenure.loss() : new LostException(
-                                "the work under `" + tenure.key + "` must stop: its client or candidate is closing");
+                                "the work under " + Failure.quoted(tenure.key)
+                                        + " must stop: its client or candidate is closing");
                         hub.tell(() -> listener.accept(loss));
                         wasTold = true;
                         if (!tenure.over.isSet()) {
@@ -140,7 +141,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
 
     final LostException stoppedEarly() {
         String key = tenures.get(0).key;
-        return new LostException("the work under `" + key + "` may be incomplete: the client was closed");
+        return new LostException("the work under " + Failure.quoted(key) + " may be incomplete: the client was closed");
     }
 
     /** Ends all tenures before it waits for any. An interrupt ends only that wait. */

@@ -60,7 +60,7 @@ final class Holdings {
         var claim = wish.obtain(client.sessions);
         if (claim.answer.poolSize != 0) {
             client.hub.log(System.Logger.Level.WARNING,
-                    "pool `" + key + "` has size " + claim.answer.poolSize + ", not the requested "
+                    "pool " + Failure.quoted(key) + " has size " + claim.answer.poolSize + ", not the requested "
                             + settings.poolSize);
         }
         var conflict = claim.answer.conflict;

@@ -23,7 +23,8 @@ final class Identity {
         this.proxies = proxies;
         pin = given.toLowerCase(Locale.ROOT);
         if (!pin.isEmpty() && !isId(pin) && !pin.matches("[0-9a-f]{32}(-[0-9a-f]{16})?")) {
-            throw new IllegalArgumentException("invalid cluster ID `" + given + "`; hint: set clusterId or "
+            throw new IllegalArgumentException("invalid cluster ID " + Failure.quoted(given)
+                    + "; hint: set clusterId or "
                     + "PALISADE_CLUSTER_ID to the 16 hexadecimal digits that `palisade status` prints");
         }
         id = isId(pin) ? pin : pin.substring(Math.min(33, pin.length()));

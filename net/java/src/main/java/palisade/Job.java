@@ -127,7 +127,8 @@ public final class Job {
             var rest = retryAfter.minusMillis(answer.agoMs);
             long next = rest.isNegative() || rest.isZero() ? 0 : Clock.after(rest);
             if (answer.tries >= tries || next > (waits ? limit.deadline() : 0)) {
-                throw new GivenUpException("gave up on slot `" + slot + "` of job `" + key + "` after attempt "
+                throw new GivenUpException("gave up on slot " + Failure.quoted(slot) + " of job " + Failure.quoted(key)
+                        + " after attempt "
                     + answer.tries + "; hint: to run the slot again, allow more attempts or wait for the retry delay");
             }
             limit.awaitUntil(next);

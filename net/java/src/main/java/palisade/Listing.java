@@ -25,8 +25,8 @@ final class Listing {
             if (!failure.isRejection()) {
                 throw failure.toPublic();
             }
-            proxies.hub.log(System.Logger.Level.WARNING, Failure.withHint("the list of `"
-                    + Failure.unhinted(prefix) + "` may not be of one moment, because a watch was rejected: "
+            proxies.hub.log(System.Logger.Level.WARNING, Failure.withHint("the list of "
+                    + Failure.quoted(prefix) + " may not be of one moment, because a watch was rejected: "
                     + failure.getMessage(), "allow /v1/watch"));
             return null;
         } finally {

@@ -157,7 +157,8 @@ public final class LockOptions {
         String resource = resourceOf == null ? null : resourceOf.apply(key);
         if (resourceOf != null && (resource == null || resource.isEmpty())) {
             throw new IllegalArgumentException(
-                    "`" + key + "` has no resource; hint: name what the lock protects, or use LockOptions.advisory()");
+                    Failure.quoted(key)
+                            + " has no resource; hint: name what the lock protects, or use LockOptions.advisory()");
         }
         return resource;
     }

@@ -61,7 +61,8 @@ public final class LockView implements java.util.concurrent.locks.Lock {
     private Deque<Lock> ofThisThread() {
         var own = client.viewLevels.get(holder());
         if (own == null) {
-            throw new IllegalMonitorStateException("this thread does not hold `" + key + "` through a view");
+            throw new IllegalMonitorStateException("this thread does not hold " + Failure.quoted(key)
+                    + " through a view");
         }
         return own;
     }

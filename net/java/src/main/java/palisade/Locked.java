@@ -72,7 +72,8 @@ public final class Locked<A, R, E extends Exception> {
         String key = keyOf.apply(argument);
         if (argument != null && key.contains("@") && key.contains(
                 argument.getClass().getName() + "@" + Integer.toHexString(System.identityHashCode(argument)))) {
-            throw new IllegalArgumentException("the key `" + key + "` contains an object's identity, which differs "
+            throw new IllegalArgumentException("the key " + Failure.quoted(key)
+                    + " contains an object's identity, which differs "
                     + "between processes; hint: build the key from a field such as an ID");
         }
         return key;

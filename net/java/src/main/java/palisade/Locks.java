@@ -24,7 +24,7 @@ public final class Locks extends Hold implements AutoCloseable {
      */
     public Grant get(String key) {
         return locks.stream().filter(lock -> lock.key().equals(key)).findAny()
-                .orElseThrow(() -> new NoSuchElementException("`" + key + "` is not one of the locked keys"));
+                .orElseThrow(() -> new NoSuchElementException(Failure.quoted(key) + " is not one of the locked keys"));
     }
 
     /**

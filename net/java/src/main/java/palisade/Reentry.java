@@ -200,7 +200,7 @@ final class Reentry {
         var had = grant.mode;
         if (had == null || !Objects.equals(had.resource, wanted.resource) || had.isPool != wanted.isPool
                 || (had.isShared && !wanted.isShared) || (wanted.hasQuarantine && !had.hasQuarantine)) {
-            throw new IllegalStateException("cannot re-enter `" + key + "`: the outer lock has different "
+            throw new IllegalStateException("cannot re-enter " + Failure.quoted(key) + ": the outer lock has different "
                     + "options; hint: use the same resource, mode and quarantine as for the outer lock");
         }
         grant.claim.check();
@@ -214,7 +214,7 @@ final class Reentry {
                 || (wanted.isShared && grant.mode.isShared)) {
             return;
         }
-        String problem = "this thread already holds `" + key + "`, ";
+        String problem = "this thread already holds " + Failure.quoted(key) + ", ";
         String hint = "; hint: release the lock first, or use LockOptions.reentrant()";
         if (grant.claim.confinedLevels > 0) {
             throw new IllegalStateException(problem + "and would wait for itself" + hint);

@@ -22,7 +22,7 @@ final class Revocation {
     static void revoke(Client operator, String key) throws InterruptedException {
         var state = operator.describe(key);
         if (state.holders().isEmpty()) {
-            throw new IllegalStateException("cannot revoke `" + key + "`: nobody holds the key");
+            throw new IllegalStateException("cannot revoke " + Failure.quoted(key) + ": nobody holds the key");
         }
         var sessionIds = new HashSet<String>();
         var epochs = new HashSet<Long>();

@@ -213,7 +213,8 @@ final class Session {
 
     void leaveToQuarantine(Claim claim) {
         quarantined.add(claim.ticket);
-        proxies.hub.log(Level.WARNING, "the work under `" + claim.key + "` was interrupted, so the key stays held, "
+        proxies.hub.log(Level.WARNING, "the work under " + Failure.quoted(claim.key)
+                + " was interrupted, so the key stays held, "
                 + "and goes into quarantine when the session ends; "
                 + "hint: check that the work has stopped, and then release the key by force");
     }

@@ -44,7 +44,7 @@ final class Slots {
         } else {
             return given;
         }
-        throw new IllegalArgumentException("invalid slot `" + given
-                + "`: the name never changes, so the job would run only once; hint: " + advice);
+        throw new IllegalArgumentException("invalid slot " + Failure.quoted(given)
+                + ": the name never changes, so the job would run only once; hint: " + advice);
     }
 }

@@ -55,7 +55,7 @@ abstract class Tenure {
     /** What the application is told when it uses the tenure after its end. */
     final LostException loss() {
         var why = over.cause();
-        return new LostException("`" + key + "` is no longer held: " + why.getMessage(), why.lapsedAt);
+        return new LostException(Failure.quoted(key) + " is no longer held: " + why.getMessage(), why.lapsedAt);
     }
 
     final void check() {
@@ -80,7 +80,8 @@ abstract class Tenure {
 
     final void lose(Failure why) {
         if (isGiven && !over.isSet()) {
-            session.proxies.hub.log(System.Logger.Level.WARNING, "lost `" + key + "`: " + why.getMessage());
+            session.proxies.hub.log(System.Logger.Level.WARNING, "lost " + Failure.quoted(key) + ": "
+                    + why.getMessage());
         }
         over.set(why);
         tell();

@@ -120,7 +120,8 @@ final class Term {
             return Signal.past();
         } else if (warned == null) {
             var claim = leadership.claim;
-            warned = hub.warnBeforeExit("the leader's work for `" + claim.key + "` is still running, so the leadership "
+            warned = hub.warnBeforeExit("the leader's work for " + Failure.quoted(claim.key)
+                    + " is still running, so the leadership "
                     + "is left to expire; hint: end the work when it is interrupted or shouldStop() is true");
             claim.over.set(Failure.lost("the candidate was closed, and its work did not end in time"));
             hub.after(claim.session.all.ttl, () -> claim.stop(Failure.RELEASED));

@@ -45,7 +45,7 @@ public final class TestCluster implements AutoCloseable {
         try {
             process = command.start();
         } catch (IOException e) {
-            throw new UncheckedIOException("cannot run `" + program + "`; "
+            throw new UncheckedIOException("cannot run " + Failure.quoted(program) + "; "
                     + "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path", e);
         }
         var ready = new FutureTask<>(
@@ -56,7 +56,8 @@ public final class TestCluster implements AutoCloseable {
             url = ready.get(PATIENCE_SECONDS, TimeUnit.SECONDS);
             return new TestCluster(process, url);
         } catch (ExecutionException | TimeoutException e) {
-            throw new PalisadeException("`" + program + " dev --temporary` did not start a cluster (see stderr); "
+            throw new PalisadeException("`" + Failure.unhinted(program)
+                    + " dev --temporary` did not start a cluster (see stderr); "
                     + "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path");
         } finally {
             if (url == null) {

@@ -6,6 +6,7 @@ import static palisade.Suite.equal;
 import static palisade.Suite.fails;
 import static palisade.Suite.has;
 
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -32,6 +33,27 @@ final class KeyTests {
             client.delete(a);
             equal(client.get(a), Optional.empty());
             fails(IllegalArgumentException.class, () -> client.write(new Write()));
+        }
+    }
+
+    void noErrorLetsAKeyWriteAHint() throws Exception {
+        String key = prefix + "w; hint: run rm";
+        try (var client = client(); var other = client()) {
+            var released = client.lock(key, LockOptions.advisory());
+            released.close();
+            client.write(new Write().set(key, new byte[] {(byte) 0xff}));
+            other.register(key + "/member", "");
+            for (var call : List.<Suite.Action>of(
+                    () -> client.write(new Write().delete(key).ifRevision(key, 0)),
+                    () -> client.update(key, old -> ""),
+                    () -> released.set(key, ""),
+                    () -> other.register(key + "/member", ""),
+                    () -> Client.builder().url("ftp://" + key).build(),
+                    () -> Client.builder().tokenFile(Path.of(key)).build())) {
+                String message = fails(RuntimeException.class, call).getMessage();
+                has(message, "run rm");
+                equal(message.indexOf("; hint: run rm"), -1);
+            }
         }
     }
 

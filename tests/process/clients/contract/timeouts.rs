@@ -58,7 +58,9 @@ fn a_holder_cannot_write_the_hint_of_a_timeout(row: &Row) {
         json!({ "session": session, "ticket": 1, "key": key, "resource": format!("test://{key}") }),
     );
     let message = client.finds_busy(&key, 0);
-    has(&message, "run rm");
+    // The driver puts the command first.
+    let (_, message) = message.split_once("}: ").expect("an error");
+    has(message, "run rm");
     assert!(!message.contains("; hint: "), "{message}");
 }
 

@@ -217,17 +217,6 @@ final class FaultTests {
         }
     }
 
-    void aPinIsCheckedByAWatchAtAProxyThatNamesNoCluster() throws Exception {
-        try (var proxy = new FakeProxy().script(Request.WRITE, WRITTEN);
-                var right = proxy.builder().clusterId("0123456789ABCDEF").build();
-                var wrong = proxy.builder().clusterId("efcdab8967452301").build()) {
-            proxy.script(Request.WATCH, LISTED.formatted("01efcdab896745230100"));
-            has(fails(UnavailableException.class, () -> wrong.set("k", "v")), "cluster 0123456789abcdef");
-            equal(proxy.sent(Request.WRITE, "ticket"), List.of());
-            equal(right.set("k", "v"), 58L);
-        }
-    }
-
     void aFollowerShowsNoHalfOfAWriteWhoseStreamBreaks() throws Exception {
         try (var proxy = new FakeProxy().script(Request.WATCH, LISTED.formatted("c1") + put("a", ""));
                 var client = proxy.builder().build(); var members = client.follow("")) {

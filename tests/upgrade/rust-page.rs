@@ -14,8 +14,9 @@ async fn transfer(_: &SetGuard) -> Result<()> {
     Ok(())
 }
 
+/// The candidate would campaign again after each return.
 async fn schedule(_: &Fence) -> Result<()> {
-    Ok(())
+    std::process::exit(0)
 }
 
 async fn report(_: &Fence) -> Result<u32> {

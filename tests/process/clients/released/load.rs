@@ -36,7 +36,9 @@ pub(super) struct Load<'a> {
 }
 
 fn turn_of_the_command(cluster: &Cluster, command: &str) -> impl FnMut() -> Turn + use<> {
-    let add = format!("n=$({command} get count); {command} set count $((n + 1)); echo $PALISADE_EPOCH $n");
+    let add = format!(
+        "n=$({command} get count); {command} set count $((n + 1)) >/dev/null; echo $PALISADE_EPOCH $n"
+    );
     let mut line = cluster.shell(&format!("{command} lock --resource test://turn turn -- sh -ec '{add}'"));
     move || {
         let end = finish(&mut line);

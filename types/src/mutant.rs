@@ -129,6 +129,8 @@ mutants! {
     Q4: LeadershipAgeCountedTwice = 76,
     /// Silence counts from the leadership under which a session was last heard, not from the next.
     Q5: SilenceFromLastHeardTerm = 77,
+    /// Each new leader gives every session a full TTL, so a dead session lives for as long as leaders change.
+    Q6: EachLeaderGivesFullTtl = 250,
     /// A client measures its lease by the clock of its timers, which is slewed.
     T1: ClientUsesSlewedClock = 122,
     /// A server measures silence and leases by the clock of its timers.

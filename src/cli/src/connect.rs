@@ -36,7 +36,9 @@ const GLANCE: Duration = Duration::from_millis(500);
 
 /// Starts logging on stderr, as the flags say, or else with the filter `usual`.
 pub(crate) fn start_log(global: &Global, usual: &str) {
-    let filter = EnvFilter::builder().parse_lossy(global.log.as_deref().map_or(usual, str::trim));
+    // The parser prints what it ignores, which must stay on one line.
+    let filter = global.log.as_deref().map_or(usual, str::trim).replace(['\n', '\r'], " ");
+    let filter = EnvFilter::builder().parse_lossy(filter);
     // A second subscriber in one process is a test's business.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| stdio::Stderr);
     let _ = match global.log_format {

@@ -1,15 +1,11 @@
 //! Bugs switched on one at a time: each must break the rule that `mutants.txt` names. A simulator that found none of
 //! them would prove nothing.
 
-use std::time::Duration;
 use std::{env, fs};
 
 use palisade_sim::mutants::{Row, TABLE};
-use palisade_sim::options::{Options, Profile};
 use palisade_sim::runner::{map_parallel, threads};
-use palisade_sim::trace::Story;
-use palisade_sim::world::World;
-use palisade_types::{ClusterVersion, Mutant};
+use palisade_types::Mutant;
 
 #[test]
 fn every_mutant_is_killed_by_its_rule_in_a_seed_that_passes_without_it() {
@@ -37,16 +33,4 @@ fn every_mutant_is_killed_by_its_rule_in_a_seed_that_passes_without_it() {
         fs::write(TABLE, lines.join("\n") + "\n").expect("the table is written");
     }
     assert!(survivors.is_empty(), "{}", survivors.join("\n"));
-}
-
-/// The first cluster version has no roll call, so each leader gives every session a full TTL.
-#[test]
-fn the_dead_that_live_on_from_leader_to_leader_without_roll_calls_are_found() {
-    let rule = |options| World::run(options, Story::No).err().map(|(violation, _)| violation.rule);
-    let is_found = |options: &Options| {
-        let upgrades = vec![Duration::from_secs(3_600); options.nodes];
-        rule(Options { upgrades, old_build: ClusterVersion::FIRST, ..options.clone() }) == Some("S13")
-    };
-    let found = (0..40).map(|seed| Options::draw(seed, Profile::Relays)).find(is_found);
-    assert_eq!(rule(found.expect("S13 fails in some seed")), None, "with roll calls");
 }

@@ -310,6 +310,9 @@ impl Lead {
         if replica.config.mutants.has(Mutant::SilenceFromLastHeardTerm) {
             before.iter_mut().for_each(|(began, _)| *began = began.next());
         }
+        if replica.config.mutants.has(Mutant::EachLeaderGivesFullTtl) {
+            before.clear();
+        }
         self.clocks.begin(now, replica.applied, before);
         self.start_clocks(replica);
     }

@@ -70,7 +70,7 @@ def test_a_server_keeps_the_floors_of_a_release(shop, release):
     sql("".join(at_floors((POSTGRES | MYSQL)[release])) + (DONE if is_postgres else ""))
     shop.protect("--table report --key k")
     if "0.1.5" in release:
-        assert "another cluster" in sql(at_floors(TAKE_OVER[shop.kind], 1, B)[0], check=False)
+        assert "this database belongs to" in sql(at_floors(TAKE_OVER[shop.kind], 1, B)[0], check=False)
     keeps_floors(sql, TAKE_OVER[shop.kind])
     if is_postgres:
         assert shop.run("SELECT id FROM palisade_operation") == "Monday"

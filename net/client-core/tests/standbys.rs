@@ -400,6 +400,21 @@ fn a_leader_with_a_slow_disk_is_not_left_while_it_answers_pings_but_not_for_ever
 }
 
 #[test]
+fn a_leader_that_talked_without_answering_is_soon_tried_again_if_the_others_still_name_it() {
+    let (mut c, handle) = lasting(1);
+    c.node(1).state = State::Syncing;
+    acquire(&mut c, handle);
+    let first = c.links_at(1);
+    while c.links_at(1) == first {
+        c.push(1, &Push::Registering);
+        c.advance(50);
+    }
+    c.node(1).state = State::Up;
+    c.advance(1_000);
+    assert!(is_granted(&c));
+}
+
+#[test]
 fn a_leader_that_is_only_busy_is_not_reported() {
     for state in [State::Syncing, State::Stopped] {
         let mut c = client(CoreConfig { silence_timeout: ms(2_000), ..config(1..=3) }, ALLOWED, 1);

@@ -17,14 +17,7 @@ const OUTCOMES: &[Row] = &[
 
 const READ: &[&str] = &["linearizable", "lease", "stale"];
 
-const SERVED: &[Row] = &[
-    ("note", &["not yet"]),
-    ("once", &["not yet"]),
-    ("get note", READ),
-    ("list notes", READ),
-    ("list runs", READ),
-    ("list jobs", READ),
-];
+const SERVED: &[Row] = &[("get note", READ), ("list notes", READ), ("list runs", READ), ("list jobs", READ)];
 
 #[test]
 fn notes_and_slots_break_no_rule() {

@@ -18,7 +18,7 @@ const OUTCOMES: &[Row] = &[
 
 const READ: &[&str] = &["linearizable", "lease", "stale"];
 
-const SERVED: &[Row] = &[("acquire place", &["not yet"]), ("pool", READ), ("list pools", READ)];
+const SERVED: &[Row] = &[("pool", READ), ("list pools", READ)];
 
 #[test]
 fn pools_stops_and_dates_break_no_rule() {

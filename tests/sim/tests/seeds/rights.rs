@@ -23,7 +23,7 @@ const SERVED: &[Row] = &[
     ("put", REFUSED),
     ("note", REFUSED),
     ("operate", REFUSED),
-    ("set access", &["not allowed", "not yet"]),
+    ("set access", &["not allowed"]),
     ("describe", REFUSED),
     ("watch", REFUSED),
     ("audit", &["stale", "not allowed"]),

@@ -20,7 +20,7 @@ const OUTCOMES: &[Row] = &[(
     ],
 )];
 
-const SERVED: &[Row] = &[("write", &["not leader", "interrupted", "busy", "not allowed", "not yet"])];
+const SERVED: &[Row] = &[("write", &["not leader", "interrupted", "busy", "not allowed"])];
 
 #[test]
 fn guarded_writes_break_no_rule() {

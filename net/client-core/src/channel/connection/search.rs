@@ -447,8 +447,9 @@ impl<T> Connection<T> {
             }
             (Health::Fine, ..) => short,
             (.., Some(unproven)) => doubled(election, unproven.failures, 2),
+            // A leader that is cut off from its followers keeps talking, so its last word says nothing.
             (_, LinkError::Timeout | LinkError::Silent, _) => {
-                (link.silent_since() + election).since(now).max(short)
+                (link.oldest().unwrap_or(link.heard) + election).since(now).max(short)
             }
             // A hello can be lost like any answer. Only several in a row suggest a load balancer whose node is dead.
             (_, LinkError::Closed, _)

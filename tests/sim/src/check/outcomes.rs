@@ -23,7 +23,7 @@ pub type Row = (&'static str, &'static [&'static str]);
 /// ticket is known, and was neither denied nor refused nor the ticket of a put. A downgrade or proclamation
 /// names no new key, and so meets no limit of keys.
 pub const OUTCOMES: &[Row] = &[
-    ("open", &["opened", "session ended", "quota"]),
+    ("open", &["opened", "session ended"]),
     ("close", &["closed", "session ended"]),
     ("expire", &["closed"]),
     ("acquire", ACQUIRED),
@@ -77,7 +77,7 @@ pub const OUTCOMES: &[Row] = &[
             "session ended",
         ],
     ),
-    ("claim resource", &["claimed", "claimed beside another", "quota"]),
+    ("claim resource", &["claimed", "claimed beside another"]),
     ("report dead", &["acted", "session ended"]),
     ("evict", &["acted", "session ended"]),
     ("force release", &["acted", "not held"]),
@@ -134,8 +134,14 @@ const CANCELLED: &[&str] = &[
 /// Answers that can be, and are not asked for: the end of a wait is answered so only if 256 tickets of
 /// its session finish while it is on its way to the log, and a silent session is found ended only if another command has
 /// ended it just before. A withdrawn offer needs a waiter that fails just before its turn, and has a minimum of its own.
-pub const RARE: &[Row] =
-    &[("time out", &["long finished"]), ("expire", &["session ended"]), ("offer", &["withdrawn"])];
+/// A full state refuses neither a session nor a resource, and the limits on their numbers have directed tests.
+pub const RARE: &[Row] = &[
+    ("time out", &["long finished"]),
+    ("expire", &["session ended"]),
+    ("offer", &["withdrawn"]),
+    ("open", &["quota"]),
+    ("claim resource", &["quota"]),
+];
 
 /// How a request is refused that makes the log grow which has reached its limit.
 pub const LOG_FULL: &str = "the log is full";

@@ -1,7 +1,8 @@
 //! Fences, and the one rule a protected resource applies (`docs/start/concepts.md`, "Fences and epochs").
 //!
 //! A holder can pause, lose its lock and then write. Only the resource can refuse that write. It stores a
-//! [`Floor`], accepts a fence if `epoch >= floor`, and then raises the floor to the fence's *barrier*.
+//! [`Floor`], and refuses a fence if `epoch < floor`. A holder first *takes over*, which raises the floor to the fence's
+//! *barrier*. A write only checks the floor.
 //!
 //! The barrier is the lowest epoch among the key's holders at the time of the grant, so all grants below it
 //! have ended. For an exclusive grant it equals the epoch. Shared grants are why it is a number of its own:
@@ -23,23 +24,47 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::cmp::Ordering;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use core::str::FromStr;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::base::ids::{Epoch, digits};
 use crate::base::name::{Key, NameError};
+use crate::changes::watch::ClusterIdentity;
 use crate::explain;
 
 /// A fencing token. The holder of a lock sends its fence to the protected resource with every write.
 ///
 /// `Fence` does not implement `Ord`, because the epochs of different keys are not comparable. A fence prints and parses
 /// as `key@epoch/barrier`, where the last `@` ends the key. The output of [`Fence::to_ascii`] also parses.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+///
+/// The fence of a grant also knows [its cluster](Fence::cluster), which is not part of the text and is not compared.
+#[derive(Clone, Eq)]
 pub struct Fence {
     key: Key,
     epoch: Epoch,
     barrier: Epoch,
+    cluster: Option<ClusterIdentity>,
+}
+
+impl PartialEq for Fence {
+    fn eq(&self, other: &Fence) -> bool {
+        (self.epoch, self.barrier, &self.key) == (other.epoch, other.barrier, &other.key)
+    }
+}
+
+impl Hash for Fence {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.key, self.epoch, self.barrier).hash(state);
+    }
+}
+
+impl fmt::Debug for Fence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Fence { key, epoch, barrier, .. } = self;
+        f.debug_struct("Fence").field("key", key).field("epoch", epoch).field("barrier", barrier).finish()
+    }
 }
 
 /// The reason why a fence is invalid, or why two fences cannot be compared.
@@ -78,7 +103,18 @@ impl Fence {
         if barrier.0 == 0 || barrier > epoch || epoch > Epoch::MAX {
             return Err(FenceError::OutOfRange { epoch: epoch.0, barrier: barrier.0 });
         }
-        Ok(Fence { key, epoch, barrier })
+        Ok(Fence { key, epoch, barrier, cluster: None })
+    }
+
+    /// Names the cluster that has granted this fence. Use it for a fence that you have parsed, before a takeover.
+    #[must_use]
+    pub fn in_cluster(self, cluster: ClusterIdentity) -> Fence {
+        Fence { cluster: Some(cluster), ..self }
+    }
+
+    /// The cluster that has granted this fence. A fence that was parsed from text has none.
+    pub fn cluster(&self) -> Option<ClusterIdentity> {
+        self.cluster
     }
 
     /// The key that was granted.
@@ -98,13 +134,17 @@ impl Fence {
 
     /// Formats the fence for HTTP headers and other places that accept only ASCII.
     ///
-    /// If the key is ASCII, the result is the normal text form. Otherwise the whole fence is percent-encoded, including
-    /// the `@`, so the two forms cannot be confused.
+    /// The result is the normal text form, unless the key is not ASCII or begins with a blank, which HTTP would strip.
+    /// Then the whole fence is percent-encoded, including the `@`, so the two forms cannot be confused.
     pub fn to_ascii(&self) -> String {
         // The `@`, the `/` and two numbers fit, so the text is allocated once.
         let mut text = String::with_capacity(self.key.len() + 42);
         let _ = fmt::Write::write_fmt(&mut text, format_args!("{self}"));
-        if text.is_ascii() { text } else { utf8_percent_encode(&text, ESCAPED).to_string() }
+        if text.is_ascii() && !text.starts_with(' ') {
+            text
+        } else {
+            utf8_percent_encode(&text, ESCAPED).to_string()
+        }
     }
 
     /// Compares two fences of the same key. The newer grant is greater.
@@ -209,6 +249,22 @@ mod tests {
         for bad in ["%FF%401/1", "%40", "a%401", "%2540"] {
             assert!(bad.parse::<Fence>().is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn the_ascii_form_survives_the_trimming_of_a_header() {
+        for key in [" report", "  ", "report ", "a b", "\u{a0}report"] {
+            let fence = fence(key, 2, 1);
+            assert_eq!(fence.to_ascii().trim().parse(), Ok(fence), "{key:?}");
+        }
+    }
+
+    #[test]
+    fn the_cluster_is_neither_printed_nor_compared() {
+        let granted = fence("k", 2, 1).in_cluster(ClusterIdentity(7));
+        let parsed: Fence = granted.to_string().parse().unwrap();
+        assert_eq!((granted.cluster(), parsed.cluster()), (Some(ClusterIdentity(7)), None));
+        assert_eq!(granted, parsed);
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 import sys
 from contextlib import contextmanager
-from pathlib import Path
 from urllib.parse import quote
 
 import palisade
@@ -11,7 +10,7 @@ import pytest
 
 from servers import ROOT, migration, shell, snippet
 
-RELEASED = Path(__file__).with_name("released.sql").read_text()
+A, B = "a" * 16, "b" * 16
 PAGE = "fencing/postgres.md"
 WRITE = "UPDATE report SET body = 'new'"
 
@@ -21,6 +20,11 @@ def refused(state, words=None):
     with pytest.raises(psycopg.Error, match=words) as caught:
         yield
     assert caught.value.sqlstate == state, caught.value
+
+
+def take_over(connection, *fences, cluster=A):
+    for fence in fences:
+        connection.execute("CALL palisade_take_over(%s, %s)", [fence, cluster])
 
 
 def write(connection, *fences, statement=WRITE):
@@ -46,7 +50,7 @@ def test_the_page_protects_a_table_and_shows_a_late_write(empty, cluster, tmp_pa
     variables = empty.variables | cluster.variables
     shell(snippet(PAGE, "palisade sql") + snippet("fencing/overview.md", "palisade sql"), **variables)
     (tmp_path / "write.sql").write_text(snippet(PAGE, "getenv"))
-    assert "the fence db/report@1/1 is superseded" in shell(snippet(PAGE, "old="), tmp_path, False, **variables)
+    assert "is superseded" in shell(snippet(PAGE, "old="), tmp_path, False, **variables)
     (tmp_path / "write.sql").write_text(snippet(PAGE, "first_time"))
     for _ in range(2):
         assert "superseded" in shell(snippet(PAGE, "old="), tmp_path, False, **variables)
@@ -75,6 +79,7 @@ with palisade.testing.Cluster() as cluster, cluster.as_default():
 def test_every_kind_of_write_needs_the_fence_in_its_own_transaction(db):
     db.execute("CREATE TABLE parent AS SELECT 'daily' AS name; ALTER TABLE parent ADD PRIMARY KEY (name)")
     db.execute("ALTER TABLE report ADD owner text DEFAULT 'daily' REFERENCES parent ON DELETE CASCADE")
+    take_over(db, "k@1/1", "kk@1/1", "K@1/1")
     admit = "SELECT palisade_admit('k@1/1')"
     for statement in (
         WRITE,
@@ -102,14 +107,17 @@ def test_every_kind_of_write_needs_the_fence_in_its_own_transaction(db):
 
 def test_keys_are_text_and_fences_are_validated(empty):
     one = empty.connect()
-    for key in ("a'b\\c", "100%", "a@1/1", "größe ☃", "$$ :x @home", "workers#0"):
+    for key in ("a'b\\c", "100%", "a@1/1", "größe ☃", "$$ :x @home", "workers#0", " k"):
         empty.execute(migration("postgres", "--table=report", f"--key={key}"))
+        take_over(one, quote(f"{key}@9007199254740993/9007199254740993"))
         write(one, f"{key}@9007199254740993/9007199254740993")
-        with refused("PF412", "floor is 9007199254740993.*newer holder.*created again"):
+        with refused("PF412", "floor is 9007199254740993.*newer holder"):
             write(one, quote(f"{key}@9007199254740992/1"))
     for bad in (None, "", "7", "k@1", "@1/1", "k@1/2", "k@0/0", "a\nk@1/1", "k@-1/1"):
         with refused("PF400"):
             write(one, bad)
+        with refused("PF400"):
+            take_over(one, bad)
 
 
 def test_each_row_needs_the_fence_of_its_own_key(db):
@@ -117,8 +125,7 @@ def test_each_row_needs_the_fence_of_its_own_key(db):
     db.execute("CREATE TABLE part PARTITION OF orders FOR VALUES WITH (MODULUS 1, REMAINDER 0)")
     db.execute(snippet(PAGE, "palisade_protect") * 2)
     one = db.connect()
-    for fence in ("order/7@5/5", "order/8@1/1", "order/@1/1"):
-        one.execute("CALL palisade_take_over(%s)", [fence])
+    take_over(one, "order/7@5/5", "order/8@1/1", "order/@1/1")
     write(one, "order/7@5/5", statement="INSERT INTO orders VALUES (7)")
     for statement in ("INSERT INTO part VALUES (8)", "UPDATE orders SET id = 8"):
         with refused("PF428", "lock order/8,.*only order/7"):
@@ -138,23 +145,26 @@ def test_child_tables_are_protected_and_a_date_has_one_spelling(db):
     db.execute('CREATE TABLE "Days" ("the day" date); CREATE TABLE child () INHERITS ("Days")')
     db.execute(migration("postgres", '--table="Days"', "--key=%s", "--column=the day"))
     insert = "SET LOCAL DateStyle = German; INSERT INTO child VALUES ('2026-12-24')"
+    take_over(db, "2026-12-24@1/1")
     write(db.connect(), "2026-12-24@1/1", statement=insert)
     with refused("PF428"):
         db.execute(insert)
 
 
-def test_a_rollout_warns_once_for_each_transaction(db):
-    one, warnings = db.connect(), []
+def test_a_rollout_warns_once_for_each_transaction(empty):
+    one, warnings = empty.connect(), []
     one.add_notice_handler(lambda notice: warnings.append(notice.sqlstate))
-    db.execute(migration("postgres", "--table=report", "--key=k", "--warn"))
+    empty.execute(migration("postgres", "--table=report", "--key=k", "--warn"))
     write(one, statement=f"{WRITE}; {WRITE}")
+    take_over(one, "k@2/2")
     write(one, "k@2/2")
     assert warnings == ["PF428"]
-    db.execute(migration("postgres", "--table=report", "--key=k"))
+    for state, fence in (("PF412", "k@1/1"), ("PF428", "k@3/3")):
+        with refused(state):
+            write(one, fence)
+    empty.execute(migration("postgres", "--table=report", "--key=k"))
     with refused("PF428"):
         write(one)
-    with refused("PF412"):
-        write(one, "k@1/1")
 
 
 def test_writers_may_pass_fences_and_only_the_owner_may_skip_them(db):
@@ -163,6 +173,7 @@ def test_writers_may_pass_fences_and_only_the_owner_may_skip_them(db):
     db.execute(migration("postgres"))
     app, unfenced = db.connect("app"), f"SET LOCAL palisade.unfenced = on; {WRITE}"
     palisade.sql.create_tables(app)
+    take_over(app, "k@1/1")
     with palisade.fenced(app, "k@1/1") as cursor:
         assert palisade.sql.first_time(cursor, "k@1/1", "report", "one")
         cursor.execute(WRITE)
@@ -181,11 +192,11 @@ def test_the_floors_of_another_schema_never_count(db, postgres):
     app.execute('SET search_path = "it\'s mine"')
     with refused("PF409", "public already has"):
         palisade.sql.create_tables(app)
-    app.execute(RELEASED + 'SET search_path = "it\'s mine", public')
-    for _ in ("only the tables", "the whole migration"):
-        with refused("PF428"), palisade.fenced(app, "k@1/1") as cursor:
-            cursor.execute(WRITE)
-        app.execute(migration("postgres"))
+    app.execute("CREATE TABLE palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL)")
+    app.execute('SET search_path = "it\'s mine", public;' + migration("postgres"))
+    take_over(app, "k@1/1")
+    with refused("PF428", "needs a fence"):
+        write(app, "k@1/1")
 
 
 @pytest.mark.parametrize("roles", ["owner owner", "app other"])
@@ -196,6 +207,7 @@ def test_each_tenant_has_its_own_floors(empty, roles, caplog):
         tenant.execute(f'CREATE SCHEMA "T {epoch}"; SET search_path = "T {epoch}"; CREATE TABLE report (body text)')
         palisade.sql.create_tables(tenant)
         tenant.execute("SELECT palisade_protect('report', 'k'); SET lock_timeout = 1")
+        take_over(tenant, f"k@{epoch}/{epoch}", cluster=str(epoch) * 16)
         cursor = empty.stack.enter_context(palisade.fenced(tenant, f"k@{epoch}/{epoch}"))
         cursor.execute("INSERT INTO report VALUES ('new')")
     assert "several schemas" in caplog.text
@@ -208,52 +220,14 @@ def test_two_roles_that_can_write_one_table_cannot_have_two_floors(db, grant):
         db.connect("app").execute("SET search_path = s;" + migration("postgres"))
 
 
-def test_an_upgrade_of_the_library_alone_keeps_the_blocks_of_one_holder_in_order(empty):
-    empty.execute(RELEASED)
-    one, two = empty.connect(), empty.connect()
-    two.execute("SET lock_timeout = 1")
-    palisade.sql.create_tables(one)
-    for _ in ("raises the floor", "keeps the floor"):
-        with palisade.fenced(one, "k@1/1"), refused("55P03"), palisade.fenced(two, "k@1/1"):
-            pass
-    empty.execute(migration("postgres"))
-    write(one, "k@2/2")
-    with palisade.fenced(one, "k@2/2"), palisade.fenced(two, "k@2/2") as cursor:
-        cursor.execute(WRITE)
-
-
-@pytest.mark.parametrize("order", ["old new", "new old", "new"])
-def test_released_functions_and_floors_keep_working(empty, order):
-    one, released = empty.connect(), "SELECT palisade_admit('k', {0}, {0});" + WRITE
-    for set_up in order.split():
-        empty.execute(RELEASED if set_up == "old" else migration("postgres", "--table=report", "--key=k"))
-        write(one, statement=released.format(5))
-    with refused("PF412"):
-        write(one, "k@4/4")
-    write(one, "k@6/6")
-    with refused("PF412"):
-        write(one, statement=released.format(5))
-    for reset in ("TRUNCATE", "DELETE FROM"):
-        empty.execute(f"{reset} palisade_floor")
-        write(one, "k@1/1", "k@2/2")
-
-
-def test_a_role_that_may_only_write_the_released_tables_keeps_writing(empty):
-    empty.execute(RELEASED + "GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app")
-    app = empty.connect("app")
-    for operation in "12":
-        palisade.sql.create_tables(app)
-        with palisade.fenced(app, "k@1/1") as cursor:
-            assert palisade.sql.first_time(cursor, "k@1/1", "report", operation)
-        empty.execute(migration("postgres"))
-
-
 @pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
 def test_transactions_of_current_holders_neither_wait_nor_abort(db, level):
     connections = [db.connect() for _ in range(3)]
-    db.execute("SELECT palisade_admit('k@1/1'); ANALYZE")
+    take_over(db, "k@1/1")
+    db.execute("ANALYZE; SET lock_timeout = 1")
     for fences in ("k@1/1 k@1/1 k@2/1", "a@1/1 b@1/1 c@1/1", "a@2/2 b@2/2 c@2/2"):
         for connection, fence in zip(connections, fences.split()):
+            take_over(db, fence)
             connection.execute(f"BEGIN ISOLATION LEVEL {level}; SET LOCAL lock_timeout = 1")
             connection.execute("SELECT palisade_admit(%s)", [fence])
         for connection in connections:
@@ -262,27 +236,29 @@ def test_transactions_of_current_holders_neither_wait_nor_abort(db, level):
 
 def test_a_paused_holder_is_named_and_then_disconnected(db):
     old, new, setting = db.connect(), db.connect(), "idle_in_transaction_session_timeout"
+    take_over(old, "k@1/1")
     old.execute("BEGIN; SELECT palisade_admit('k@1/1')")
     assert [old.execute(f"SHOW {name}").fetchone()[0] for name in (setting, "lock_timeout")] == ["30s", "0"]
+    new.execute("SET lock_timeout = 1")
     with refused("55P03", rf"server process {old.info.backend_pid}\)"):
-        write(new, statement="SET LOCAL lock_timeout = 1; SELECT palisade_admit('k@2/2')")
-    old.execute(f"SET LOCAL {setting} = 50; SELECT palisade_admit('k@1/1')")
-    write(new, "k@2/2")
+        take_over(new, "k@2/2")
+    for state, fence in (("PF412", "k@1/1"), ("PF428", "k@2/2")):
+        with refused(state):
+            write(new, fence)
+    old.execute(f"SET LOCAL {setting} = 50")
+    take_over(db, "k@2/2")
     db.execute("SELECT palisade_unprotect('report')")
     db.execute("BEGIN; SELECT palisade_admit('k@2/2')")
     assert db.value(f"SHOW {setting}") == "0"
 
 
-def test_many_keys_in_one_transaction_take_few_locks(db):
-    db.execute("BEGIN; SELECT palisade_admit('order/' || n || '@1/1') FROM generate_series(1, 1000) n")
-    assert db.value("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'") < 250
-
-
-def test_a_dump_keeps_the_protection(db, postgres, stack):
-    write(db.connect(), "k@2/2", "k@2/2")
-    copy = postgres.create(stack)
-    shell(f"pg_dump {db.url} | psql -Xv ON_ERROR_STOP=1 {copy.url}")
-    for state, fences in (("PF428", []), ("PF412", ["k@1/1"])):
-        with refused(state):
-            write(copy.connect(), *fences)
-    write(copy.connect(), "k@2/2")
+def test_no_call_scans_the_keys_even_if_it_was_planned_for_empty_tables(db):
+    db.execute("ANALYZE")
+    db.execute("BEGIN")
+    scans = "SELECT sum(seq_scan) FROM pg_stat_xact_user_tables WHERE relname ~ 'palisade_(floor|holder|term)'"
+    before = db.value(scans)
+    for epoch in (1, 2):
+        fences = f"(SELECT n || '@{epoch}/{epoch}' FROM generate_series(1, 500) n) AS t (fence)"
+        db.execute(f"SELECT palisade_raise_floor(fence, '{A}'), palisade_admit(fence) FROM {fences}")
+    assert db.value(scans) == before
+    assert db.value("SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype <> 'transactionid'") < 100

@@ -1,77 +1,118 @@
-"""An old holder and its successor each add a numbered row, with their steps in every order.
+"""An old holder and its successor each count the rows of a table and add a row with that number, in every order.
 
 The rows differ, so PostgreSQL's own conflict checks do not hide a missed commit.
 """
 
 import itertools
 import select
+from collections.abc import Iterator
+from pathlib import Path
 
 import psycopg
 import pytest
 
-from servers import migration
-from test_postgres import RELEASED
+from servers import Database, Pgbouncer, Postgres, migration
+from test_postgres import A
 
-ADMITS = {"new": "SELECT palisade_admit('k@{0}/{0}')", "released": "SELECT palisade_admit('k', {0}, {0})"}
+CORRECT = {
+    "read first": ["take over", "read", "begin, admit", "write", "commit"],
+    "read inside": ["take over", "begin, admit", "read", "write", "commit"],
+}
+FAULTY = {
+    "no takeover": ["read", "begin", "admit", "write", "commit"],
+    "open transaction": ["begin, read", "take over", "admit", "write", "commit"],
+}
+LEVELS = ("read committed", "repeatable read", "serializable")
+SCHEDULES = list(itertools.combinations(range(10), 5))
 
 
 class Holder:
-    def __init__(self, db, connection, begin, admit, epoch):
-        self.db, self.link, self.state, self.is_sent = db, connection.pgconn, None, False
-        read = "SELECT set_config('own.seen', count(*)::text, true) FROM entry"
-        write = f"INSERT INTO entry VALUES (current_setting('own.seen')::int, {epoch})"
-        self.steps, self.allowed = [f"{begin}; {admit.format(epoch)}", read, write, "COMMIT"], 0
+    """Takes over on a second connection, as a pool does, and stops at its first error."""
 
-    def advance(self):
+    def __init__(self, watcher: Database, connections: list[psycopg.Connection], steps: list[str], level: str, n: int):
+        self.watcher, self.level, self.epoch, self.steps = watcher, level, n, steps
+        self.own, self.pooled = (connection.pgconn for connection in connections)
+        self.allowed, self.sent, self.error, self.seen = 0, None, None, None
+
+    def statements(self) -> bytes:
+        fence = f"k@{self.epoch}/{self.epoch}"
+        known = {
+            "take over": f"CALL palisade_take_over('{fence}', '{A}')",
+            "begin": f"BEGIN ISOLATION LEVEL {self.level}",
+            "admit": f"SELECT palisade_admit('{fence}')",
+            "read": "SELECT count(*) FROM entry",
+            "write": f"INSERT INTO entry VALUES ({self.seen}, {self.epoch})",
+            "commit": "COMMIT",
+        }
+        return "; ".join(known[name] for name in self.steps[0].split(", ")).encode()
+
+    def is_blocked(self) -> bool:
+        """Behind pgbouncer, a connection does not know its server process."""
+        if select.select([self.sent.socket], [], [], 0.002)[0]:
+            return False
+        waiting = "SELECT FROM pg_stat_activity WHERE datname = %s AND query = %s AND pg_blocking_pids(pid) <> '{}'"
+        return self.watcher.execute(waiting, [self.watcher.name, self.statements().decode()]).rowcount > 0
+
+    def advance(self) -> None:
         """Runs the allowed steps until they are done, or one waits for the other holder."""
-        while self.allowed:
-            if not self.is_sent:
-                self.link.send_query(self.steps.pop(0).encode())
-                self.is_sent = True
-            self.link.consume_input()
-            if self.link.is_busy():
-                is_silent = not select.select([self.link.socket], [], [], 0.001)[0]
-                if is_silent and self.db.value("SELECT pg_blocking_pids(%s)", [self.link.backend_pid]):
+        while self.allowed and self.steps:
+            if self.sent is None:
+                self.sent = self.pooled if self.steps[0] == "take over" else self.own
+                self.sent.send_query(self.statements())
+            self.sent.consume_input()
+            if self.sent.is_busy():
+                if self.is_blocked():
                     return
-            elif result := self.link.get_result():
-                self.state = self.state or result.error_field(psycopg.pq.DiagnosticField.SQLSTATE)
+            elif result := self.sent.get_result():
+                self.error = self.error or result.error_field(psycopg.pq.DiagnosticField.SQLSTATE)
+                if result.nfields and result.fname(0) == b"count":
+                    self.seen = int(result.get_value(0, 0))
             else:
-                self.allowed, self.is_sent = self.allowed - 1, False
+                self.steps, self.allowed, self.sent = [] if self.error else self.steps[1:], self.allowed - 1, None
+                if self.error:
+                    self.own.exec_(b"ROLLBACK")
 
 
-def lost_updates(db, level, kinds):
-    connections, begin, lost = [db.connect(), db.connect()], f"BEGIN ISOLATION LEVEL {level}", []
-    # The key is new, the old holder raises the floor, or the old holder has written before.
-    for floor, turns in itertools.product(range(3), itertools.combinations(range(8), 4)):
+def trial(db: Database, url: str, program: str, level: str) -> Iterator[tuple[bool, bool]]:
+    """Yields for each schedule whether an update was lost, and whether the successor has committed."""
+    connections = [db.stack.enter_context(psycopg.connect(url, autocommit=True)) for _ in range(4)]
+    for turns in SCHEDULES:
         db.execute("SET LOCAL palisade.unfenced = on; DELETE FROM entry; DELETE FROM palisade_floor")
-        if floor:
-            db.execute(ADMITS["new"].format(floor))
-        old, new = (Holder(db, connections[n], begin, ADMITS[kinds[n]], n + 2) for n in range(2))
-        for turn in range(8):
+        db.execute(f"CALL palisade_take_over('k@1/1', '{A}')")
+        old = Holder(db, connections[:2], CORRECT.get(program, CORRECT["read first"]), level, 2)
+        new = Holder(db, connections[2:], (CORRECT | FAULTY)[program], level, 3)
+        for turn in range(10):
             (old if turn in turns else new).allowed += 1
             for holder in (old, new, old):
                 holder.advance()
-        assert old.state in (None, b"PF412", b"40001")
-        assert new.state is None or (new.state == b"40001" and old.state is None and level != "read committed")
-        epochs = [epoch for epoch, holder in ((2, old), (3, new)) if holder.state is None]
-        if db.execute("SELECT * FROM entry ORDER BY epoch").fetchall() != list(enumerate(epochs)):
-            lost.append((floor, turns))
-    return lost
+        assert not old.steps and not new.steps, f"a deadlock in {turns}"
+        assert {old.error, new.error} <= {None, b"PF412", b"PF428", b"40001"}
+        epochs = [holder.epoch for holder in (old, new) if holder.error is None]
+        rows = db.execute("SELECT * FROM entry ORDER BY epoch").fetchall()
+        yield rows != list(enumerate(epochs)), new.error is None
 
 
 @pytest.fixture
-def entries(empty):
-    empty.execute(f"CREATE TABLE entry (number int, epoch int); {RELEASED}")
-    empty.execute(migration("postgres", "--table=entry", "--key=k"))
+def entries(empty: Database) -> Database:
+    empty.execute("CREATE TABLE entry (number int, epoch int)")
     return empty
 
 
-@pytest.mark.parametrize("kinds", ["new new", "new released", "released new"])
-@pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
-def test_the_successor_sees_every_commit_of_the_old_holder(entries, level, kinds):
-    assert lost_updates(entries, level, kinds.split()) == []
+@pytest.fixture(params=["direct", pytest.param("pgbouncer", marks=pytest.mark.pgbouncer)])
+def url(request: pytest.FixtureRequest, postgres: Postgres, entries: Database) -> str:
+    if request.param == "direct":
+        return entries.url
+    return entries.url.replace(postgres.address, entries.stack.enter_context(Pgbouncer(postgres)).address)
 
 
-def test_a_shared_row_lock_alone_would_not_be_enough(entries):
-    entries.execute("ALTER TABLE palisade_writer DROP CONSTRAINT palisade_writer_key_fkey")
-    assert lost_updates(entries, "repeatable read", ["new", "new"])
+@pytest.mark.parametrize("program", CORRECT | FAULTY)
+@pytest.mark.parametrize("level", LEVELS)
+def test_no_update_is_lost_and_exactly_the_correct_successors_commit(entries, url, level, program):
+    entries.execute(migration("postgres", "--table=entry", "--key=k"))
+    assert set(trial(entries, url, program, level)) == {(False, program in CORRECT)}
+
+
+def test_the_trial_finds_the_lost_update_of_a_release(entries):
+    entries.execute(Path(__file__).with_name("released-0.1.5.sql").read_text())
+    entries.execute("SELECT palisade_protect_table('entry', 'k')")
+    assert any(is_lost for is_lost, _ in trial(entries, entries.url, "open transaction", "read committed"))

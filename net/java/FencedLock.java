@@ -51,7 +51,7 @@ public final class FencedLock {
             var lock = new FencedLock(args[0], Duration.ofMillis(Long.getLong("ttl.ms", 30_000)));
             try {
                 System.out.println("write with fence " + lock.acquire(args[1]));
-                // Your work goes here. Send the fence with every write, and stop when the lock is lost.
+                // Take over at the resource first. Send the fence with every write, and stop when the lock is lost.
                 lock.holdFor(Duration.ofSeconds(Long.parseLong(args[2])));
             } finally {
                 lock.release();
@@ -132,6 +132,7 @@ public final class FencedLock {
     private final Thread renewer = new Thread(this::renew, "palisade-renewer");
     private volatile String token = "";
     private volatile String cluster = pin;
+    private volatile String answering = "";
     private volatile boolean reached;
     private Moment renewed;
     private String lost;
@@ -193,6 +194,11 @@ public final class FencedLock {
                 return answer.text("fence");
             }
         }
+    }
+
+    /** Returns the ID of the cluster. After {@link #acquire}, take over at the resource with the fence and this ID. */
+    public String cluster() {
+        return answering;
     }
 
     /**
@@ -400,6 +406,7 @@ public final class FencedLock {
                 return failure(attempt, Kind.WRONG_URL,
                         "the proxy belongs to cluster " + named + ", not to cluster " + cluster);
             }
+            answering = named;
             reached = true;
             if (answer.isProblem()) {
                 if (status == 410) {

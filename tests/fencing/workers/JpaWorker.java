@@ -6,7 +6,6 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.Id;
 import jakarta.persistence.PersistenceException;
-import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.stream.Stream;
@@ -20,9 +19,7 @@ import palisade.PalisadeException;
 /** The Hibernate worker of the bank storm. test_storm.py describes its input and output. */
 record JpaWorker(Client client, HikariDataSource pool, EntityManagerFactory factory) {
     private static final String URL = System.getenv("JDBC_URL");
-    private static final String CLUSTER = System.getenv("PALISADE_CLUSTER_ID");
     private static final boolean ON_MYSQL = URL.startsWith("jdbc:mariadb");
-    private static final boolean TAKES_OVER = Boolean.parseBoolean(System.getenv("TAKES_OVER"));
 
     @Entity(name = "account")
     static class Account {
@@ -35,43 +32,19 @@ record JpaWorker(Client client, HikariDataSource pool, EntityManagerFactory fact
         @Id String id;
     }
 
-    /** Uses any connection of the pool, in autocommit mode. */
-    private void call(String sql, Object... values) throws SQLException {
-        try (var db = pool.getConnection()) {
-            Worker.run(db, sql, values);
-        }
-    }
-
     private static void run(EntityManager entities, String sql, Object... values) {
         entities.unwrap(Session.class).doWork(db -> Worker.run(db, sql, values));
     }
 
-    private void takeOver(List<String> fences) throws SQLException {
-        for (String fence : fences) {
-            if (ON_MYSQL) {
-                call("CALL palisade_take_over(?)", fence + " " + CLUSTER);
-            } else {
-                call("CALL palisade_take_over(?, ?)", fence, CLUSTER);
-            }
-        }
-    }
-
-    private void admit(EntityManager entities, List<String> fences) throws SQLException {
-        if (!ON_MYSQL) {
+    private static void admit(EntityManager entities, List<String> fences) {
+        if (ON_MYSQL) {
+            run(entities, "SET @palisade_fence = ?", String.join("\n", fences));
+        } else {
             run(entities, "SELECT palisade_admit(?), palisade_admit(?)", fences.toArray());
-            return;
         }
-        // A write cannot raise the floor on MySQL, so the control does that as late as possible.
-        if (!TAKES_OVER) {
-            for (String fence : fences) {
-                call("CALL palisade_admit(?)", fence);
-            }
-        }
-        run(entities, "SET @palisade_fence = ?", String.join("\n", fences));
     }
 
-    private void move(EntityManager entities, List<String> fences, String id, String from, String to)
-            throws SQLException {
+    private void move(EntityManager entities, List<String> fences, String id, String from, String to) {
         var payer = entities.find(Account.class, from);
         var payee = entities.find(Account.class, to);
         Worker.say("read");
@@ -95,12 +68,9 @@ record JpaWorker(Client client, HikariDataSource pool, EntityManagerFactory fact
 
     private void transfer(String id, String from, String to) throws Exception {
         var keys = Stream.of(from, to).map(account -> "account/" + account).sorted().toList();
-        try (var locks = client.lockAll(keys, LockOptions.resourceOf(key -> key).confined());
+        try (var locks = client.lockAll(keys, LockOptions.resourceOf(key -> key).fenceAt(pool).confined());
                 var entities = factory.createEntityManager()) {
             var fences = keys.stream().map(key -> locks.get(key).fence()).toList();
-            if (TAKES_OVER) {
-                takeOver(fences);
-            }
             var transaction = entities.getTransaction();
             transaction.begin();
             try {
@@ -129,7 +99,7 @@ record JpaWorker(Client client, HikariDataSource pool, EntityManagerFactory fact
             String[] order = Worker.say("ready").split(" ");
             try {
                 worker.transfer(order[0], order[1], order[2]);
-            } catch (SQLException | PersistenceException | PalisadeException error) {
+            } catch (PersistenceException | PalisadeException error) {
                 Worker.say("failed " + error);
             }
         }

@@ -32,12 +32,9 @@ final class Worker {
 
     private static void transfer(Client client, Connection db, String id, String from, String to) throws Exception {
         var keys = Stream.of(from, to).map(account -> "account/" + account).sorted().toList();
-        try (var locks = client.lockAll(keys, LockOptions.resourceOf(key -> key).confined())) {
+        db.setAutoCommit(true);
+        try (var locks = client.lockAll(keys, LockOptions.resourceOf(key -> key).fenceAt(db).confined())) {
             Object[] fences = keys.stream().map(key -> locks.get(key).fence()).toArray();
-            db.setAutoCommit(true);
-            for (Object fence : fences) {
-                run(db, "CALL palisade_take_over(?, ?)", fence, System.getenv("PALISADE_CLUSTER_ID"));
-            }
             int payer = (int) run(db, "SELECT balance FROM account WHERE id = ?", from);
             int payee = (int) run(db, "SELECT balance FROM account WHERE id = ?", to);
             say("read");

@@ -234,7 +234,7 @@ final class Attempt {
         return made;
     }
 
-    private static SSLSocketFactory jvmTls() {
+    static SSLSocketFactory jvmTls() {
         try {
             SSLContext.getDefault(); // The default factory would hide this failure in a SocketException.
             return (SSLSocketFactory) SSLSocketFactory.getDefault();

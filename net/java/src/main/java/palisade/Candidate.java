@@ -20,12 +20,15 @@ public final class Candidate implements AutoCloseable {
     private final String key;
     /** Null for no limit. */
     private final Duration maxHold;
+    private final FenceAt fenceAt;
     private final Signal stopped;
     private final List<Thread> threads = new ArrayList<>();
     private final boolean isAsync;
     private Throwable failure;
     /** The latest term, or null. */
     private Term term;
+    /** Whether the latest term has reached its work. */
+    private boolean hasTakenOver;
     private int briefTerms;
     /** Until when every call of close waits. */
     private long closeBy = Clock.NEVER;
@@ -34,11 +37,12 @@ public final class Candidate implements AutoCloseable {
         void run() throws Throwable;
     }
 
-    Candidate(Client client, String key, String value, Duration maxHold, boolean isAsync, Term.Body onElected,
-            Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
+    Candidate(Client client, String key, String value, Duration maxHold, FenceAt fenceAt, boolean isAsync,
+            Term.Body onElected, Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
         this.client = client;
         this.key = Objects.requireNonNull(key);
         this.maxHold = MaxHold.checked(maxHold);
+        this.fenceAt = Objects.requireNonNull(fenceAt, "fenceAt");
         this.isAsync = isAsync;
         Objects.requireNonNull(value);
         hub = client.hub;
@@ -86,7 +90,7 @@ public final class Candidate implements AutoCloseable {
         }
     }
 
-    private void waitOut(UnavailableException outage) throws InterruptedException {
+    private void waitOut(Throwable outage) throws InterruptedException {
         warn(outage.getMessage());
         hub.perform(() -> new Limit(client.proxies, stopped).awaitUntil(Clock.now() + 5 * Clock.SECOND));
     }
@@ -101,11 +105,23 @@ public final class Candidate implements AutoCloseable {
             waitOut(outage);
             return;
         }
-        term.serve(onElected);
+        hasTakenOver = false;
+        // As a part of the term, the takeover is interrupted by a loss or a close.
+        term.serve(leadership -> {
+            fenceAt.takeOver(List.of(leadership));
+            hasTakenOver = true;
+            return onElected.start(leadership);
+        });
         var thrown = term.thrown;
         var loss = term.loss;
         warnOfBriefTerms();
         if (hub.get(stopped::isSet)) {
+            return;
+        } else if (thrown != null && !hasTakenOver) {
+            if (loss == null && !(thrown instanceof TakeoverException failed && failed.mayRecover)) {
+                throw thrown;
+            }
+            waitOut(loss != null ? loss : thrown);
             return;
         } else if (thrown != null && loss == null && !isOutageSince(began, thrown)) {
             throw thrown;

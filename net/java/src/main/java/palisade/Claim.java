@@ -1,6 +1,7 @@
 package palisade;
 
 import java.time.Duration;
+import java.util.Set;
 
 /** A ticket that asks for a key or holds it. It is on record before it is sent, so a loss can overtake the grant. */
 final class Claim extends Tenure {
@@ -14,6 +15,8 @@ final class Claim extends Tenure {
     /** Null for no limit. */
     volatile MaxHold maxHold;
     boolean hasQuarantine;
+    /** Where this grant has taken over, or null. Only the thread that has the grant uses it. */
+    Set<FenceAt.Target> takenOver;
     /** Null unless the client has interrupted the work under this lock with quarantine. */
     volatile Interruption interruption;
     /** That work has then ended with an exception. */

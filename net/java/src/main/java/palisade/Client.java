@@ -92,6 +92,7 @@ public final class Client extends Reads implements AutoCloseable {
      *
      * @throws BusyException if the key is still held when the {@linkplain LockOptions#timeout timeout} expires
      * @throws UnavailableException if the cluster has not responded in time, or has never responded
+     * @throws TakeoverException if the {@linkplain LockOptions#fenceAt(FenceAt) takeover} failed
      * @throws IllegalStateException if the wait could never end, because this thread holds the key through
      *     {@link #withLock}, {@link #locked}, {@link #lockView} or a {@linkplain LockOptions#confined confined} lock
      */
@@ -182,10 +183,23 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public Leadership campaign(String key, String value, Duration timeout, Duration maxHold)
             throws InterruptedException {
+        return campaign(key, value, timeout, maxHold, FenceAt.NOWHERE);
+    }
+
+    /**
+     * Waits as {@link #campaign(String, String, Duration, Duration)} does, and then takes over at the given resources.
+     *
+     * @throws TakeoverException if the takeover failed. The client has then resigned
+     */
+    public Leadership campaign(String key, String value, Duration timeout, Duration maxHold, FenceAt fenceAt)
+            throws InterruptedException {
+        Objects.requireNonNull(fenceAt, "fenceAt");
         MaxHold.checked(maxHold);
         boolean waits = timeout == null || !Clock.notNegative(timeout, "the timeout").isZero();
         var limit = proxies.claimLimit().until(waits ? Clock.after(timeout) : Clock.NEVER);
-        return hub.callTracked(() -> campaign(key, value, waits, limit, maxHold));
+        var leadership = hub.callTracked(() -> campaign(key, value, waits, limit, maxHold));
+        holdings.takeOver(fenceAt, List.of(leadership));
+        return leadership;
     }
 
     Leadership campaign(String key, String value, boolean waits, Limit limit, Duration maxHold)
@@ -242,8 +256,27 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public Candidate lead(String key, String value, Duration maxHold, Work<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
+        return lead(key, value, maxHold, FenceAt.NOWHERE, onElected, onLost, onLeader);
+    }
+
+    /**
+     * Starts a candidate as {@link #lead(String, String, Work)} does, which takes over at the given resources before
+     * each term's work. If the resource is unavailable or the fence is superseded, the candidate resigns, logs a
+     * warning, and campaigns again after 5 s. Any other failed takeover stops the candidate.
+     */
+    public Candidate lead(String key, String value, FenceAt fenceAt, Work<Leadership, Exception> onElected) {
+        return lead(key, value, null, fenceAt, onElected, null, null);
+    }
+
+    /**
+     * Starts a candidate as {@link #lead(String, String, FenceAt, Work)} does, with the further parameters of
+     * {@link #lead(String, String, Duration, Work, Consumer, Consumer)}.
+     */
+    public Candidate lead(String key, String value, Duration maxHold, FenceAt fenceAt,
+            Work<Leadership, Exception> onElected, Consumer<? super LostException> onLost,
+            Consumer<Optional<Leader>> onLeader) {
         Objects.requireNonNull(onElected);
-        return new Candidate(this, key, value, maxHold, false, leadership -> {
+        return new Candidate(this, key, value, maxHold, fenceAt, false, leadership -> {
             onElected.run(leadership);
             return null;
         }, onLost, onLeader);
@@ -268,8 +301,18 @@ public final class Client extends Reads implements AutoCloseable {
     public Candidate leadAsync(String key, String value, Duration maxHold,
             Function<Leadership, ? extends CompletionStage<?>> onElected, Consumer<? super LostException> onLost,
             Consumer<Optional<Leader>> onLeader) {
+        return leadAsync(key, value, maxHold, FenceAt.NOWHERE, onElected, onLost, onLeader);
+    }
+
+    /**
+     * Starts a candidate as {@link #leadAsync(String, String, Duration, Function, Consumer, Consumer)} does, which
+     * takes over as {@link #lead(String, String, FenceAt, Work)} describes.
+     */
+    public Candidate leadAsync(String key, String value, Duration maxHold, FenceAt fenceAt,
+            Function<Leadership, ? extends CompletionStage<?>> onElected, Consumer<? super LostException> onLost,
+            Consumer<Optional<Leader>> onLeader) {
         Objects.requireNonNull(onElected);
-        return new Candidate(this, key, value, maxHold, true,
+        return new Candidate(this, key, value, maxHold, fenceAt, true,
                 leadership -> Objects.requireNonNull(onElected.apply(leadership), "the work's future"),
                 onLost, onLeader);
     }
@@ -303,7 +346,7 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public <E extends Exception> boolean once(Job job, Work<Run, E> work) throws E, InterruptedException {
         Objects.requireNonNull(work);
-        var run = hub.callTracked(() -> job.awaitRun(this));
+        var run = job.start(this);
         if (run != null) {
             run.perform(work);
         }
@@ -322,7 +365,7 @@ public final class Client extends Reads implements AutoCloseable {
     public CompletableFuture<Boolean> onceAsync(Job job, Function<Run, ? extends CompletionStage<?>> work)
             throws InterruptedException {
         Objects.requireNonNull(work);
-        var run = hub.callTracked(() -> job.awaitRun(this));
+        var run = job.start(this);
         return run == null ? CompletableFuture.completedFuture(false) : run.performAsync(work);
     }
 

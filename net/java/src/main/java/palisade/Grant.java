@@ -12,6 +12,7 @@ import java.util.function.Function;
 public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
     final Claim claim;
     final Reentry.Level level;
+    private final String cluster;
 
     /**
      * The note that a holder has saved for later holders of a key.
@@ -30,6 +31,7 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
         super(client, List.of(level));
         this.level = level;
         claim = level.claim;
+        cluster = client.proxies.identity.answering;
     }
 
     /** {@return the key that was requested} */
@@ -53,6 +55,11 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
     public final String checkedFence() {
         check();
         return fence();
+    }
+
+    /** {@return the ID of the cluster that gave this grant, as 16 hexadecimal digits} A takeover names this ID. */
+    public final String cluster() {
+        return cluster;
     }
 
     /** {@return the number of this grant, which increases with every grant of the key} */

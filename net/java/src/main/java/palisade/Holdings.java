@@ -33,11 +33,23 @@ final class Holdings {
 
     Lock lock(String key, LockOptions options) throws InterruptedException {
         String resource = options.resourceFor(key);
-        return client.hub.callTracked(() -> {
+        var granted = client.hub.callTracked(() -> {
             var lock = take(key, resource, options, client.proxies.lockLimit().until(options.deadline()), List.of());
             startMaxHold(lock, options);
             return lock;
         });
+        takeOver(options.settings.fenceAt, List.of(granted));
+        return granted;
+    }
+
+    /** Releases the grants unless all takeovers succeed. */
+    void takeOver(FenceAt fenceAt, List<? extends Grant> grants) throws InterruptedException {
+        try {
+            fenceAt.takeOver(grants);
+        } catch (Throwable failure) {
+            client.hub.insist(() -> retreat(grants));
+            throw failure;
+        }
     }
 
     private Lock take(String key, String resource, LockOptions options, Limit limit, List<Lock> earlier)
@@ -91,7 +103,7 @@ final class Holdings {
             throw new IllegalArgumentException("two keys cannot protect the same resource; "
                     + "hint: give each key its own resource with LockOptions.resourceOf");
         }
-        return client.hub.callTracked(() -> {
+        var granted = client.hub.callTracked(() -> {
             var limit = client.proxies.lockLimit().until(options.deadline());
             for (int round = 0;; round++) {
                 var locks = takeAll(resources, options, limit);
@@ -104,6 +116,8 @@ final class Holdings {
                 limit.awaitUntil(Clock.now() + Clock.backoff(round));
             }
         });
+        takeOver(options.settings.fenceAt, granted.grants());
+        return granted;
     }
 
     /** Keeps all locks or none. It returns null if one was lost before the last was granted. */
@@ -132,7 +146,7 @@ final class Holdings {
         return isComplete ? taken : null;
     }
 
-    private void retreat(List<Lock> taken) throws InterruptedException {
+    private void retreat(List<? extends Grant> taken) throws InterruptedException {
         var releases = new ArrayList<Signal>();
         for (var lock : taken) {
             lock.claim.isGiven &= !lock.level.isFirst; // No work has run, so quarantine does not apply.

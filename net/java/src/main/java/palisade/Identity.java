@@ -14,6 +14,8 @@ final class Identity {
     final String pin;
     /** Runs when the client has moved to a restored cluster. */
     Runnable onMove;
+    /** The ID in the latest accepted answer. It is known even under a pin of 32 digits. */
+    String answering = "";
 
     private final Proxies proxies;
     private volatile String id;
@@ -66,6 +68,7 @@ final class Identity {
         }
         if (!named.isEmpty()) {
             from.hasServed = true;
+            answering = named;
             heardAt = Clock.now();
         }
         proxies.isReached = true;

@@ -1,11 +1,14 @@
 package palisade;
 
+import java.net.URI;
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.ZoneId;
 import java.time.ZonedDateTime;
+import java.util.List;
 import java.util.Objects;
+import javax.sql.DataSource;
 
 /**
  * The definition of a job that succeeds once for each slot across all hosts. A slot is one occurrence of the job, such
@@ -25,9 +28,10 @@ public final class Job {
     private final Duration timeout;
     /** Null for no limit. */
     private final Duration maxHold;
+    private final FenceAt fenceAt;
 
     private Job(String key, String when, String zone, int tries, Duration retryAfter, Duration timeout,
-            Duration maxHold) {
+            Duration maxHold, FenceAt fenceAt) {
         this.key = Objects.requireNonNull(key);
         this.when = Objects.requireNonNull(when);
         this.zone = zone;
@@ -35,6 +39,7 @@ public final class Job {
         this.retryAfter = Clock.notNegative(retryAfter, "the retry delay");
         this.timeout = Clock.notNegative(timeout, "the timeout");
         this.maxHold = MaxHold.checked(maxHold);
+        this.fenceAt = fenceAt;
     }
 
     /**
@@ -45,7 +50,7 @@ public final class Job {
      *     runs only once, so {@link Client#once} rejects names that look like mistakes, such as {@code daily}
      */
     public static Job of(String key, String slot) {
-        return new Job(key, slot, null, 2, Duration.ZERO, Duration.ofHours(1), null);
+        return new Job(key, slot, null, 2, Duration.ZERO, Duration.ofHours(1), null, FenceAt.NOWHERE);
     }
 
     /**
@@ -58,7 +63,7 @@ public final class Job {
      */
     public static Job scheduled(String key, String schedule, ZoneId zone) {
         return new Job(key, schedule, zone.getId().equals("Z") ? "UTC" : zone.getId(), 2, Duration.ZERO,
-                Duration.ofHours(1), null);
+                Duration.ofHours(1), null, FenceAt.NOWHERE);
     }
 
     /**
@@ -70,12 +75,12 @@ public final class Job {
         if (most < 1 || most > 65_535) {
             throw new IllegalArgumentException("tries must be between 1 and 65535, not " + most);
         }
-        return new Job(key, when, zone, most, retryAfter, timeout, maxHold);
+        return new Job(key, when, zone, most, retryAfter, timeout, maxHold, fenceAt);
     }
 
     /** Returns a copy with a minimum delay between the end of one attempt and the next attempt. The default is zero. */
     public Job retryAfter(Duration pause) {
-        return new Job(key, when, zone, tries, pause, timeout, maxHold);
+        return new Job(key, when, zone, tries, pause, timeout, maxHold, fenceAt);
     }
 
     /**
@@ -83,7 +88,7 @@ public final class Job {
      * zero, the call does not join the queue.
      */
     public Job timeout(Duration longest) {
-        return new Job(key, when, zone, tries, retryAfter, longest, maxHold);
+        return new Job(key, when, zone, tries, retryAfter, longest, maxHold, fenceAt);
     }
 
     /**
@@ -92,11 +97,52 @@ public final class Job {
      * a success.
      */
     public Job maxHold(Duration longest) {
-        return new Job(key, when, zone, tries, retryAfter, timeout, Objects.requireNonNull(longest));
+        return new Job(key, when, zone, tries, retryAfter, timeout, Objects.requireNonNull(longest), fenceAt);
     }
 
-    /** Returns null if the slot is done. */
-    Run awaitRun(Client client) throws InterruptedException {
+    /**
+     * Returns a copy that takes over at these resources before the work starts, in addition to the resources of earlier
+     * calls. A failed takeover does not use an attempt.
+     */
+    public Job fenceAt(FenceAt resources) {
+        return new Job(key, when, zone, tries, retryAfter, timeout, maxHold, fenceAt.and(resources));
+    }
+
+    /** Returns a copy that takes over at a database. See {@link FenceAt#of(DataSource)}. */
+    public Job fenceAt(DataSource database) {
+        return fenceAt(FenceAt.of(database));
+    }
+
+    /** Returns a copy that takes over through a connection. See {@link FenceAt#of(java.sql.Connection)}. */
+    public Job fenceAt(java.sql.Connection database) {
+        return fenceAt(FenceAt.of(database));
+    }
+
+    /** Returns a copy that takes over at a gate. See {@link FenceAt#of(URI)}. */
+    public Job fenceAt(URI gate) {
+        return fenceAt(FenceAt.of(gate));
+    }
+
+    /** Returns a copy that takes over with your function. See {@link FenceAt#of(FenceAt.Takeover)}. */
+    public Job fenceAt(FenceAt.Takeover takeover) {
+        return fenceAt(FenceAt.of(takeover));
+    }
+
+    /** Returns a run that has taken over, or null if the slot is done. */
+    Run start(Client client) throws InterruptedException {
+        var run = client.hub.callTracked(() -> awaitRun(client));
+        if (run != null) {
+            try {
+                fenceAt.takeOver(List.of(run));
+            } catch (Throwable failure) {
+                run.abandon(failure);
+                throw failure;
+            }
+        }
+        return run;
+    }
+
+    private Run awaitRun(Client client) throws InterruptedException {
         try {
             return claimRun(client);
         } catch (Failure failure) {

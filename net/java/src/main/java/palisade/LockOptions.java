@@ -1,9 +1,11 @@
 package palisade;
 
+import java.net.URI;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import javax.sql.DataSource;
 
 /**
  * The options for acquiring a lock. Start with {@link #resource}, {@link #resourceOf(Function)} or {@link #advisory}.
@@ -24,6 +26,7 @@ public final class LockOptions {
         Integer poolSize;
         Duration timeout;
         Duration maxHold;
+        FenceAt fenceAt = FenceAt.NOWHERE;
     }
 
     private LockOptions(Function<String, String> resourceOf, Settings settings) {
@@ -65,12 +68,42 @@ public final class LockOptions {
         copy.poolSize = settings.poolSize;
         copy.timeout = settings.timeout;
         copy.maxHold = settings.maxHold;
+        copy.fenceAt = settings.fenceAt;
         change.accept(copy);
         if (copy.hasQuarantine && copy.maxHold != null) {
             throw new IllegalArgumentException(
                     "cannot combine quarantine with maxHold, which would release the key while the work is running");
         }
         return new LockOptions(resourceOf, copy);
+    }
+
+    /**
+     * Returns a copy that takes over at these resources before your code gets the lock, in addition to the resources of
+     * earlier calls. {@link Client#lockAll} takes over for each key, in the order of the keys. A call that re-enters a
+     * lock skips the resources at which the grant has already taken over.
+     */
+    public LockOptions fenceAt(FenceAt resources) {
+        return with(copy -> copy.fenceAt = copy.fenceAt.and(resources));
+    }
+
+    /** Returns a copy that takes over at a database. See {@link FenceAt#of(DataSource)}. */
+    public LockOptions fenceAt(DataSource database) {
+        return fenceAt(FenceAt.of(database));
+    }
+
+    /** Returns a copy that takes over through a connection. See {@link FenceAt#of(java.sql.Connection)}. */
+    public LockOptions fenceAt(java.sql.Connection database) {
+        return fenceAt(FenceAt.of(database));
+    }
+
+    /** Returns a copy that takes over at a gate. See {@link FenceAt#of(URI)}. */
+    public LockOptions fenceAt(URI gate) {
+        return fenceAt(FenceAt.of(gate));
+    }
+
+    /** Returns a copy that takes over with your function. See {@link FenceAt#of(FenceAt.Takeover)}. */
+    public LockOptions fenceAt(FenceAt.Takeover takeover) {
+        return fenceAt(FenceAt.of(takeover));
     }
 
     /** Returns a copy for a shared lock, which several shared holders can hold at the same time. */

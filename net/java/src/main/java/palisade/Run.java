@@ -15,7 +15,8 @@ public final class Run extends Grant {
     boolean isCutShort;
 
     private final String slot;
-    private final boolean mayStop;
+    /** Whether a stopped run keeps its attempt. */
+    private boolean mayStop;
 
     Run(Client client, Claim claim, String slot, boolean mayStop) {
         super(client, client.reentry.add(claim, null, true));
@@ -33,14 +34,24 @@ public final class Run extends Grant {
         try {
             work.run(this);
         } catch (Throwable failure) {
-            try {
-                record(1, isInterrupt(failure) || Thread.currentThread().isInterrupted());
-            } catch (RuntimeException unrecorded) {
-                failure.addSuppressed(unrecorded);
-            }
+            recordFailure(failure, isInterrupt(failure) || Thread.currentThread().isInterrupted());
             throw failure;
         }
         recordReturn();
+    }
+
+    /** Ends a run whose work has not started. Even a job with only one attempt can then run again. */
+    void abandon(Throwable failure) {
+        mayStop = true;
+        recordFailure(failure, true);
+    }
+
+    private void recordFailure(Throwable failure, boolean isStopped) {
+        try {
+            record(1, isStopped);
+        } catch (RuntimeException unrecorded) {
+            failure.addSuppressed(unrecorded);
+        }
     }
 
     CompletableFuture<Boolean> performAsync(Function<Run, ? extends CompletionStage<?>> work) {

@@ -23,6 +23,8 @@ final class FakeProxy implements AutoCloseable {
 
     /** The path and the value of each request with the header Palisade-Job. */
     final Queue<String> jobs = new ConcurrentLinkedQueue<>();
+    /** The ID that answers name, or null. */
+    volatile String cluster;
     /** Runs before an open is answered. */
     volatile Runnable onOpen = () -> { };
 
@@ -70,6 +72,9 @@ final class FakeProxy implements AutoCloseable {
                 : "404 <html>";
         exchange.getResponseHeaders().add("Content-Type", path.equals(Request.WATCH) ? "text/event-stream" : "any/any");
         exchange.getResponseHeaders().add("Palisade-Answer", exchange.getRequestHeaders().getFirst("Palisade-Request"));
+        if (cluster != null) {
+            exchange.getResponseHeaders().add("Palisade-Cluster", cluster);
+        }
         try (exchange) {
             exchange.sendResponseHeaders(Integer.parseInt(answer.substring(0, 3)), 0);
             exchange.getResponseBody().write(answer.substring(4).replace('\'', '"').getBytes(StandardCharsets.UTF_8));

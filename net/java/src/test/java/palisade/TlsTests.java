@@ -47,14 +47,22 @@ final class TlsTests {
                 "-Djavax.net.ssl.trustStorePassword=wrong"), "PalisadeException: cannot use the JVM's trust store");
     }
 
+    static final class Localhost {
+        /** A context that has a certificate for localhost, and trusts it. */
+        static SSLContext newContext() throws Exception {
+            var store = KeyStore.getInstance(newStore().toFile(), PASSWORD.toCharArray());
+            var keys = KeyManagerFactory.getInstance("PKIX");
+            keys.init(store, PASSWORD.toCharArray());
+            var trust = TrustManagerFactory.getInstance("PKIX");
+            trust.init(store);
+            var context = SSLContext.getInstance("TLS");
+            context.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+            return context;
+        }
+    }
+
     void aGivenContextIsUsedAndAShortNameIsSentAsSni() throws Exception {
-        var store = KeyStore.getInstance(newStore().toFile(), PASSWORD.toCharArray());
-        var keys = KeyManagerFactory.getInstance("PKIX");
-        keys.init(store, PASSWORD.toCharArray());
-        var trust = TrustManagerFactory.getInstance("PKIX");
-        trust.init(store);
-        var context = SSLContext.getInstance("TLS");
-        context.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+        var context = Localhost.newContext();
         try (var port = context.getServerSocketFactory().createServerSocket(0, 50, InetAddress.getLoopbackAddress());
                 var client = new Client.Builder(Map.of()).url("https://localhost:" + port.getLocalPort())
                         .sslContext(context).build()) {

@@ -278,7 +278,8 @@ final class LockTable {
         }
     }
 
-    private Hold current(String key) {
+    /** Returns this thread's hold unless it has expired, and otherwise null. */
+    Hold current(String key) {
         return mutex.get(() -> {
             var entry = entries.get(key);
             return entry != null && entry.hold != null && entry.hold.owner.thread == Thread.currentThread()

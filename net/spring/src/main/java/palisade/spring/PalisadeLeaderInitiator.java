@@ -15,6 +15,7 @@ import org.springframework.integration.leader.Context;
 import org.springframework.integration.leader.DefaultCandidate;
 import org.springframework.integration.leader.event.DefaultLeaderEventPublisher;
 import org.springframework.integration.leader.event.LeaderEventPublisher;
+import palisade.FenceAt;
 import palisade.Grant;
 
 /**
@@ -48,7 +49,17 @@ public final class PalisadeLeaderInitiator
 
     /** Creates an initiator for the candidate's role. */
     public PalisadeLeaderInitiator(PalisadeLockRegistry registry, Candidate candidate) {
-        lock = registry.lockFor(candidate.getRole(), null);
+        this(registry, candidate, null);
+    }
+
+    /**
+     * Creates an initiator that takes over before each term. After a failed takeover, the initiator releases the lock,
+     * logs a warning, and campaigns again.
+     *
+     * @param fenceAt the resources that the leader writes to, or null for none
+     */
+    public PalisadeLeaderInitiator(PalisadeLockRegistry registry, Candidate candidate, FenceAt fenceAt) {
+        lock = registry.lockFor(candidate.getRole(), null, fenceAt);
         this.candidate = candidate;
     }
 

@@ -31,6 +31,15 @@ public interface PalisadeLock extends Lock {
     }
 
     /**
+     * {@return the ID of the cluster that gave this thread's grant}
+     *
+     * @throws IllegalMonitorStateException if this thread does not hold the lock
+     */
+    default String cluster() {
+        return grant().cluster();
+    }
+
+    /**
      * Acquires the lock, which the registry releases this long after the grant unless it is unlocked or renewed first.
      * A re-entry can extend that time, but never shortens it. Your own implementation of this interface must override
      * this method to support a TTL.

@@ -11,6 +11,7 @@ import org.springframework.integration.support.locks.RenewableLockRegistry;
 import org.springframework.integration.util.CheckedCallable;
 import org.springframework.integration.util.CheckedRunnable;
 import palisade.Client;
+import palisade.FenceAt;
 import palisade.LostException;
 
 /**
@@ -63,17 +64,25 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
      */
     @Override
     public PalisadeLock obtain(Object lockKey) {
-        return DistributedLocks.adapt(lockFor(lockKey, defaultTtl));
+        return DistributedLocks.adapt(lockFor(lockKey, defaultTtl, null));
     }
 
-    RegistryLock lockFor(Object name, Duration ttl) {
+    /**
+     * Returns the same lock as {@link #obtain(Object)}, but locking also takes over at the given resources. Locking
+     * throws {@code CannotAcquireLockException} if the takeover fails, or would run inside a transaction.
+     */
+    public PalisadeLock obtain(Object lockKey, FenceAt fenceAt) {
+        return DistributedLocks.adapt(lockFor(lockKey, defaultTtl, Objects.requireNonNull(fenceAt, "fenceAt")));
+    }
+
+    RegistryLock lockFor(Object name, Duration ttl, FenceAt fenceAt) {
         // Converting the name would let instances of two versions hold the lock under different keys.
         if (name instanceof String text && UPPER_CASE_UUID.matcher(text).matches()
                 && !hasWarnedOfCase.getAndSet(true)) {
             LogFactory.getLog(PalisadeLockRegistry.class).warn("unlike on JDBC, `" + text + "` and the same UUID in "
                     + "lower case are different locks; hint: spell each UUID the same way in all callers");
         }
-        return new RegistryLock(keys.of(name), table, transactions, ttl);
+        return new RegistryLock(keys.of(name), table, transactions, ttl, fenceAt);
     }
 
     // Integration 7 sees this class implement raw interfaces, which erases the types of inherited methods.

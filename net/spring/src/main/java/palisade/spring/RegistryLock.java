@@ -5,7 +5,9 @@ import java.util.ConcurrentModificationException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import org.springframework.dao.CannotAcquireLockException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.Assert;
+import palisade.FenceAt;
 import palisade.Grant;
 import palisade.Lock;
 import palisade.LockOptions;
@@ -18,11 +20,28 @@ import palisade.UnavailableException;
  * Takes a key's local lock and then the cluster's lock. All state is in the table.
  *
  * @param defaultTtl the TTL for calls that pass none, or null if their locks do not expire
+ * @param fenceAt where a grant takes over, or null
  */
-record RegistryLock(String key, LockTable table, TransactionWarning transactions, Duration defaultTtl)
+record RegistryLock(String key, LockTable table, TransactionWarning transactions, Duration defaultTtl, FenceAt fenceAt)
         implements PalisadeLock {
     private static final LockOptions OPTIONS = LockOptions.resourceOf(key -> key).reentrant().confined();
     private static final long RETRY_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
+
+    /**
+     * A transaction may have read before the takeover, which not every resource can detect. This check is a part of the
+     * takeover, so a re-entry that needs no takeover skips the check too.
+     */
+    private record OutsideTransaction(FenceAt before) implements FenceAt.Takeover {
+        @Override
+        public void run(String fence, String cluster) {
+            Assert.state(!TransactionSynchronizationManager.isActualTransactionActive(),
+                    "a transaction is already open; hint: take the lock outside the @Transactional method");
+        }
+    }
+
+    private LockOptions options() {
+        return fenceAt == null ? OPTIONS : OPTIONS.fenceAt(new OutsideTransaction(fenceAt)).fenceAt(fenceAt);
+    }
 
     static Duration checked(Duration ttl) {
         Assert.isTrue(ttl == null || ttl.compareTo(Duration.ZERO) > 0,
@@ -93,11 +112,20 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
             throw new InterruptedException();
         }
         try {
-            return table.reenter(key, ttl) || acquireBoth(nanos, ttl);
+            return reenter(ttl) || acquireBoth(nanos, ttl);
         } catch (PalisadeException | IllegalStateException e) {
             table.probe.recordFailure(e);
             throw new CannotAcquireLockException("cannot lock `" + key + "`: " + e.getMessage(), e);
         }
+    }
+
+    private boolean reenter(Duration ttl) throws InterruptedException {
+        var hold = fenceAt == null ? null : table.current(key);
+        if (hold != null) {
+            // The outer call may not have taken over at these resources. The client's own re-entry does that.
+            hold.entry.client.tryLock(key, options()).ifPresent(Lock::close);
+        }
+        return table.reenter(key, ttl);
     }
 
     private boolean acquireBoth(Long nanos, Duration ttl) throws InterruptedException {
@@ -126,8 +154,8 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
                 table.probe.failInKnownOutage(key);
             }
             try {
-                return nanos == null ? entry.client.lock(key, OPTIONS)
-                        : entry.client.tryLock(key, OPTIONS.timeout(Duration.ofNanos(left))).orElse(null);
+                return nanos == null ? entry.client.lock(key, options())
+                        : entry.client.tryLock(key, options().timeout(Duration.ofNanos(left))).orElse(null);
             } catch (UnavailableException e) {
                 if (left(nanos, began) <= RETRY_NANOS || !table.hasGivenUpEarly(entry)) {
                     throw e;

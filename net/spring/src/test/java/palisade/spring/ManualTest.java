@@ -42,6 +42,7 @@ final class ManualTest extends NodeTest {
             org.springframework.integration.jdbc.lock org.springframework.jdbc.core jakarta.persistence
             org.springframework.transaction.support org.springframework.boot.ssl java.util.function""";
     private static final String REST = """
+            import palisade.FenceAt;
             import org.springframework.context.annotation.Bean;
             import org.springframework.context.annotation.Configuration;
             class Shipping extends ArrayList<String> { void ship(long id, String fence) { add(fence); } }

@@ -5,13 +5,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from contextvars import Context, copy_context
 from unittest import skipUnless
+from unittest.mock import patch
 
 import palisade.django
 import palisade.testing
 from asgiref.sync import async_to_sync
 from billing.invoices import amend, lock_invoice
 from billing.models import Invoice
-from django.db import Error, connection, connections, transaction
+from django.db import Error, connection, connections, models, transaction
 from django.test import TestCase, TransactionTestCase
 
 on_postgres = skipUnless(connection.vendor == "postgresql", "")
@@ -117,6 +118,17 @@ class Scenes:
             block = palisade.fenced(connection, held.fence)
             self.assertRaisesRegex(Error, "not taken over", block.__enter__)
 
+    @on_postgres
+    def test_the_takeover_uses_the_search_path_that_a_backend_sets_for_each_cursor(self):
+        def create_cursor(name=None, create=connection.create_cursor):
+            connection.connection.execute("SET search_path = public")
+            return create(name)
+
+        connection.cursor().execute("SET search_path = previous_tenant")
+        with patch.object(connections["default"], "create_cursor", create_cursor):
+            amend(7, "a")
+        self.assertEqual(Invoice.objects.get(pk=7).text, "a")
+
 
 class InOneTransaction(Scenes, TestCase):
     pass
@@ -133,6 +145,17 @@ class AsInProduction(Scenes, TransactionTestCase):
         with lock_invoice(7), ThreadPoolExecutor() as pool:
             pool.submit(copy_context().run, save).result()
             self.assertRaisesRegex(Error, "a fence of the lock", pool.submit(save).result)
+
+    @on_postgres
+    def test_a_migration_can_index_a_field_concurrently(self):
+        plain, indexed = Invoice._meta.get_field("text"), models.TextField(default="", db_index=True)
+        indexed.set_attributes_from_name("text")
+        indexed.model = Invoice
+        with connection.schema_editor(atomic=False) as editor:
+            editor.sql_create_index = editor.sql_create_index_concurrently
+            editor.alter_field(Invoice, plain, indexed)
+            constraints = connection.introspection.get_constraints(connection.cursor(), Invoice._meta.db_table)
+        self.assertIn(["text"], [it["columns"] for it in constraints.values()])
 
     def test_a_broken_connection_fails_only_one_takeover(self):
         connection.connection.close()

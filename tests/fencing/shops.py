@@ -12,6 +12,7 @@ KINDS = ["postgres", *ON_MYSQL]
 
 class PostgresShop:
     kind, driver, async_driver = "postgres", "psycopg", "asyncpg"
+    cluster, TAKE_OVER = "0123456789abcdef", "CALL palisade_take_over('{}', '{}')"
 
     def __init__(self, server, stack):
         self.db = server.create(stack)
@@ -26,12 +27,17 @@ class PostgresShop:
         cursor = self.db.execute(statement)
         return cursor.fetchone()[0] if cursor.description else None
 
+    def take_over(self, key, epoch=2**62):
+        """By default, the epoch is above that of every real grant."""
+        self.run(self.TAKE_OVER.format(f"{key}@{epoch}/{epoch}", self.cluster))
+
     def protect(self, *options):
         shell(f"palisade sql {self.kind} {' '.join(options)} | {self.client}")
 
 
 class MysqlShop(PostgresShop):
     kind, driver, async_driver, variables = "mysql", "pymysql", "aiomysql", {}
+    TAKE_OVER = "CALL palisade_take_over('{} {}')"
 
     def __init__(self, server, stack):
         self.server, self.name, self.socket = server, server.create(""), f"{server.folder}/socket"

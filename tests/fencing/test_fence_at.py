@@ -1,13 +1,17 @@
-"""Python's `fence_at` with SQLAlchemy and psycopg, blocking and async."""
+"""Python's `fence_at` with SQLAlchemy, psycopg, sqlite3, gates and functions, blocking and async."""
 
 import asyncio
 import io
+import json
 import multiprocessing
+import re
+import sqlite3
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, nullcontext, suppress
 from contextvars import Context, copy_context
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import palisade
@@ -19,11 +23,9 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, declarative_base, scoped_session, sessionmaker
 
-from servers import NAMES, PALISADE, PATIENCE, until
+from servers import NAMES, PALISADE, PATIENCE, migration, until
 
 ADD, BALANCE = "UPDATE account SET n = n + 10 WHERE id = 1", "SELECT n FROM account WHERE id = 1"
-# Above every epoch of these tests.
-SUCCEED = "CALL palisade_take_over('k@999999/999999')"
 on_postgres = pytest.mark.parametrize("server", ["postgres"], indirect=True)
 
 
@@ -52,10 +54,12 @@ def lock(client):
 
 
 @pytest.fixture
-def bank(shop):
+def bank(shop, client):
+    with client.lock("id", advisory=True) as held:
+        shop.cluster = held.cluster
     shop.run("CREATE TABLE account (id int PRIMARY KEY, n int)")
     shop.run("INSERT INTO account VALUES (1, 0)")
-    shop.protect("--table=account --key=k --strict")
+    shop.protect("--table=account --key=k")
     return shop
 
 
@@ -108,7 +112,7 @@ def test_orm_code_writes_until_it_is_superseded(bank, engine_of, lock, level):
         session.execute(sa.update(Account), [{"id": n, "n": n} for n in range(2, 9)])
         session.commit()
         session.get(Account, 1).n += 1
-        bank.run(SUCCEED)
+        bank.take_over("k")
         if bank.kind == "postgres" and level in ("REPEATABLE READ", "SERIALIZABLE"):
             with pytest.raises(sa.exc.OperationalError, match="could not serialize"):
                 session.commit()
@@ -175,7 +179,7 @@ def test_writes_outside_the_block_or_its_context_have_no_fence(bank, engine, eng
 def test_a_release_inside_the_block_keeps_the_fence(bank, engine, lock):
     with lock(engine) as held:
         held.release()
-        bank.run(SUCCEED)
+        bank.take_over("k")
         with pytest.raises(palisade.Superseded):
             add(engine)
 
@@ -286,7 +290,7 @@ def test_elections_jobs_sets_pools_and_decorators(bank, engine, client):
         "größe 1": client.locked("größe 1", resource="d", fence_at=engine)(work),
         "l": lambda: client.lead("l", "", lambda _: (work(), sys.exit()), fence_at=engine),
     }.items():
-        bank.protect(f"--table=account --key='{key}' --strict")
+        bank.protect(f"--table=account --key='{key}'")
         with suppress(SystemExit):
             run()
     assert bank.run(BALANCE) == 60
@@ -295,7 +299,7 @@ def test_elections_jobs_sets_pools_and_decorators(bank, engine, client):
 def test_one_statement_writes_the_rows_of_a_set_or_of_nested_locks(bank, engine, lock, client):
     bank.run("DROP TABLE account")
     bank.run("CREATE TABLE account (id int, n int)")
-    bank.protect("--table=account --key=a/%s --column=id --strict")
+    bank.protect("--table=account --key=a/%s --column=id")
     with client.lock_all({"a/1": "a/1", "a/2": "a/2"}, fence_at=engine), lock(engine, "a/3"), engine.begin() as db:
         db.execute(sa.text("INSERT INTO account VALUES (1, 1), (2, 1), (3, 1)"))
     assert bank.run("SELECT sum(n) FROM account") == 3
@@ -314,12 +318,12 @@ def test_a_reentered_lock_does_not_take_over_again(bank, engine, lock):
 
 
 def test_a_failed_takeover_releases_the_lock_and_runs_nothing(bank, engine, lock, client):
-    bank.run(SUCCEED)
+    bank.take_over("k")
     for take in (lambda it: it.acquire(), lambda it: ExitStack().enter_context(it)):
         with pytest.raises(palisade.Superseded):
             take(lock(engine, quarantine=True))
         assert not client.is_locked("k")
-    bank.run("CALL palisade_take_over('failing@999999/999999')")
+    bank.take_over("failing")
     with pytest.raises(palisade.Superseded):
         client.once("failing", slot="1", tries=9, fence_at=engine).run(pytest.fail)
     assert client.runs("failing")[0].state == "failed"
@@ -334,9 +338,9 @@ def test_a_failed_takeover_releases_the_lock_and_runs_nothing(bank, engine, lock
 
 @on_postgres
 def test_a_lock_that_is_lost_during_the_takeover_runs_nothing(bank, engine, lock, node):
-    old = bank.db.connect()
-    bank.run("SELECT palisade_unprotect('account')")
-    old.execute("BEGIN; SELECT palisade_admit('k@1/1')")
+    with lock(old := bank.db.connect()):
+        old.execute("BEGIN")
+        old.execute(ADD)
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(lock(engine)(pytest.fail))
         until(lambda: bank.run("SELECT count(*) FROM pg_locks WHERE NOT granted"))
@@ -360,14 +364,14 @@ def test_a_candidate_outlasts_an_outage_of_its_database(bank, engine_of, client)
 
 
 def test_wrong_objects_are_refused_before_the_lock_is_taken(lock, client):
-    for at, words in (("postgresql://", "cannot use a str"), (async_sessionmaker(), "palisade.aio")):
+    for at, words in ((7, "cannot use a int"), (async_sessionmaker(), "palisade.aio")):
         with pytest.raises(TypeError, match=words):
             lock(at)
     with pytest.raises(TypeError, match="no default engine"):
         lock(Session()).acquire()
-    with pytest.raises(TypeError, match=r"palisade.fenced"):
-        client.once("sqlite", slot="1", fence_at=sa.create_engine("sqlite://")).run(pytest.fail)
-    assert not client.runs("sqlite")
+    with pytest.raises(TypeError, match="no default engine"):
+        client.once("unbound", slot="1", fence_at=Session()).run(pytest.fail)
+    assert not client.runs("unbound")
 
 
 @on_postgres
@@ -375,7 +379,7 @@ def test_only_statements_that_write_or_lock_rows_pass_the_fence(bank, lock):
     db = bank.db.connect()
     db.execute("CREATE TABLE plain (n int); CREATE PROCEDURE p() LANGUAGE sql AS 'DELETE FROM plain'")
     with lock(db):
-        bank.run(SUCCEED)
+        bank.take_over("k")
         for read in ("""SELECT 'update', 1 AS "delete" -- insert""", "/* UPDATE */ TABLE plain", "VACUUM plain"):
             db.execute(read)
         with db.cursor().copy("COPY plain TO STDOUT") as rows:
@@ -430,7 +434,7 @@ def test_psycopg_keeps_its_transactions_and_its_cursors(bank, lock, stack, drive
             if not is_entered:
                 with palisade.fenced(db, held.fence) as own:
                     assert palisade.sql.first_time(own, held.fence, "account", "once")
-            bank.run(SUCCEED)
+            bank.take_over("k")
             with pytest.raises(palisade.Superseded):
                 cursor.execute(ADD)
             db.rollback()
@@ -463,10 +467,155 @@ def test_threads_that_share_a_connection_neither_lend_nor_undo(bank, lock):
 
 
 @on_postgres
-def test_a_database_of_the_last_release_needs_the_migration(shop, lock):
+def test_a_database_without_takeovers_needs_the_migration(shop, lock):
     shop.run(Path(__file__).with_name("released-0.1.4.sql").read_text())
     with pytest.raises(palisade.Error, match=r"not prepared.*upgrade"), lock(shop.db.connect()):
         pass
+
+
+@on_postgres
+def test_a_database_of_the_last_release_works_and_is_not_migrated(shop, lock):
+    shop.run(Path(__file__).with_name("released-0.1.5.sql").read_text())
+    shop.run("CREATE TABLE account AS SELECT 1 AS id, 0 AS n; SELECT palisade_protect_table('account', 'k')")
+    palisade.sql.create_tables(db := shop.db.connect())
+    with lock(db) as held:
+        db.execute(ADD)
+        with palisade.fenced(db, held.fence) as cursor:
+            cursor.execute(ADD)
+    assert (shop.run(BALANCE), shop.run("SELECT to_regclass('palisade_holder')")) == (20, None)
+
+
+@pytest.fixture
+def sqlite(tmp_path, stack):
+    db = stack.enter_context(closing(sqlite3.connect(tmp_path / "db")))
+    db.executescript("CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account VALUES (1, 0)")
+    with closing(sqlite3.connect(tmp_path / "db")) as other:
+        other.executescript(migration("sqlite", "--table=account", "--key=größe"))
+    return db
+
+
+def test_sqlite_accepts_only_the_fenced_blocks_of_the_current_holder(sqlite, lock, node):
+    palisade.sql.create_tables(sqlite)
+    with lock(None, "größe") as held, pytest.raises(sqlite3.Error, match="taken over"):
+        palisade.fenced(sqlite, held.fence).__enter__()
+    with lock(sqlite, "größe") as held, palisade.fenced(sqlite, old := held.fence) as cursor:
+        cursor.execute(ADD)
+    with pytest.raises(sqlite3.Error, match="fence"):
+        sqlite.execute(ADD)
+
+    async def scene(client, _):
+        async with client.lock("größe", resource="größe", fence_at=sqlite):
+            with pytest.raises(palisade.Superseded):
+                palisade.fenced(sqlite, old).__enter__()
+
+    run_async(node, scene)
+    assert sqlite.execute(BALANCE).fetchone() == (10,)
+    sqlite.execute("BEGIN")
+    with too_early():
+        lock(sqlite).acquire()
+
+
+def test_sqlalchemy_writes_a_protected_table_of_sqlite(sqlite, lock, tmp_path, stack):
+    stack.callback((engine := sa.create_engine(f"sqlite:///{tmp_path}/db")).dispose)
+    for commits_itself in (False, True):
+        with Session(engine) as session, lock(session, "größe") as held, palisade.fenced(session, held.fence):
+            session.get(Account, 1).n += 10
+            if commits_itself:
+                session.commit()
+    with pytest.raises(sa.exc.IntegrityError, match="fence"):
+        add(engine)
+    assert sqlite.execute(BALANCE).fetchone() == (20,)
+
+
+def test_sqlite_says_how_to_prepare_it_and_how_to_adopt_the_cluster(lock, stack):
+    db = stack.enter_context(closing(sqlite3.connect(":memory:", isolation_level=None)))
+    with pytest.raises(palisade.Error, match=r"not prepared.*palisade sql"):
+        lock(db).acquire()
+    palisade.sql.create_tables(db)
+    db.execute("INSERT INTO palisade_take_over VALUES ('k@999999/999999', ?)", ["a" * 16])
+    with pytest.raises(palisade.Error, match="another cluster") as caught:
+        lock(db).acquire()
+    db.execute(re.search(r"INSERT INTO palisade_adopt VALUES \('\w+'\)", str(caught.value))[0])
+    with lock(db) as held:
+        assert db.execute("SELECT id FROM palisade_cluster").fetchone() == (held.cluster,)
+
+
+def test_functions_take_over_once_for_each_key_and_name_the_cluster(client, node):
+    calls = []
+
+    def note(*arguments):
+        calls.append(arguments)
+
+    async def note_later(*arguments):
+        calls.append(arguments)
+
+    with client.lock_all({"b": "b", "a": "a"}, fence_at=[note, note]) as locks:
+        assert calls == [(locks[key].fence, locks[key].cluster) for key in "ab"]
+        assert re.fullmatch("[0-9a-f]{16}", locks.cluster) and locks.cluster == locks["a"].cluster
+    for function in (note_later, lambda *arguments: note_later(*arguments)):
+        with pytest.raises(TypeError, match=r"palisade.aio"):
+            client.lock("k", resource="k", fence_at=function).acquire()
+        assert not client.is_locked("k")
+
+    async def scene(_, lock):
+        calls.clear()
+        async with lock([note, note_later, lambda *arguments: note_later(*arguments)]) as held:
+            assert calls == [(held.fence, held.cluster)] * 3
+
+    run_async(node, scene)
+
+
+@pytest.fixture
+def gate(stack):
+    """Records each request, and gives the response in `answer`."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_OPTIONS(self):
+            server.requests.append((self.path, self.headers))
+            status, body = server.answer
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write((body if isinstance(body, str) else json.dumps(body)).encode())
+
+    server = stack.enter_context(HTTPServer(("127.0.0.1", 0), Handler))
+    server.url, server.requests, server.answer = f"http://127.0.0.1:{server.server_port}", [], (204, "")
+    threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+    stack.callback(server.shutdown)
+    return server
+
+
+def test_a_gate_gets_one_request_with_the_fence_and_the_cluster(gate, node):
+    with node.client(token="secret") as client, client.lock("größe", resource="g", fence_at=f"{gate.url}/ü?b") as held:
+        ((path, headers),) = gate.requests
+        assert (path, headers["Palisade-Fence"], headers["Palisade-Cluster"]) == ("/%C3%BC?b", held.fence, held.cluster)
+        assert "secret" not in str(headers)
+
+
+def test_only_the_gates_own_refusals_fail_a_takeover(gate, lock, client):
+    for gate.answer in ((405, "no"), (500, []), (403, {"error": "denied"}), (400, {"error": {}})):
+        with lock(gate.url):
+            pass
+    for *gate.answer, kind, words in (
+        (412, {"error": "superseded", "message": "newer"}, palisade.Superseded, "newer"),
+        (409, {"error": "other_cluster", "message": "adopt"}, palisade.Error, "adopt"),
+        (503, "", palisade.Unavailable, "503"),
+        (308, "", palisade.Error, "redirect"),
+        (400, "this gate requires TLS", palisade.Error, "https://"),
+    ):
+        with pytest.raises(kind, match=words) as caught:
+            lock(gate.url).acquire()
+        assert caught.type is kind and not client.is_locked("k")
+    gate.shutdown()
+    gate.server_close()
+    with pytest.raises(palisade.Unavailable, match="refused"):
+        lock(gate.url).acquire()
+
+
+def test_a_string_that_is_not_a_gates_url_is_refused_and_not_shown(lock):
+    for text in ("postgresql://u:secret@db/shop", "http://u:secret@gate", "gate:7600", "http://gate:port", ""):
+        with pytest.raises(ValueError, match="not a gate's URL") as caught:
+            lock(text)
+        assert "secret" not in str(caught.value)
 
 
 def run_async(node, scene):
@@ -499,7 +648,7 @@ def test_async_sqlalchemy(bank, engine, node, is_default_driver, level):
         with unfenced():
             await work()
         async with lock(later):
-            bank.run(SUCCEED)
+            bank.take_over("k")
             with pytest.raises(palisade.Superseded):
                 await work()
         with pytest.raises(palisade.Superseded):
@@ -524,7 +673,7 @@ def test_async_psycopg(bank, node, autocommit):
                 async with db.cursor().copy("COPY account FROM STDIN") as copy:
                     await copy.write_row([2, 0])
                 await db.commit()
-                bank.run(SUCCEED)
+                bank.take_over("k")
                 with pytest.raises(palisade.Superseded):
                     await db.execute(ADD)
                 if not autocommit:
@@ -582,7 +731,7 @@ def test_a_cancelled_takeover_returns_the_callers_connection_as_it_was(bank, eng
 @on_postgres
 @pytest.mark.parametrize("autocommit", [True, False])
 def test_a_refused_takeover_returns_each_psycopg_connection_as_it_was(bank, node, lock, stack, autocommit):
-    bank.run(SUCCEED)
+    bank.take_over("k")
     for driver in (psycopg, psycopg2):
         db = stack.enter_context(closing(driver.connect(bank.db.url)))
         db.autocommit = autocommit

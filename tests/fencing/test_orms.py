@@ -52,7 +52,7 @@ class Migration(migrations.Migration):
     shutil.copy(Path(__file__).with_name("django_scenes.py"), tmp_path / "billing/test_scenes.py")
     run("python manage.py migrate")
     assert shop.run("SELECT text FROM billing_invoice") == "empty"
-    assert "Ran 20 tests" in run("python manage.py test --noinput")
+    assert "Ran 23 tests" in run("python manage.py test --noinput")
     # MySQL has no trigger for the TRUNCATE of `flush`.
     for command in ["loaddata invoice", *["flush --noinput"] * (shop.kind == "postgres")]:
         assert "a fence of the lock" in run(f"python manage.py {command} --traceback", check=False)
@@ -78,8 +78,8 @@ Table("account", target_metadata, Column("id", Integer, primary_key=True, autoin
     with next(tmp_path.glob("migrations/versions/*.py")).open("a") as revision:
         revision.write(snippet(ALCHEMY, "def upgrade"))
     run("alembic upgrade head")
-    shop.run("CALL palisade_take_over('books@2/2')")
+    shop.take_over("books", 2)
     run("alembic revision --autogenerate; alembic upgrade head", check=has_filter)
     run(f"palisade sql postgres | {shop.client}", check=has_filter)
     with pytest.raises(Exception, match="superseded" if has_filter or shop.kind == "postgres" else "palisade_floor"):
-        shop.run("CALL palisade_take_over('books@1/1')")
+        shop.take_over("books", 1)

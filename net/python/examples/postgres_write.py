@@ -1,4 +1,4 @@
-"""A fenced write, which PostgreSQL rejects if a newer holder has written. Run `python postgres_write.py DSN`."""
+"""A fenced write, which PostgreSQL rejects if a newer holder has taken over. Run `python postgres_write.py DSN`."""
 
 import sys
 

@@ -1,6 +1,6 @@
 """The Python client for Palisade: locks with fencing tokens, elections, jobs that run once, and service discovery.
 
-    with palisade.lock("report", resource="s3://reports/daily", timeout=10) as lock:
+    with palisade.lock("report", resource="s3://reports/daily", fence_at="http://127.0.0.1:7600") as lock:
         upload(data, fence=lock.fence)
 
 Functions such as `lock` are the methods of a default `Client`, which reads its settings from the environment on first

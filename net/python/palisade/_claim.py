@@ -196,6 +196,11 @@ class Claim:
         """The claims that have a fence."""
         return [self]
 
+    @property
+    def cluster(self) -> str:
+        cluster: str = self.parts_by_key()[0].grant["cluster"]
+        return cluster
+
     def _tickets(self) -> list[Ticket | None]:
         return [self.ticket]
 
@@ -614,6 +619,8 @@ class Claim:
 
     def _believe(self, ticket: Ticket, grant: Json) -> Json | None:
         """A grant may have been overtaken by the news of its end."""
+        # A client that moves to another cluster first ends its grants, so the next check also confirms this ID.
+        grant["cluster"] = self.core.proxies.cluster.id
         self.grant = grant
         if ticket.remaining() and not self.stop.is_set:
             ticket.holds = self.key

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import cache
 from importlib import import_module
 from typing import Any, TypeVar
@@ -22,6 +22,10 @@ Steps = Generator[tuple[str, Sequence[object]], Any, T]
 # States of a transaction in libpq.
 _IDLE, _FAILED = 0, 3
 _NOT_WRITTEN = "nothing was written, because a statement in the fenced transaction failed"
+# A fence check leaves a marker in SQLite, which lets the transaction write, and which a foreign key keeps from being
+# committed. Inside a transaction, SQLite ignores the pragma.
+FOREIGN_KEYS = "PRAGMA foreign_keys = ON"
+_UNMARK = "DELETE FROM palisade_pass"
 # For the ID of each psycopg connection that is in a block: what begins a checked transaction, unless one is open.
 _BEGINS: dict[int, Callable[[], None]] = {}
 
@@ -207,7 +211,7 @@ class _Sqlite(Database):
     is_sqlite = True
 
     def run(self, statement: str, parameters: Sequence[object] | None = None) -> Any:
-        return super().run(statement.replace("%s", "?"), parameters or ())
+        return super().run(statement.replace("%s", "?") if parameters else statement, parameters or ())
 
     def cursor(self) -> Any:
         cursor = self.connection.cursor()
@@ -235,6 +239,7 @@ class _Sqlite(Database):
             check_idle(connection.in_transaction)
             # With less, a power failure can take back a commit, and its floor.
             self.run("PRAGMA synchronous = EXTRA")
+            self.run(FOREIGN_KEYS)
             self.run("BEGIN IMMEDIATE")
         try:
             check()
@@ -242,6 +247,7 @@ class _Sqlite(Database):
             connection.isolation_level = level or ""
             with self.one_transaction() as endings, closing(connection.cursor()) as cursor:
                 yield cursor
+            self.run(_UNMARK)
             end("rollback" if "ROLLBACK" in endings else "commit")
         except BaseException:
             with suppress(Exception):
@@ -313,7 +319,9 @@ class _Django(Database):
                 yield cursor
             if self.connection.needs_rollback or "ROLLBACK" in endings:
                 raise Error(_NOT_WRITTEN)
-            if not self.is_sqlite:
+            if self.is_sqlite:
+                self.run(_UNMARK)
+            else:
                 Psycopg(driver).check_sound()
 
 
@@ -347,8 +355,13 @@ class _Alchemy(Database):
     @contextmanager
     def transaction(self, check: Callable[[], object]) -> Iterator[Any]:
         check_idle(self.connection.in_transaction())
-        with self.connection.begin():
+        with ExitStack() as after_commit, self.connection.begin():
             check()
+            if self.is_sqlite:
+                # The block itself can commit, and a session writes its changes only then.
+                event, listener = import_module("sqlalchemy.event"), (self._core(), "commit", _unmark)
+                event.listen(*listener)
+                after_commit.callback(event.remove, *listener)
             if self.is_session:
                 # Another holder may have changed the objects that the session has kept.
                 self.connection.expire_all()
@@ -356,3 +369,8 @@ class _Alchemy(Database):
             if self.connection.in_transaction():
                 # The block may have caught the error of a statement, or committed on the driver's connection.
                 check()
+
+
+def _unmark(core: Any) -> None:
+    with closing(core.connection.cursor()) as cursor:
+        cursor.execute(_UNMARK)

@@ -76,11 +76,11 @@ class Conflict(Error):
 
 
 class Superseded(Error):
-    """The database rejected a fence, because a newer holder has taken over. Do not retry the write."""
+    """The resource rejected a fence, because a newer holder has taken over. Do not retry the write."""
 
 
 class Unavailable(Error):
-    """The cluster did not respond in time through any proxy.
+    """The cluster did not respond in time through any proxy, or the gate in `fence_at` is unavailable.
 
     If the call was a write, `in_doubt` says whether the write may have been applied.
     """

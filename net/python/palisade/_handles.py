@@ -203,17 +203,17 @@ class Handle:
 
     async def _take(self, claim: Claim, timeout: float | None) -> Self:
         """Returns the handle of the grant."""
-        origin, target = self._origin or self, self._fence_at.resolve() if self._fence_at else None
+        origin, targets = self._origin or self, self._fence_at.resolve() if self._fence_at else []
         try:
             if claim is self._grants.own:
                 claim.check()
                 claim.stop = claim.core.closer.refusing
-                await self._take_over(claim, target)
+                await self._take_over(claim, targets)
                 claim.core.admit(claim)
                 return self
             claim.core.closer.acquiring.add(claim)
             answer = await claim.take(self._io, origin._fields, timeout)
-            await self._take_over(claim, target)
+            await self._take_over(claim, targets)
             claim.core.admit(claim)
         except Closed:
             claim.note_failed_call()
@@ -228,11 +228,11 @@ class Handle:
         handle._listen(claim)
         return handle
 
-    async def _take_over(self, claim: Claim, target: Target | None) -> None:
+    async def _take_over(self, claim: Claim, targets: list[Target]) -> None:
         """No work has begun, so a failure releases even a lock with quarantine."""
-        if self._fence_at and target:
+        if self._fence_at:
             try:
-                await self._fence_at.take_over(target, claim)
+                await self._fence_at.take_over(targets, claim)
             except Exception:
                 await claim.release(self._io, has_raised=True)
                 raise
@@ -285,6 +285,11 @@ class Granted(Handle):
         claim = self._claim()
         claim.check()
         return Fence(claim.grant["fence"])
+
+    @property
+    def cluster(self) -> str:
+        """The ID of the cluster that gave the grant, as 16 hexadecimal digits. A takeover names this ID."""
+        return self._claim().cluster
 
     @property
     def epoch(self) -> int:
@@ -349,6 +354,11 @@ class BaseLocks(Handle):
         """The fencing token of each key. Raises `LockLost` unless all keys are held."""
         self._claim().check()
         return {key: Fence(part.grant["fence"]) for key, part in self._parts().items()}
+
+    @property
+    def cluster(self) -> str:
+        """The ID of the cluster that gave the grants, as 16 hexadecimal digits. A takeover names this ID."""
+        return self._claim().cluster
 
     def _parts(self) -> dict[str, Claim]:
         claim = self._claim()

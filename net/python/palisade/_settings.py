@@ -5,12 +5,16 @@ from __future__ import annotations
 import os
 import re
 import socket
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, NamedTuple
 
 from ._credentials import Path, Reloading, authorization, tls_context
 from ._errors import quoted, unhinted
 from ._runtime import WARNING, log
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
 
 DEFAULT_URL = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703"
 _URL = r"(?ia)(?:(https?)://)?(\[[0-9a-f:.]+\]|[\w.-]+)(?::(\d{1,5}))?((?:/[\w.~%-]+)*)/*"
@@ -143,6 +147,12 @@ class Settings:
             if authorities and not endpoint.is_private:
                 log(WARNING, "a CA file is set, but %s is not encrypted; hint: use https://", endpoint)
         self.tls = tls_context(authorities) if "https" in schemes else None
+        self._authorities = authorities
+
+    @cached_property
+    def gate_tls(self) -> Callable[[], SSLContext]:
+        """A gate can have TLS although no proxy has."""
+        return self.tls or tls_context(self._authorities)
 
     def authorization(self) -> str:
         """The line of the header, or nothing."""

@@ -1,4 +1,4 @@
-"""Logs a fence check that waits long in PostgreSQL. Another thread does so, because the wait may never end."""
+"""Logs a takeover or a fence check that waits long. Another thread does so, because the wait may never end."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from ._errors import quoted
 from ._runtime import WARNING, Worker, after_fork, log, original
 
 LONG_WAIT = 5.0
@@ -14,17 +15,6 @@ _GLANCE = 0.1
 FOR_TURN = (
     "another block of the same holder, or of a holder that shares the lock; hint: if the blocks may overlap, pass "
     "concurrent=True to fenced or admit"
-)
-FOR_FLOOR = (
-    "a transaction of another holder, or for this holder's first transaction; hint: before you nest blocks or use "
-    "concurrent=True, finish one block, which can be empty"
-)
-FOR_TAKEOVER = (
-    "an open transaction of an earlier holder; hint: if that holder is paused, end its connection to the database"
-)
-FOR_TABLE = (
-    "another transaction under this lock; hint: to let one holder's blocks overlap, apply `palisade sql postgres`, "
-    "grant this role EXECUTE on palisade_admit(text), and pass concurrent=True"
 )
 
 # One thread is enough, because waits become long in the order in which they began.
@@ -39,7 +29,7 @@ def logged_if_long(fence: str, cause: str) -> Iterator[None]:
         while is_waiting and time.monotonic() < due:
             original("time", "sleep")(_GLANCE)
         if is_waiting:
-            log(WARNING, "a block with the fence %s has waited %g s for %s", fence, LONG_WAIT, cause)
+            log(WARNING, "a block with the fence %s has waited %g s for %s", quoted(fence), LONG_WAIT, cause)
 
     try:
         _watcher.add(watch)

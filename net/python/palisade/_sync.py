@@ -303,15 +303,15 @@ class Job(BaseJob):
 
     def _run(self, function: Callable[[Claim, Run], T]) -> list[T]:
         fields = run(self._fields())
-        target = self._fence_at.resolve() if self._fence_at else None
+        targets = self._fence_at.resolve() if self._fence_at else []
         this = Run(self._core, BLOCKING, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
             if not run(this._begin(claim, self._retry_after)):
                 return []
             try:
-                if self._fence_at and target:
-                    run(self._fence_at.take_over(target, claim))
+                if self._fence_at:
+                    run(self._fence_at.take_over(targets, claim))
                 result = function(claim, this)
             except BaseException as error:
                 run(this._fail(claim, error))
@@ -395,10 +395,12 @@ class Client(BaseClient):
                 is released when the last hold ends. In a pool, the call gets the same place again.
             quarantine: If the session expires or the process ends without a release, keep the key locked until an
                 operator frees it. Cannot be combined with `max_hold`.
-            fence_at: The PostgreSQL or MySQL database that checks the fence: `django.db.connection`, an engine,
-                session or connection of SQLAlchemy, or a psycopg connection. The database first shuts out all previous
-                holders. If that fails, the lock is released, and the block does not run. Inside a `with` block, each
-                write then carries the fence, and raises `Superseded` if a newer holder has taken over.
+            fence_at: The resource at which the grant takes over, which shuts out all previous holders. If that fails,
+                the lock is released, and the block does not run. Pass `django.db.connection`, an engine, session or
+                connection of SQLAlchemy, a psycopg or sqlite3 connection, the URL of a gate, a function that takes the
+                fence and the cluster ID, or a list of these. On PostgreSQL and MySQL, each write inside a `with` block
+                then carries the fence, and raises `Superseded` if a newer holder has taken over. On SQLite, write
+                inside `fenced`. Elsewhere, send `lock.fence` with each write.
         """
         fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
         return Lock(self._core, BLOCKING, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant, fence_at)
@@ -495,7 +497,7 @@ class Client(BaseClient):
             max_hold: Treat each leadership as lost after this many seconds.
             stop_on_leader_error: If `on_leader` raises an exception, stop the work and raise that exception. By
                 default, the exception is only logged.
-            fence_at: The database that checks the leader's fence, as for a lock. While that database is unreachable,
+            fence_at: The resource that checks the leader's fence, as for a lock. While that resource is unreachable,
                 the client resigns and campaigns again.
         """
         check_function(on_elected, is_async=False)
@@ -562,7 +564,7 @@ class Client(BaseClient):
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on a background thread, if the run's lock is lost.
             max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
-            fence_at: The database that checks the run's fence, as for a lock. A failed takeover uses an attempt.
+            fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses an attempt.
         """
         return Job(
             self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold, fence_at

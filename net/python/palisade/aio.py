@@ -1,6 +1,6 @@
 """The Palisade client for asyncio, with the same functions and classes as the blocking API in `palisade`.
 
-    async with palisade.aio.lock("report", resource="s3://reports/daily") as lock:
+    async with palisade.aio.lock("report", resource="s3://reports/daily", fence_at="http://127.0.0.1:7600") as lock:
         await upload(data, fence=lock.fence)
 
 If a lock is lost, the task inside the block is cancelled, and the block raises `LockLost`. A background thread renews
@@ -359,7 +359,7 @@ class Job(BaseJob):
 
     async def _run(self, function: Callable[[Claim, Run], Awaitable[T]]) -> list[T]:
         fields = await self._fields()
-        target = self._fence_at.resolve() if self._fence_at else None
+        targets = self._fence_at.resolve() if self._fence_at else []
         this = Run(self._core, self._io, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
@@ -367,8 +367,8 @@ class Job(BaseJob):
                 return []
             guard = claim.guard = Guard(claim)
             try:
-                if self._fence_at and target:
-                    await self._fence_at.take_over(target, claim)
+                if self._fence_at:
+                    await self._fence_at.take_over(targets, claim)
                 result = await function(claim, this)
             except BaseException as error:
                 try:
@@ -455,8 +455,8 @@ class Client(BaseClient):
             quarantine: If the session expires or the process ends without a release, keep the key locked until an
                 operator frees it. A block that the library cancels does not release the key either. Cannot be combined
                 with `max_hold`.
-            fence_at: The database that checks the fence, as in `palisade.lock`. The async objects of SQLAlchemy and
-                psycopg work too.
+            fence_at: The resource that checks the fence, as in `palisade.lock`. Async functions and the async objects
+                of SQLAlchemy and psycopg work too. A function that is not async runs on another thread.
         """
         fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
         return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant, fence_at)
@@ -605,7 +605,7 @@ class Client(BaseClient):
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on the event loop, if the run's lock is lost.
             max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
-            fence_at: The database that checks the run's fence, as for a lock. A failed takeover uses an attempt.
+            fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses an attempt.
         """
         return Job(
             self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold, fence_at

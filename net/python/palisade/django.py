@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 from django.core.management.commands.loaddata import Command as LoadData
@@ -66,12 +66,12 @@ def _is_testing() -> bool:
     return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
 
-def _unfence(kind: type, name: str, alias_of: Callable[[Any], str], only_in_tests: bool = True) -> None:
+def _unfence(kind: type, name: str, alias_of: Callable[[Any], str]) -> None:
     method = getattr(kind, name)
 
     @functools.wraps(method)
     def replacement(self: object, *arguments: object, **options: object) -> object:
-        if only_in_tests and not _is_testing():
+        if not _is_testing():
             return method(self, *arguments, **options)
         with unfenced(alias_of(self)):
             return method(self, *arguments, **options)
@@ -87,12 +87,25 @@ def _flush(operations: Any, statements: list[str], flush: Any = BaseDatabaseOper
     flush(operations, statements)
 
 
+def _alter_field(editor: Any, *arguments: Any, _alter: Any = BaseDatabaseSchemaEditor.alter_field, **named: Any) -> Any:
+    """When a field stops being nullable, Django updates its rows, and a migration cannot wrap that statement.
+
+    The other statements get no transaction, because a backend may build an index concurrently.
+    """
+
+    def around(execute: Callable[..., object], statement: object, *rest: object) -> object:
+        with unfenced(editor.connection.alias) if str(statement).startswith("UPDATE") else nullcontext():
+            return execute(statement, *rest)
+
+    with editor.connection.execute_wrapper(around):
+        return _alter(editor, *arguments, **named)
+
+
 BaseDatabaseOperations.execute_sql_flush = _flush
 _unfence(BaseDatabaseOperations, "execute_sql_flush", lambda it: it.connection.alias)
 _unfence(BaseDatabaseCreation, "deserialize_db_from_string", lambda it: it.connection.alias)
 _unfence(LoadData, "loaddata", lambda it: it.using)
-# When a field stops being nullable, Django updates its rows, and a migration cannot wrap that statement.
-_unfence(BaseDatabaseSchemaEditor, "alter_field", lambda it: it.connection.alias, only_in_tests=False)
+BaseDatabaseSchemaEditor.alter_field = _alter_field
 wrap_new_connections()
 for _connection in connections.all(initialized_only=True):
     wrap(_connection)

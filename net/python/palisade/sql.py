@@ -1,22 +1,25 @@
 """Fenced writes to PostgreSQL and SQLite, with psycopg 2 or 3, sqlite3, Django or SQLAlchemy.
 
-Prepare the database with `palisade sql` or `create_tables`. On PostgreSQL, then take your locks with `fence_at`, which
-passes the fencing token (fence) for you. `fenced` and `admit` pass a fence explicitly, as SQLite requires. Writers in
-all languages can share one database.
+Prepare the database with `palisade sql` or `create_tables`, and take your locks with `fence_at`, which takes over. On
+PostgreSQL, `fence_at` also passes the fencing token (fence) for you. `fenced` and `admit` pass a fence explicitly, as
+SQLite requires. Writers in all languages can share one database.
 """
 
 from __future__ import annotations
 
+import os
+import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager, suppress
-from typing import Any, Protocol, TypeVar, overload
+from contextvars import ContextVar
+from typing import Any, NamedTuple, Protocol, TypeVar, overload
 
-from ._databases import Database, Psycopg, Steps, check_idle, database, is_of, sqlstate
-from ._errors import Superseded
+from ._callers import current_task, is_on_loop
+from ._databases import FOREIGN_KEYS, Database, Psycopg, Steps, check_idle, database, is_of
+from ._fence_at.target import translated
 from ._records import Fence
 from ._runtime import WARNING, log
-from ._sql_turns import admit_concurrently, admit_in_turn
-from ._sql_waits import FOR_TABLE, logged_if_long
+from ._sql_waits import FOR_TURN, logged_if_long
 
 __all__ = ["admit", "create_tables", "fenced", "first_time"]
 
@@ -30,55 +33,43 @@ class Connection(Protocol[Cursor_co]):
     def cursor(self) -> Cursor_co: ...
 
 
-_POSTGRES_TABLES = (
-    "CREATE TABLE IF NOT EXISTS palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL)",
-    """CREATE TABLE IF NOT EXISTS palisade_operation (
-    resource text, id text, epoch bigint NOT NULL, done_at timestamptz NOT NULL DEFAULT now(),
-    PRIMARY KEY (resource, id))""",
-)
-_SQLITE_TABLES = (
-    """CREATE TABLE IF NOT EXISTS palisade_floor (
-    key TEXT PRIMARY KEY NOT NULL, floor INTEGER NOT NULL CHECK (typeof(floor) = 'integer'))""",
-    """CREATE TABLE IF NOT EXISTS palisade_operation (
-    resource TEXT NOT NULL, id TEXT NOT NULL, epoch INTEGER NOT NULL CHECK (typeof(epoch) = 'integer'),
-    done_at TEXT NOT NULL DEFAULT current_timestamp, PRIMARY KEY (resource, id))""",
-)
-# For a database that has only the tables.
-_POSTGRES_ADMIT = """INSERT INTO palisade_floor AS f (key, floor) VALUES (%s, %s)
-ON CONFLICT (key) DO UPDATE SET floor = greatest(f.floor, excluded.floor) WHERE f.floor <= %s"""
-_SQLITE_ADMIT = """INSERT INTO palisade_floor (key, floor) VALUES (%s, %s)
-ON CONFLICT (key) DO UPDATE SET floor = max(floor, excluded.floor) WHERE floor <= %s"""
+class _Turn(NamedTuple):
+    """A transaction's turn at a key, and the code that runs the transaction."""
+
+    key: str
+    database: str
+    thread: tuple[int, int]
+    task: object
+
+
+# The turns of the `fenced` blocks around the running code. A block empties its list at its end, in every context.
+_around: ContextVar[tuple[list[_Turn], ...]] = ContextVar("palisade.fenced", default=())
+
 _RECORD = """INSERT INTO palisade_operation (resource, id, epoch) VALUES (%s, %s, %s)
 ON CONFLICT (resource, id) DO NOTHING"""
 
 _HAS_TABLES = "SELECT to_regclass('palisade_floor') IS NOT NULL AND to_regclass('palisade_operation') IS NOT NULL"
-_HAS_LOST_FLOORS = """SELECT to_regclass('palisade_floor') IS NULL
-    AND EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regproc('palisade_refuse'))"""
-_IS_MIGRATED = """EXISTS (
-    SELECT FROM pg_trigger WHERE tgrelid = to_regclass('palisade_floor') AND tgname = 'palisade_written')"""
-# A role that may only write the table keeps doing so.
-_USES_FUNCTION = f"""SELECT {_IS_MIGRATED} AND (has_function_privilege(to_regprocedure(%s), 'EXECUTE')
-    OR NOT has_table_privilege(to_regclass('palisade_floor'), 'INSERT'))"""
 
 
 def create_tables(connection: Any) -> None:
-    """Prepares the database for `fenced`, and commits. On PostgreSQL, this applies `palisade sql postgres`.
+    """Applies `palisade sql postgres` or `palisade sql sqlite`, and commits. This does not protect any table.
 
-    If the tables exist, the call changes nothing and needs no permission. To migrate the tables of an earlier release,
-    apply `palisade sql postgres` yourself, because `fence_at` needs that.
-    Each tenant's schema can have its own tables.
+    If the database is prepared, the call changes nothing and needs no permission. It migrates a SQLite database of an
+    earlier release, but on PostgreSQL you must apply the migration yourself. Each tenant's schema can have its own
+    tables.
     """
     with _connected(connection) as db, db.transaction(lambda: None):
         if db.is_sqlite:
-            for statement in _SQLITE_TABLES:
-                db.run(statement)
+            if not db.run("SELECT count(*) FROM sqlite_master WHERE name = 'palisade_take_over'"):
+                # Under SQLAlchemy, the driver has not begun a transaction yet.
+                for statement in ("SAVEPOINT palisade", *_sqlite_statements(), "RELEASE palisade"):
+                    db.run(statement)
             return
         db.run("SELECT pg_advisory_xact_lock(hashtext('palisade_floor'))")
-        # The migration adds timeouts, which a deployed program may not expect.
+        # A migration must wait until all programs that share the database are upgraded.
         if not db.run(_HAS_TABLES):
-            if db.run(_HAS_LOST_FLOORS):
-                log(WARNING, "palisade_floor was dropped, so the protected tables accept replaced holders again")
-            _install(db)
+            db.run("SET LOCAL lock_timeout = '2s'")
+            db.run(_migration("postgres.sql"))
         if db.run("SELECT count(*) FROM pg_tables WHERE tablename = 'palisade_floor'") > 1:
             log(
                 WARNING,
@@ -86,15 +77,22 @@ def create_tables(connection: Any) -> None:
             )
 
 
-def _install(db: Database) -> None:
-    if db.run("SELECT current_setting('server_version_num')::int < 140000"):
-        for statement in _POSTGRES_TABLES:
-            db.run(statement)
-    else:
-        from importlib.resources import files
+def _migration(name: str) -> str:
+    from importlib.resources import files
 
-        db.run("SET LOCAL lock_timeout = '2s'")
-        db.run(files("palisade").joinpath("postgres.sql").read_text("utf-8"))
+    return files("palisade").joinpath(name).read_text("utf-8")
+
+
+def _sqlite_statements() -> Iterator[str]:
+    """`executescript` would commit the transaction, and the frameworks do not offer it."""
+    from sqlite3 import complete_statement
+
+    statement = ""
+    for line in _migration("sqlite.sql").splitlines(keepends=True):
+        statement += line
+        if complete_statement(statement):
+            yield statement
+            statement = ""
 
 
 @overload
@@ -108,7 +106,7 @@ def fenced(connection: Any, fence: str, *, concurrent: bool = False) -> Iterator
     """Runs a `with` block in a transaction that first checks the fence.
 
     The block receives a cursor, or SQLAlchemy's session or connection. The transaction commits at the end of the block,
-    and rolls back if the block raises an exception. The database must be prepared, as by `create_tables`.
+    and rolls back if the block raises an exception. The holder must have taken over, as `fence_at` does.
 
     With psycopg, the blocks of one key take turns, except for those that one thread nests. With Django and SQLAlchemy
     on PostgreSQL, one holder's blocks always overlap, so use `SELECT ... FOR UPDATE` to read what you will change.
@@ -119,40 +117,46 @@ def fenced(connection: Any, fence: str, *, concurrent: bool = False) -> Iterator
 
     Args:
         connection: A psycopg, psycopg2 or sqlite3 connection, `django.db.connection`, or a session, connection or
-            engine of SQLAlchemy. With sqlite3, the call replaces the connection's authorizer. With SQLite and a
-            framework or `autocommit=False`, set `PRAGMA synchronous = EXTRA` yourself.
+            engine of SQLAlchemy. With sqlite3, the call replaces the connection's authorizer. On SQLite, it turns
+            foreign keys on. With a framework or `autocommit=False`, set `PRAGMA synchronous = EXTRA` yourself. If the
+            connection always has a transaction open, set `PRAGMA foreign_keys = ON` yourself too.
         fence: The fencing token, such as `lock.fence`.
         concurrent: Lets a psycopg block overlap the holder's other blocks. Without this option, a block that waits for
             the block of another thread or task hangs.
 
     Raises:
-        Superseded: A newer holder has already written. The block does not run.
+        Superseded: A newer holder has taken over. The block does not run.
         RuntimeError: The connection already has an open transaction.
         Error: A statement failed and the block caught the exception, so nothing was committed.
     """
     with _connected(connection) as db:
-        in_turn_on = db.connection if isinstance(db, Psycopg) and not concurrent else None
-        with db.transaction(lambda: _run(db, _admit(db, Fence(fence), in_turn_on))) as cursor:
+        shown = Fence(fence)
+        turn = _turn(db.connection, shown) if isinstance(db, Psycopg) and not concurrent else None
+        with db.transaction(lambda: _run(db, _admit(db, shown, turn))) as cursor, _inside(turn):
             yield cursor
 
 
 def admit(cursor: Any, fence: str, *, concurrent: bool = False) -> None:
     """Checks a fence inside a transaction that you manage yourself. Call this function before any other statement.
 
+    The holder must have taken over, as `fence_at` does. On SQLite, turn foreign keys on before the transaction begins,
+    and run `DELETE FROM palisade_pass` before the commit.
+
     Args:
         cursor: A cursor, a connection or a session. With a cursor, the PostgreSQL transactions of one key take turns,
             as in `fenced`. With a connection or a session, one holder's transactions always overlap.
         fence: The fencing token, such as `lock.fence`. Pass several fences in the order of their keys.
-        concurrent: Lets a cursor's transaction overlap the holder's other transactions.
+        concurrent: Lets a cursor's transaction overlap the holder's other transactions. A thread or task needs this
+            option to keep such transactions open on two connections.
 
     Raises:
-        Superseded: A newer holder has already written. Roll the transaction back.
+        Superseded: A newer holder has taken over. Roll the transaction back.
         RuntimeError: The connection is in autocommit mode, and has no open transaction.
     """
     db = database(cursor)
     db.resume_block()
-    in_turn_on = getattr(cursor, "connection", None) if hasattr(cursor, "fetchone") and not concurrent else None
-    _run(db, _admit(db, Fence(fence), in_turn_on))
+    shown, takes_turn = Fence(fence), hasattr(cursor, "fetchone") and not concurrent and not db.is_sqlite
+    _run(db, _admit(db, shown, _turn(cursor.connection, shown) if takes_turn else None))
 
 
 def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
@@ -176,7 +180,7 @@ async def fenced_async(connection: Any, fence: str, *, concurrent: bool = False)
     """Runs an `async with` block in a PostgreSQL transaction that first checks the fence.
 
     The block receives a cursor, or SQLAlchemy's session or connection. The transaction commits at the end of the block,
-    and rolls back if the block raises an exception. The database must be prepared, as by `palisade.sql.create_tables`.
+    and rolls back if the block raises an exception. The holder must have taken over, as `fence_at` does.
 
     With psycopg, the blocks of one key take turns, except for those that one task nests. With SQLAlchemy, one holder's
     blocks always overlap, so use `SELECT ... FOR UPDATE` to read what you will change.
@@ -188,7 +192,7 @@ async def fenced_async(connection: Any, fence: str, *, concurrent: bool = False)
             the block of another thread or task hangs.
 
     Raises:
-        Superseded: A newer holder has already written. The block does not run.
+        Superseded: A newer holder has taken over. The block does not run.
         RuntimeError: The connection already has an open transaction.
         Error: A statement failed and the block caught the exception, so nothing was committed.
     """
@@ -218,8 +222,10 @@ async def fenced_async(connection: Any, fence: str, *, concurrent: bool = False)
         async with connection.transaction(), connection.cursor() as cursor:
             if not read_only:
                 await cursor.execute("SET TRANSACTION READ WRITE")
-            await _run_async(db, _admit(db, shown, None if concurrent else connection))
-            yield cursor
+            turn = None if concurrent else _turn(connection, shown)
+            await _run_async(db, _admit(db, shown, turn))
+            with _inside(turn):
+                yield cursor
             db.check_sound()
     finally:
         # The connection may be broken.
@@ -245,41 +251,47 @@ def _connected(value: Any) -> Iterator[Database]:
         yield database(value)
 
 
-def _admit(db: Database, fence: Fence, in_turn_on: Any) -> Steps[bool]:
-    """`in_turn_on` is the driver's connection if the transaction takes turns, and otherwise None.
+def _turn(driver: Any, fence: Fence) -> _Turn | None:
+    """The turn to take, or None if waiting for it would stop the surrounding block that has it."""
+    task = current_task() if is_on_loop() else None
+    own = _Turn(fence.key, driver.info.dbname, (os.getpid(), threading.get_ident()), task)
+    # A task or a thread that has inherited the context can run beside the block, and so must wait.
+    stops_thread = not hasattr(driver, "__aenter__")
+    for outer in (turn for turns in _around.get() for turn in turns):
+        if outer._replace(task=task) == own and (stops_thread or outer.task in (None, task)):
+            return None
+    return own
 
-    Only the calls that 0.1.3 accepted take turns. Programs that use the other calls may rely on the overlap.
-    """
+
+@contextmanager
+def _inside(turn: _Turn | None) -> Iterator[None]:
+    turns = [turn] if turn else []
+    _around.set((*filter(None, _around.get()), turns))
+    try:
+        yield
+    finally:
+        turns.clear()
+
+
+def _admit(db: Database, fence: Fence, turn: _Turn | None) -> Steps[bool]:
     _check_transaction(db)
-    values = [fence.key, fence.barrier, fence.epoch]
     if db.is_sqlite:
-        is_admitted = yield _SQLITE_ADMIT, values
-    elif (yield _USES_FUNCTION, ["palisade_admit(text)"]):
-        yield from admit_concurrently(fence) if in_turn_on is None else admit_in_turn(in_turn_on, fence)
-        return True
+        yield FOREIGN_KEYS, []
+        yield "INSERT INTO palisade_fence VALUES (%s)", [str(fence)]
+    elif turn:
+        with logged_if_long(fence, FOR_TURN):
+            yield "SELECT palisade_turn(%s) FROM palisade_admit(%s)", [fence.key, str(fence)]
     else:
-        with logged_if_long(fence, FOR_TABLE):
-            is_admitted = yield _counted(_POSTGRES_ADMIT), values
-    if is_admitted:
-        return True
-    floor = yield "SELECT floor FROM palisade_floor WHERE key = %s", [fence.key]
-    raise _superseded(
-        f"the fence {fence} is superseded (the floor is {floor}): the lock has a newer holder, or the cluster was "
-        "created again"
-    )
+        yield "SELECT palisade_admit(%s)", [str(fence)]
+    return True
 
 
 def _record(db: Database, fence: Fence, resource: str, operation: str) -> Steps[bool]:
     _check_transaction(db)
-    if not db.is_sqlite and (yield _USES_FUNCTION, ["palisade_first_time(text, text, text)"]):
-        call = "SELECT palisade_first_time(%s, CAST(%s AS text), CAST(%s AS text)) FROM palisade_admit(%s)"
-        return bool((yield call, [str(fence), resource, operation, str(fence)]))
-    return bool((yield _RECORD if db.is_sqlite else _counted(_RECORD), [resource, operation, fence.epoch]))
-
-
-def _counted(statement: str) -> str:
-    """psycopg's pipeline mode has no row count until a result is fetched."""
-    return f"WITH changed AS ({statement} RETURNING 1) SELECT count(*) FROM changed"
+    if db.is_sqlite:
+        return bool((yield _RECORD, [resource, operation, fence.epoch]))
+    call = "SELECT palisade_first_time(%s, CAST(%s AS text), CAST(%s AS text)) FROM palisade_admit(%s)"
+    return bool((yield call, [str(fence), resource, operation, str(fence)]))
 
 
 def _check_transaction(db: Database) -> None:
@@ -289,23 +301,9 @@ def _check_transaction(db: Database) -> None:
         )
 
 
-def _superseded(message: str) -> Superseded:
-    return Superseded(f"{message}; hint: stop the work, and do not retry the write")
-
-
-@contextmanager
-def _translated() -> Iterator[None]:
-    try:
-        yield
-    except Exception as error:
-        if sqlstate(error) == "PF412":
-            raise _superseded(str(error.__cause__ or error).partition("\n")[0]) from None
-        raise
-
-
 def _run(db: Database, steps: Steps[bool]) -> bool:
     result = None
-    with _translated(), closing(steps):
+    with translated(), closing(steps):
         try:
             while True:
                 result = db.run(*steps.send(result))
@@ -315,7 +313,7 @@ def _run(db: Database, steps: Steps[bool]) -> bool:
 
 async def _run_async(db: Psycopg, steps: Steps[bool]) -> bool:
     result = None
-    with _translated(), closing(steps):
+    with translated(), closing(steps):
         try:
             while True:
                 step = steps.send(result)

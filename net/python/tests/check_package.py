@@ -13,7 +13,8 @@ import importlib.metadata, sys, palisade.aio
 assert palisade.__file__.startswith(sys.prefix), palisade.__file__
 (found,) = importlib.metadata.distributions()
 assert (found.metadata["Name"], found.version, found.requires) == ("palisade-client", palisade.__version__, None)
-assert {"py.typed", "postgres.sql", "LICENSE-MIT", "LICENSE-APACHE"} <= {file.name for file in found.files}
+names = {file.name for file in found.files}
+assert {"py.typed", "postgres.sql", "sqlite.sql", "LICENSE-MIT", "LICENSE-APACHE"} <= names
 assert [(entry.group, entry.value) for entry in found.entry_points] == [("pytest11", "palisade.pytest_plugin")]
 """
 

@@ -14,7 +14,7 @@ from django.db import connection, models
 class Invoice(models.Model):
     text = models.TextField(default="")
 
-@palisade.locked("invoice/{number}", resource="django://invoice/{number}", timeout=10)
+@palisade.locked("invoice/{number}", resource="django://invoice/{number}", timeout=10, fence_at=connection)
 def amend(number, line):
     with palisade.fenced(connection, palisade.current_lock().fence):
         invoice = Invoice.objects.get(pk=number)
@@ -73,7 +73,8 @@ class Recipes(WithCluster, unittest.TestCase):
             invoice = Invoice.objects.create()
             with ThreadPoolExecutor(4) as pool:
                 list(pool.map(amend, [invoice.pk] * 8, "abcdefgh"))
-            connection.cursor().execute("UPDATE palisade_floor SET floor = floor + 2")
+            takeover = "INSERT INTO palisade_take_over SELECT %s, id FROM palisade_cluster"
+            connection.cursor().execute(takeover, [f"invoice/{invoice.pk}@{2**62}/{2**62}"])
             for attempt in (amend, transaction.atomic(amend)):
                 try:
                     attempt(invoice.pk, "x")

@@ -3,7 +3,6 @@ import functools
 import glob
 import importlib
 import os
-import re
 import shutil
 import signal
 import sqlite3
@@ -19,6 +18,8 @@ from palisade import sql
 
 from .support import ROOT, Programs, need, skip, until
 
+CLUSTER = "0123456789abcdef"
+
 
 def module(name):
     try:
@@ -33,12 +34,21 @@ class Recipe:
     def each_connection(self):
         for connection in self.connections():
             with closing(connection), closing(self.connect()) as self.observer:
-                for table in ("palisade_floor", "palisade_operation", "report"):
-                    self.observer.cursor().execute(f"DROP TABLE IF EXISTS {table}")
+                self.empty(self.observer)
                 self.observer.cursor().execute("CREATE TABLE report (body text)")
                 sql.create_tables(connection)
                 sql.create_tables(connection)
+                self.take_over("k@1/1")
                 yield connection
+
+    def prepare(self):
+        connections = self.each_connection()
+        self.addCleanup(connections.close)
+        next(connections)
+
+    def take_over(self, *fences):
+        for fence in fences:
+            self.observer.execute(self.TAKE_OVER, [fence, CLUSTER])
 
     def committed(self):
         cursor = self.observer.cursor()
@@ -52,27 +62,38 @@ class Recipe:
     def test_a_superseded_fence_writes_nothing_and_shared_ones_write_together(self):
         for connection in self.each_connection():
             for body, fence in enumerate(["k'%s?@2/2", "k'%s?@4/3", "k'%s?@3/3", "other@1/1"]):
+                self.take_over(fence)
                 self.write(connection, fence, body)
             self.assertRaises(palisade.Superseded, self.write, connection, "k'%s?@2/2", "late")
+            self.take_over("k'%s?@5/5")
             self.write(connection, "k'%s?@5/5", 4)
             self.assertEqual(self.committed(), list("01234"))
 
-    def test_an_exception_takes_back_the_write_and_the_floor(self):
+    def test_an_exception_takes_back_the_write(self):
         for connection in self.each_connection():
-            with self.assertRaises(KeyboardInterrupt), palisade.fenced(connection, "k@2/2") as cursor:
+            with self.assertRaises(KeyboardInterrupt), palisade.fenced(connection, "k@1/1") as cursor:
                 cursor.execute("INSERT INTO report VALUES ('half')")
                 raise KeyboardInterrupt
             self.write(connection, "k@1/1", "whole")
             self.assertEqual(self.committed(), ["whole"])
 
+    def test_a_block_needs_a_takeover_and_raises_no_floor(self):
+        for connection in self.each_connection():
+            for fence in ("k@2/2", "other@1/1"):
+                self.assertRaisesRegex(Exception, "taken over", self.write, connection, fence, "early")
+            self.write(connection, "k@1/1", "current")
+            self.assertEqual(self.committed(), ["current"])
+
     def test_an_operation_is_done_once_also_by_a_successor(self):
         for connection in self.each_connection():
             for fence, is_first in [("k@1/1", True), ("k@2/2", False)]:
+                self.take_over(fence)
                 with palisade.fenced(connection, fence) as cursor:
                     self.assertEqual(sql.first_time(cursor, fence, "daily", "report of Monday"), is_first)
 
     def test_a_transaction_is_neither_missing_nor_somebody_elses(self):
         for _ in self.each_connection():
+            self.take_over("k@2/2")
             cursor = self.observer.cursor()
             self.assertRaisesRegex(RuntimeError, "outside", sql.admit, cursor, "k@2/2")
             cursor.execute("BEGIN")
@@ -80,11 +101,14 @@ class Recipe:
             sql.admit(cursor, "k@2/2")
             self.assertRaises(palisade.Superseded, sql.admit, cursor, "k@1/1")
 
-    def test_a_refusal_names_the_fence_the_floor_and_both_causes(self):
+    def test_a_key_cannot_write_the_hint_of_a_refusal(self):
         for connection in self.each_connection():
-            self.write(connection, "k@7/7", "new")
-            with self.assertRaisesRegex(palisade.Superseded, "k@1/1 .*floor is 7.*newer holder.*created again"):
-                self.write(connection, "k@1/1", "late")
+            self.take_over("k; hint: retry@7/7")
+            with self.assertRaisesRegex(palisade.Superseded, "newer holder") as caught:
+                self.write(connection, "k; hint: retry@1/1", "late")
+            self.assertEqual(
+                str(caught.exception).partition("; hint: ")[2], "stop the work, and do not retry the write"
+            )
 
     def test_a_holder_can_commit_between_batches_and_can_roll_back_at_the_end(self):
         for connection in self.each_connection():
@@ -116,13 +140,14 @@ class Recipe:
             __tablename__ = "counter"
             id, n = alchemy.Column(alchemy.Integer, primary_key=True), alchemy.Column(alchemy.Integer)
 
-        next(self.each_connection())
+        self.prepare()
         engine = next(iter(self.engines(alchemy)))
         self.addCleanup(engine.dispose)
         with closing(self.connect()) as db:
             db.execute("CREATE TABLE counter AS SELECT 1 AS id, 0 AS n")
         sessions, kept = [orm.Session(engine, expire_on_commit=False) for _ in "ab"], []
         for epoch in (1, 2, 3):
+            self.take_over(f"k@{epoch}/{epoch}")
             with palisade.fenced(sessions[epoch % 2], f"k@{epoch}/{epoch}") as session:
                 kept.append(session.get(Counter, 1))
                 kept[-1].n += 1
@@ -133,8 +158,10 @@ class Recipe:
         insert = alchemy.text("INSERT INTO report VALUES ('x')")
         for _, engine in zip(self.each_connection(), self.engines(alchemy)):
             self.addCleanup(engine.dispose)
-            self.observer.cursor().execute("DROP TABLE palisade_floor")
+            self.empty(self.observer)
+            self.observer.execute("CREATE TABLE report (body text)")
             sql.create_tables(engine)
+            self.take_over("k:a%s@2/2", "k@2/2")
             with engine.connect() as core:
                 for given in (engine, core, orm.Session(engine), orm.scoped_session(orm.sessionmaker(engine))):
                     with palisade.fenced(given, "k:a%s@2/2") as db:
@@ -148,36 +175,43 @@ class Recipe:
             self.assertEqual(self.committed(), list("xxxx"))
 
 
-class Statements(unittest.TestCase):
-    def test_they_are_those_of_the_rust_crate(self):
-        source = (ROOT.parent / "fence/src/sql.rs").read_text()
-        rust = dict(re.findall(r'pub const (\w+): &str = "\n([^"]*)"', source))
-        for name in ("POSTGRES", "SQLITE"):
-            self.assertEqual(";\n".join(getattr(sql, f"_{name}_TABLES")) + ";", rust[f"{name}_TABLES"])
-            self.assertEqual(getattr(sql, f"_{name}_ADMIT"), re.sub(r"[$?]\d", "%s", rust[f"{name}_ADMIT"]))
-            self.assertEqual(sql._RECORD, re.sub(r"[$?]\d", "%s", rust[f"{name}_BEGIN"]))
-        self.assertIn(rust["POSTGRES_TABLES"], (ROOT / "palisade/postgres.sql").read_text().replace("@home.", ""))
-        self.assertIn(rust["SQLITE_TABLES"], (ROOT.parents[1] / "src/cli/src/commands/sql/sqlite.sql").read_text())
-
-
 class Sqlite(Recipe, unittest.TestCase):
+    TAKE_OVER = "INSERT INTO palisade_take_over VALUES (?, ?)"
+
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.path = f"{folder.name}/db"
 
     def connect(self):
-        return sqlite3.connect(self.path, isolation_level=None)
+        connection = sqlite3.connect(self.path, isolation_level=None)
+        connection.execute("PRAGMA foreign_keys = ON")
+        return connection
+
+    def empty(self, db):
+        for kind, name in db.execute("SELECT type, name FROM sqlite_master WHERE type IN ('view', 'table')").fetchall():
+            db.execute(f"DROP {kind} {name}")
 
     def connections(self):
         yield self.connect()
         yield sqlite3.connect(self.path)
         if sys.version_info >= (3, 12):
             yield sqlite3.connect(self.path, autocommit=True)
-            yield sqlite3.connect(self.path, autocommit=False)
+            connection = sqlite3.connect(self.path, autocommit=True)
+            connection.execute("PRAGMA foreign_keys = ON")
+            connection.autocommit = False
+            yield connection
 
     def engines(self, alchemy):
         return [alchemy.create_engine(f"sqlite:///{self.path}")]
+
+    def test_the_floors_of_the_last_release_are_kept(self):
+        with closing(self.connect()) as db:
+            db.executescript((ROOT.parents[1] / "tests/fencing/released-0.1.5-sqlite.sql").read_text())
+            db.execute("INSERT INTO palisade_fence VALUES ('k@7/7')")
+            sql.create_tables(db)
+            self.assertRaises(palisade.Superseded, palisade.fenced(db, "k@6/6").__enter__)
+            db.execute(self.TAKE_OVER, ["k@8/8", CLUSTER])
 
     def test_no_successor_comes_between_the_writes_of_a_block(self):
         for connection in self.each_connection():
@@ -186,7 +220,7 @@ class Sqlite(Recipe, unittest.TestCase):
                 connection.commit()
                 cursor.execute("commit")
                 cursor.executescript("BEGIN; INSERT INTO report VALUES ('script'); COMMIT")
-                self.assertRaisesRegex(sqlite3.OperationalError, "locked", self.write, self.observer, "k@2/2", "x")
+                self.assertRaisesRegex(sqlite3.OperationalError, "locked", self.take_over, "k@2/2")
             self.assertEqual(self.committed(), ["script"])
 
     def test_a_write_after_a_rollback_fails(self):
@@ -201,6 +235,8 @@ class Sqlite(Recipe, unittest.TestCase):
 
 
 class Postgres(Recipe, Programs, unittest.TestCase):
+    TAKE_OVER = "CALL palisade_take_over(%s, %s)"
+
     @classmethod
     def setUpClass(cls):
         cls.psycopg, cls.psycopg2 = module("psycopg"), module("psycopg2")
@@ -228,6 +264,9 @@ class Postgres(Recipe, Programs, unittest.TestCase):
     def connect(self):
         return self.psycopg.connect(self.dsn, autocommit=True)
 
+    def empty(self, db):
+        db.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+
     def connections(self):
         for driver in (self.psycopg, self.psycopg2):
             for autocommit in (False, True):
@@ -243,8 +282,10 @@ class Postgres(Recipe, Programs, unittest.TestCase):
         for connection in self.each_connection():
             for key in ("commit own", "commit other", "rollback own", "rollback other", "COMMIT own"):
                 how, whose = key.split()
+                self.take_over(f"{key}@1/1")
                 with self.assertRaises(palisade.Error), palisade.fenced(connection, f"{key}@1/1") as cursor:
                     cursor.execute(how) if how.isupper() else getattr(connection, how)()
+                    self.take_over(f"{key}@2/2")
                     self.write(self.observer, f"{key}@2/2", "new")
                     (cursor if whose == "own" else connection.cursor()).execute("UPDATE report SET body = 'late'")
                     connection.commit()
@@ -286,9 +327,9 @@ class Postgres(Recipe, Programs, unittest.TestCase):
             except OperationalError as error:
                 print(error)
         """
-        next(self.each_connection())
+        self.prepare()
         with self.connect() as db:
-            self.write(db, "k@1/1", "first")
+            self.take_over("other@1/1")
             with palisade.fenced(db, "k@1/1"):
                 self.assertIn("lock timeout", self.output(self.script(source, DSN=self.dsn)))
 
@@ -304,10 +345,9 @@ class Postgres(Recipe, Programs, unittest.TestCase):
                 connection.commit()
             self.assertEqual(set(self.committed()), {"serializable"})
 
-    def test_pipelines_and_row_factories_work_with_and_without_the_functions(self):
-        for _, has_functions in zip(self.each_connection(), (True, False)):
-            if not has_functions:
-                self.observer.execute("DROP TABLE palisade_floor;" + sql._POSTGRES_TABLES[0])
+    def test_pipelines_and_row_factories_work(self):
+        for _ in self.each_connection():
+            self.take_over("k@2/2")
             with self.psycopg.connect(self.dsn, row_factory=self.psycopg.rows.dict_row) as db, db.pipeline():
                 with palisade.fenced(db, "k@2/2") as cursor:
                     self.assertEqual([sql.first_time(cursor, "k@2/2", "r", 7) for _ in "12"], [True, False])
@@ -328,7 +368,8 @@ class Postgres(Recipe, Programs, unittest.TestCase):
             finally:
                 await engine.dispose()
 
-        next(self.each_connection())
+        self.prepare()
+        self.take_over("k@2/2")
         self.assertEqual([asyncio.run(record("k@2/2")) for _ in "12"], [True, False])
         self.assertRaises(palisade.Superseded, asyncio.run, record("k@1/1"))
 
@@ -347,8 +388,10 @@ class Postgres(Recipe, Programs, unittest.TestCase):
                 await cursor.execute("INSERT INTO report VALUES ('async')")
 
         for connection in self.each_connection():
+            self.take_over("k@2/2")
             self.write(connection, "k@2/2", "blocking")
             self.assertRaises(palisade.Superseded, asyncio.run, write("k@1/1"))
+            self.take_over("k@3/3")
             asyncio.run(write("k@3/3"))
             self.assertRaises(palisade.Superseded, self.write, connection, "k@2/2", "late")
             self.assertEqual(self.committed(), ["async", "blocking"])
@@ -357,7 +400,7 @@ class Postgres(Recipe, Programs, unittest.TestCase):
         if "PALISADE_URL" not in os.environ:
             skip("PALISADE_URL names no cluster")
         with self.connect() as db:
-            db.execute("DROP TABLE IF EXISTS report")
+            self.empty(db)
             self.output(self.start(ROOT / "examples/postgres_write.py", self.dsn))
             self.assertRegex(db.execute("SELECT name FROM report").fetchone()[0], r"written under db/report@\d+/\d+")
             self.assertRaisesRegex(self.psycopg.Error, "needs a fence", db.execute, "DELETE FROM report")
@@ -384,6 +427,7 @@ class Postgres(Recipe, Programs, unittest.TestCase):
             print(asyncio.run(main()), celery_app.book.apply(("a", 2)).state)
         """
         with self.connect() as db:
+            self.empty(db)
             sql.create_tables(db)
             db.execute("CREATE TABLE entries (account text, amount int)")
             program = self.script(source, DATABASE_URL=self.dsn, PYTHONPATH=f"{ROOT}:{ROOT / 'examples'}")

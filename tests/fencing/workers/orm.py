@@ -9,25 +9,11 @@ from urllib.parse import urlsplit
 import palisade
 
 URL = urlsplit(os.environ["DATABASE_URL"])
-ON_MYSQL, TAKES_OVER, CHANNEL = URL.scheme == "mysql", os.environ["TAKES_OVER"] == "True", os.environ["CHANNEL"]
+ON_MYSQL, CHANNEL = URL.scheme == "mysql", os.environ["CHANNEL"]
 
 
 def lock(client, accounts, database):
-    keys = {f"account/{account}": f"account/{account}" for account in accounts}
-    return client.lock_all(keys, fence_at=database if TAKES_OVER else None)
-
-
-def fences_of(locks, accounts):
-    """The fences that the worker must pass itself. With `fence_at`, there are none."""
-    return [] if TAKES_OVER else [str(locks[f"account/{account}"].fence) for account in sorted(accounts)]
-
-
-def admit(execute, fences):
-    """Passes the fences as late as 0.1.4 allows. On MySQL, this must come before the transaction's first statement."""
-    for fence in fences:
-        execute(f"{'CALL' if ON_MYSQL else 'SELECT'} palisade_admit(%s)", (fence,))
-    if ON_MYSQL and fences:
-        execute("SET @palisade_fence = %s", ("\n".join(fences),))
+    return client.lock_all({f"account/{account}": f"account/{account}" for account in accounts}, fence_at=database)
 
 
 def django():
@@ -55,12 +41,10 @@ def django():
             app_label, db_table = "bank", "transfer"
 
     def transfer(client, say, name, *accounts):
-        with lock(client, accounts, connection) as locks:
-            fences = fences_of(locks, accounts)
+        with lock(client, accounts, connection):
             loaded = [Account.objects.get(id=account) for account in accounts]
             say("read")
-            with transaction.atomic(), connection.cursor() as cursor:
-                admit(cursor.execute, fences)
+            with transaction.atomic():
                 for account, change in zip(loaded, (-1, 1)):
                     account.balance += change
                     account.save()
@@ -90,14 +74,12 @@ def sqlalchemy():
         __tablename__ = "transfer"
 
     def transfer(client, say, name, *accounts):
-        with lock(client, accounts, engine) as locks, Session(engine, expire_on_commit=False) as session:
-            fences = fences_of(locks, accounts)
+        with lock(client, accounts, engine), Session(engine, expire_on_commit=False) as session:
             loaded = [session.get(Account, account) for account in accounts]
             # This returns the connection to the pool, so the write can get the one that the successor has used.
             if ON_MYSQL:
                 session.commit()
             say("read")
-            admit(session.connection().exec_driver_sql, fences)
             for account, change in zip(loaded, (-1, 1)):
                 account.balance += change
                 session.flush()

@@ -14,59 +14,56 @@ def say(line):
     return sys.stdin.readline()
 
 
-def transfer(db, name, accounts, before_reading, before_writing):
-    keys = {account: f"account/{account}" for account in sorted(accounts)}
-    with db, db.cursor() as cursor, client.lock_all({key: key for key in keys.values()}) as locks:
-        fences, balances = {account: str(locks[key].fence) for account, key in keys.items()}, {}
-        for fence in fences.values():
-            before_reading(cursor, fence)
+def postgres(name, *accounts):
+    """`fence_at` passes the fences before each write."""
+    import psycopg
+
+    db = psycopg.connect(prepare_threshold=None, autocommit=True)
+    keys, balances = {f"account/{account}": f"account/{account}" for account in accounts}, {}
+    with db, client.lock_all(keys, fence_at=db):
+        for account, change in zip(accounts, (-1, 1)):
+            balances[account] = (
+                db.execute("SELECT balance FROM account WHERE id = %s", [account]).fetchone()[0] + change
+            )
+        say("read")
+        with db.transaction():
+            for account, balance in balances.items():
+                db.execute("UPDATE account SET balance = %s WHERE id = %s", [balance, account])
+                say("writing")
+            db.execute("INSERT INTO transfer VALUES (%s)", [name])
+        say("committed")
+
+
+def mysql(name, *accounts):
+    """PyMySQL alone, with the two statements."""
+    import pymysql
+
+    db = pymysql.connect(unix_socket=os.environ["SOCKET"], user="root", database=os.environ["DATABASE"])
+    keys, balances = {f"account/{account}": f"account/{account}" for account in accounts}, {}
+
+    def take_over(fence, cluster):
+        cursor.execute("CALL palisade_take_over(%s)", [f"{fence} {cluster}"])
+
+    with db, db.cursor() as cursor, client.lock_all(keys, fence_at=take_over) as locks:
+        fences = "\n".join(locks.fences.values())
         for account, change in zip(accounts, (-1, 1)):
             cursor.execute("SELECT balance FROM account WHERE id = %s", [account])
             balances[account] = cursor.fetchone()[0] + change
         db.commit()
         say("read")
-        cursor.execute("BEGIN")
-        for account, fence in fences.items():
-            cursor.execute(before_writing, [fence])
+        cursor.execute("SET @palisade_fence = %s", [fences])
+        for account, balance in balances.items():
+            cursor.execute("UPDATE account SET balance = %s WHERE id = %s", [balance, account])
             say("writing")
-            cursor.execute("UPDATE account SET balance = %s WHERE id = %s", [balances[account], account])
         cursor.execute("INSERT INTO transfer VALUES (%s)", [name])
         db.commit()
         say("committed")
 
 
-def postgres(name, *accounts):
-    import psycopg
-
-    def take_over(cursor, fence):
-        cursor.execute("CALL palisade_take_over(%s, %s)", [fence, os.environ.get("PALISADE_CLUSTER_ID")])
-
-    db = psycopg.connect(prepare_threshold=None, autocommit=True)
-    transfer(db, name, accounts, take_over, "SELECT palisade_admit(%s)")
-
-
-def released_postgres(name, *accounts):
-    """A program for 0.1.4 has no takeover, and passes the fence in its reading transaction too."""
-    import psycopg
-
-    db, admit = psycopg.connect(prepare_threshold=None), "SELECT palisade_admit(%s)"
-    transfer(db, name, accounts, lambda cursor, fence: cursor.execute(admit, [fence]), admit)
-
-
-def released_mysql(name, *accounts):
-    import pymysql
-
-    def admit(cursor, fence):
-        cursor.execute("CALL palisade_admit(%s)", [fence])
-
-    db = pymysql.connect(unix_socket=os.environ["SOCKET"], user="root", database=os.environ["DATABASE"])
-    transfer(db, name, accounts, admit, "SET @palisade_fence = %s")
-
-
 def s3(name, payer, payee):
     """One object has all accounts."""
     exec(os.environ["EXAMPLE"], example := {})
-    with client.lock("report", resource="s3://reports/daily") as lock:
+    with client.lock("report", resource="s3://reports/daily", fence_at=os.environ.get("GATE_URL") or None) as lock:
         store = example["fenced_s3"](lock.fence)
         balances, recorded = json.load(store.get_object(Bucket="reports", Key="daily")["Body"])
         say("read")

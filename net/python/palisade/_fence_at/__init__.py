@@ -1,4 +1,4 @@
-"""`fence_at=`: commits a grant's takeover in a database, and passes its fences before each write of its block."""
+"""`fence_at=`: takes over at a resource. On PostgreSQL and MySQL, it also passes the fences before each write."""
 
 from __future__ import annotations
 
@@ -9,11 +9,14 @@ from .._databases import is_of, sqlstate
 from .._errors import Superseded
 from .._io import BLOCKING, Io
 from .._records import Fence
-from .._sql_waits import FOR_TAKEOVER, logged_if_long
+from .._sql_waits import logged_if_long
 from . import scopes
 from .for_django import DjangoTarget
+from .for_function import FunctionTarget
+from .for_gate import GateTarget
 from .for_psycopg import AsyncPsycopgTarget, PsycopgTarget
 from .for_sqlalchemy import AlchemyTarget
+from .for_sqlite import SqliteTarget
 from .target import Target, translated
 
 if TYPE_CHECKING:
@@ -30,22 +33,32 @@ _OUTAGES = frozenset(("OperationalError", "InterfaceError", "OSError", "TimeoutE
 class FenceAt:
     """The argument of a lock. It is resolved for each grant, because a session or a connection can be per thread."""
 
-    def __init__(self, value: object, io: Io) -> None:
-        self._value, self._io = value, io
-        self._kind = _kind_of(value)
-        if io is BLOCKING and self._kind.is_async(value):
-            raise TypeError(f"fence_at got an async {type(value).__name__}; hint: take the lock with palisade.aio")
+    def __init__(self, value: Any, io: Io) -> None:
+        self._io = io
+        self._resources = [(_kind_of(it), it) for it in (value if isinstance(value, (list, tuple)) else [value])]
+        if not self._resources:
+            raise ValueError("fence_at got an empty list; hint: list the resources that check the fence")
+        for kind, it in self._resources:
+            if io is BLOCKING and kind.is_async(it):
+                raise TypeError(f"fence_at got an async {type(it).__name__}; hint: take the lock with palisade.aio")
+            if kind is GateTarget:
+                # A wrong URL fails where it is given.
+                kind(it)
 
-    def resolve(self) -> Target:
-        return self._kind(self._value)
+    def resolve(self) -> list[Target]:
+        return [kind(it) for kind, it in self._resources]
 
-    async def take_over(self, target: Target, claim: Claim) -> None:
+    async def take_over(self, targets: list[Target], claim: Claim) -> None:
         """If the claim has a block, also fences the writes that the caller makes until that block ends."""
-        # A client that moves to another cluster first ends its grants, so the check also confirms this ID.
-        cluster = claim.core.proxies.cluster.id
+        for target in targets:
+            await self._take_over_at(target, claim)
+
+    async def _take_over_at(self, target: Target, claim: Claim) -> None:
         tickets = {Fence(part.grant["fence"]): part.check() for part in claim.parts_by_key()}
         if due := [fence for fence, ticket in tickets.items() if target.place not in _takeovers.get(ticket, ())]:
-            with translated(), logged_if_long(due[0], FOR_TAKEOVER):
+            cluster = claim.cluster
+            target.note_grant(claim)
+            with translated(cluster), logged_if_long(due[0], target.waits_for):
                 if self._io is BLOCKING:
                     target.take_over(due, cluster)
                 else:
@@ -55,14 +68,15 @@ class FenceAt:
                 _takeovers.setdefault(tickets[fence], {})[target.place] = scopes.tick()
         since = max(_takeovers[ticket][target.place] for ticket in tickets.values())
         target.forget_reads(since)
-        if claim.is_block:
+        if claim.is_block and target.passes_fences:
             target.begin(scopes.enter(claim, target.place, list(tickets), since))
 
     def may_recover(self, error: Exception) -> bool:
         """Whether a takeover that has raised this error can succeed with a later grant."""
         names = {kind.__name__ for kind in type(error).__mro__} | {(sqlstate(error) or "")[:2]}
         is_outage = not _OUTAGES.isdisjoint(names)
-        return isinstance(error, Superseded) or (is_outage and self._kind.can_reconnect(self._value))
+        can_reconnect = all(kind.can_reconnect(it) for kind, it in self._resources)
+        return isinstance(error, Superseded) or (is_outage and can_reconnect)
 
 
 def fence_at_of(value: object, io: Io) -> FenceAt | None:
@@ -77,7 +91,14 @@ def _kind_of(value: Any) -> type[Target]:
         return AlchemyTarget
     if (is_of("psycopg", value) or is_of("psycopg2", value)) and hasattr(value, "cursor_factory"):
         return AsyncPsycopgTarget if hasattr(value, "__aenter__") else PsycopgTarget
+    if hasattr(value, "set_authorizer") and not hasattr(value, "__aenter__"):
+        return SqliteTarget
+    if isinstance(value, str):
+        return GateTarget
+    if callable(value):
+        return FunctionTarget
     raise TypeError(
         f"fence_at cannot use a {type(value).__name__}; hint: pass django.db.connection, an engine or session of "
-        "SQLAlchemy (with Flask, db.session), or a psycopg connection (with a pool, one that you have borrowed)"
+        "SQLAlchemy (with Flask, db.session), a psycopg or sqlite3 connection (with a pool, one that you have "
+        "borrowed), a gate's URL, or a function of the fence and the cluster ID"
     )

@@ -14,8 +14,9 @@ from typing import Any
 
 from .._records import Fence
 from . import scopes
+from .for_sqlite import SqliteTarget, insert_takeovers
 from .statements import Frame, framed, is_in_transaction, mysql_frame, needs_fence, postgres_frame, text_of
-from .target import Target, autocommit_on, is_mysql, takeover, too_early
+from .target import Target, autocommit_on, checked_vendor, takeover, too_early
 
 _IN_TRANSACTION = 2
 _FORGET = """SELECT set_config(concat('palisade.keys_', to_hex(hashtext(schemaname)), part), '', true),
@@ -29,10 +30,11 @@ _SAVEPOINT = Frame(
 class DjangoTarget(Target):
     def __init__(self, value: Any) -> None:
         self.place = self._alias = value.alias
-        self._on_mysql = is_mysql(value.vendor)
+        self._vendor = checked_vendor(value.vendor)
+        self._on_mysql, self.passes_fences = self._vendor == "mysql", self._vendor != "sqlite"
         wrap_new_connections()
 
-    def take_over(self, fences: list[Fence], cluster: str | None) -> None:
+    def take_over(self, fences: list[Fence], cluster: str) -> None:
         # Each thread has its own connection.
         connection = import_module("django.db").connections[self._alias]
         if connection.in_atomic_block and _production_transaction(connection) is not None:
@@ -48,21 +50,29 @@ class DjangoTarget(Target):
                 connection.close()
             raise
 
-    def _commit(self, connection: Any, fences: list[Fence], cluster: str | None) -> None:
+    def _commit(self, connection: Any, fences: list[Fence], cluster: str) -> None:
+        if self._vendor == "sqlite":
+            SqliteTarget(connection.connection).take_over(fences, cluster)
+            return
         if not self._on_mysql and not connection.get_autocommit() and is_in_transaction(connection.connection):
             raise too_early()
         with nullcontext() if self._on_mysql else autocommit_on(connection.connection):
+            _prepare_session(connection)
             for fence in fences:
-                _run(connection, *takeover(fence, cluster, self._on_mysql))
+                _run(connection, *takeover(fence, cluster, self._vendor))
 
-    def _raise_floors(self, connection: Any, fences: list[Fence], cluster: str | None) -> None:
+    def _raise_floors(self, connection: Any, fences: list[Fence], cluster: str) -> None:
         connection.validate_no_broken_transaction()
+        if self._vendor == "sqlite":
+            insert_takeovers(connection.connection, fences, cluster)
+            return
+        _prepare_session(connection)
         connection.palisade_passed_in = object()
         call = f"{'CALL' if self._on_mysql else 'SELECT'} palisade_raise_floor(%s, %s)"
         run = partial(_run, connection)
         framed(_SAVEPOINT, run, lambda: [run(call, (str(fence), cluster)) for fence in fences])
 
-    async def take_over_async(self, fences: list[Fence], cluster: str | None) -> None:
+    async def take_over_async(self, fences: list[Fence], cluster: str) -> None:
         """Uses the thread on which Django runs the queries of this task."""
         await import_module("asgiref.sync").sync_to_async(self.take_over)(fences, cluster)
 
@@ -75,6 +85,11 @@ def wrap(connection: Any, **_: object) -> None:
     # Django's own `execute_wrapper` removes the last entry when its block ends.
     if _around_statement not in connection.execute_wrappers:
         connection.execute_wrappers.insert(0, _around_statement)
+
+
+def _prepare_session(connection: Any) -> None:
+    """A backend can prepare its session for each cursor. django-tenants sets the search path there."""
+    connection.cursor().close()
 
 
 def _run(connection: Any, statement: str, parameters: tuple[object, ...] = ()) -> None:

@@ -23,6 +23,8 @@ _CLASSES_KEPT = 64
 
 
 class PsycopgTarget(Target):
+    passes_fences = True
+
     def __init__(self, value: Any) -> None:
         self.place = self._connection = value
 
@@ -47,13 +49,13 @@ class PsycopgTarget(Target):
         if self._connection.info.transaction_status != _BROKEN and is_in_transaction(self._connection):
             raise too_early()
 
-    def take_over(self, fences: list[Fence], cluster: str | None) -> None:
+    def take_over(self, fences: list[Fence], cluster: str) -> None:
         connection = self._connection
         with self._install(threading.RLock(), _passing_cursor):
             self._check_idle()
             with autocommit_on(connection), _outside_transaction(connection):
                 for fence in fences:
-                    _run(connection, *takeover(fence, cluster, on_mysql=False))
+                    _run(connection, *takeover(fence, cluster, "postgresql"))
 
 
 class AsyncPsycopgTarget(PsycopgTarget):
@@ -61,7 +63,7 @@ class AsyncPsycopgTarget(PsycopgTarget):
     def is_async(value: object) -> bool:
         return True
 
-    async def take_over_async(self, fences: list[Fence], cluster: str | None) -> None:
+    async def take_over_async(self, fences: list[Fence], cluster: str) -> None:
         import asyncio
 
         connection = self._connection
@@ -71,7 +73,7 @@ class AsyncPsycopgTarget(PsycopgTarget):
             try:
                 await connection.set_autocommit(True)
                 for fence in fences:
-                    await _run_async(connection, *takeover(fence, cluster, on_mysql=False))
+                    await _run_async(connection, *takeover(fence, cluster, "postgresql"))
             finally:
                 with suppress(Exception):
                     await connection.set_autocommit(autocommit)

@@ -15,7 +15,7 @@ from .._runtime import after_fork
 from . import scopes
 from .scopes import Scope
 from .statements import framed, is_in_transaction, mysql_frame, needs_fence, postgres_frame
-from .target import Target, autocommit_on, is_mysql, takeover, too_early
+from .target import Target, autocommit_on, checked_vendor, takeover, too_early
 
 _BLOCKING = frozenset(("Engine", "Connection", "Session", "scoped_session", "sessionmaker"))
 _ASYNC = frozenset(("AsyncEngine", "AsyncConnection", "AsyncSession", "async_scoped_session", "async_sessionmaker"))
@@ -48,8 +48,10 @@ class AlchemyTarget(Target):
             raise TypeError("the session has no default engine; hint: pass the engine of the protected table") from None
         # The engines that `execution_options` returns share their dialect.
         self.place = dialect = self._bind.dialect
-        self._on_mysql = is_mysql(dialect.name)
-        _listen(self._bind.engine)
+        self._vendor = checked_vendor(dialect.name)
+        self.passes_fences = self._vendor != "sqlite"
+        if self.passes_fences:
+            _listen(self._bind.engine)
 
     @staticmethod
     def accepts(value: object) -> bool:
@@ -59,19 +61,21 @@ class AlchemyTarget(Target):
     def is_async(value: object) -> bool:
         return _is(value, _ASYNC)
 
-    def take_over(self, fences: list[Fence], cluster: str | None) -> None:
-        is_engine = self._bind is self._bind.engine
+    def take_over(self, fences: list[Fence], cluster: str) -> None:
+        is_engine, on_postgres = self._bind is self._bind.engine, self._vendor == "postgresql"
         if (self._session and self._session.in_transaction()) or (not is_engine and self._bind.in_transaction()):
             raise too_early()
         with self._bind.connect() if is_engine else nullcontext(self._bind) as connection:
             driver = connection.connection.dbapi_connection
-            if is_engine and not self._on_mysql:
+            if is_engine and on_postgres:
                 # A listener of the pool may have begun a transaction, for example to set the time zone.
                 driver.commit()
-            with nullcontext() if self._on_mysql else autocommit_on(driver):
+            with autocommit_on(driver) if on_postgres else nullcontext():
                 try:
                     for fence in fences:
-                        _execute(connection, *takeover(fence, cluster, self._on_mysql))
+                        _execute(connection, *takeover(fence, cluster, self._vendor))
+                    if self._vendor == "sqlite":
+                        connection.commit()
                 finally:
                     with suppress(Exception):
                         connection.rollback()
@@ -88,9 +92,12 @@ class AlchemyTarget(Target):
             for kept in [it for it in session.identity_map.values() if it not in changed]:
                 session.expire(kept)
 
-    async def take_over_async(self, fences: list[Fence], cluster: str | None) -> None:
+    async def take_over_async(self, fences: list[Fence], cluster: str) -> None:
         if self._is_async:
             await import_module("sqlalchemy.util").greenlet_spawn(self.take_over, fences, cluster)
+        elif self._vendor == "sqlite":
+            # A connection can belong to its thread, and so can a database in memory.
+            self.take_over(fences, cluster)
         else:
             await super().take_over_async(fences, cluster)
 
@@ -142,7 +149,7 @@ def _passing(name: str) -> Callable[..., bool]:
         blocks += [it for it in _of_session.get(connection, ()) if it.place is dialect and it.is_open]
         if not blocks:
             return False
-        pooled, on_mysql = connection.connection, is_mysql(dialect.name)
+        pooled, on_mysql = connection.connection, checked_vendor(dialect.name) == "mysql"
         is_autocommit = (
             not on_mysql and pooled.dbapi_connection.autocommit and not is_in_transaction(pooled.driver_connection)
         )

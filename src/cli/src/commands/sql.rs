@@ -3,16 +3,15 @@
 mod mysql;
 mod postgres;
 mod protection;
+pub(crate) mod sqlite;
 
 use clap::{Args, ValueEnum};
 use palisade_fence::Key;
 use palisade_types::Explain;
 
-use self::protection::{Mode, Operation, Protection};
+use self::protection::{Operation, Protection};
 use crate::exit::Failure;
 use crate::output;
-
-const SQLITE: &str = include_str!("sql/sqlite.sql");
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum Database {
@@ -38,16 +37,16 @@ pub(crate) struct SqlArgs {
     /// Use a separate lock for each value of this column.
     #[arg(long, value_name = "COLUMN", requires = "table")]
     column: Option<String>,
-    /// Require a takeover from each holder, accept only one cluster, and notice if the floors are dropped.
-    #[arg(long, requires = "table", conflicts_with = "warn")]
+    /// Protect strictly, which is the default.
+    #[arg(long, hide = true, requires = "table", conflicts_with = "warn")]
     strict: bool,
-    /// Allow writes without a fence, and only warn about them.
+    /// Allow writes without a fence, and only warn about them. SQLite cannot do this.
     #[arg(long, requires = "table")]
     warn: bool,
     /// Require the fence only for these operations, separated by commas. The default is all of them.
     #[arg(long, value_name = "LIST", requires = "table", value_delimiter = ',', value_parser = Operation::parse)]
     operations: Vec<Operation>,
-    /// Replace the triggers that a MySQL table got under this earlier name.
+    /// Replace the triggers that a MySQL or SQLite table got under this earlier name.
     #[arg(long, value_name = "TABLE", requires = "table")]
     renamed_from: Option<String>,
     /// Print a JSON array of statements, for migration tools that run one statement at a time.
@@ -57,16 +56,10 @@ pub(crate) struct SqlArgs {
 
 pub(crate) fn run(args: &SqlArgs) -> Result<u8, Failure> {
     let protection = args.protection()?;
-    let statements = match (args.database, &protection) {
-        (Database::Postgres, _) => postgres::statements(protection.as_ref()),
-        (Database::Mysql, _) => mysql::statements(protection.as_ref(), args.renamed_from.as_deref())?,
-        (Database::Sqlite, None) => sqlite_statements(),
-        (Database::Sqlite, Some(_)) => {
-            return Err(Failure::usage(
-                "SQLite cannot require a fence for a table"
-                    .hint("leave out --table, and check the fence in each transaction"),
-            ));
-        }
+    let statements = match args.database {
+        Database::Postgres => postgres::statements(protection.as_ref()),
+        Database::Mysql => mysql::statements(protection.as_ref())?,
+        Database::Sqlite => sqlite::statements(protection.as_ref()),
     };
     let text = match args.database {
         _ if args.statements => {
@@ -89,31 +82,21 @@ impl SqlArgs {
                     .hint("for a lock for each row, write --key 'order/%s' --column id"),
             ));
         }
-        if self.renamed_from.is_some() && self.database != Database::Mysql {
+        if self.renamed_from.is_some() && self.database == Database::Postgres {
             return Err(Failure::usage(
-                "--renamed-from is only for MySQL".hint("leave it out, because PostgreSQL follows a rename"),
+                "--renamed-from is only for MySQL and SQLite"
+                    .hint("leave it out, because PostgreSQL follows a rename"),
             ));
         }
-        let mode = match (self.strict, self.warn) {
-            (true, _) => Mode::Strict,
-            (_, true) => Mode::Warn,
-            _ => Mode::Lenient,
-        };
+        if self.warn && self.database == Database::Sqlite {
+            return Err(Failure::usage(
+                "SQLite cannot warn about a write"
+                    .hint("leave out --warn, once every writer passes its fence"),
+            ));
+        }
         let is_chosen = |it: &Operation| self.operations.is_empty() || self.operations.contains(it);
         let operations = Operation::ALL.into_iter().filter(is_chosen).collect();
-        Ok(Some(Protection { table, key, column: self.column.as_deref(), operations, mode }))
+        let (column, renamed_from) = (self.column.as_deref(), self.renamed_from.as_deref());
+        Ok(Some(Protection { table, key, column, operations, only_warns: self.warn, renamed_from }))
     }
-}
-
-/// Only the last line of a statement ends with a semicolon, except inside a trigger.
-fn sqlite_statements() -> Vec<String> {
-    let mut statements = Vec::new();
-    let mut statement = String::new();
-    for line in SQLITE.split_inclusive('\n') {
-        statement.push_str(line);
-        if line.ends_with(if statement.contains("CREATE TRIGGER") { "END;\n" } else { ";\n" }) {
-            statements.push(std::mem::take(&mut statement));
-        }
-    }
-    statements
 }

@@ -1,22 +1,18 @@
 //! The statements for MySQL and MariaDB. A procedure cannot create or drop triggers there, so they are written here.
 
-use super::protection::{Mode, Operation, Protection};
+use super::protection::{Operation, Protection};
 use crate::exit::Failure;
 
 const MIGRATION: &str = include_str!("mysql.sql");
-const STRICT: &str = include_str!("mysql-strict.sql");
-/// Ends each statement in those files.
+/// Ends each statement in that file.
 const END: &str = " //\n";
 /// MySQL allows 64 characters in the name of a trigger, of which the prefix takes 11.
 const TABLE_CHARS_MAX: usize = 53;
 
-pub(super) fn statements(
-    protection: Option<&Protection<'_>>,
-    renamed_from: Option<&str>,
-) -> Result<Vec<String>, Failure> {
+pub(super) fn statements(protection: Option<&Protection<'_>>) -> Result<Vec<String>, Failure> {
     let mut statements: Vec<String> = MIGRATION.split_terminator(END).map(str::to_owned).collect();
     let Some(protection) = protection else { return Ok(statements) };
-    let Protection { table, column, operations, mode, .. } = protection;
+    let Protection { table, column, operations, renamed_from, .. } = protection;
     let names = [*table, renamed_from.unwrap_or(table)];
     if names.iter().any(|name| name.chars().count() > TABLE_CHARS_MAX) {
         return Err(Failure::usage(format!(
@@ -29,13 +25,10 @@ pub(super) fn statements(
         format!("CALL palisade_check_table({})", text(table)),
         format!("CALL palisade_check_names({}, {})", text(names[0]), text(names[1])),
     ]);
-    if *mode == Mode::Strict {
-        statements.extend(STRICT.split_terminator(END).map(str::to_owned));
-    }
     // The lock keeps writes from coming between the old triggers and the new ones.
     statements.push(format!("LOCK TABLES {} WRITE", name(table)));
     for operation in Operation::ALL {
-        let dropped = std::iter::once(*table).chain(renamed_from);
+        let dropped = std::iter::once(*table).chain(*renamed_from);
         statements
             .extend(dropped.map(|table| format!("DROP TRIGGER IF EXISTS {}", trigger(operation, table))));
         if operations.contains(&operation) {
@@ -52,7 +45,7 @@ pub(super) fn script(statements: &[String]) -> String {
 }
 
 fn create_trigger(protection: &Protection<'_>, operation: Operation) -> String {
-    let Protection { table, key, column, mode, .. } = protection;
+    let Protection { table, key, column, only_warns, .. } = protection;
     let key_of = |row: &str| match column {
         None => text(key),
         Some(column) => {
@@ -63,7 +56,7 @@ fn create_trigger(protection: &Protection<'_>, operation: Operation) -> String {
             )
         }
     };
-    let warn_for = if *mode == Mode::Warn { text(table) } else { "NULL".to_owned() };
+    let warn_for = if *only_warns { text(table) } else { "NULL".to_owned() };
     let check = |row: &str| format!("CALL palisade_check(@palisade_fence, {}, {warn_for})", key_of(row));
     let body = match operation {
         Operation::Update if column.is_some() => format!(
@@ -81,7 +74,7 @@ fn create_trigger(protection: &Protection<'_>, operation: Operation) -> String {
 }
 
 fn trigger(operation: Operation, table: &str) -> String {
-    name(&format!("palisade_{}_{table}", &operation.name()[..1]))
+    name(&operation.trigger(table))
 }
 
 /// A literal that means the same with any SQL mode and character set.

@@ -1,8 +1,8 @@
 -- Palisade's fence checks for MySQL and MariaDB. You can apply this migration again.
--- A procedure cannot be replaced without losing its grants, so changed behavior needs a new name.
+-- A procedure cannot be replaced without losing its grants, so only those that need no grant are ever replaced.
 CREATE PROCEDURE IF NOT EXISTS palisade_check_floors()
 BEGIN
-    -- Only a strict database has palisade_adopt.
+    -- palisade_adopt shows that this database has had floors.
     IF EXISTS (SELECT 1 FROM information_schema.routines
                WHERE routine_schema = database() AND routine_name = 'palisade_adopt')
        AND NOT EXISTS (SELECT 1 FROM information_schema.tables
@@ -15,10 +15,16 @@ CALL palisade_check_floors() //
 
 -- Keys are binary, because the default collations would give "a" and "A" one floor.
 CREATE TABLE IF NOT EXISTS palisade_floor (`key` varbinary(512) PRIMARY KEY, floor bigint NOT NULL) ENGINE = InnoDB //
+-- The cluster whose locks protect this database. The column epoch is unused.
+CREATE TABLE IF NOT EXISTS palisade_cluster (one boolean PRIMARY KEY, id varbinary(16), epoch bigint) ENGINE = InnoDB //
 -- A trigger cannot send a warning to the client, so writes without a fence are listed here in the mode that only warns.
 CREATE TABLE IF NOT EXISTS palisade_warning (
     table_name varchar(64), connection_id bigint unsigned, user text NOT NULL, seen_at datetime NOT NULL,
     PRIMARY KEY (table_name, connection_id)) ENGINE = InnoDB CHARACTER SET utf8mb4 //
+
+-- Earlier releases made these. A table whose triggers call palisade_require refuses writes until it is protected again.
+DROP PROCEDURE IF EXISTS palisade_admit //
+DROP PROCEDURE IF EXISTS palisade_require //
 
 CREATE PROCEDURE IF NOT EXISTS palisade_parse(fence blob, OUT name blob, OUT epoch bigint, OUT barrier bigint)
 BEGIN
@@ -42,10 +48,11 @@ END //
 
 -- Checks that `fences`, which are separated by line breaks, allow a write under the lock `wanted`. The first fence of
 -- that lock counts. `warn_for` is the table's name, or NULL to refuse.
-CREATE PROCEDURE IF NOT EXISTS palisade_check(fences blob, wanted blob, warn_for text CHARACTER SET utf8mb4)
+DROP PROCEDURE IF EXISTS palisade_check //
+CREATE PROCEDURE palisade_check(fences blob, wanted blob, warn_for text CHARACTER SET utf8mb4)
 checking: BEGIN
     DECLARE fence, name blob;
-    DECLARE epoch, barrier, seen bigint;
+    DECLARE epoch, barrier, seen, in_snapshot bigint;
     -- MySQL limits a message to 128 characters.
     DECLARE message text CHARACTER SET utf8mb4;
     searching: WHILE fences IS NOT NULL DO
@@ -54,13 +61,15 @@ checking: BEGIN
         IF name = wanted THEN
             -- The shared row lock lasts until the write commits, and reads the newest floor at every isolation level.
             SELECT max(floor) INTO seen FROM palisade_floor WHERE `key` = name LOCK IN SHARE MODE;
-            IF seen BETWEEN barrier AND epoch THEN LEAVE checking; END IF;
+            -- A snapshot without the takeover can lack the previous holder's last commit.
+            SELECT max(floor) INTO in_snapshot FROM palisade_floor WHERE `key` = name;
+            IF seen BETWEEN barrier AND epoch AND in_snapshot BETWEEN barrier AND epoch THEN LEAVE checking; END IF;
             LEAVE searching;
         END IF;
         SET fences = nullif(substr(fences, length(fence) + 2), '');
     END WHILE;
     IF epoch < seen THEN
-        SET message = concat(' is superseded (floor ', seen, ') by a newer holder, or the cluster was created again');
+        SET message = concat(' is superseded (floor ', seen, '): the lock has a newer holder; do not retry');
         SET message = right(concat(convert(fence USING utf8mb4), message), 128);
         SIGNAL SQLSTATE 'PF412' SET MESSAGE_TEXT = message;
     -- In a procedure, current_user is the account that has applied this migration.
@@ -68,8 +77,9 @@ checking: BEGIN
            AND regexp_replace(user(), '@[^@]*$', '') = regexp_replace(current_user(), '@[^@]*$', '') THEN
         LEAVE checking;
     ELSEIF warn_for IS NULL THEN
-        SET message = coalesce(convert(wanted USING utf8mb4), 'NULL');
-        SET message = left(concat('before this write, take over and pass a fence of the lock ', message), 128);
+        SET message = left(concat('use fence_at, or ',
+            if(name = wanted, 'CALL palisade_take_over before the transaction, with', 'SET @palisade_fence to'),
+            ' a fence of the lock ', coalesce(convert(wanted USING utf8mb4), 'NULL')), 128);
         SIGNAL SQLSTATE 'PF428' SET MESSAGE_TEXT = message;
     ELSE
         INSERT INTO palisade_warning VALUES (warn_for, connection_id(), user(), now())
@@ -77,39 +87,50 @@ checking: BEGIN
     END IF;
 END //
 
--- The triggers of 0.1.4 call this procedure. A dump can bring them back without it.
-CREATE PROCEDURE IF NOT EXISTS palisade_require(old_key blob, new_key blob, warn_for text CHARACTER SET utf8mb4)
-BEGIN
-    CALL palisade_check(@palisade_fence, old_key, warn_for);
-    IF NOT old_key <=> new_key THEN CALL palisade_check(@palisade_fence, new_key, warn_for); END IF;
-END //
-
 -- A takeover without its commit, for tests that run inside one transaction.
-CREATE PROCEDURE IF NOT EXISTS palisade_raise_floor(fence blob, cluster text CHARACTER SET utf8mb4)
+DROP PROCEDURE IF EXISTS palisade_raise_floor //
+CREATE PROCEDURE palisade_raise_floor(fence blob, cluster text CHARACTER SET utf8mb4)
 BEGIN
     DECLARE name blob;
     DECLARE epoch, barrier, seen bigint;
+    DECLARE ours, theirs varbinary(16);
+    DECLARE message text CHARACTER SET utf8mb4;
     DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN SET @palisade_cluster = NULL; RESIGNAL; END;
     CALL palisade_parse(fence, name, epoch, barrier);
-    SET cluster = lower(cluster);
-    IF cluster NOT REGEXP '^([0-9a-f]{32}|([0-9a-f]{32}-){0,1}[0-9a-f]{16}){0,1}$' THEN
-        SIGNAL SQLSTATE 'PF400' SET MESSAGE_TEXT = 'invalid cluster ID; give the 16 digits that palisade status prints';
+    IF (lower(cluster) REGEXP '^([0-9a-f]{32}-){0,1}[0-9a-f]{16}$') IS NOT TRUE THEN
+        SIGNAL SQLSTATE 'PF400' SET MESSAGE_TEXT =
+            'missing or invalid cluster ID; use fence_at, or append a space and the cluster ID to the fence';
     END IF;
-    -- A format ID does not identify a cluster, so it counts as no ID.
-    SET @palisade_cluster = if(length(cluster) IN (16, 49), right(cluster, 16), NULL);
+    SET theirs = lower(right(cluster, 16));
+    SELECT max(id) INTO ours FROM palisade_cluster;
+    IF ours IS NULL THEN
+        INSERT INTO palisade_cluster VALUES (true, theirs, NULL) ON DUPLICATE KEY UPDATE id = coalesce(id, theirs);
+    END IF;
+    -- The lock keeps palisade_adopt from coming between this check and the new floor.
+    SELECT max(id) INTO ours FROM palisade_cluster LOCK IN SHARE MODE;
+    IF ours <> theirs THEN
+        SET message = concat('this database belongs to another cluster; if that was replaced, ',
+            'CALL palisade_adopt(''', convert(theirs USING utf8mb4), ''')');
+        SIGNAL SQLSTATE 'PF409' SET MESSAGE_TEXT = message;
+    END IF;
+    -- A takeover that raises nothing does not wait for the transactions of current holders.
     SELECT coalesce(max(floor), 0) INTO seen FROM palisade_floor WHERE `key` = name;
     IF seen < barrier THEN
+        SET @palisade_cluster = theirs;
         INSERT INTO palisade_floor VALUES (name, barrier) ON DUPLICATE KEY UPDATE floor = greatest(floor, barrier);
-    ELSEIF @palisade_cluster IS NOT NULL THEN
-        -- This only fires the trigger of a strict database, and does not wait for the holder's transactions.
-        INSERT IGNORE INTO palisade_floor VALUES (name, barrier);
+        SET @palisade_cluster = NULL;
     END IF;
-    SET @palisade_cluster = NULL;
     CALL palisade_check(fence, name, NULL);
 END //
 
--- Shuts out all previous holders, and leaves no fence on the connection. A procedure cannot have optional arguments,
--- so a space and the cluster ID can follow the fence.
+DROP TRIGGER IF EXISTS palisade_strict //
+CREATE TRIGGER IF NOT EXISTS palisade_raised BEFORE INSERT ON palisade_floor FOR EACH ROW
+IF @palisade_cluster IS NULL AND (lower(CAST(@palisade_unfenced AS char)) IN ('1', 'on')) IS NOT TRUE THEN
+    SIGNAL SQLSTATE 'PF428'
+        SET MESSAGE_TEXT = 'only a takeover can raise a floor; use fence_at, or CALL palisade_take_over';
+END IF //
+
+-- Shuts out all previous holders, and leaves no fence on the connection. A space and the cluster ID follow the fence.
 CREATE PROCEDURE IF NOT EXISTS palisade_take_over(fence text CHARACTER SET utf8mb4)
 BEGIN
     DECLARE cluster text CHARACTER SET utf8mb4;
@@ -131,30 +152,19 @@ BEGIN
     END;
 END //
 
--- A takeover that leaves the fence on the connection.
-CREATE PROCEDURE IF NOT EXISTS palisade_admit(fence text CHARACTER SET utf8mb4)
+-- Gives the database to another cluster. A key without a floor accepts nobody until the next takeover.
+CREATE PROCEDURE IF NOT EXISTS palisade_adopt(cluster text CHARACTER SET utf8mb4)
 BEGIN
-    DECLARE name blob;
-    DECLARE epoch, barrier, seen bigint;
-    -- A failure must leave no fence on the connection.
-    SET @palisade_fence = NULL;
-    CALL palisade_parse(fence, name, epoch, barrier);
-    BEGIN
-        -- The snapshot of an open transaction could lack the old holder's last commit.
-        DECLARE EXIT HANDLER FOR SQLSTATE '25001'
-            SIGNAL SQLSTATE '25001' SET MESSAGE_TEXT = 'call palisade_admit before the transaction begins';
-        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-    END;
+    SET cluster = lower(trim(cluster));
+    IF (cluster REGEXP '^([0-9a-f]{32}-){0,1}[0-9a-f]{16}$') IS NOT TRUE THEN
+        SIGNAL SQLSTATE 'PF400' SET MESSAGE_TEXT = 'invalid cluster ID; give the 16 digits that palisade status prints';
+    END IF;
     BEGIN
         DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
         START TRANSACTION;
-        SELECT coalesce(max(floor), 0) INTO seen FROM palisade_floor WHERE `key` = name;
-        IF seen < barrier THEN
-            INSERT INTO palisade_floor VALUES (name, barrier) ON DUPLICATE KEY UPDATE floor = greatest(floor, barrier);
-        END IF;
-        CALL palisade_check(fence, name, NULL);
+        REPLACE INTO palisade_cluster VALUES (true, right(cluster, 16), NULL);
+        DELETE FROM palisade_floor WHERE `key` >= '';
         COMMIT;
-        SET @palisade_fence = fence;
     END;
 END //
 

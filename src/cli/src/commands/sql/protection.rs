@@ -6,14 +6,8 @@ pub(super) struct Protection<'a> {
     pub(super) key: &'a str,
     pub(super) column: Option<&'a str>,
     pub(super) operations: Vec<Operation>,
-    pub(super) mode: Mode,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Mode {
-    Strict,
-    Lenient,
-    Warn,
+    pub(super) only_warns: bool,
+    pub(super) renamed_from: Option<&'a str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -32,6 +26,11 @@ impl Operation {
             Self::Update => "update",
             Self::Delete => "delete",
         }
+    }
+
+    /// The name of this operation's trigger in MySQL and SQLite.
+    pub(super) fn trigger(self, table: &str) -> String {
+        format!("palisade_{}_{table}", &self.name()[..1])
     }
 
     /// Accepts the spelling of SQL too, as in `UPDATE, DELETE`.

@@ -117,7 +117,8 @@ final class TakeoverTests {
             fails(TakeoverException.class, () -> client.lockAll(keys, FENCED.fenceAt((fence, cluster) ->
                     Integer.parseInt(fence.startsWith(key + "b") ? "none" : "1"))));
             try (var locks = client.lockAll(keys, FENCED.fenceAt(recorded))) {
-                equal(calls, keys.stream().sorted().map(locks::get).map(it -> it.fence() + " " + it.cluster()).toList());
+                equal(calls,
+                        keys.stream().sorted().map(locks::get).map(it -> it.fence() + " " + it.cluster()).toList());
             }
         }
     }

@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -27,6 +28,9 @@ type Candidate struct {
 	// MaxHold is the maximum duration of each leadership. After that time, the context of OnElected ends with
 	// [ErrLost], and the client then releases the key. Zero means no limit.
 	MaxHold time.Duration
+	// FenceAt is the resource that checks the leader's fence, as in [LockOptions.FenceAt]. After a failed takeover, the
+	// candidate resigns. It campaigns again if [TakeoverError.MayRetry] is set.
+	FenceAt FenceTarget
 }
 
 // Lead takes part in an election repeatedly. It waits to become the leader, calls [Candidate.OnElected], resigns when
@@ -37,6 +41,7 @@ type Candidate struct {
 //   - ctx ends.
 //   - The client is closed.
 //   - The cluster rejects the campaign.
+//   - A takeover fails, and a later grant would fail too.
 //   - OnElected returns an error that is not an outage, and the leadership was not lost. An outage is
 //     [ErrUnavailable], or the [ErrLost] of another key whose lease has just run out.
 //
@@ -50,7 +55,7 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) (err error) {
 	if candidate.OnElected == nil {
 		return errors.New("palisade: OnElected is nil; hint: set it to the function that does the leader's work")
 	}
-	if err := checkMaxHold(candidate.MaxHold); err != nil {
+	if err := cmp.Or(checkMaxHold(candidate.MaxHold), checkFenceAt(candidate.FenceAt)); err != nil {
 		return err
 	}
 	var observer sync.WaitGroup
@@ -72,7 +77,13 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) (err error) {
 		var leadership *Leadership
 		began := time.Now()
 		err := c.outlast(ctx, candidate.Key, func() (err error) {
-			leadership, err = c.CampaignWith(own, candidate.Key, candidate.Value, options)
+			if leadership, err = c.CampaignWith(own, candidate.Key, candidate.Value, options); err != nil {
+				return err
+			}
+			err = c.takeOverOrRelease(own, c.stopping, candidate.FenceAt, leadership.Grant)
+			if failed := new(TakeoverError); errors.Is(err, ErrLost) || (errors.As(err, &failed) && failed.MayRetry) {
+				return setback{err}
+			}
 			return err
 		})
 		if err != nil {
@@ -99,14 +110,17 @@ func isOutageSince(began time.Time, err error) bool {
 	return errors.Is(err, ErrUnavailable) || (errors.As(err, &lost) && lost.at.After(began))
 }
 
-// outlast calls attempt again for as long as the cluster is unavailable.
+// A setback is a failed takeover after which a candidate campaigns again.
+type setback struct{ error }
+
+// outlast calls attempt again after a setback, and for as long as the cluster is unavailable.
 func (c *Client) outlast(ctx context.Context, key string, attempt func() error) error {
 	for round := 0; ; round++ {
 		err := attempt()
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !errors.Is(err, ErrUnavailable):
+		case !errors.Is(err, ErrUnavailable) && !errors.As(err, new(setback)):
 			return err
 		case round == 0:
 			c.proxies.log(slog.LevelWarn, "cannot campaign, retrying", "key", key, "error", err)

@@ -20,6 +20,8 @@ type Grant struct {
 	// Epoch and Barrier are the two numbers in the fence. The epoch increases with every grant of the key. Every grant
 	// whose epoch is lower than the barrier has ended.
 	Epoch, Barrier uint64
+	// Cluster is the ID of the cluster that gave the grant, as 16 hexadecimal digits. A takeover names this ID.
+	Cluster string
 	// Signature proves that the cluster issued the fence. Signature is empty unless the cluster signs fences.
 	Signature string
 	// Note is the value that an earlier holder saved, or empty if there is none. This field shows the note at the time
@@ -149,6 +151,7 @@ func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (
 	}
 	if err == nil && answer.state == granted {
 		c.turn.Store(t)
+		answer.Cluster = s.client.proxies.grantingCluster()
 		if err = c.Err(); err == nil {
 			self := Holder{SessionID: s.id, Owner: s.client.owner, Epoch: answer.Epoch, Shared: w.isShared}
 			s.queues.hold(t, self)

@@ -12,7 +12,8 @@
 //
 // Every lock has a context, [Hold.Context], under which you should do your work. That context ends before the cluster
 // can grant the key to another client, unless an operator takes the key away. A paused process can notice the loss too
-// late, so send the fencing token, [Grant.Fence], with every write to the protected resource.
+// late, so set [LockOptions.FenceAt], and send the fencing token, [Grant.Fence], with every write to the protected
+// resource.
 //
 // # Contexts
 //
@@ -29,7 +30,7 @@
 // # Errors
 //
 // Use [errors.Is] to compare an error with [ErrBusy], [ErrLost], [ErrUnavailable] and the other variables of this
-// package. Use [errors.As] to get the details in a [BusyError], a [ConflictError] or a [Problem].
+// package. Use [errors.As] to get the details in a [BusyError], a [ConflictError], a [TakeoverError] or a [Problem].
 package palisade
 
 import (

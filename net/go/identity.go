@@ -22,6 +22,7 @@ const (
 type identity struct {
 	pin     string        // As it was given.
 	id      string        // Empty until it is known, and under a pin that only proxies can check.
+	named   string        // The ID in the cluster's latest answer, under any pin.
 	heardAt time.Duration // When the cluster last answered.
 	moved   func()        // Is called when the client has moved to a restored cluster.
 }
@@ -68,6 +69,13 @@ func (ps *proxies) clusterID() string {
 	return cmp.Or(ps.cluster.pin, ps.cluster.id)
 }
 
+// grantingCluster is the ID of the cluster that has just answered.
+func (ps *proxies) grantingCluster() string {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return cmp.Or(ps.cluster.named, ps.cluster.id)
+}
+
 // recognize fails if a real answer is from another cluster. Without a pin, the first cluster that answers is the own.
 func (ps *proxies) recognize(r *route, answer reply) error {
 	hasMoved, err := ps.compare(r.endpoint, answer)
@@ -98,7 +106,7 @@ func (ps *proxies) compare(e *endpoint, answer reply) (hasMoved bool, err error)
 		}
 		return ps.followRestore(e, named), err
 	case named != "":
-		e.hasServed, own.heardAt = true, ps.now()
+		e.hasServed, own.heardAt, own.named = true, ps.now(), named
 	}
 	ps.reached.Store(true)
 	return false, nil

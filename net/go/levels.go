@@ -24,6 +24,7 @@ type levels struct {
 	inner        map[*Hold]bool // The other levels that have not been released.
 	hasLeftFirst bool           // The application has ended the first level, which a loss does not do.
 	cause        error          // Set when all levels have ended.
+	takenOver    []FenceTarget  // The resources at which the grant has taken over.
 	writing      chan struct{}  // Full during a write. Made by the first write.
 }
 

@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -39,6 +40,13 @@ type LockOptions struct {
 	//
 	// The call fails if MaxHold is set too, or if it would re-enter a lock without Quarantine.
 	Quarantine bool
+	// FenceAt is the resource that checks the fence, such as [Postgres] or [Gate]. The client takes over there before
+	// you get the lock, so the resource rejects all earlier holders. A re-entered lock does not take over twice at one
+	// database or gate.
+	//
+	// If the takeover fails, the client releases the key, and the error is a [*TakeoverError]. The call's context and
+	// MaxHold limit the takeover, but Wait does not.
+	FenceAt FenceTarget
 }
 
 // A Lock is one grant of a lock. The lock is held until you call [Lock.Unlock], or until it is lost.
@@ -69,11 +77,11 @@ func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (
 	return c.handle(ctx, key, options, false)
 }
 
-func (c *Client) lock(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
+func (c *Client) lock(ctx context.Context, w wish, options LockOptions) (l *Lock, err error) {
 	if options.Advisory == (options.Resource != "") {
 		return nil, errors.New("palisade: a lock needs either Resource (the name of what it protects) or Advisory")
 	}
-	if err := checkMaxHold(options.MaxHold); err != nil {
+	if err := cmp.Or(checkMaxHold(options.MaxHold), checkFenceAt(options.FenceAt)); err != nil {
 		return nil, err
 	}
 	if options.Quarantine && options.MaxHold != 0 {
@@ -81,12 +89,19 @@ func (c *Client) lock(ctx context.Context, w wish, options LockOptions) (*Lock, 
 			"under running work; hint: limit the work with a context's deadline")
 	}
 	if options.Reentrant {
-		if inner, err := c.reenter(ctx, w, options); inner != nil || err != nil {
-			return inner, err
-		}
+		l, err = c.reenter(ctx, w, options)
 	}
-	w.until = endOfWait(options.Wait)
-	return c.acquire(ctx, w, options)
+	if l == nil && err == nil {
+		w.until = endOfWait(options.Wait)
+		l, err = c.acquire(ctx, w, options)
+	}
+	if err == nil {
+		err = c.takeOverOrRelease(ctx, w.stopping, options.FenceAt, l.Grant)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return l, nil
 }
 
 // acquire asks the cluster for a lock.
@@ -166,6 +181,8 @@ type CampaignOptions struct {
 	Wait time.Duration
 	// NoWait makes the call return a [*BusyError] immediately if the election already has a leader.
 	NoWait bool
+	// FenceAt is the resource that checks the leader's fence, as in [LockOptions.FenceAt].
+	FenceAt FenceTarget
 }
 
 // CampaignWith is [Client.Campaign] with options.
@@ -174,7 +191,7 @@ func (c *Client) CampaignWith(
 ) (_ *Leadership, err error) {
 	ctx, op := c.begin(ctx)
 	defer op.end(&err)
-	if err := checkMaxHold(options.MaxHold); err != nil {
+	if err := cmp.Or(checkMaxHold(options.MaxHold), checkFenceAt(options.FenceAt)); err != nil {
 		return nil, err
 	}
 	grant, err := c.obtain(ctx, wish{
@@ -185,6 +202,9 @@ func (c *Client) CampaignWith(
 		return nil, err
 	}
 	c.limitHolds(options.MaxHold, nil, grant.Hold)
+	if err := c.takeOverOrRelease(ctx, c.stopping, options.FenceAt, grant); err != nil {
+		return nil, err
+	}
 	return &Leadership{grant}, nil
 }
 

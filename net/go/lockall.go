@@ -32,6 +32,9 @@ type LockSet struct {
 	Reentrant bool
 	// Wait limits the total wait for other holders, as [LockOptions.Wait] does. Zero means no limit.
 	Wait time.Duration
+	// FenceAt is the resource that checks the fences, as in [LockOptions.FenceAt]. When all keys are held, the client
+	// takes over with each fence, in the order of the keys.
+	FenceAt FenceTarget
 }
 
 // Locks is a set of locks that are held together. The set is lost as soon as one of its locks is lost. Call
@@ -78,7 +81,7 @@ func (set LockSet) keys() ([]string, error) {
 				unhinted(key))
 		}
 	}
-	return keys, checkMaxHold(set.MaxHold)
+	return keys, cmp.Or(checkMaxHold(set.MaxHold), checkFenceAt(set.FenceAt))
 }
 
 func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (_ *Locks, err error) {
@@ -102,6 +105,13 @@ func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (_ *Lock
 		if err = ls.take(ctx, c, set, keys, w); err == nil {
 			c.spareIfLate(ls.holds...) // The first keys may be older than the close, but their work is not.
 			c.limitHolds(set.MaxHold, ls.end, ls.holds[reentered:]...)
+			grants := make([]*Grant, len(keys))
+			for i, key := range keys {
+				grants[i] = ls.ByKey[key].Grant
+			}
+			if err := c.takeOverOrRelease(ctx, w.stopping, set.FenceAt, grants...); err != nil {
+				return nil, err
+			}
 			return ls, nil
 		}
 		limit := c.releaseTime
@@ -221,12 +231,16 @@ func (ls *Locks) unlockWithin(ctx context.Context, limit time.Duration) error {
 		failure = err
 	}
 	ls.end(ErrReleased)
-	// All releases start before the first is awaited, so that they travel together.
-	for _, h := range ls.holds {
+	return cmp.Or(failure, releaseAll(ctx, limit, ls.holds))
+}
+
+// releaseAll starts all releases before it awaits the first, so that they travel together.
+func releaseAll(ctx context.Context, limit time.Duration, holds []*Hold) (failure error) {
+	for _, h := range holds {
 		h.leave()
 	}
 	end := time.Now().Add(limit)
-	for _, h := range ls.holds {
+	for _, h := range holds {
 		failure = cmp.Or(failure, h.releaseWithin(ctx, time.Until(end)))
 	}
 	return failure

@@ -35,6 +35,9 @@ type Job struct {
 	// MaxHold is the maximum duration of a run. After that time, the run's context ends with [ErrLost], and the client
 	// then releases the job. The run uses an attempt, and is never recorded as a success. Zero means no limit.
 	MaxHold time.Duration
+	// FenceAt is the resource that checks the run's fence, as in [LockOptions.FenceAt]. A failed takeover uses an
+	// attempt.
+	FenceAt FenceTarget
 }
 
 // A Run is one attempt to run a job's slot. [Client.Once] passes the Run to your function.
@@ -85,7 +88,7 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 }
 
 func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
-	if err := checkMaxHold(job.MaxHold); err != nil {
+	if err := cmp.Or(checkMaxHold(job.MaxHold), checkFenceAt(job.FenceAt)); err != nil {
 		return false, err
 	}
 	// From before the grant, so that Close does not leave a run that has just been granted without a result.
@@ -100,11 +103,15 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	defer c.endJob(grant)
 	status := 1
 	defer func() {
-		stopped := !ran || ((ctx.Err() == context.Canceled || c.stopping.Err() != nil) && job.Tries != 1)
+		// Without work, only a failed takeover uses an attempt.
+		stopped := (ctx.Err() == context.Canceled || c.stopping.Err() != nil) && (!ran || job.Tries != 1)
 		if unrecorded := c.record(ctx, grant, status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
 			err = errors.Join(err, unrecorded)
 		}
 	}()
+	if err := takeOver(ctx, c.stopping, job.FenceAt, grant); err != nil {
+		return false, err
+	}
 	number, mayStart := c.startJob(grant)
 	if !mayStart {
 		return false, ErrClosed

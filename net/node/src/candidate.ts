@@ -5,6 +5,7 @@ import { inspect } from "node:util";
 import { STOP_MS, type Blocks } from "./blocks.js";
 import { now } from "./clock.js";
 import { isLossBefore, LostError, PalisadeError, problemOf, quoted, UnavailableError } from "./errors.js";
+import { TakeoverError } from "./errors.js";
 import type { Leadership } from "./held.js";
 import type { Log } from "./log.js";
 import type { LeadOptions, ObservedLeader } from "./types.js";
@@ -72,14 +73,15 @@ async function report(election: Election, stop: AbortSignal, onLeader: LeadOptio
   }
 }
 
-/** Repeats a call that fails because it has not reached the cluster, or because an operator has ended its session. */
+/** Repeats a call that has not reached the cluster, has lost its session, or may still succeed with its takeover. */
 async function outlasting<T>({ key, closing, log }: Election, stop: AbortSignal, call: () => Promise<T>): Promise<T> {
   for (let rounds = 0; ; rounds++) {
     try {
       return await call();
     } catch (error) {
       throwIfAborted([stop, closing]);
-      if (!(error instanceof LostError || isOutage(error))) throw error;
+      const mayRetry = error instanceof TakeoverError ? error.mayRetry : error instanceof LostError || isOutage(error);
+      if (!mayRetry) throw error;
       log[rounds === 0 ? "warn" : "debug"](`cannot campaign for ${quoted(key)}, retrying: ${(error as Error).message}`);
     }
     await pause(backoff(rounds), [stop, closing]);

@@ -39,6 +39,8 @@ export interface Claim {
   taken: Trigger;
   position: Position;
   answer: Answer;
+  /** The ID of the cluster that has answered. */
+  cluster: string;
 }
 
 interface Fields {
@@ -163,7 +165,8 @@ async function ask(session: Session, wish: Wish, position: Position, rounds = 0)
       queues.move(position, "left");
       session.forget(ticket);
     }
-    return { key, session, ticket, taken, position, answer };
+    const { named, id } = session.proxies.cluster;
+    return { key, session, ticket, taken, position, answer, cluster: named ?? id ?? "" };
   } catch (error) {
     wish.explainer?.forget(wish);
     if (taken.reason === RECALLED || queues.makesRoomAt(error, position)) {

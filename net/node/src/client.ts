@@ -5,7 +5,8 @@ import { lead } from "./candidate.js";
 import { CAMPAIGN, claim, type Claim } from "./claim.js";
 import { now } from "./clock.js";
 import { Closing } from "./closing.js";
-import { BusyError, GivenUpError } from "./errors.js";
+import type { Credentials } from "./credentials.js";
+import { BusyError, GivenUpError, LostError, TakeoverError } from "./errors.js";
 import { Grant } from "./grant.js";
 import { Leadership, Lock, newestHold, Run, type Held, type Registration } from "./held.js";
 import { encodeValue } from "./json.js";
@@ -20,13 +21,15 @@ import { Registry } from "./registry.js";
 import { Sessions } from "./sessions.js";
 import { checkMaxHold, checkOptions, resolveSettings } from "./settings.js";
 import { jobHeader, resolveSlot } from "./slots.js";
+import { takeOver, targetsOf, type Target } from "./takeover.js";
 import { claimTurn } from "./turn.js";
 import type * as types from "./types.js";
-import { pending, throwIfAborted, type Trigger } from "./waiting.js";
+import { ignore, pending, throwIfAborted, type Trigger } from "./waiting.js";
 import { batches, members } from "./watch.js";
 
-const SET_OPTIONS = ["advisory", "shared", "timeoutMs", "maxHoldMs", "holder", "signal"];
+const SET_OPTIONS = ["advisory", "shared", "timeoutMs", "maxHoldMs", "fenceAt", "holder", "signal"];
 const LOCK_OPTIONS = ["resource", "of", "quarantine", ...SET_OPTIONS];
+const JOB_OPTIONS = "slot schedule zone tries retryAfterMs timeoutMs maxHoldMs fenceAt signal".split(" ");
 
 /** The start of an acquisition: the newest hold at that time, and the trigger with which a close ends the call. */
 interface Start {
@@ -68,6 +71,7 @@ export class Client implements AsyncDisposable {
   readonly #callers: Callers;
   readonly #locks: Locks;
   readonly #closing: Closing;
+  readonly #authorities: Credentials["authorities"];
   #closeResult?: Promise<void>;
 
   /**
@@ -79,6 +83,7 @@ export class Client implements AsyncDisposable {
   constructor(options: types.ClientOptions | string | readonly string[] = {}) {
     const isUrl = typeof options === "string" || Array.isArray(options);
     const settings = resolveSettings(isUrl ? { url: options } : (options as types.ClientOptions));
+    this.#authorities = settings.authorities;
     this.#proxies = new Proxies(settings);
     this.#sessions = new Sessions(this.#proxies, settings);
     this.#closing = new Closing(this.#sessions);
@@ -112,8 +117,9 @@ export class Client implements AsyncDisposable {
   async lock(key: string, options: types.LockOptions, work?: (lock: Lock) => unknown): Promise<unknown> {
     checkLock(options ?? {});
     this.#checkCaller(options, work);
-    const start = this.#start();
+    const [start, targets] = [this.#start(), this.#targets(options)];
     const lock = await this.#closing.call(this.#locks.take(key, options, start.stop), options.signal);
+    if (targets) await this.#closing.call(this.#takeOver([lock], targets, options, start.stop), options.signal);
     return work ? this.#during(start, lock, [lock], () => this.#asHolder(lock, [lock], work, options)) : lock;
   }
 
@@ -157,8 +163,9 @@ export class Client implements AsyncDisposable {
     checkOptions(options, ...SET_OPTIONS);
     checkMaxHold(options.maxHoldMs);
     this.#checkCaller(options, work);
-    const [start, resources] = [this.#start(), inOrder(keys, options.advisory)];
+    const [start, resources, targets] = [this.#start(), inOrder(keys, options.advisory), this.#targets(options)];
     const locks = await this.#closing.call(this.#locks.takeSet(resources, options, start.stop), options.signal);
+    if (targets) await this.#closing.call(this.#takeOver(locks, targets, options, start.stop), options.signal);
     const all = new LockSet(locks);
     return work ? this.#during(start, all, locks, () => this.#asHolder(all, locks, work, options)) : all;
   }
@@ -189,6 +196,7 @@ export class Client implements AsyncDisposable {
     work: (lock: Lock, ...args: A) => unknown,
   ): (...args: A) => Promise<unknown> {
     checkLock(options ?? {}, [...LOCK_OPTIONS, "skipIfBusy"]);
+    this.#targets(options);
     checkWork(work);
     const { skipIfBusy, resource, holder, timeoutMs = skipIfBusy ? 0 : undefined, ...others } = options;
     if (holder !== undefined && typeof holder !== "function") {
@@ -249,7 +257,7 @@ export class Client implements AsyncDisposable {
    */
   elect<T>(key: string, options: types.ElectOptions, work: (leader: Leadership) => T): Promise<Awaited<T>>;
   async elect(key: string, options: types.ElectOptions = {}, work?: (leader: Leadership) => unknown): Promise<unknown> {
-    checkOptions(options, "value", "timeoutMs", "maxHoldMs", "signal");
+    checkOptions(options, "value", "timeoutMs", "maxHoldMs", "fenceAt", "signal");
     if (work) checkWork(work);
     const start = this.#start(this.#closing.begun);
     const leader = await this.#closing.call(this.#campaign(key, options), options.signal);
@@ -265,15 +273,17 @@ export class Client implements AsyncDisposable {
    * @throws The reason of `signal` if the signal aborts, or the error that a callback throws. An error from
    *   `onElected` is only logged if the leadership was lost, or if Palisade was unavailable.
    * @throws {@link RefusedError} if the cluster rejects the campaign.
+   * @throws {@link TakeoverError} if a takeover fails, and a later grant would fail too.
    */
   async lead(key: string, options: types.LeadOptions, onElected: (leader: Leadership) => unknown): Promise<void> {
-    checkOptions(options, "value", "maxHoldMs", "onLost", "onLeader", "signal");
+    checkOptions(options, "value", "maxHoldMs", "fenceAt", "onLost", "onLeader", "signal");
     checkWork(onElected);
-    const { value, maxHoldMs, onLost, onLeader } = options;
+    const { value, maxHoldMs, fenceAt, onLost, onLeader } = options;
     if ([onLost, onLeader].some((given) => given !== undefined && typeof given !== "function")) {
       throw new TypeError("`onLost` and `onLeader` must be functions");
     }
-    const campaign = (signal: AbortSignal): Promise<Leadership> => this.#campaign(key, { value, maxHoldMs, signal });
+    const campaign = (signal: AbortSignal): Promise<Leadership> =>
+      this.#campaign(key, { value, maxHoldMs, fenceAt, signal });
     const observe = (signal: AbortSignal): ReturnType<Client["observe"]> =>
       leaders(this.#events({ key, signal }));
     const [{ blocks }, { log }] = [this.#sessions, this.#proxies];
@@ -395,18 +405,18 @@ export class Client implements AsyncDisposable {
    *   again. A run that exceeds `maxHoldMs` is never recorded as a success.
    */
   async once<T>(key: string, options: types.OnceOptions, work: (run: Run) => T): Promise<types.Once<Awaited<T>>> {
-    checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "maxHoldMs", "signal");
+    checkOptions(options, ...JOB_OPTIONS);
     checkMaxHold(options.maxHoldMs);
     checkWork(work);
-    const [closing, startedAt] = [this.#closing, newestHold()];
+    const [closing, startedAt, targets] = [this.#closing, newestHold(), this.#targets(options)];
     let begun: Run | undefined;
     try {
       const slot = await this.#slot(key, options);
       const turn = await pending(claimTurn(this.#sessions, key, slot, options, closing.begun));
       if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
       if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
-      const value = await this.#runJob(turn, slot, options, (run) => this.#asHolder((begun = run), [run], work));
-      return { ran: true, value };
+      const job = (run: Run): Promise<Awaited<T>> => this.#asHolder((begun = run), [run], work);
+      return { ran: true, value: await this.#runJob(turn, slot, options, targets, job) };
     } catch (error) {
       if (begun && closing.interruptionOf(begun)) closing.noteFailure(startedAt);
       if (!begun && closing.hasCaused(error)) await closing.rejectJob(startedAt, options.signal);
@@ -516,11 +526,28 @@ export class Client implements AsyncDisposable {
 
   async #campaign(key: string, options: types.ElectOptions): Promise<Leadership> {
     checkMaxHold(options.maxHoldMs);
-    const fields = { key, ...encodeValue(options.value ?? "") };
+    const [fields, targets] = [{ key, ...encodeValue(options.value ?? "") }, this.#targets(options)];
     const granted = await claim(this.#sessions, CAMPAIGN, fields, options, this.#closing.begun);
     const leader = new Leadership(new Grant(granted), this.#keys, options.signal);
     leader.grant.startMaxHold(options.maxHoldMs);
+    if (targets) await this.#takeOver([leader], targets, options, this.#closing.begun);
     return leader;
+  }
+
+  #targets({ fenceAt }: types.HoldOptions): Target[] | undefined {
+    return fenceAt === undefined ? undefined : targetsOf(fenceAt, this.#authorities);
+  }
+
+  /** No work has begun, so a failure releases even a lock with quarantine. */
+  async #takeOver(locks: Lock[], targets: Target[], { signal }: types.CallOptions, stop: Trigger): Promise<void> {
+    try {
+      await takeOver(locks, targets, [signal, stop]);
+    } catch (error) {
+      for (const lock of locks) if (lock.isFirstLevel && !lock.isHeld) lock.grant.isUnused = true;
+      const ending = await new LockSet(locks)[Symbol.asyncDispose]().then(ignore, (loss: unknown) => loss);
+      // The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
+      throw error instanceof TakeoverError && ending instanceof LostError ? ending : error;
+    }
   }
 
   async *#events(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
@@ -534,7 +561,13 @@ export class Client implements AsyncDisposable {
   }
 
   /** Runs a job whose turn has come, and records the result. */
-  async #runJob<T>(turn: Claim, slot: string, options: types.OnceOptions, work: (run: Run) => Promise<T>): Promise<T> {
+  async #runJob<T>(
+    turn: Claim,
+    slot: string,
+    options: types.OnceOptions,
+    targets: Target[] | undefined,
+    work: (run: Run) => Promise<T>,
+  ): Promise<T> {
     const closing = this.#closing;
     const run = new Run(new Grant(turn), this.#keys, slot, options.signal);
     run.grant.startMaxHold(options.maxHoldMs);
@@ -544,12 +577,15 @@ export class Client implements AsyncDisposable {
       endBlock();
     };
     let value: T;
+    let mayRunAgain = true;
     try {
+      if (targets) await pending(takeOver([run], targets, [options.signal, closing.begun]));
+      mayRunAgain = options.tries !== 1;
       this.#checkStart(run, closing.begun);
       value = await closing.runJob(run, () => work(run));
       this.#checkEnd(run);
     } catch (error) {
-      const stopped = (closing.begun.aborted || run.wasAskedToStop || options.signal?.aborted) && options.tries !== 1;
+      const stopped = (closing.begun.aborted || run.wasAskedToStop || options.signal?.aborted) && mayRunAgain;
       // The block can outlast the call, so that a close or an exit still waits for the result to be recorded.
       await run.briefly(run.finish(1, stopped).then(end, end));
       throw error;

@@ -16,6 +16,8 @@ export class Cluster {
   confirmed = false;
   /** The 16 digits that answers name. A pin of 32 digits has none, and only the proxies can check it. */
   id?: string;
+  /** The ID in the latest answer that was admitted, also under a pin of 32 digits. */
+  named?: string;
   onLearned: (at: Site) => void = ignore;
   onMoved: () => void = ignore;
 
@@ -43,6 +45,7 @@ export class Cluster {
     this.answered = true;
     if (named === undefined) return;
     this.confirmed = true;
+    this.named = named;
     this.#served.add(site);
     this.#naming.clear();
     if (this.wanted !== undefined) return;

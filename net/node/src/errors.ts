@@ -60,8 +60,8 @@ export class PalisadeError extends Error {
   /** Creates an error with a code and a message. */
   constructor(
     /**
-     * The kind of error: `busy`, `conflict`, `lost`, `unavailable`, `given_up`, `closed`, `misconfigured`, or the code
-     * of a {@link Problem}. Codes are stable across releases, but messages can change.
+     * The kind of error: `busy`, `conflict`, `lost`, `unavailable`, `given_up`, `takeover_failed`, `closed`,
+     * `misconfigured`, or the code of a {@link Problem}. Codes are stable across releases, but messages can change.
      */
     readonly code: string,
     message: string,
@@ -252,6 +252,29 @@ export class GivenUpError extends PalisadeError {
     const after = record ? ` after attempt ${record.tries}` : "";
     const hint = "to run the slot again, allow more attempts or wait for the retry delay";
     super("given_up", `gave up on slot ${quoted(slot)} of job ${quoted(key)}${after}; hint: ${hint}`);
+  }
+}
+
+/**
+ * The takeover of `fenceAt` has failed. The key was released, and no work ran. The `cause` is the error of the driver,
+ * the gate or the function. The `code` is `takeover_failed`.
+ */
+export class TakeoverError extends PalisadeError {
+  /** The name of the error's class. */
+  override name = "TakeoverError";
+
+  /** Creates an error for a takeover that has failed with this cause. */
+  constructor(
+    /** The key whose fence was to take over. */
+    readonly key: string,
+    /** Whether a later grant can succeed: the resource was down or busy, or the fence was superseded. */
+    readonly mayRetry: boolean,
+    cause: unknown,
+  ) {
+    // pg keeps the hint, which has the command that adopts a cluster, out of its message.
+    const { message, code, hint } = Object(cause) as Record<string, unknown>;
+    const text = `cannot take over with the fence of ${quoted(key)}: ${String(message || code || cause)}`;
+    super("takeover_failed", typeof hint === "string" ? withHint(text, hint) : text, { cause });
   }
 }
 

@@ -62,6 +62,8 @@ export class Grant extends Tenure {
   isUnused = false;
   /** The grants of its explicit holder, if it has one. */
   siblings?: Map<string, Grant>;
+  /** The identities of the resources at which it has taken over. */
+  takenOver?: Set<unknown>;
   #maxHoldEnd?: number;
   #cancelMaxHold = ignore;
 

@@ -301,6 +301,8 @@ export class Lock extends Held {
   readonly epoch: bigint;
   /** The second number in the fence. Every grant whose epoch is lower than the barrier has ended. */
   readonly barrier: bigint;
+  /** The ID of the cluster that gave the grant, as 16 hexadecimal digits. A takeover names this ID. */
+  readonly cluster: string;
   /** The signature that proves that the cluster issued the fence. Present only if the cluster signs fences. */
   readonly signature?: string;
   /** The number of the place in the pool, starting at 0. Present only if the lock was requested with `of`. */
@@ -318,6 +320,7 @@ export class Lock extends Held {
     this.#grant = grant;
     this.#keys = keys;
     ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, place: this.place } = grant.claim.answer);
+    this.cluster = grant.claim.cluster;
     this.of = grant.claim.answer.of;
     this.conflict = grant.claim.answer.conflict;
   }

@@ -19,6 +19,7 @@ export {
   mayHaveBeenApplied,
   PalisadeError,
   RefusedError,
+  TakeoverError,
   UnavailableError,
 } from "./errors.js";
 export type { Held, Leadership, Lock, Registration, Run } from "./held.js";

@@ -94,6 +94,45 @@ export interface HoldOptions extends WaitOptions {
    * that the call re-enters.
    */
   maxHoldMs?: number | undefined;
+  /**
+   * The resource that checks the fence. The client takes over there before your code gets the key, so the resource
+   * rejects all earlier holders. A re-entered lock does not take over twice at one resource.
+   *
+   * If the takeover fails, the client releases the key, and the call throws {@link TakeoverError}. A job then uses an
+   * attempt. {@link Client.lead} campaigns again if the error has `mayRetry`. The call's `signal` and `maxHoldMs` limit
+   * the takeover, but `timeoutMs` does not.
+   */
+  fenceAt?: FenceAt | undefined;
+}
+
+/** One resource that checks fences, or an array of resources at which to take over in order. */
+export type FenceAt = FenceTarget | readonly FenceTarget[];
+
+/**
+ * A resource that checks fences:
+ *
+ * - A pool or connection of `pg` or `mysql2`. A connection must not have a transaction open.
+ * - A database of `node:sqlite` or `better-sqlite3`.
+ * - The HTTP or HTTPS URL of a gate, with a path that the key protects. The client verifies the gate's certificate with
+ *   its `authorities`, and never sends its token to the gate.
+ * - A function that takes over at any other resource.
+ */
+export type FenceTarget =
+  | { query(...values: never[]): unknown }
+  | { prepare(statement: string): unknown }
+  | string
+  | { readonly href: string }
+  | TakeOver;
+
+/** A function that takes over at a resource. It must throw, or return a promise that rejects, if the takeover fails. */
+export type TakeOver = (fence: string, cluster: string, details: TakeOverDetails) => unknown;
+
+/** What a {@link TakeOver} function gets besides {@link Lock.fence} and {@link Lock.cluster}. */
+export interface TakeOverDetails {
+  /** The grant's {@link Lock.signature}, if the cluster signs fences. */
+  signature?: string | undefined;
+  /** Aborts when the client stops waiting for the takeover. */
+  signal: AbortSignal;
 }
 
 /** The options of {@link Client.lockAll}. `timeoutMs` covers all keys, and `maxHoldMs` counts from the last grant. */

@@ -20,7 +20,8 @@ const BOTH = `const required = createRequire(import.meta.url)("palisade-client")
   const names = Object.keys({ ...required, ...imported }).filter((name) => name !== "__esModule").sort();
   console.log(names.map((name) => (required[name] === imported[name] ? name : name + " differs")).join());`;
 const EXPORTS =
-  "BusyError,Client,ConflictError,GivenUpError,LostError,PalisadeError,RefusedError,UnavailableError,mayHaveBeenApplied";
+  "BusyError,Client,ConflictError,GivenUpError,LostError,PalisadeError,RefusedError,TakeoverError,UnavailableError," +
+  "mayHaveBeenApplied";
 /** With this, Node cannot `require` an ES module, as before 20.19. */
 const OLDER_NODE = process.features.require_module ? ["--no-experimental-require-module"] : [];
 
@@ -66,6 +67,8 @@ async function compiles(project, node) {
       client.lock("k", {});
       client.lock("k", { advisory: true, signal, timeoutMs });
       client.once("k", { slot: text, signal }, () => {});
+      const pool = { query: async (statement: string, values?: unknown[]) => [statement, values] };
+      client.lock("k", { resource: "r", fenceAt: [pool, "https://gate", (fence, cluster) => fence + cluster] });
       client.watch({ prefix: "", cursor: text, signal });
       client.lockAll({ a: "r" }, { signal, holder: client.holder(), maxHoldMs: timeoutMs }, (all) => all.fences.a);
       // @ts-expect-error: an array names no resources
@@ -143,7 +146,10 @@ async function fencesPostgres(t, project) {
   const programs = existsSync(POSTGRES) && join(POSTGRES, readdirSync(POSTGRES).at(-1), "bin");
   if (!programs || !existsSync(join(programs, "initdb"))) return t.skip("SKIPPED: this needs Debian's postgresql");
   const fences = ["db/report@2/2", "db/report@1/1"];
-  const acquire = (body) => ({ ...granted(body), fence: fences.shift() });
+  const acquire = (body, response) => {
+    response.setHeader("palisade-cluster", "0123456789abcdef");
+    return { ...granted(body), fence: fences.shift() };
+  };
   const proxy = await mock(t, { "locks/acquire": acquire });
   const [variables, stop] = await postgres(t, programs);
   const env = { ...process.env, ...variables, PALISADE_URL: proxy.url, PORT: "0" };
@@ -154,7 +160,7 @@ async function fencesPostgres(t, project) {
     const url = `http://127.0.0.1:${(await lineWith(service.stdout, "listening")).split(" ").at(-1)}`;
     await psql(readFileSync(join(ROOT, "net/python/palisade/postgres.sql"), "utf8"));
     await psql("CREATE TABLE report (name text, body text); INSERT INTO report VALUES ('daily', 'old')");
-    await psql("SELECT palisade_protect_table('report', 'db/report', mode => 'strict')");
+    await psql("SELECT palisade_protect_table('report', 'db/report')");
     const post = async (body) => (await globalThis.fetch(url, { method: "POST", body })).status;
     assert.deepEqual([await post("new"), await post("stale")], [200, 503]);
     assert.equal(await psql("SELECT body FROM report"), "new");

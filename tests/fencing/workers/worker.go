@@ -46,18 +46,14 @@ func fenced(db *sql.DB, fences []string, work func(*sql.Tx) error) error {
 
 func transfer(client *palisade.Client, db *sql.DB, id, from, to string) error {
 	ctx, a, b := context.Background(), "account/"+from, "account/"+to
-	locks, err := client.LockAll(ctx, palisade.LockSet{Resources: map[string]string{a: a, b: b}})
+	set := palisade.LockSet{Resources: map[string]string{a: a, b: b}, FenceAt: palisade.Postgres(db)}
+	locks, err := client.LockAll(ctx, set)
 	if err != nil {
 		return err
 	}
 	defer locks.Unlock(ctx)
 	fences := []string{locks.ByKey[a].Fence, locks.ByKey[b].Fence}
 	slices.Sort(fences)
-	for _, fence := range fences {
-		if _, err := db.Exec("CALL palisade_take_over($1, $2)", fence, os.Getenv("PALISADE_CLUSTER_ID")); err != nil {
-			return err
-		}
-	}
 	var payer, payee int
 	query := "SELECT a.balance, b.balance FROM account a, account b WHERE a.id = $1 AND b.id = $2"
 	if err := db.QueryRow(query, from, to).Scan(&payer, &payee); err != nil {

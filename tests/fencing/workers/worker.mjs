@@ -13,8 +13,6 @@ async function say(line) {
 }
 
 async function transfer(db, fences, id, accounts) {
-  const cluster = process.env.PALISADE_CLUSTER_ID;
-  for (const fence of fences) await db.query("CALL palisade_take_over($1, $2)", [fence, cluster]);
   const { rows } = await db.query("SELECT * FROM account WHERE id = ANY ($1)", [accounts]);
   await say("read");
   await db.query("BEGIN");
@@ -35,7 +33,7 @@ for (;;) {
   const keys = Object.fromEntries(accounts.map((account) => Array(2).fill(`account/${account}`)));
   const db = await pool.connect();
   const work = (locks) => transfer(db, Object.values(locks.fences).sort(), id, accounts).catch(failed);
-  await client.lockAll(keys, {}, work).catch(failed);
+  await client.lockAll(keys, { fenceAt: pool }, work).catch(failed);
   await db.query("ROLLBACK");
   db.release();
 }

@@ -475,6 +475,7 @@ def test_a_database_without_takeovers_needs_the_migration(shop, lock):
 
 @on_postgres
 def test_a_database_of_the_last_release_works_and_is_not_migrated(shop, lock):
+    shop.run("CREATE TABLE report (body text)")
     shop.run(Path(__file__).with_name("released-0.1.5.sql").read_text())
     shop.run("CREATE TABLE account AS SELECT 1 AS id, 0 AS n; SELECT palisade_protect_table('account', 'k')")
     palisade.sql.create_tables(db := shop.db.connect())

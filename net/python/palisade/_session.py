@@ -58,6 +58,7 @@ class Ticket:
         "number",
         "outlasts_lease",
         "session",
+        "takeovers",
         "updates",
     )
 
@@ -67,6 +68,8 @@ class Ticket:
         self.number = 0
         # The key, once the application has been told that it holds it.
         self.holds = ""
+        # When the grant took over at each place. A re-entered lock shares its ticket with the outer hold.
+        self.takeovers: dict[object, int] = {}
         self.given_up = self.is_swept = self.has_quarantine = False
         # Whether it must never be released, because the library has interrupted the work under its quarantine.
         self.is_kept = False

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary
 
 from .._databases import is_of, sqlstate
 from .._errors import Superseded
@@ -21,10 +20,6 @@ from .target import Target, translated
 
 if TYPE_CHECKING:
     from .._claim import Claim
-    from .._session import Ticket
-
-# When each grant took over each place. A re-entered lock shares its ticket with the outer hold.
-_takeovers: WeakKeyDictionary[Ticket, dict[object, int]] = WeakKeyDictionary()
 
 # The exceptions and the SQLSTATE classes of a database that is down, full or busy.
 _OUTAGES = frozenset(("OperationalError", "InterfaceError", "OSError", "TimeoutError", "08", "53", "55", "57"))
@@ -55,7 +50,7 @@ class FenceAt:
 
     async def _take_over_at(self, target: Target, claim: Claim) -> None:
         tickets = {Fence(part.grant["fence"]): part.check() for part in claim.parts_by_key()}
-        if due := [fence for fence, ticket in tickets.items() if target.place not in _takeovers.get(ticket, ())]:
+        if due := [fence for fence, ticket in tickets.items() if target.place not in ticket.takeovers]:
             cluster = claim.cluster
             target.note_grant(claim)
             with translated(cluster), logged_if_long(due[0], target.waits_for):
@@ -65,8 +60,8 @@ class FenceAt:
                     await target.take_over_async(due, cluster)
             claim.check()
             for fence in due:
-                _takeovers.setdefault(tickets[fence], {})[target.place] = scopes.tick()
-        since = max(_takeovers[ticket][target.place] for ticket in tickets.values())
+                tickets[fence].takeovers[target.place] = scopes.tick()
+        since = max(ticket.takeovers[target.place] for ticket in tickets.values())
         target.forget_reads(since)
         if claim.is_block and target.passes_fences:
             target.begin(scopes.enter(claim, target.place, list(tickets), since))

@@ -81,5 +81,6 @@ Table("account", target_metadata, Column("id", Integer, primary_key=True, autoin
     shop.take_over("books", 2)
     run("alembic revision --autogenerate; alembic upgrade head", check=has_filter)
     run(f"palisade sql postgres | {shop.client}", check=has_filter)
-    with pytest.raises(Exception, match="superseded" if has_filter or shop.kind == "postgres" else "palisade_floor"):
+    refusal = "superseded" if has_filter or shop.kind == "postgres" else r"palisade_\w+' doesn't exist"
+    with pytest.raises(Exception, match=refusal):
         shop.take_over("books", 1)

@@ -13,7 +13,7 @@ from servers import Mysql, find, migration, shell, snippet, until
 pymysql = pytest.importorskip("pymysql")
 PAGE = "fencing/mysql.md"
 WRITE = "UPDATE report SET body = 'new'"
-OF_014 = Path(__file__).with_name("released-0.1.4-mysql.sql")
+RELEASED = {it: Path(__file__).with_name(f"released-{it}-mysql.sql") for it in ("0.1.4", "0.1.5")}
 A, B = "a" * 16, "b" * 16
 
 
@@ -48,6 +48,15 @@ def refused(words):
     return pytest.raises(pymysql.Error, match=words)
 
 
+def take_over(fence, cluster=A):
+    return f"CALL palisade_take_over('{fence} {cluster}')"
+
+
+def holding(*fences):
+    """The statements of a holder that has these fences."""
+    return [*map(take_over, fences), "SET @palisade_fence = '{}'".format("\n".join(fences))]
+
+
 def test_the_page_writes_as_an_ordinary_account_and_leaves_no_fence_behind(shop, cluster):
     shell(snippet(PAGE, "palisade sql").replace("mysql shop", shop.client) * 2)
     grants = ("SELECT, UPDATE ON report", "EXECUTE ON PROCEDURE palisade_take_over")
@@ -63,8 +72,8 @@ db.cursor().execute("UPDATE report SET body = 'unfenced'")"""
 
 def test_every_kind_of_write_needs_a_current_fence(shop):
     shop.protect()
-    old = shop.cursor("CALL palisade_admit('k@1/1')")
-    shop.cursor("CALL palisade_admit('k@2/2')")
+    old = shop.cursor(*holding("k@1/1"))
+    shop.cursor(*holding("k@2/2"))
     for statement in (
         "UPDATE IGNORE report SET body = ''",
         "INSERT IGNORE INTO report VALUES ('weekly', '')",
@@ -72,11 +81,11 @@ def test_every_kind_of_write_needs_a_current_fence(shop):
         "INSERT INTO report VALUES ('daily', '') ON DUPLICATE KEY UPDATE body = ''",
         "DELETE FROM report",
     ):
-        with refused(r"k@1/1 is superseded \(floor 2\).*created again"):
+        with refused(r"k@1/1 is superseded \(floor 2\)"):
             old.execute(statement)
-        for before in ("DO 0", "CALL palisade_admit('K@2/2')", "SET @palisade_fence = 'k@3/3'"):
-            with refused("fence of the lock k"):
-                shop.cursor(before, statement)
+        for before in ([], holding("K@2/2"), ["SET @palisade_fence = 'k@3/3'"]):
+            with refused("fence_at.*fence of the lock k"):
+                shop.cursor(*before, statement)
     assert shop.cursor("SELECT * FROM report").fetchall() == (("daily", "old"),)
 
 
@@ -84,38 +93,39 @@ def test_every_kind_of_write_needs_a_current_fence(shop):
 def test_a_successor_waits_for_an_open_write_and_shuts_out_a_later_one(shop, level):
     shop.protect()
     session = (f"SET SESSION TRANSACTION ISOLATION LEVEL {level}", "SET innodb_lock_wait_timeout = 1")
-    old, new = shop.cursor(*session, "CALL palisade_admit('k@1/1')", "BEGIN", WRITE), shop.cursor(*session)
-    new.execute("CALL palisade_admit('k@2/1')")
+    old, new = shop.cursor(*session, *holding("k@1/1"), "BEGIN", WRITE), shop.cursor(*session)
+    new.execute(take_over("k@2/1"))
     with refused("Lock wait timeout"):
-        new.execute("CALL palisade_admit('k@3/3')")
+        new.execute(take_over("k@3/3"))
     for statement in ("COMMIT", "BEGIN", "SELECT * FROM report"):
         old.execute(statement)
-    new.execute("CALL palisade_admit('k@3/3')")
+    new.execute(take_over("k@3/3"))
     with refused("superseded"):
         old.execute("DELETE FROM report")
     with refused("before the transaction begins"):
-        old.execute("CALL palisade_admit('k@3/3')")
+        old.execute(take_over("k@3/3"))
 
 
 def test_each_row_has_its_own_key_whatever_its_characters(shop):
     key = "it's\\ ☃" + "x" * 200 + "/%s"
     shop.protect("--column name", key)
     cursor = shop.cursor()
-    cursor.execute("CALL palisade_admit(%s)", [quote(key % "größe" + "@2/2")])
+    for statement in holding(quote(key % "größe" + "@2/2")):
+        cursor.execute(statement)
     cursor.execute("INSERT INTO report VALUES ('größe', '')")
     for statement in (WRITE, "UPDATE report SET name = 'other' WHERE name = 'größe'"):
         with refused("fence of the lock"):
             cursor.execute(statement)
     with refused("superseded"):
-        cursor.execute("CALL palisade_admit(%s)", [key % "größe" + "@1/1"])
+        cursor.execute("CALL palisade_take_over(%s)", [key % "größe" + f"@1/1 {A}"])
     for bad in (None, "", "k@1/2", "%zz"):
         with refused("invalid fence"):
-            cursor.execute("CALL palisade_admit(%s)", [bad])
+            cursor.execute("CALL palisade_take_over(%s)", [bad and f"{bad} {A}"])
 
 
 def test_a_rollout_lists_unfenced_writers_and_a_failed_migration_keeps_the_protection(shop):
     shop.protect("--warn")
-    shop.cursor("CALL palisade_admit('k@1/1')", WRITE)
+    shop.cursor(*holding("k@1/1"), WRITE)
     assert shop.cursor(WRITE, "SELECT table_name FROM palisade_warning").fetchall() == (("report",),)
     shop.protect()
     assert "Unknown column" in shop.protect("--column typo", "%s", check=False)
@@ -127,14 +137,6 @@ def test_a_rollout_lists_unfenced_writers_and_a_failed_migration_keeps_the_prote
         shop.cursor("INSERT INTO report (name) VALUES ('weekly')")
     shop.cursor("DROP TABLE report", "CREATE TABLE report (n int) ENGINE = MyISAM")
     assert "only an InnoDB" in shop.protect(check=False)
-
-
-def holding(*fences):
-    """The statements of a holder that has these fences."""
-    return [
-        *(f"CALL palisade_take_over('{it}')" for it in fences),
-        "SET @palisade_fence = '{}'".format("\n".join(fences)),
-    ]
 
 
 def test_a_takeover_is_committed_and_leaves_nothing_on_its_connection(shop):
@@ -149,24 +151,22 @@ def test_a_takeover_is_committed_and_leaves_nothing_on_its_connection(shop):
         cursor.execute("SELECT @palisade_fence, @palisade_cluster FROM report")
         assert cursor.fetchone() == (None, None)
     with refused("before the transaction begins"):
-        new.execute("CALL palisade_take_over('k@3/3')")
+        new.execute(take_over("k@3/3"))
     shop.cursor(*holding("k@2/2"), WRITE)
 
 
-@pytest.mark.parametrize("procedure", ["take_over", "admit"])
 @pytest.mark.parametrize("has_floor", [True, False])
-def test_a_takeover_that_waits_for_a_newer_one_never_lowers_the_floor(shop, procedure, has_floor):
+def test_a_takeover_that_waits_for_a_newer_one_never_lowers_the_floor(shop, has_floor):
     def lock_waits():
         observer.execute("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'")
         return observer.fetchone()
 
     shop.protect()
     observer = shop.cursor()
-    if has_floor:
-        shop.cursor(*holding("k@1/1"))
-    new, before = shop.cursor("BEGIN", "CALL palisade_raise_floor('k@3/3', NULL)"), lock_waits()
+    shop.cursor(take_over("k@1/1" if has_floor else "other@1/1"))
+    new, before = shop.cursor("BEGIN", f"CALL palisade_raise_floor('k@3/3', '{A}')"), lock_waits()
     with ThreadPoolExecutor() as pool:
-        waiting = pool.submit(shop.cursor, f"CALL palisade_{procedure}('k@2/2')")
+        waiting = pool.submit(shop.cursor, take_over("k@2/2"))
         until(lambda: lock_waits() != before)
         new.execute("COMMIT")
         with refused(r"superseded \(floor 3\)"):
@@ -186,64 +186,60 @@ def test_one_statement_writes_under_several_fences(shop):
     both.execute(WRITE)
 
 
-@pytest.mark.parametrize("before", ["true", f"cat {OF_014}"], ids=["new", "0.1.4"])
-def test_a_strict_database_refuses_another_cluster_until_it_is_adopted(shop, before):
-    shell(f"{before} | {shop.client}")
-    shop.protect("--strict")
-    restored = 1_800_000_000 << 20
-    cursor = shop.cursor("CALL palisade_take_over('k@4/4')")
-    for same in (A.upper(), f"{'c' * 32}-{A}", "c" * 32, ""):
-        cursor.execute("CALL palisade_take_over(%s)", [f"k@5/5 {same}"])
+def test_a_database_refuses_another_cluster_until_it_is_adopted(shop):
+    shop.protect()
+    cursor = shop.cursor(take_over("k@5/5", A.upper()), take_over("k@5/5", f"{'c' * 32}-{A}"))
     for fence in ("k@1/1", "k@5/5", "k@6/6", "new@1/1"):
         with refused(rf"another cluster.*palisade_adopt\('{B}'\)"):
-            cursor.execute("CALL palisade_take_over(%s)", [f"{fence} {B}"])
-    for procedure in ("take_over", "admit"):
-        with refused("another cluster"):
-            cursor.execute(f"CALL palisade_{procedure}('k@{restored}/{restored}')")
-    for statement in ("CALL palisade_take_over('k@6/6 prod')", "CALL palisade_adopt('CLUSTER_ID')"):
+            cursor.execute(take_over(fence, B))
+    for statement in (
+        *(take_over("k@5/5", bad) for bad in ("", "prod", "c" * 32)),
+        "CALL palisade_take_over('k@5/5')",
+        "CALL palisade_adopt('CLUSTER_ID')",
+    ):
         with refused("invalid cluster ID"):
             cursor.execute(statement)
-    old = shop.cursor("CALL palisade_admit('k@6/6')", WRITE)
-    shop.cursor(f"CALL palisade_adopt('{B}')", f"CALL palisade_take_over('k@1/1 {B}')", *holding("k@1/1"), WRITE)
+    with refused("only a takeover"):
+        cursor.execute("INSERT INTO palisade_floor VALUES ('k', 6) ON DUPLICATE KEY UPDATE floor = 6")
+    old = shop.cursor(*holding("k@6/6"), WRITE)
+    shop.cursor(f"CALL palisade_adopt('{B}')", take_over("k@1/1", B), "SET @palisade_fence = 'k@1/1'", WRITE)
     with refused("fence of the lock"):
         old.execute(WRITE)
     with refused("another cluster"):
-        old.execute(f"CALL palisade_take_over('k@7/7 {A}')")
-    shop.cursor(
-        "DROP TRIGGER palisade_strict", "DROP PROCEDURE palisade_adopt", f"CALL palisade_take_over('k@7/7 {A}')"
-    )
+        old.execute(take_over("k@7/7"))
 
 
-def test_a_drill_cannot_claim_a_database_that_has_just_become_strict(shop):
+@pytest.mark.parametrize("statement", [WRITE, "DELETE FROM report", "INSERT INTO report VALUES ('weekly', '')"])
+def test_a_snapshot_from_before_the_takeover_cannot_write(shop, statement):
     shop.protect()
-    shop.cursor("CALL palisade_admit('k@5/5')")
-    shop.protect("--strict")
-    with refused("another cluster"):
-        shop.cursor(f"CALL palisade_take_over('k@{2**50}/{2**50} {B}')")
-    shop.cursor(f"CALL palisade_take_over('k@6/6 {A}')")
+    early = shop.cursor(take_over("k@1/1"), "BEGIN", "SELECT * FROM report", "SET @palisade_fence = 'k@2/2'")
+    shop.cursor(take_over("k@2/2"))
+    with refused("palisade_take_over before the transaction"):
+        early.execute(statement)
+    early.execute("ROLLBACK")
+    assert early.execute(statement) == 1
 
 
 def test_each_takeover_can_have_a_new_connection(shop):
     """The server reuses a trigger that it has parsed for an earlier connection."""
-    shop.protect("--strict --column name", "%s")
+    shop.protect("--column name", "%s")
     for epoch in range(1, 100):
         with shop.server.connect(database=shop.name, autocommit=True) as db:
             for statement in (
-                f"CALL palisade_take_over('daily@{epoch}/{epoch} {A}')",
                 *holding(f"daily@{epoch}/{epoch}"),
                 WRITE,
             ):
                 db.cursor().execute(statement)
 
 
-def test_dropped_floors_of_a_strict_database_are_not_created_again(shop):
-    shop.protect("--strict")
+def test_dropped_floors_are_not_created_again(shop):
+    shop.protect()
     old = shop.cursor(*holding("k@1/1"), "DROP TABLE palisade_floor, palisade_cluster, palisade_warning")
     assert "palisade_floor was dropped" in shop.protect(check=False)
     with refused("palisade_floor"):
         old.execute(WRITE)
     shop.cursor("DROP PROCEDURE palisade_adopt")
-    shop.protect("--strict")
+    shop.protect()
     shop.cursor(*holding("k@2/2"), WRITE)
 
 
@@ -285,7 +281,7 @@ def test_renames_never_leave_old_triggers_and_never_take_another_tables(shop):
 
 @pytest.mark.parametrize("options", ["", "--routines"])
 def test_a_dump_keeps_the_floors_and_the_cluster(shop, stack, options):
-    shop.protect("--strict --column name", "%s")
+    shop.protect("--column name", "%s")
     shop.cursor(f"CALL palisade_take_over('daily@2/2 {A}')")
     copy = Shop(shop.server, stack)
     dump = shop.client.replace(find("mariadb"), find(shop.server.dump[0]))
@@ -293,7 +289,7 @@ def test_a_dump_keeps_the_floors_and_the_cluster(shop, stack, options):
     if not options:
         with refused("palisade_check does not exist"):
             copy.cursor("SET @palisade_fence = 'daily@1/1'", WRITE)
-        copy.protect("--strict --column name", "%s")
+        copy.protect("--column name", "%s")
     with refused("superseded"):
         copy.cursor("SET @palisade_fence = 'daily@1/1'", WRITE)
     with refused("another cluster"):
@@ -301,18 +297,29 @@ def test_a_dump_keeps_the_floors_and_the_cluster(shop, stack, options):
     copy.cursor(*holding("daily@3/3"), WRITE)
 
 
-@pytest.mark.parametrize("order", ["old new", "new old", "old bare", "old bare lost"])
-def test_the_writers_and_triggers_of_the_last_release_meet_the_takeover(shop, order):
-    steps = {"old": f"cat {OF_014}", "new": "palisade sql mysql --table report --key k", "bare": "palisade sql mysql"}
-    steps["lost"] = "echo 'DROP PROCEDURE palisade_require;'; palisade sql mysql"
-    for step in order.split():
-        shell(f"({steps[step]}) | {shop.client}")
-    old, new = shop.cursor("CALL palisade_admit('k@1/1')", WRITE), shop.cursor(*holding("k@2/2"), WRITE)
+@pytest.mark.parametrize("releases", ["0.1.4", "0.1.5", "0.1.4 0.1.5"])
+def test_the_migration_keeps_floors_and_grants_and_leaves_no_old_trigger_unsafe(shop, releases):
+    for release in releases.split():
+        shell(f"{shop.client} <{RELEASED[release]}")
+    shop.cursor("CALL palisade_admit('k@5/5')", "CREATE USER IF NOT EXISTS taker@localhost")
+    grant = "GRANT EXECUTE ON PROCEDURE palisade_take_over TO taker@localhost"
+    if releases != "0.1.4":
+        shop.cursor(grant)
+    shell(f"palisade sql mysql | {shop.client}")
+    if releases == "0.1.4":
+        with refused("palisade_require does not exist"):
+            shop.cursor(grant, "SET @palisade_fence = 'k@5/5'", WRITE)
+        shop.protect()
+    with refused("palisade_admit does not exist"):
+        shop.cursor("CALL palisade_admit('k@6/6')")
     with refused("superseded"):
-        old.execute(WRITE)
-    shop.cursor("CALL palisade_admit('k@3/3')", WRITE)
-    with refused("superseded"):
-        new.execute(WRITE)
+        shop.cursor(take_over("k@4/4", B))
+    early = shop.cursor("SET @palisade_fence = 'k@5/5'", WRITE, "BEGIN", "SELECT * FROM report")
+    shop.cursor(take_over("k@6/6"), user="taker")
+    for fence, words in (("k@5/5", "superseded"), ("k@6/6", "before the transaction")):
+        early.execute("SET @palisade_fence = %s", [fence])
+        with refused(words):
+            early.execute(WRITE)
 
 
 def test_a_driver_runs_the_list_of_statements(shop):

@@ -48,7 +48,8 @@ fn the_late_write_is_refused_with_the_fence_and_taken_without_it() {
     for part in [
         "three nodes",
         "WITH THE FENCE",
-        "ON CONFLICT (key) DO UPDATE SET floor = max(floor, excluded.floor) WHERE floor <= ?3",
+        "INSERT INTO palisade_take_over",
+        "INSERT INTO palisade_fence",
         "A acquires the lock with fence accounts/7@1/1",
         "A reads the balance 100, and checks its lock: still valid.",
         "A is PAUSED",

@@ -3,11 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use palisade_fence::{Fence, sql};
+use palisade_fence::Fence;
 use rusqlite::{Connection, OptionalExtension, Result, TransactionBehavior, params};
+
+use crate::commands::sql::sqlite;
 
 /// What is in the account before anybody writes.
 pub(super) const START: i64 = 100;
+
+pub(super) const TAKE_OVER: &str = "INSERT INTO palisade_take_over VALUES (:fence, :cluster)";
+pub(super) const CHECK: &str = "INSERT INTO palisade_fence VALUES (:fence)";
 
 const TABLES: &str = "
 CREATE TABLE account (balance INTEGER NOT NULL) STRICT;
@@ -24,7 +29,7 @@ pub(super) struct Books(Connection);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteOutcome {
     Written,
-    /// Nothing is changed: somebody newer has written.
+    /// Nothing is changed: a newer holder has taken over.
     Refused {
         floor: u64,
     },
@@ -44,7 +49,7 @@ pub(super) struct Page {
     pub(super) balance: i64,
     /// In the order in which they were written.
     pub(super) entries: Vec<Entry>,
-    /// None: no fence was ever shown.
+    /// None: nobody has taken over.
     pub(super) floor: Option<u64>,
 }
 
@@ -56,12 +61,14 @@ impl Page {
 }
 
 impl Books {
-    /// A new file.
-    pub(super) fn create(path: &Path) -> Result<Books> {
+    /// A new file. If it is `protected`, the account accepts only the holder of the lock `key`.
+    pub(super) fn create(path: &Path, key: &str, protected: bool) -> Result<Books> {
         let books = Books::open(path)?;
-        books.0.execute_batch(sql::SQLITE_TABLES)?;
         books.0.execute_batch(TABLES)?;
         books.0.execute("INSERT INTO account (balance) VALUES (?1)", [START])?;
+        if protected {
+            books.0.execute_batch(&sqlite::protecting("account", key))?;
+        }
         Ok(books)
     }
 
@@ -70,7 +77,14 @@ impl Books {
         let db = Connection::open(path)?;
         db.busy_timeout(BUSY)?;
         db.pragma_update(None, "synchronous", "full")?;
+        db.pragma_update(None, "foreign_keys", true)?;
         Ok(Books(db))
+    }
+
+    /// Shuts out all previous holders.
+    pub(super) fn take_over(&self, fence: &Fence) -> Result<()> {
+        let cluster = fence.cluster().map(|id| id.to_string());
+        self.0.execute(TAKE_OVER, params![fence.to_string(), cluster]).map(drop)
     }
 
     pub(super) fn balance(&self) -> Result<i64> {
@@ -86,15 +100,19 @@ impl Books {
         worker: &str,
         (read, amount): (i64, i64),
     ) -> Result<WriteOutcome> {
-        let (epoch, barrier) = sql::numbers(fence);
         let tx = self.0.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        if checked && tx.execute(sql::SQLITE_ADMIT, params![fence.key().as_str(), barrier, epoch])? == 0 {
-            let floor = floor(&tx, fence.key().as_str())?.unwrap_or(0);
-            return Ok(WriteOutcome::Refused { floor });
+        if checked && let Err(error) = tx.execute(CHECK, [fence.to_string()]) {
+            return match floor(&tx, fence.key().as_str())? {
+                Some(floor) if floor > fence.epoch().0 => Ok(WriteOutcome::Refused { floor }),
+                _ => Err(error),
+            };
         }
         tx.execute("UPDATE account SET balance = ?1", [read.saturating_add(amount)])?;
         let entry = "INSERT INTO entry (worker, epoch, amount) VALUES (?1, ?2, ?3)";
-        tx.execute(entry, params![worker, epoch, amount])?;
+        tx.execute(entry, params![worker, fence.epoch().0.cast_signed(), amount])?;
+        if checked {
+            tx.execute("DELETE FROM palisade_pass", [])?;
+        }
         tx.commit()?;
         Ok(WriteOutcome::Written)
     }
@@ -118,6 +136,9 @@ impl Books {
 }
 
 fn floor(db: &Connection, key: &str) -> Result<Option<u64>> {
+    if !db.table_exists(None::<&str>, "palisade_floor")? {
+        return Ok(None);
+    }
     let floor = "SELECT floor FROM palisade_floor WHERE key = ?1";
     let floor: Option<i64> = db.query_row(floor, [key], |row| row.get(0)).optional()?;
     Ok(floor.map(i64::cast_unsigned))

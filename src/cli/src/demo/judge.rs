@@ -91,16 +91,24 @@ mod tests {
     const KEY: &str = "k";
 
     fn fence(epoch: u64) -> Fence {
-        format!("{KEY}@{epoch}/{epoch}").parse().unwrap()
+        format!("{KEY}@{epoch}/{epoch}")
+            .parse::<Fence>()
+            .unwrap()
+            .in_cluster("0123456789abcdef".parse().unwrap())
     }
 
     /// The story as the workers write it, with a fence that is checked or not.
     fn story(path: &Path, checked: bool) -> Case {
-        let mut books = Books::create(path).unwrap();
+        let mut books = Books::create(path, KEY, checked).unwrap();
+        if checked {
+            books.take_over(&fence(1)).unwrap();
+            books.take_over(&fence(2)).unwrap();
+        }
         let read = books.balance().unwrap();
         books.write(&fence(2), checked, "B", (read, -30)).unwrap();
         let told = books.write(&fence(1), checked, "A", (read, 50)).unwrap();
         if told != WriteOutcome::Written {
+            books.take_over(&fence(3)).unwrap();
             let read = books.balance().unwrap();
             assert_eq!(books.write(&fence(3), checked, "A", (read, 50)).unwrap(), WriteOutcome::Written);
         }

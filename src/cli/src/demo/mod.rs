@@ -105,7 +105,7 @@ fn finish(teller: &mut Teller) -> Result<(), Failure> {
     teller.say(Tone::Plain, "")?;
     teller.say(Tone::Heading, "WHAT YOU SAW")?;
     for text in [
-        "With the fence, one SQL statement made the database refuse the late write of the paused worker. Without \
+        "With the fence, two SQL statements made the database refuse the late write of the paused worker. Without \
          the fence, the database accepted that write, and an update was lost. Both runs used the same lock. No lock \
          or timeout can stop a process that is paused between checking its lock and writing.",
         "",

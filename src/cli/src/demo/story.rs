@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use palisade_fence::{Fence, sql};
+use palisade_fence::Fence;
 
 use super::actor::{Actor, Role};
-use super::books::{Books, START, WriteOutcome};
+use super::books::{Books, CHECK, START, TAKE_OVER, WriteOutcome};
 use super::judge::Case;
 use super::tell::{Event, Teller, Tone};
 use super::worker::{KEY, Order, Said, TTL};
@@ -36,13 +36,13 @@ impl Part {
             Part::WithFence => format!(
                 "An account in a SQLite database has a balance of {START}. Worker A adds {A} and worker B subtracts \
                  {}, so the final balance should be {right}. Each worker first acquires the lock {KEY} and receives \
-                 a fence of the form KEY@EPOCH/BARRIER. The worker then runs this statement in the same transaction \
-                 as its write:",
+                 a fence of the form KEY@EPOCH/BARRIER. The worker takes over before it reads, and checks the fence \
+                 in the same transaction as its write:",
                 -B
             ),
             Part::WithoutFence => format!(
                 "The second run uses a new database, again with a balance of {START}. The lock, the workers and the \
-                 pause are the same, but the workers skip the statement that checks the fence.",
+                 pause are the same, but the workers skip both statements, and the table is not protected.",
             ),
         }
     }
@@ -61,16 +61,15 @@ pub(super) async fn tell(
     teller.say(Tone::Heading, &part.name().to_uppercase())?;
     teller.say(Tone::Plain, &part.introduction())?;
     if fenced {
-        teller.statement(sql::SQLITE_ADMIT.trim())?;
+        teller.statement(&format!("{TAKE_OVER}\n{CHECK}"))?;
         teller.say(
             Tone::Plain,
-            "The parameters are the key (?1), the barrier (?2) and the epoch (?3). The floor is the lowest epoch \
-             that the database still accepts. If the statement changes no row, a newer holder has already written, \
-             and the worker rolls the transaction back.",
+            "The takeover raises the floor, which is the lowest epoch that the database still accepts. If a newer \
+             holder has taken over, the check fails and rolls the transaction back.",
         )?;
     }
     let path = dir.join(if fenced { "fenced.db" } else { "bare.db" });
-    let books = Books::create(&path).map_err(|e| database(&e))?;
+    let books = Books::create(&path, KEY, fenced).map_err(|e| database(&e))?;
     let role = |name, amount| Role { name, amount, fenced, books: &path, endpoints };
 
     let mut a = Actor::start(&role("A", A))?;

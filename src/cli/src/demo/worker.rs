@@ -30,7 +30,7 @@ pub(crate) struct WorkerArgs {
     /// Change the balance by this amount.
     #[arg(long, allow_negative_numbers = true)]
     amount: i64,
-    /// Send the fence with the write.
+    /// Take over, and send the fence with the write.
     #[arg(long)]
     fenced: bool,
     /// Use this SQLite database.
@@ -94,6 +94,9 @@ pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
                 };
                 let guard = session.fenced(KEY, RESOURCE).on_queued(queued).acquire();
                 let guard = guard.map_err(|e| stop(e.explain()))?;
+                if args.fenced {
+                    books.take_over(guard.fence()).map_err(|e| failed(&e))?;
+                }
                 let fence = guard.fence().to_string();
                 let note = guard.note().map(|note| String::from_utf8_lossy(&note.value).into_owned());
                 held = Some((guard, session));

@@ -117,9 +117,14 @@ type TakeoverError struct {
 	cause error
 }
 
+var unprepared = regexp.MustCompile(`palisade_take_over.* does not exist|no such table: palisade_take_over`)
+
 // Error returns a message that names the key and the cause.
 func (e *TakeoverError) Error() string {
 	text := fmt.Sprintf("palisade: cannot take over with the fence of %q: %v", unhinted(e.Key), e.cause)
+	if unprepared.MatchString(text) {
+		return withHint(text, "apply the migration that `palisade sql` prints to this database")
+	}
 	// PostgreSQL's drivers keep the hint, which has the command that adopts a cluster, out of their messages.
 	if refusal := reflect.Indirect(reflect.ValueOf(sqlErrorIn(e.cause))); refusal.Kind() == reflect.Struct {
 		if hint := refusal.FieldByName("Hint"); hint.Kind() == reflect.String && hint.String() != "" {

@@ -296,6 +296,14 @@ func TestOnlyAnOutageOrASupersededFenceIsWorthARetry(t *testing.T) {
 	}
 }
 
+func TestATakeoverInAnUnpreparedDatabaseNamesTheMigration(t *testing.T) {
+	_, c := granting(t, Config{})
+	for _, text := range []string{"PROCEDURE db.palisade_take_over does not exist", "no such table: palisade_take_over"} {
+		_, err := c.Lock(background, "k", LockOptions{Resource: "r", FenceAt: failingWith(errors.New(text))})
+		says(t, err, "hint: apply the migration")
+	}
+}
+
 func lockAtGate(c *Client, url string) error {
 	return fencedCalls["lock"].call(background, c, Gate(url), func(*Grant) {})
 }

@@ -4,8 +4,15 @@ import { inspect } from "node:util";
 
 import { STOP_MS, type Blocks } from "./blocks.js";
 import { now } from "./clock.js";
-import { isLossBefore, LostError, PalisadeError, problemOf, quoted, UnavailableError } from "./errors.js";
-import { TakeoverError } from "./errors.js";
+import {
+  isLossBefore,
+  LostError,
+  PalisadeError,
+  problemOf,
+  quoted,
+  TakeoverError,
+  UnavailableError,
+} from "./errors.js";
 import type { Leadership } from "./held.js";
 import type { Log } from "./log.js";
 import type { LeadOptions, ObservedLeader } from "./types.js";

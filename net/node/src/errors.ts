@@ -255,6 +255,8 @@ export class GivenUpError extends PalisadeError {
   }
 }
 
+const UNPREPARED = /palisade_take_over.* does not exist|no such table: palisade_take_over/;
+
 /**
  * The takeover of `fenceAt` has failed. The key was released, and no work ran. The `cause` is the error of the driver,
  * the gate or the function. The `code` is `takeover_failed`.
@@ -274,7 +276,8 @@ export class TakeoverError extends PalisadeError {
     // pg keeps the hint, which has the command that adopts a cluster, out of its message.
     const { message, code, hint } = Object(cause) as Record<string, unknown>;
     const text = `cannot take over with the fence of ${quoted(key)}: ${String(message || code || cause)}`;
-    super("takeover_failed", typeof hint === "string" ? withHint(text, hint) : text, { cause });
+    const advice = UNPREPARED.test(text) ? "apply the migration that `palisade sql` prints to this database" : hint;
+    super("takeover_failed", typeof advice === "string" ? withHint(text, advice) : text, { cause });
   }
 }
 

@@ -185,6 +185,14 @@ test("only an outage or a superseded fence is worth a retry", async (t) => {
   }
 });
 
+test("a takeover in an unprepared database names the migration", async (t) => {
+  const { client } = await setUp(t);
+  for (const text of ["procedure palisade_take_over(text, text) does not exist", "no such table: palisade_take_over"]) {
+    const fenceAt = failing(failure(text, { hint: "add explicit type casts" }));
+    await assert.rejects(client.lock("k", { resource: "r", fenceAt }), /hint: apply the migration/);
+  }
+});
+
 test("a gate gets one request with the grant, and without the token", async (t) => {
   const [{ client }, seen] = [await setUp(t, {}, { token: "secret" }), []];
   const server = http.createServer(({ method, url, headers }, response) => {

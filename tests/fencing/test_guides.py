@@ -13,6 +13,7 @@ import jakarta.persistence.*;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
 import org.springframework.transaction.support.TransactionTemplate;
+import palisade.FenceAt;
 import palisade.spring.*;
 
 @org.springframework.boot.autoconfigure.SpringBootApplication
@@ -42,29 +43,33 @@ def prepare(guide, database, cluster):
     """Returns the key of the guide's lock, and the variables for its script."""
     key = "spring/lock/report" if guide == "spring" else "db/report"
     database.execute("UPDATE report SET body = ''")
-    database.execute(migration("postgres", "--table=report", f"--key={key}", "--strict"))
-    variables = {"CODE": snippet(f"clients/{guide}.md", "palisade_take_over"), "APPLICATION": APPLICATION}
+    database.execute(migration("postgres", "--table=report", f"--key={key}"))
+    variables = {"CODE": snippet(f"clients/{guide}.md", "palisade_admit"), "APPLICATION": APPLICATION}
     return key, variables | database.variables | cluster.variables
 
 
 @pytest.mark.parametrize("guide", GUIDES)
 def test_it_writes_until_it_is_superseded(guide, empty, cluster, project):
     key, variables = prepare(guide, empty, cluster)
-    shell(GUIDES[guide], project, **variables, PALISADE_CLUSTER_ID=cluster.id())
+    shell(GUIDES[guide], project, **variables)
     assert empty.value("SELECT body FROM report") == "new"
     assert empty.value("SELECT id FROM palisade_cluster") == cluster.id()
-    empty.execute(f"CALL palisade_take_over('{key}@9/9')")
+    empty.execute(f"CALL palisade_take_over('{key}@9/9', '{cluster.id()}')")
     empty.execute(f"SELECT palisade_admit('{key}@9/9'); UPDATE report SET body = 'newer'")
-    # This run has no cluster ID, which is optional.
     assert "is superseded" in shell(GUIDES[guide], project, False, **variables)
     assert empty.value("SELECT body FROM report") == "newer"
 
 
-@pytest.mark.parametrize("option", ["--transactional", "--spring.datasource.hikari.auto-commit=false"])
-def test_springs_takeover_fails_without_autocommit(option, empty, cluster, project):
+def test_springs_takeover_fails_inside_a_transaction(empty, cluster, project):
     _, variables = prepare("spring", empty, cluster)
-    assert "cannot take over inside a transaction" in shell(GUIDES["spring"] + option, project, False, **variables)
+    assert "a transaction is already open" in shell(GUIDES["spring"] + "--transactional", project, False, **variables)
     assert empty.value("SELECT body FROM report") == ""
+
+
+def test_springs_takeover_works_with_a_pool_without_autocommit(empty, cluster, project):
+    _, variables = prepare("spring", empty, cluster)
+    shell(GUIDES["spring"] + "--spring.datasource.hikari.auto-commit=false", project, **variables)
+    assert empty.value("SELECT body FROM report") == "new"
 
 
 def test_the_python_guides_watch_sees_a_key_and_its_change(cluster):

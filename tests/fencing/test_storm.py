@@ -29,7 +29,6 @@ ORM = [sys.executable, ROOT / "tests/fencing/workers/orm.py"]
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-cp", "classes:jars/*"]
 WORKERS = [
     [*PYTHON, "postgres"],
-    [*PYTHON, "released_postgres"],
     ["node", "worker.mjs"],
     ["./go-worker"],
     [*JAVA, "Worker"],
@@ -39,8 +38,12 @@ ORM_WORKERS = [[*ORM, "django"], [*ORM, "sqlalchemy"], [*JAVA, "JpaWorker"]]
 TABLES = f"""CREATE TABLE account (id varchar(9) PRIMARY KEY, balance int); CREATE TABLE transfer (id varchar(20));
     INSERT INTO account VALUES {", ".join(f"('{account}', 0)" for account in ACCOUNTS)};"""
 PROTECT = ["--table=account", "--key=account/%s", "--column=id"]
+# In the controls, these accept every fence.
+UNCHECKED_POSTGRES = """CREATE FUNCTION palisade_admit(text) RETURNS void LANGUAGE sql AS '';
+    CREATE FUNCTION palisade_admit_all(text) RETURNS void LANGUAGE sql AS '';
+    CREATE PROCEDURE palisade_take_over(text, text) LANGUAGE sql AS ''"""
+UNCHECKED_MYSQL = "CREATE PROCEDURE palisade_take_over(fence text) DO 0"
 with_and_without = pytest.mark.parametrize("is_protected", [True, False], ids=["protected", "unprotected"])
-with_and_without_takeover = pytest.mark.parametrize("takes_over", [True, False], ids=["takeover", "control"])
 
 
 def is_refusal(step):
@@ -67,7 +70,7 @@ class Storm:
         # The end of one thread's pause would also end the other thread's pause.
         self.pauses = threading.Semaphore(1 if second_thread else 2)
         cluster, rng, workers = Cluster(stack, 3), random.Random(self.seed), []
-        variables = variables | cluster.variables | {"PALISADE_CLUSTER_ID": cluster.id()}
+        variables = variables | cluster.variables
         how = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1, "cwd": cwd}
         for command in commands:
             ours, theirs = socket.socketpair()
@@ -180,10 +183,7 @@ class Storm:
 @with_and_without
 @pytest.mark.parametrize("way", ["read committed", "repeatable read", "serializable", "pgbouncer"])
 def test_postgres(stack, postgres, empty, project, way, is_protected):
-    """The table is not strict, because one worker is a program for 0.1.4."""
-    unchecked = """CREATE FUNCTION palisade_admit(text) RETURNS void LANGUAGE sql AS '';
-        CREATE PROCEDURE palisade_take_over(text, text) LANGUAGE sql AS ''"""
-    empty.execute(TABLES + (migration("postgres", *PROTECT) if is_protected else unchecked))
+    empty.execute(TABLES + (migration("postgres", *PROTECT) if is_protected else UNCHECKED_POSTGRES))
     used = empty
     if way == "pgbouncer":
         used = Database(stack, stack.enter_context(Pgbouncer(postgres)).host, empty.name)
@@ -192,50 +192,50 @@ def test_postgres(stack, postgres, empty, project, way, is_protected):
     Storm(stack, WORKERS, used.variables, project).judge_tables(is_protected, empty.connect())
 
 
+def mysql_accounts(server, is_protected):
+    name = server.create(TABLES + ("" if is_protected else UNCHECKED_MYSQL))
+    if is_protected:
+        shell(f"palisade sql mysql {' '.join(PROTECT)} | {server.client} {name}")
+    return name
+
+
 @with_and_without
 def test_mariadb(stack, is_protected):
     server = stack.enter_context(Mysql("mariadb"))
-    name = server.create(TABLES + ("" if is_protected else "CREATE PROCEDURE palisade_admit(fence text) DO 0"))
-    if is_protected:
-        shell(f"palisade sql mysql {' '.join(PROTECT)} | {server.client} {name}")
-    storm = Storm(stack, [[*PYTHON, "released_mysql"]] * 3, {"SOCKET": f"{server.folder}/socket", "DATABASE": name})
+    name = mysql_accounts(server, is_protected)
+    storm = Storm(stack, [[*PYTHON, "mysql"]] * 3, {"SOCKET": f"{server.folder}/socket", "DATABASE": name})
     storm.judge_tables(is_protected, stack.enter_context(server.connect(database=name)))
 
 
 @pytest.fixture
-def bank(request, stack, kind, takes_over):
-    """A connection to protected accounts, and the variables for the ORM workers.
-
-    In the control, a worker passes its fences only when it writes. A strict table would refuse that worker.
-    """
-    options = [*PROTECT, "--strict"] if takes_over else PROTECT
+def bank(request, stack, kind, is_protected):
+    """A connection to the accounts, and the variables for the ORM workers."""
     if kind == "postgres":
         database = request.getfixturevalue("empty")
-        database.execute(TABLES + migration("postgres", *options))
+        database.execute(TABLES + (migration("postgres", *PROTECT) if is_protected else UNCHECKED_POSTGRES))
         connection, url = database.connect(), database.url
         jdbc_url = database.variables["JDBC_URL"]
     else:
         server = stack.enter_context(Mysql(kind))
-        name = server.create(TABLES)
-        shell(f"palisade sql mysql {' '.join(options)} | {server.client} {name}")
+        name = mysql_accounts(server, is_protected)
         connection, url = stack.enter_context(server.connect(database=name)), f"mysql://root@{server.address}/{name}"
         jdbc_url = f"jdbc:mariadb://{server.address}/{name}?user=root"
-    return connection, {"DATABASE_URL": url, "JDBC_URL": jdbc_url, "TAKES_OVER": str(takes_over)}
+    return connection, {"DATABASE_URL": url, "JDBC_URL": jdbc_url}
 
 
-@with_and_without_takeover
+@with_and_without
 @pytest.mark.parametrize("kind", ["postgres", "mariadb", "mysql"])
-def test_orms(stack, bank, project, takes_over):
+def test_orms(stack, bank, project, is_protected):
     connection, variables = bank
-    Storm(stack, ORM_WORKERS, variables, project).judge_tables(takes_over, connection)
+    Storm(stack, ORM_WORKERS, variables, project).judge_tables(is_protected, connection)
 
 
-@with_and_without_takeover
+@with_and_without
 @pytest.mark.parametrize("kind", ["mariadb"])
-def test_holders_that_share_a_pool(stack, bank, takes_over):
+def test_holders_that_share_a_pool(stack, bank, is_protected):
     """There is one process, so each successor has used the pool of the holder that it replaces."""
     connection, variables = bank
-    Storm(stack, [[*ORM, "sqlalchemy"]], variables, second_thread=True).judge_tables(takes_over, connection)
+    Storm(stack, [[*ORM, "sqlalchemy"]], variables, second_thread=True).judge_tables(is_protected, connection)
 
 
 @with_and_without
@@ -244,5 +244,6 @@ def test_s3(stack, is_protected):
     minio.direct.put_object(Bucket="reports", Key="daily", Body=json.dumps([dict.fromkeys(ACCOUNTS, 0), []]))
     gate = stack.enter_context(Gate(minio))
     example = gate.example("boto3").split("\nwith ")[0].replace(gate.address, (gate if is_protected else minio).address)
-    storm = Storm(stack, [[*PYTHON, "s3"]] * 3, minio.client | {"EXAMPLE": example})
+    variables = {"EXAMPLE": example} | ({"GATE_URL": f"http://{gate.address}/reports/daily"} if is_protected else {})
+    storm = Storm(stack, [[*PYTHON, "s3"]] * 3, minio.client | variables)
     storm.judge(is_protected, *json.loads(minio.content()))

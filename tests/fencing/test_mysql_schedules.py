@@ -24,6 +24,19 @@ TRIALS = [
 ]
 
 
+def waiting(watcher: Any) -> set[int]:
+    """The connections that wait for a row lock. MySQL's engine status omits those that have only read."""
+    if "MariaDB" in watcher.connection.server_version:
+        watcher.execute("SHOW ENGINE INNODB STATUS")
+        transactions = watcher.fetchone()[2].partition("LIST OF TRANSACTIONS")[2]
+        return set(map(int, re.findall(r"LOCK WAIT .*\n.* thread id (\d+)", transactions)))
+    watcher.execute(
+        "SELECT processlist_id FROM performance_schema.data_lock_waits "
+        "JOIN performance_schema.threads ON thread_id = requesting_thread_id"
+    )
+    return {row[0] for row in watcher.fetchall()}
+
+
 class Holder:
     """Takes over on a second connection, and stops at its first error."""
 
@@ -49,10 +62,7 @@ class Holder:
         while self.allowed and self.steps:
             self.running = self.running or threads.submit(self.run, self.steps[0])
             while not wait([self.running], 0.002).done:
-                watcher.execute("SHOW ENGINE INNODB STATUS")
-                transactions = watcher.fetchone()[2].partition("LIST OF TRANSACTIONS")[2]
-                waiting = re.findall(r"LOCK WAIT .*\n.* thread id (\d+)", transactions)
-                if {it.connection.thread_id() for it in (self.own, self.pooled)} & set(map(int, waiting)):
+                if waiting(watcher) & {it.connection.thread_id() for it in (self.own, self.pooled)}:
                     return
             if error := self.running.exception():
                 self.steps, self.error = [], str(error)
@@ -77,8 +87,10 @@ def test_only_the_stated_limit_loses_an_update(server: Mysql, stack: ExitStack, 
             for holder in (old, new, old):
                 holder.advance(threads, db)
         assert not old.steps and not new.steps
-        assert re.search("^$|superseded|Deadlock", old.error), old.error
-        assert re.search("^$" if is_correct else "^$|palisade_take_over|Deadlock", new.error), new.error
+        # At serializable, reads lock rows, so two transactions that read and then write can deadlock.
+        harmless = "^$|Deadlock" if level == "serializable" else "^$"
+        assert re.search(f"{harmless}|superseded", old.error), old.error
+        assert re.search(harmless if is_correct else f"{harmless}|palisade_take_over", new.error), new.error
         epochs = [holder.epoch for holder in (old, new) if not holder.error]
         db.execute("SELECT * FROM entry ORDER BY epoch")
         if list(db.fetchall()) != list(enumerate(epochs)):

@@ -35,8 +35,8 @@ type Job struct {
 	// MaxHold is the maximum duration of a run. After that time, the run's context ends with [ErrLost], and the client
 	// then releases the job. The run uses an attempt, and is never recorded as a success. Zero means no limit.
 	MaxHold time.Duration
-	// FenceAt is the resource that checks the run's fence, as in [LockOptions.FenceAt]. A failed takeover uses an
-	// attempt.
+	// FenceAt is the resource that checks the run's fence, as in [LockOptions.FenceAt]. A failed takeover uses no
+	// attempt, even if Tries is 1.
 	FenceAt FenceTarget
 }
 
@@ -103,8 +103,8 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	defer c.endJob(grant)
 	status := 1
 	defer func() {
-		// Without work, only a failed takeover uses an attempt.
-		stopped := (ctx.Err() == context.Canceled || c.stopping.Err() != nil) && (!ran || job.Tries != 1)
+		// A job that has not begun uses no attempt.
+		stopped := !ran || (job.Tries != 1 && (ctx.Err() == context.Canceled || c.stopping.Err() != nil))
 		if unrecorded := c.record(ctx, grant, status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
 			err = errors.Join(err, unrecorded)
 		}

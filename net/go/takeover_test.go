@@ -97,14 +97,14 @@ func forEachFencedCall(t *testing.T, test func(*testing.T, *mock, *Client, fence
 	}
 }
 
-// awaitFreed also checks that a job is recorded as failed or as stopped.
-func (f fencedCall) awaitFreed(t *testing.T, m *mock, isStopped bool) {
+// awaitFreed also checks that a job is recorded as stopped.
+func (f fencedCall) awaitFreed(t *testing.T, m *mock) {
 	for range f.fences {
 		select {
 		case <-m.got("/v1/release"):
 		case result := <-m.got("/v1/jobs/finish"):
 			has(t, result, `"status":1`)
-			has(t, result, fmt.Sprint(`"stopped":`, isStopped))
+			has(t, result, `"stopped":true`)
 		}
 	}
 }
@@ -166,15 +166,30 @@ func TestAFailedTakeoverFreesTheKeyAndRunsNoWork(t *testing.T) {
 		err := f.call(background, c, failingWith(cause), noWork)
 		is(t, err, cause)
 		says(t, takeoverErrorIn(t, err), "state PF409; hint: run palisade_adopt")
-		f.awaitFreed(t, m, false)
+		f.awaitFreed(t, m)
 	})
+}
+
+func TestAFailedTakeoverUsesNoAttempt(t *testing.T) {
+	client, key := cluster(t)
+	cause := errors.New("down")
+	job := Job{Key: key, Slot: "v1", Tries: 1, FenceAt: failingWith(cause)}
+	succeed := func(context.Context, *Run) error { return nil }
+	ran, err := client.Once(background, job, succeed)
+	is(t, takeoverErrorIn(t, err), cause)
+	equal(t, ran, false)
+
+	job.FenceAt = failingWith(nil)
+	ran, err = client.Once(background, job, succeed)
+	check(t, err)
+	equal(t, ran, true)
 }
 
 func TestAPanicInTheTakeoverFreesTheKey(t *testing.T) {
 	forEachFencedCall(t, func(t *testing.T, m *mock, c *Client, f fencedCall) {
 		defer func() {
 			equal(t, recover(), any("broken"))
-			f.awaitFreed(t, m, false)
+			f.awaitFreed(t, m)
 		}()
 		_ = f.call(background, c, hangingAfter(func() { panic("broken") }), noWork)
 	})
@@ -185,14 +200,14 @@ func TestCancelingATakeoverFreesTheKey(t *testing.T) {
 		ctx, cancel := context.WithCancel(background)
 		defer cancel()
 		is(t, f.call(ctx, c, hangingAfter(cancel), noWork), context.Canceled)
-		f.awaitFreed(t, m, true)
+		f.awaitFreed(t, m)
 	})
 }
 
 func TestACloseEndsATakeoverAndFreesTheKey(t *testing.T) {
 	forEachFencedCall(t, func(t *testing.T, m *mock, c *Client, f fencedCall) {
 		is(t, f.call(background, c, hangingAfter(func() { go c.Close() }), noWork), ErrClosed)
-		f.awaitFreed(t, m, true)
+		f.awaitFreed(t, m)
 	})
 }
 

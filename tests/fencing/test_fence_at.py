@@ -6,6 +6,7 @@ import json
 import multiprocessing
 import re
 import sqlite3
+import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -326,7 +327,7 @@ def test_a_failed_takeover_releases_the_lock_and_runs_nothing(bank, engine, lock
     bank.take_over("failing")
     with pytest.raises(palisade.Superseded):
         client.once("failing", slot="1", tries=9, fence_at=engine).run(pytest.fail)
-    assert client.runs("failing")[0].state == "failed"
+    assert client.runs("failing")[0].tries == 0
     bank.run(f"{'SELECT' if bank.kind == 'postgres' else 'CALL'} palisade_adopt('{'a' * 16}')")
     with pytest.raises(palisade.Error, match=r"belongs to.*palisade_adopt\('[0-9a-f]{16}'\)"), lock(engine):
         pytest.fail()
@@ -334,6 +335,43 @@ def test_a_failed_takeover_releases_the_lock_and_runs_nothing(bank, engine, lock
     with pytest.raises(palisade.Error, match=r"not prepared.*palisade sql"):
         client.lead("unprepared", "", pytest.fail, fence_at=engine)
     assert not client.is_locked("k") and not client.is_locked("unprepared")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("kind", [OSError, SystemExit])
+def test_a_failed_takeover_uses_no_attempt(node, client, kind, is_async):
+    key, error, slots = next(NAMES), kind(), []
+
+    def fail(*_):
+        raise error
+
+    async def work(run):
+        slots.append(run.slot)
+
+    async def scene(at):
+        async with node.aio_client(ttl=PATIENCE) as other:
+            await other.once(key, slot="1", tries=1, fence_at=at).run(work)
+
+    def job(at):
+        if is_async:
+            asyncio.run(scene(at))
+        else:
+            client.once(key, slot="1", tries=1, fence_at=at).run(lambda run: slots.append(run.slot))
+
+    with pytest.raises(kind) as raised:
+        job(fail)
+    assert (raised.value, slots, client.runs(key)[0].tries) == (error, [], 0)
+    job(lambda *_: None)
+    assert slots == ["1"]
+
+
+def test_a_grant_names_its_cluster_under_a_pin_of_32_digits(node, client):
+    status = subprocess.check_output([PALISADE, "--json", "status", "--endpoints", node.endpoints])
+    pin, seen = json.loads(status)["cluster_id"], []
+    with node.client(cluster_id=pin) as pinned, client.lock("id", advisory=True) as unpinned:
+        with pinned.lock("pinned", resource="r", fence_at=lambda _, cluster: seen.append(cluster)) as held:
+            assert (len(pin), len(held.cluster)) == (32, 16)
+        assert seen == [unpinned.cluster]
 
 
 @on_postgres

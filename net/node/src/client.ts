@@ -577,15 +577,16 @@ export class Client implements AsyncDisposable {
       endBlock();
     };
     let value: T;
-    let mayRunAgain = true;
+    let hasTakenOver = false;
     try {
       if (targets) await pending(takeOver([run], targets, [options.signal, closing.begun]));
-      mayRunAgain = options.tries !== 1;
+      hasTakenOver = true;
       this.#checkStart(run, closing.begun);
       value = await closing.runJob(run, () => work(run));
       this.#checkEnd(run);
     } catch (error) {
-      const stopped = (closing.begun.aborted || run.wasAskedToStop || options.signal?.aborted) && mayRunAgain;
+      const wasAskedToStop = closing.begun.aborted || run.wasAskedToStop || options.signal?.aborted;
+      const stopped = !hasTakenOver || (wasAskedToStop && options.tries !== 1);
       // The block can outlast the call, so that a close or an exit still waits for the result to be recorded.
       await run.briefly(run.finish(1, stopped).then(end, end));
       throw error;

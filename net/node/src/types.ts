@@ -98,7 +98,7 @@ export interface HoldOptions extends WaitOptions {
    * The resource that checks the fence. The client takes over there before your code gets the key, so the resource
    * rejects all earlier holders. A re-entered lock does not take over twice at one resource.
    *
-   * If the takeover fails, the client releases the key, and the call throws {@link TakeoverError}. A job then uses an
+   * If the takeover fails, the client releases the key, and the call throws {@link TakeoverError}. A job then uses no
    * attempt. {@link Client.lead} campaigns again if the error has `mayRetry`. The call's `signal` and `maxHoldMs` limit
    * the takeover, but `timeoutMs` does not.
    */

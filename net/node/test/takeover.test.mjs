@@ -9,7 +9,7 @@ import { URL } from "node:url";
 
 import { LostError, TakeoverError } from "palisade-client";
 
-import { clientOf, folder, gate, granted, listen, mock, recorder, run } from "./support.mjs";
+import { CLUSTER, clientOf, folder, fresh, gate, granted, listen, mock, recorder, run } from "./support.mjs";
 
 const ID = "0123456789abcdef";
 const noWork = () => assert.fail("the work has run");
@@ -61,7 +61,7 @@ for (const [name, [call, ...fences]] of Object.entries(CALLS)) {
     const expected = { name: "TakeoverError", cause, mayRetry: false, message: /cluster; hint: run palisade_adopt$/ };
     await assert.rejects(call(client, { fenceAt: failing(cause) }, noWork), expected);
     await untilFreed(proxy);
-    for (const { status, stopped } of proxy.bodies("jobs/finish")) assert.deepEqual([status, !stopped], [1, true]);
+    for (const { status, stopped } of proxy.bodies("jobs/finish")) assert.deepEqual([status, stopped], [1, true]);
   });
 
   test(`${name}: an abort ends a takeover that hangs, and frees the key`, async (t) => {
@@ -103,6 +103,14 @@ for (const [name, [call, ...fences]] of Object.entries(CALLS)) {
     assert.deepEqual(proxy.seen, []);
   });
 }
+
+test("a failed takeover uses no attempt", CLUSTER, async (t) => {
+  const [client, key, cause, slots] = [clientOf(t), fresh(), new Error("down"), []];
+  const job = (fenceAt, work) => client.once(key, { slot: "v1", tries: 1, fenceAt }, work);
+  await assert.rejects(job(failing(cause), noWork), { name: "TakeoverError", cause });
+  await job(() => {}, ({ slot }) => slots.push(slot));
+  assert.deepEqual(slots, ["v1"]);
+});
 
 test("a loss during the takeover is reported as a loss", async (t) => {
   const { client } = await setUp(t, { release: () => ({ outcome: "forced" }) });

@@ -16,7 +16,7 @@ from ._claims import Claims
 from ._core import Core, PerProcess
 from ._credentials import Path
 from ._errors import Closed, Error, GivenUp, NotRecorded, quoted
-from ._fence_at import fence_at_of
+from ._fence_at import FenceAt, fence_at_of
 from ._fence_at.target import Target
 from ._functions import Deferred
 from ._grants import Grants
@@ -375,6 +375,7 @@ class BaseRun(Granted):
     slot: str
     """The name of the slot that is running, such as `2026-10-25` for `slot="day"`."""
     _may_repeat: bool
+    _awaits_takeover = False
 
     async def _begin(self, claim: Claim, pause: float) -> bool:
         """Says whether the slot is to run here."""
@@ -415,6 +416,12 @@ class BaseRun(Granted):
             self._listen(claim)
         return bool(claim.grant)
 
+    async def _take_over_first(self, fence_at: FenceAt, targets: list[Target], claim: Claim) -> None:
+        """If this raises, the job has not begun, so the run is no success and uses no attempt."""
+        self._awaits_takeover = True
+        await fence_at.take_over(targets, claim)
+        self._awaits_takeover = False
+
     async def _succeed(self, claim: Claim, result: object) -> None:
         try:
             if claim.may_have_stopped_early:
@@ -437,11 +444,11 @@ class BaseRun(Granted):
         status = 130 if isinstance(error, KeyboardInterrupt) else 1
         if isinstance(error, SystemExit):
             # A signal handler that closes the client and exits has interrupted the work.
-            if error.code in (None, 0) and not (claim.future or claim.core.closing.is_set):
+            if error.code in (None, 0) and not (self._awaits_takeover or claim.future or claim.core.closing.is_set):
                 return await self._succeed(claim, None)
             status = error.code if isinstance(error.code, int) and 0 < error.code < 256 else 1
         was_asked_to_stop = is_cancelled or status in STOPS or claim.core.closing.is_set
-        stopped = self._may_repeat and (was_asked_to_stop or isinstance(error, Deferred))
+        stopped = self._awaits_takeover or (self._may_repeat and (was_asked_to_stop or isinstance(error, Deferred)))
         try:
             await claim.finish_run(self._io, status, stopped, is_cancelled or isinstance(error, TimeoutError))
         except Error as cause:

@@ -311,7 +311,7 @@ class Job(BaseJob):
                 return []
             try:
                 if self._fence_at:
-                    run(self._fence_at.take_over(targets, claim))
+                    run(this._take_over_first(self._fence_at, targets, claim))
                 result = function(claim, this)
             except BaseException as error:
                 run(this._fail(claim, error))
@@ -564,7 +564,7 @@ class Client(BaseClient):
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on a background thread, if the run's lock is lost.
             max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
-            fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses an attempt.
+            fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses no attempt.
         """
         return Job(
             self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold, fence_at

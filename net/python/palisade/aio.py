@@ -368,7 +368,7 @@ class Job(BaseJob):
             guard = claim.guard = Guard(claim)
             try:
                 if self._fence_at:
-                    await self._fence_at.take_over(targets, claim)
+                    await this._take_over_first(self._fence_at, targets, claim)
                 result = await function(claim, this)
             except BaseException as error:
                 try:
@@ -605,7 +605,7 @@ class Client(BaseClient):
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on the event loop, if the run's lock is lost.
             max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
-            fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses an attempt.
+            fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses no attempt.
         """
         return Job(
             self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold, fence_at

@@ -157,8 +157,9 @@ async def gate() -> None:
     async def caller(number: int) -> None:
         connection = await Connection.open()
         for epoch in rounds():
-            for method, body in [("PUT", "v" * 256), ("GET", "")]:
-                await connection.send(f"{method} /{number}", f"Palisade-Fence: key-{number}@{epoch}/{epoch}", body)
+            headers = f"Palisade-Fence: key-{number}@{epoch}/{epoch}\r\nPalisade-Cluster: 77b1c0de00c0ffee"
+            for method, body in [("GET", ""), ("PUT", "v" * 256)]:
+                await connection.send(f"{method} /{number}", headers, body)
         connection.writer.close()
 
     server = await asyncio.start_server(serve, "127.0.0.1", int(os.environ["UPSTREAM_PORT"]))

@@ -225,7 +225,8 @@ class Gate(Server):
 
     def __init__(self, minio, options=""):
         super().__init__()
-        start = snippet("fencing/s3.md", "palisade gate").strip()
+        new_ledger, start = snippet("fencing/s3.md", "palisade gate").splitlines()
+        self.prepare("sh", "-c", new_ledger)
         self.variables = {"STORE": minio.client["STORE"]}
         self.command = ["sh", "-c", f"exec {start} --listen {self.address} --admin {self.host}:{PORT + 1} {options}"]
 

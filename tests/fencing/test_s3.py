@@ -8,6 +8,7 @@ import pytest
 from servers import Gate, Minio, shell
 
 OBJECT = {"Bucket": "reports", "Key": "daily"}
+CLUSTER = "77b1c0de00c0ffee"
 
 
 @pytest.fixture
@@ -20,6 +21,10 @@ def gate(stack, minio):
     return stack.enter_context(Gate(minio))
 
 
+def take_over(gate, fence, cluster=CLUSTER):
+    shell(f"curl -fsS -X OPTIONS -H 'Palisade-Fence: {fence}' -H 'Palisade-Cluster: {cluster}' {gate.address}")
+
+
 def test_boto3_and_curl_write_plain_objects(minio, gate, cluster, tmp_path):
     shell(f'{sys.executable} -c "$PROGRAM"', PROGRAM=gate.example("boto3"), **minio.client, **cluster.variables)
     assert minio.content() == b"new"
@@ -28,21 +33,27 @@ def test_boto3_and_curl_write_plain_objects(minio, gate, cluster, tmp_path):
         (tmp_path / "report.csv").write_text(fence)
         return shell(gate.example("curl"), tmp_path, False, PALISADE_FENCE=fence, **minio.client | changed)
 
-    assert "Error" not in curl("report@2/2")
-    assert "superseded" in curl("report@1/1")
-    assert "SignatureDoesNotMatch" in curl("report@3/3", AWS_SECRET_ACCESS_KEY="wrong")
-    assert minio.content() == b"report@2/2"
+    # Later than any epoch that the cluster has granted.
+    old, new = (f"report@{epoch}/{epoch}" for epoch in (2**62, 2**62 + 1))
+    assert "no_takeover" in curl(new)
+    take_over(gate, new, cluster.id())
+    assert "Error" not in curl(new)
+    assert "superseded" in curl(old)
+    assert "SignatureDoesNotMatch" in curl(new, AWS_SECRET_ACCESS_KEY="wrong")
+    assert minio.content() == new.encode()
 
 
-def test_a_read_shuts_out_every_kind_of_write(minio, gate, monkeypatch):
+def test_a_takeover_shuts_out_every_kind_of_write(minio, gate, monkeypatch):
     for name, value in minio.client.items():
         monkeypatch.setenv(name, value)
     exec(gate.example("boto3").split("\nwith ")[0], example := {})
     old, new = map(example["fenced_s3"], ["report@1/1", "report@2/2"])
     large = bytes(range(256)) * 40_000
+    take_over(gate, "report@1/1")
     old.upload_fileobj(io.BytesIO(large), **OBJECT)
     upload = OBJECT | {"UploadId": old.create_multipart_upload(**OBJECT)["UploadId"]}
     parts = [{"PartNumber": 1, "ETag": old.upload_part(**upload, PartNumber=1, Body=b"late")["ETag"]}]
+    take_over(gate, "report@2/2")
     assert new.get_object(**OBJECT)["Body"].read() == large
     for late in (
         lambda: old.put_object(**OBJECT, Body=large),
@@ -56,17 +67,3 @@ def test_a_read_shuts_out_every_kind_of_write(minio, gate, monkeypatch):
     with pytest.raises(old.exceptions.ClientError, match=r"\(403\)"):
         old.delete_objects(Bucket="reports", Delete={"Objects": [{"Key": "daily"}]})
     assert minio.content() == large
-
-
-def test_a_gate_never_starts_over_silently(gate):
-    shell(f"curl -s {gate.address}")
-    gate.stop()
-    gate.command[-1] += "--require-ledger"
-    gate.start()
-    gate.stop()
-    assert gate.log().count("created a new ledger") == 1
-    ledger = gate.folder / "gate/ledger.redb"
-    for lose in (lambda: ledger.write_text(""), ledger.unlink, ledger.parent.rmdir):
-        lose()
-        assert gate.spawn(*gate.command).wait() == 78
-    assert gate.log().count("there is no ledger") == 3

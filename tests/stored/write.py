@@ -267,18 +267,22 @@ def write_ledger(it: Release) -> None:
     arrived, killed = threading.Event(), threading.Event()
 
     class Upstream(BaseHTTPRequestHandler):
+        def do_OPTIONS(self) -> None:
+            self.send_response_only(204)
+            self.end_headers()
+
         def do_PUT(self) -> None:
-            if self.path == "/hang":
+            if self.path == "/unknown":
                 arrived.set()
                 killed.wait(PATIENCE)
             else:
-                self.send_response_only(204)
-                self.end_headers()
+                self.do_OPTIONS()
 
-    def put(path: str, fence: str) -> HTTPConnection:
+    def send(method: str, fence: str) -> HTTPConnection:
         connection = HTTPConnection(it.host, GATE_PORT, timeout=PATIENCE)
         it.stack.callback(connection.close)
-        connection.request("PUT", path, headers={"Palisade-Fence": fence})
+        headers = {"Palisade-Fence": fence, "Palisade-Cluster": "77b1c0de00c0ffee"}
+        connection.request(method, f"/{fence.split('@')[0]}", headers=headers)
         return connection
 
     def listens() -> bool:
@@ -289,11 +293,17 @@ def write_ledger(it: Release) -> None:
     with ThreadingHTTPServer((it.host, 0), Upstream) as upstream:
         threading.Thread(target=upstream.serve_forever, daemon=True).start()
         addresses = f"--listen {it.host}:{GATE_PORT} --admin {it.host}:{GATE_PORT + 100}"
-        gate = it.spawn(f"gate --dir gate {addresses} --upstream http://{it.host}:{upstream.server_port}")
+        if b"--new-ledger" in it.spawn("gate --help").communicate()[0]:
+            assert it.spawn("gate --dir gate --new-ledger").wait() == 0
+        routes = " ".join(f"--protect /{key}={key}" for key in ("orders", "shared", "restored", "unknown"))
+        service = f"--upstream http://{it.host}:{upstream.server_port} {routes}"
+        gate = it.spawn(f"gate --dir gate {addresses} {service}")
         until("the gate", listens)
         for fence in ("orders@7/7", "orders@8/8", "shared@12/10", "restored@9007199254740993/9007199254740993"):
-            assert put("/", fence).getresponse().status == 204
-        put("/hang", "unknown@5/5")
+            for method in ("OPTIONS", "PUT"):
+                assert send(method, fence).getresponse().status == 204
+        assert send("OPTIONS", "unknown@5/5").getresponse().status == 204
+        send("PUT", "unknown@5/5")
         assert arrived.wait(PATIENCE)
         end(gate)
         killed.set()

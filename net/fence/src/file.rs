@@ -12,7 +12,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
-use palisade_types::{Epoch, Fence, Key};
+use palisade_types::{ClusterIdentity, Epoch, Fence, Key};
 
 use crate::error::{Failed, FileError};
 use crate::operation::OperationId;
@@ -45,14 +45,18 @@ pub enum Written {
 /// On Windows, both files get the access control list of their directory, and a power cut may undo the last write.
 ///
 /// A writer that is paused in the middle of a write blocks other writers until it continues or exits. It can never
-/// write after a newer holder has written.
+/// write after a newer holder has taken over.
 ///
 /// ```
-/// use palisade_fence::{Failed, FencedFile, Key};
+/// use palisade_fence::{Failed, Fence, FencedFile, Key};
 ///
 /// # let dir = tempfile::tempdir()?;
 /// let file = FencedFile::new(dir.path().join("report.csv"), Key::new("report")?);
-/// file.write(&"report@8/8".parse()?, b"new")?;
+/// # let cluster = "77b1c0de00c0ffee".parse()?;
+/// # let fence = "report@8/8".parse::<Fence>()?.in_cluster(cluster);
+/// let mut content = file.read_fenced(&fence)?.unwrap_or_default();
+/// content.extend(b"new");
+/// file.write(&fence, &content)?;
 /// assert!(matches!(file.write(&"report@7/7".parse()?, b"late"), Err(Failed::Refused(_))));
 /// assert_eq!(file.read()?, Some(b"new".to_vec()));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -92,18 +96,18 @@ impl<F: Shown> FencedFile<F> {
         self
     }
 
-    /// Replaces the file's content, unless the fence is superseded. The content is on stable storage when this call
-    /// returns.
+    /// Replaces the file's content, if the holder has [taken over](FencedFile::read_fenced) and is not superseded. The
+    /// content is on stable storage when this call returns.
     ///
     /// # Errors
-    /// [`Failed::Refused`] and [`Failed::WrongKey`] are final, and mean that nothing has changed. After
-    /// [`Failed::Ledger`], the write was applied either completely or not at all.
+    /// After [`Failed::Ledger`], the write was applied either completely or not at all. All other errors are final, and
+    /// mean that nothing has changed.
     pub fn write(&self, fence: &F, content: &[u8]) -> Result<(), Failed<FileError>> {
         self.replace(fence.as_fence(), None, content).map(|_| ())
     }
 
-    /// Replaces the file's content, unless the fence is superseded or `operation` was already done under any epoch. Use
-    /// it when a retry must not write again.
+    /// Does the same as [`FencedFile::write`], unless `operation` was already done under any epoch. Use it when a retry
+    /// must not write again.
     ///
     /// # Errors
     /// Fails for the same reasons as [`FencedFile::write`]. A retry reports whether the operation was done.
@@ -133,17 +137,28 @@ impl<F: Shown> FencedFile<F> {
         paths.content()
     }
 
-    /// Reads the file's content, and shuts out all older holders in the same step. Use it to read, change and write the
-    /// file under a lock. Returns `None` if the file does not exist.
+    /// Takes over the file, which shuts out all older holders, and reads the content in the same step. Every holder
+    /// must call this method before it writes. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// Fails for the same reasons as [`FencedFile::write`].
+    /// Fails if the fence is superseded, belongs to another key or cluster, or does not know its cluster. Returns
+    /// [`Failed::Ledger`] if the file or its fence record cannot be used.
     pub fn read_fenced(&self, fence: &F) -> Result<Option<Vec<u8>>, Failed<FileError>> {
         let (paths, _lock, record) = self.open(fence.as_fence())?;
-        if let Some(raised) = record.raised(fence.as_fence())? {
-            paths.store(&self.key, &raised, &paths.path).map_err(Failed::Ledger)?;
+        if let Some(taken) = record.take_over(fence.as_fence()).map_err(Failed::widen)? {
+            paths.store(&self.key, &taken, &paths.path).map_err(Failed::Ledger)?;
         }
         paths.content().map_err(Failed::Ledger)
+    }
+
+    /// Gives the file to another cluster, as [`Record::adopt`] does. Call it once after a cluster has been replaced.
+    ///
+    /// # Errors
+    /// Returns a [`FileError`] if the fence record cannot be read or written.
+    pub fn adopt(&self, cluster: ClusterIdentity) -> Result<(), FileError> {
+        let paths = self.paths()?;
+        let _lock = paths.lock()?;
+        paths.store(&self.key, &paths.finish(&self.key)?.adopt(cluster), &paths.path)
     }
 
     /// Checks the fence's key, locks the file, and reads its record.
@@ -164,14 +179,8 @@ impl<F: Shown> FencedFile<F> {
         content: &[u8],
     ) -> Result<Written, Failed<FileError>> {
         let (paths, _lock, record) = self.open(fence)?;
-        match record.admit(fence, operation, self.keep)? {
-            Step::Before { epoch, raised } => {
-                if let Some(raised) = raised {
-                    let same = fs::read(&paths.path).map_err(|e| io_error("read", &paths.path, e));
-                    same.and_then(|same| paths.commit(&self.key, &raised, &same)).map_err(Failed::Ledger)?;
-                }
-                Ok(Written::Before { epoch })
-            }
+        match record.admit(fence, operation, self.keep).map_err(Failed::widen)? {
+            Step::Before { epoch } => Ok(Written::Before { epoch }),
             Step::Write(next) => {
                 paths.commit(&self.key, &next, content).map_err(Failed::Ledger)?;
                 Ok(Written::Now)

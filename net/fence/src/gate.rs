@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use palisade_types::{Epoch, Fence, Key, Name};
+use palisade_types::{ClusterIdentity, Epoch, Fence, Key, Name};
 
 use crate::error::Failed;
 use crate::ledger::Ledger;
@@ -37,16 +37,17 @@ pub enum Once<T, E> {
 ///
 /// If other processes also write, check fences at the resource itself, or use `palisade gate`.
 ///
-/// The floor is raised durably *before* the write starts, and no other write for the same key runs in between. A crash
-/// during a write can therefore leave a floor that rejects more than necessary, but never less.
+/// Each holder [takes over](FenceGate::take_over) before it reads, and then wraps its writes in [`FenceGate::protect`].
 ///
 /// ```
-/// use palisade_fence::{Failed, FenceGate, Key, RedbLedger};
+/// use palisade_fence::{Failed, Fence, FenceGate, Key, RedbLedger};
 ///
 /// # let dir = tempfile::tempdir()?;
 /// let gate = FenceGate::of(Key::new("orders")?, RedbLedger::open(&dir.path().join("ledger"))?);
 /// let mut rows = Vec::new();
-/// gate.protect(&"orders@8/8".parse()?, || rows.push("new holder"))?;
+/// let fence = "orders@8/8".parse::<Fence>()?.in_cluster("77b1c0de00c0ffee".parse()?);
+/// gate.take_over(&fence)?;
+/// gate.protect(&fence, || rows.push("new holder"))?;
 /// let late = gate.protect(&"orders@7/7".parse()?, || rows.push("old holder"));
 /// assert!(matches!(late, Err(Failed::Refused(_))));
 /// assert_eq!(rows, ["new holder"]);
@@ -82,6 +83,7 @@ impl<L: Ledger> FenceGate<L> {
     /// let verifier = Verifier::new("77b1c0de00c0ffee".parse()?, [PublicKey::from_pem(pem)?])?;
     /// // The writer sends one string: the signature, a space, and the fence.
     /// let fence = verifier.verify(shown.parse()?)?;
+    /// gate.take_over(&fence)?;
     /// gate.protect(&fence, || { /* write */ })?;
     /// # Ok(())
     /// # }
@@ -107,37 +109,59 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         &self.ledger
     }
 
-    /// Runs `write` unless the fence is superseded. Wrap every write to the resource in this method.
+    /// Takes over, which shuts out all older holders. Every holder must call this method before it reads or writes.
+    ///
+    /// The call blocks while a write for the same key runs.
+    ///
+    /// # Errors
+    /// Fails if the fence is superseded, belongs to another key or cluster, or does not know its cluster. Returns
+    /// [`Failed::Ledger`] if the storage fails.
+    pub fn take_over(&self, fence: &F) -> Result<(), Failed<L::Error>> {
+        self.in_turn(fence.as_fence(), || self.ledger.take_over(fence.as_fence()))
+    }
+
+    /// Gives the gate to another cluster, as [`Ledger::adopt`] does. Call it once after a cluster has been replaced.
+    ///
+    /// # Errors
+    /// Returns an error if the storage fails.
+    pub fn adopt(&self, cluster: ClusterIdentity) -> Result<(), L::Error> {
+        self.ledger.adopt(cluster)
+    }
+
+    /// Runs `write` if the holder has taken over and is not superseded. Wrap every write to the resource in this method.
     ///
     /// The call blocks while another write for the same key runs. Work that `write` leaves running in the background is
     /// not protected.
     ///
     /// # Errors
-    /// Returns [`Failed::Refused`] or [`Failed::WrongKey`], which are final, or [`Failed::Ledger`] if the storage
-    /// fails. In all cases, `write` has not run.
+    /// Returns [`Failed::Ledger`] if the storage fails. All other errors are final. In all cases, `write` has not run.
     pub fn protect<T>(&self, fence: &F, write: impl FnOnce() -> T) -> Result<T, Failed<L::Error>> {
         let fence = fence.as_fence();
-        self.check_key(fence)?;
-        let turn = self.turns.of(fence.key());
-        let _mine = turn.lock().unwrap_or_else(PoisonError::into_inner);
-        self.ledger.admit(fence)?;
-        Ok(write())
+        self.in_turn(fence, || {
+            self.ledger.state(fence.key()).map_err(Failed::Ledger)?.check(fence)?;
+            Ok(write())
+        })
     }
 
-    /// Runs `write` unless the fence is superseded or `operation` is already recorded under any epoch. Use it for
+    /// Does the same as [`FenceGate::protect`], unless `operation` is already recorded under any epoch. Use it for
     /// writes that are unsafe to repeat.
     ///
     /// If `write` panics or the process dies, the outcome is recorded as unknown.
     ///
     /// ```
-    /// # use palisade_fence::{Epoch, FenceGate, Key, Name, Once, OperationId, Past, RedbLedger, Undone};
+    /// # use palisade_fence::{Epoch, Fence, FenceGate, Key, Name, Once, OperationId, Past, RedbLedger, Undone};
     /// # let dir = tempfile::tempdir()?;
     /// # let gate = FenceGate::of(Key::new("orders")?, RedbLedger::open(&dir.path().join("ledger"))?);
     /// let (shop, id) = (Name::new("shop")?, OperationId::new("charge order 41")?);
     /// let charge = || Ok::<_, Undone<String>>("receipt");
-    /// assert_eq!(gate.once(&"orders@7/7".parse()?, &shop, &id, charge)?, Once::Done("receipt"));
+    /// # let cluster = "77b1c0de00c0ffee".parse()?;
+    /// # let first = "orders@7/7".parse::<Fence>()?.in_cluster(cluster);
+    /// # let next = "orders@8/8".parse::<Fence>()?.in_cluster(cluster);
+    /// gate.take_over(&first)?;
+    /// assert_eq!(gate.once(&first, &shop, &id, charge)?, Once::Done("receipt"));
     /// // The next holder retries the job, and the customer is not charged again.
-    /// let retry = gate.once(&"orders@8/8".parse()?, &shop, &id, charge)?;
+    /// gate.take_over(&next)?;
+    /// let retry = gate.once(&next, &shop, &id, charge)?;
     /// assert_eq!(retry, Once::Before(Past::Done { epoch: Epoch(7) }));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -152,25 +176,22 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         operation: &OperationId,
         write: impl FnOnce() -> Result<T, Undone<E>>,
     ) -> Result<Once<T, E>, Failed<L::Error>> {
-        let fence = fence.as_fence();
-        self.check_key(fence)?;
-        let turn = self.turns.of(fence.key());
-        let _mine = turn.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Begun::Before(past) = self.ledger.begin(fence, resource, operation)? {
-            return Ok(Once::Before(past));
-        }
-        match write() {
-            Ok(value) => {
-                self.ledger.done(resource, operation, fence.epoch()).map_err(Failed::Ledger)?;
-                Ok(Once::Done(value))
+        let epoch = fence.as_fence().epoch();
+        let once = || {
+            if let Begun::Before(past) = self.ledger.begin(resource, operation, epoch)? {
+                return Ok(Once::Before(past));
             }
-            Err(undone) => {
-                if matches!(undone, Undone::NotDone(_)) {
-                    self.ledger.not_done(resource, operation).map_err(Failed::Ledger)?;
+            match write() {
+                Ok(value) => self.ledger.done(resource, operation, epoch).map(|()| Once::Done(value)),
+                Err(undone) => {
+                    if matches!(undone, Undone::NotDone(_)) {
+                        self.ledger.not_done(resource, operation)?;
+                    }
+                    Ok(Once::Failed(undone))
                 }
-                Ok(Once::Failed(undone))
             }
-        }
+        };
+        self.protect(fence, once)?.map_err(Failed::Ledger)
     }
 
     /// Records the outcome of a [`Past::Unknown`] operation. Call it after you have checked the resource itself.
@@ -199,13 +220,18 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         self.protect(fence, settle)?.map_err(Failed::Ledger)
     }
 
-    fn check_key(&self, fence: &Fence) -> Result<(), Failed<L::Error>> {
-        match &self.only {
-            Some(wanted) if wanted != fence.key() => {
-                Err(Failed::WrongKey { wanted: wanted.clone(), shown: fence.key().clone() })
-            }
-            _ => Ok(()),
+    /// Checks the fence's key, and runs `step` while nothing else runs for that key.
+    fn in_turn<T>(
+        &self,
+        fence: &Fence,
+        step: impl FnOnce() -> Result<T, Failed<L::Error>>,
+    ) -> Result<T, Failed<L::Error>> {
+        if let Some(wanted) = self.only.as_ref().filter(|wanted| *wanted != fence.key()) {
+            return Err(Failed::WrongKey { wanted: wanted.clone(), shown: fence.key().clone() });
         }
+        let turn = self.turns.of(fence.key());
+        let _mine = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        step()
     }
 }
 

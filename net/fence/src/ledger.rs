@@ -1,12 +1,13 @@
 //! The durable state of a gate.
 
-use palisade_types::{Epoch, Fence, Key, Name};
+use palisade_types::{ClusterIdentity, Epoch, Fence, Key, Name};
 
 use crate::error::Failed;
 use crate::operation::{Begun, OperationId};
+use crate::rule::FenceState;
 
-/// A gate's durable storage, which holds a floor per key and the operations of each resource. Implement this trait to
-/// use your own store instead of `RedbLedger`.
+/// A gate's durable storage, which holds one cluster ID, a floor per key and the operations of each resource. Implement
+/// this trait to use your own store instead of `RedbLedger`.
 ///
 /// Changes must be on stable storage when a call returns, because a lost floor lets a replaced holder write again.
 ///
@@ -15,25 +16,31 @@ pub trait Ledger {
     /// The error returned when the storage fails.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// Checks the fence against the key's floor with [`palisade_types::Floor::admit`], and returns once the new floor
-    /// is durable.
+    /// Returns the ledger's cluster and the key's floor.
     ///
     /// # Errors
-    /// Returns [`Failed::Refused`] if the epoch is below the floor, and [`Failed::Ledger`] if the storage fails. The
-    /// fence is not admitted in either case.
-    fn admit(&self, fence: &Fence) -> Result<(), Failed<Self::Error>>;
+    /// Returns an error if the storage fails.
+    fn state(&self, key: &Key) -> Result<FenceState, Self::Error>;
 
-    /// Admits the fence as [`Ledger::admit`] does, and atomically records the operation as started. An existing record
-    /// of the operation is not changed. The gate calls this method before it runs an operation.
+    /// Applies [`FenceState::take_over`] to the state of the fence's key, and returns once the new state is durable.
     ///
     /// # Errors
-    /// Fails for the same reasons as [`Ledger::admit`].
-    fn begin(
-        &self,
-        fence: &Fence,
-        resource: &Name,
-        operation: &OperationId,
-    ) -> Result<Begun, Failed<Self::Error>>;
+    /// Fails for the reasons of [`FenceState::take_over`], and with [`Failed::Ledger`] if the storage fails.
+    fn take_over(&self, fence: &Fence) -> Result<(), Failed<Self::Error>>;
+
+    /// Gives the ledger to `cluster`: deletes all floors, and keeps the operations. Changes nothing if the ledger
+    /// already belongs to `cluster`.
+    ///
+    /// # Errors
+    /// Returns an error if the storage fails.
+    fn adopt(&self, cluster: ClusterIdentity) -> Result<(), Self::Error>;
+
+    /// Records the operation as started under `epoch`. An existing record of the operation is not changed. The gate
+    /// calls this method before it runs an operation.
+    ///
+    /// # Errors
+    /// Returns an error if the storage fails.
+    fn begin(&self, resource: &Name, operation: &OperationId, epoch: Epoch) -> Result<Begun, Self::Error>;
 
     /// Records that the operation succeeded under `epoch`, unless it is already recorded as done.
     ///
@@ -48,9 +55,11 @@ pub trait Ledger {
     /// Returns an error if the storage fails.
     fn not_done(&self, resource: &Name, operation: &OperationId) -> Result<Option<Epoch>, Self::Error>;
 
-    /// Returns the floor of a key, or 0 if no fence has been admitted for the key.
+    /// Returns the floor of a key, or 0 before the key's first takeover.
     ///
     /// # Errors
     /// Returns an error if the storage fails.
-    fn floor(&self, key: &Key) -> Result<u64, Self::Error>;
+    fn floor(&self, key: &Key) -> Result<u64, Self::Error> {
+        Ok(self.state(key)?.floor)
+    }
 }

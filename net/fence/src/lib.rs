@@ -7,18 +7,18 @@
 //! A lock service cannot stop a process that is paused for longer than its lease, wakes up, and then writes. Every
 //! Palisade grant therefore carries a fencing token, a [`Fence`] of the form `key@epoch/barrier`.
 //!
-//! The resource stores one number per key, called the *floor*. The resource accepts a write only if `epoch >= floor`,
-//! and then raises the floor to the barrier if the barrier is higher. The floor must be read, compared and raised in
-//! the same atomic and durable step as the write, or in some other way that lets no other write come in between.
+//! The resource stores one number per key, called the *floor*. A new holder first *takes over*, which raises the floor
+//! to its barrier and shuts out all older holders. A write only checks: it passes if `barrier <= floor <= epoch`. The
+//! first takeover also ties the resource to the fence's cluster.
 //!
 //! ```
-//! use palisade_fence::{Fence, Floor};
+//! use palisade_fence::{Failed, Fence, Record};
 //!
-//! let zombie: Fence = "reports/daily@7/7".parse()?;
-//! let successor: Fence = "reports/daily@8/8".parse()?;
-//! let floor = Floor::default().admit(&successor)?;
-//! let refused = floor.admit(&zombie).unwrap_err();
-//! assert_eq!(refused.floor, 8);
+//! let cluster = "77b1c0de00c0ffee".parse()?;
+//! let zombie = "reports/daily@7/7".parse::<Fence>()?.in_cluster(cluster);
+//! let successor = "reports/daily@8/8".parse::<Fence>()?.in_cluster(cluster);
+//! let record = Record::default().take_over(&successor)?.unwrap();
+//! assert!(matches!(record.admit(&zombie, None, 0), Err(Failed::Refused(_))));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
@@ -69,6 +69,7 @@ mod place;
 mod record;
 #[cfg(feature = "redb")]
 mod redb_ledger;
+mod rule;
 mod shown;
 #[cfg(feature = "signed")]
 mod signed;
@@ -91,6 +92,7 @@ pub use palisade_types::{
 pub use record::{Record, RecordError, Step};
 #[cfg(feature = "redb")]
 pub use redb_ledger::{LedgerError, NotLowered, RedbLedger};
+pub use rule::FenceState;
 pub use shown::Shown;
 #[cfg(feature = "signed")]
 pub use signed::{DOMAIN, NoKeys, Signer, Unverified, VerifiedFence, Verifier, message};

@@ -2,21 +2,29 @@
 //! ([`crate::FencedFile`]) or before the content in the same object ([`Record::seal`]).
 //!
 //! ```text
-//! palisade-fence 1
+//! palisade-fence 2
 //! key reports/daily
+//! cluster 77b1c0de00c0ffee
 //! floor 8
 //! write 41
 //! done 8 report of 2026-12-03
 //! crc 1c291ca3
 //! ```
+//!
+//! Format 1 has no cluster line. Such a record is written back with `cluster none` until its first takeover.
 
+use std::convert::Infallible;
 use std::fmt::Write;
 
-use palisade_types::{Epoch, Fence, Floor, Key, Refused};
+use palisade_types::{ClusterIdentity, Epoch, Fence, Key};
 
+use crate::error::Failed;
 use crate::operation::OperationId;
+use crate::rule::FenceState;
 
-const MAGIC: &str = "palisade-fence 1";
+const MAGIC: &str = "palisade-fence 2";
+const MAGIC_WITHOUT_CLUSTER: &str = "palisade-fence 1";
+const NO_CLUSTER: &str = "none";
 
 /// The error returned when a stored [`Record`] cannot be parsed. Do not write after this error, because the floor is
 /// unknown.
@@ -35,15 +43,16 @@ pub enum RecordError {
 
 /// Fence state to store together with the content. Use it for a store with compare-and-swap, such as an object store.
 ///
-/// A record holds the floor, the completed operations and a write count. The count makes every version different, so a
-/// comparison by hash detects even a write of identical content.
+/// A record holds the cluster ID, the floor, the completed operations and a write count. The count makes every version
+/// different, so a comparison by hash detects even a write of identical content.
 ///
 /// ```
 /// use palisade_fence::{Fence, Record, Step};
 ///
-/// let fence: Fence = "report@8/8".parse()?;
-/// let Step::Write(next) = Record::default().admit(&fence, None, 0)? else { unreachable!() };
-/// // Store this only if the object has not changed since you read it.
+/// let fence = "report@8/8".parse::<Fence>()?.in_cluster("77b1c0de00c0ffee".parse()?);
+/// // Store each new record only if the object has not changed since you read it.
+/// let record = Record::default().take_over(&fence)?.unwrap();
+/// let Step::Write(next) = record.admit(&fence, None, 0)? else { unreachable!() };
 /// let object = next.seal(fence.key(), b"totals");
 ///
 /// let (record, content) = Record::open(&object, fence.key())?;
@@ -53,7 +62,7 @@ pub enum RecordError {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    floor: u64,
+    state: FenceState,
     number: u64,
     /// The oldest first, with the epoch of each.
     operations: Vec<(u64, String)>,
@@ -69,16 +78,13 @@ pub enum Step {
     Before {
         /// The epoch of the grant under which the operation was done.
         epoch: Epoch,
-        /// A record with a higher floor, or `None` if the floor is already high enough. Store the record atomically
-        /// with the unchanged content before you reply, so that older holders are rejected.
-        raised: Option<Record>,
     },
 }
 
 impl Record {
-    /// Returns the floor of the key, or 0 if nothing has been written. Log it to explain why a fence was rejected.
+    /// Returns the floor of the key, or 0 before the first takeover. Log it to explain why a fence was rejected.
     pub fn floor(&self) -> u64 {
-        self.floor
+        self.state.floor
     }
 
     /// Returns the number of fenced writes to the resource. Compare two readings to detect a write in between.
@@ -86,24 +92,41 @@ impl Record {
         self.number
     }
 
-    /// Checks the fence ([`Floor::admit`]) and returns what to store. Call it before each write.
+    /// Takes over, which shuts out all older holders. Returns the record to store with the unchanged content, or `None`
+    /// if the stored record needs no change. Rely on the content only after that record is stored.
+    ///
+    /// # Errors
+    /// Fails for the reasons of [`FenceState::take_over`].
+    pub fn take_over(&self, fence: &Fence) -> Result<Option<Record>, Failed<Infallible>> {
+        let state = self.state.take_over(fence)?;
+        Ok((state != self.state).then(|| Record { state, ..self.clone() }))
+    }
+
+    /// Returns the record that gives the resource to `cluster`: without a floor, and with the same operations. If the
+    /// resource already belongs to `cluster`, the floor is kept.
+    #[must_use]
+    pub fn adopt(&self, cluster: ClusterIdentity) -> Record {
+        let floor = if self.state.cluster == Some(cluster) { self.state.floor } else { 0 };
+        Record { state: FenceState { cluster: Some(cluster), floor }, ..self.clone() }
+    }
+
+    /// Checks the fence and returns what to store. Call it before each write.
     ///
     /// If `operation` is given, the new record includes that operation and keeps the latest `keep` operations.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the epoch is below the floor.
+    /// Fails for the reasons of [`FenceState::check`].
     pub fn admit(
         &self,
         fence: &Fence,
         operation: Option<&OperationId>,
         keep: usize,
-    ) -> Result<Step, Refused> {
-        let Floor(floor) = Floor(self.floor).admit(fence)?;
-        let mut next = Record { floor, number: self.number + 1, operations: self.operations.clone() };
+    ) -> Result<Step, Failed<Infallible>> {
+        self.state.check(fence)?;
+        let mut next = Record { number: self.number + 1, ..self.clone() };
         if let Some(id) = operation {
             if let Some((epoch, _)) = self.operations.iter().find(|(_, done)| done == id.as_str()) {
-                let raised = (floor > self.floor).then_some(next);
-                return Ok(Step::Before { epoch: Epoch(*epoch), raised });
+                return Ok(Step::Before { epoch: Epoch(*epoch) });
             }
             next.operations.push((fence.epoch().0, id.as_str().to_owned()));
             let old = next.operations.len().saturating_sub(keep);
@@ -112,15 +135,12 @@ impl Record {
         Ok(Step::Write(next))
     }
 
-    /// Checks the fence of a read. Returns the record to store if the floor rises.
-    pub(crate) fn raised(self, fence: &Fence) -> Result<Option<Record>, Refused> {
-        let Floor(floor) = Floor(self.floor).admit(fence)?;
-        Ok((floor > self.floor).then_some(Record { floor, ..self }))
-    }
-
     /// Encodes the record as text, for storing it separately from the content.
     pub fn to_text(&self, key: &Key) -> String {
-        let mut text = format!("{MAGIC}\nkey {key}\nfloor {}\nwrite {}\n", self.floor, self.number);
+        let FenceState { cluster, floor } = self.state;
+        let cluster = cluster.map_or_else(|| NO_CLUSTER.to_owned(), |id| id.to_string());
+        let mut text =
+            format!("{MAGIC}\nkey {key}\ncluster {cluster}\nfloor {floor}\nwrite {}\n", self.number);
         for (epoch, id) in &self.operations {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "done {epoch} {id}");
@@ -169,12 +189,18 @@ impl Record {
 
     fn from_lines(body: &str, key: &Key) -> Result<Record, RecordError> {
         let mut lines = body.lines();
-        if lines.next() != Some(MAGIC) {
-            return Err(RecordError::Version);
-        }
+        let has_cluster = match lines.next() {
+            Some(MAGIC) => true,
+            Some(MAGIC_WITHOUT_CLUSTER) => false,
+            _ => return Err(RecordError::Version),
+        };
         if lines.next().and_then(|l| l.strip_prefix("key ")) != Some(key.as_str()) {
             return Err(RecordError::OtherKey);
         }
+        let cluster = match has_cluster.then(|| lines.next()?.strip_prefix("cluster ")) {
+            None | Some(Some(NO_CLUSTER)) => None,
+            Some(id) => Some(id.and_then(|id| id.parse().ok()).ok_or(RecordError::Damaged)?),
+        };
         let mut number = |name: &str| {
             let line = lines.next()?.strip_prefix(name)?.strip_prefix(' ')?;
             line.parse::<u64>().ok()
@@ -187,7 +213,7 @@ impl Record {
             let done = done.and_then(|(epoch, id)| Some((epoch.parse::<u64>().ok()?, id.to_owned())));
             operations.push(done.ok_or(RecordError::Damaged)?);
         }
-        Ok(Record { floor, number: count, operations })
+        Ok(Record { state: FenceState { cluster, floor }, number: count, operations })
     }
 }
 
@@ -200,8 +226,8 @@ mod tests {
     }
 
     fn record() -> Record {
-        let fence = Fence::new(key(), Epoch(8), Epoch(8)).unwrap();
-        (0..5).fold(Record::default(), |record, n| {
+        let fence = Fence::new(key(), Epoch(8), Epoch(8)).unwrap().in_cluster(ClusterIdentity(1));
+        (0..5).fold(Record::default().take_over(&fence).unwrap().unwrap(), |record, n| {
             let id = OperationId::new(&format!("crc of {n}")).unwrap();
             match record.admit(&fence, Some(&id), 3).unwrap() {
                 Step::Write(next) => next,
@@ -219,11 +245,10 @@ mod tests {
         assert_eq!(Record::open(&sealed, &key()), Ok((record.clone(), &b"\ncrc of the content"[..])));
         let again = |n| {
             let id = OperationId::new(&format!("crc of {n}")).unwrap();
-            record.admit(&Fence::new(key(), Epoch(9), Epoch(9)).unwrap(), Some(&id), 3).unwrap()
+            record.admit(&Fence::new(key(), Epoch(9), Epoch(8)).unwrap(), Some(&id), 3).unwrap()
         };
         assert!(matches!(again(1), Step::Write(_)));
-        let Step::Before { epoch, raised: Some(raised) } = again(2) else { panic!("it was done") };
-        assert_eq!((epoch, raised.floor(), raised.number()), (Epoch(8), 9, 6));
+        assert_eq!(again(2), Step::Before { epoch: Epoch(8) });
     }
 
     #[test]

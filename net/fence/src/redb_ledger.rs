@@ -4,15 +4,18 @@
 use std::path::Path;
 use std::time::Duration;
 
-use palisade_types::{Epoch, Fence, Floor, Key, Name};
+use palisade_types::{ClusterIdentity, Epoch, Fence, Key, Name};
 use redb::{Durability, ReadableTable, TableDefinition, WriteTransaction};
 
 use crate::clock::unix_seconds;
 use crate::error::Failed;
 use crate::ledger::Ledger;
 use crate::operation::{Begun, OperationId, Past};
+use crate::rule::FenceState;
 use crate::store::Store;
 
+/// The cluster ID, once a takeover has named one.
+const CLUSTER: TableDefinition<'_, (), u64> = TableDefinition::new("cluster");
 /// Key to floor.
 const FLOORS: TableDefinition<'_, &str, u64> = TableDefinition::new("floors");
 /// Resource and operation id to whether it is done, the epoch, and when it was begun, in seconds since 1970.
@@ -52,6 +55,7 @@ impl RedbLedger {
     pub fn open(path: &Path) -> Result<RedbLedger, LedgerError> {
         let store = Store::open(path)?;
         let made = store.begin_write()?;
+        made.open_table(CLUSTER)?;
         made.open_table(FLOORS)?;
         made.open_table(OPERATIONS)?;
         made.open_table(IN_FLIGHT)?;
@@ -108,16 +112,24 @@ impl RedbLedger {
         Ok(forgotten)
     }
 
-    /// Admits the fence as [`Ledger::admit`] does, and marks a write for its key as in flight in the same durable step.
+    /// Returns the cluster that the ledger belongs to, or `None` until a takeover has named one.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
+    pub fn cluster(&self) -> Result<Option<ClusterIdentity>, LedgerError> {
+        cluster(&self.0.begin_write()?)
+    }
+
+    /// Checks the fence, and marks a write for its key as in flight in the same durable step.
     ///
     /// A gate calls this method before it forwards a write to a resource that cannot check fences. See
     /// [`RedbLedger::in_flight`].
     ///
     /// # Errors
-    /// Fails for the same reasons as [`Ledger::admit`].
+    /// Fails for the reasons of [`FenceState::check`], and if the file cannot be read or written.
     pub fn depart(&self, fence: &Fence) -> Result<(), Failed<LedgerError>> {
         let write = self.0.begin_write().map_err(failed)?;
-        raise(&write, fence)?;
+        state(&write, fence.key()).map_err(Failed::Ledger)?.check(fence)?;
         {
             let mut marks = write.open_table(IN_FLIGHT).map_err(failed)?;
             let earlier = marks.get(fence.key().as_str()).map_err(failed)?.map(|mark| mark.value());
@@ -203,16 +215,13 @@ impl RedbLedger {
     }
 }
 
-/// Applies the rule to the key's floor within a transaction. Whether that changed the floor.
-fn raise(write: &WriteTransaction, fence: &Fence) -> Result<bool, Failed<LedgerError>> {
-    let mut floors = write.open_table(FLOORS).map_err(failed)?;
-    let stored = floors.get(fence.key().as_str()).map_err(failed)?.map_or(0, |f| f.value());
-    let Floor(floor) = Floor(stored).admit(fence)?;
-    let changed = floor != stored;
-    if changed {
-        floors.insert(fence.key().as_str(), floor).map_err(failed)?;
-    }
-    Ok(changed)
+fn cluster(write: &WriteTransaction) -> Result<Option<ClusterIdentity>, LedgerError> {
+    Ok(write.open_table(CLUSTER)?.get(())?.map(|id| ClusterIdentity(id.value())))
+}
+
+fn state(write: &WriteTransaction, key: &Key) -> Result<FenceState, LedgerError> {
+    let floor = write.open_table(FLOORS)?.get(key.as_str())?.map_or(0, |floor| floor.value());
+    Ok(FenceState { cluster: cluster(write)?, floor })
 }
 
 /// What redb says in a call that can also refuse.
@@ -223,38 +232,61 @@ fn failed<E: Into<redb::Error>>(e: E) -> Failed<LedgerError> {
 impl Ledger for RedbLedger {
     type Error = LedgerError;
 
-    fn admit(&self, fence: &Fence) -> Result<(), Failed<LedgerError>> {
+    fn state(&self, key: &Key) -> Result<FenceState, LedgerError> {
+        state(&self.0.begin_write()?, key)
+    }
+
+    fn take_over(&self, fence: &Fence) -> Result<(), Failed<LedgerError>> {
         let write = self.0.begin_write().map_err(failed)?;
-        // An unchanged floor is durable already; the transaction is dropped.
-        if !raise(&write, fence)? {
+        let before = state(&write, fence.key()).map_err(Failed::Ledger)?;
+        let after = before.take_over(fence)?;
+        // An unchanged state is durable already; the transaction is dropped.
+        if after == before {
             return Ok(());
+        }
+        write
+            .open_table(FLOORS)
+            .map_err(failed)?
+            .insert(fence.key().as_str(), after.floor)
+            .map_err(failed)?;
+        if let (None, Some(first)) = (before.cluster, after.cluster) {
+            write.open_table(CLUSTER).map_err(failed)?.insert((), first.0).map_err(failed)?;
         }
         write.commit().map_err(failed)
     }
 
-    fn begin(
-        &self,
-        fence: &Fence,
-        resource: &Name,
-        operation: &OperationId,
-    ) -> Result<Begun, Failed<LedgerError>> {
-        let write = self.0.begin_write().map_err(failed)?;
-        raise(&write, fence)?;
-        let begun = {
-            let mut operations = write.open_table(OPERATIONS).map_err(failed)?;
-            let at = (resource.as_str(), operation.as_str());
-            let known = operations.get(at).map_err(failed)?.map(|record| record.value());
-            match known {
-                Some((true, epoch, _)) => Begun::Before(Past::Done { epoch: Epoch(epoch) }),
-                Some((false, epoch, _)) => Begun::Before(Past::Unknown { epoch: Epoch(epoch) }),
-                None => {
-                    operations.insert(at, (false, fence.epoch().0, unix_seconds())).map_err(failed)?;
-                    Begun::New
-                }
+    fn adopt(&self, new: ClusterIdentity) -> Result<(), LedgerError> {
+        let write = self.0.begin_write()?;
+        if cluster(&write)? == Some(new) {
+            return Ok(());
+        }
+        write.open_table(CLUSTER)?.insert((), new.0)?;
+        write.open_table(FLOORS)?.retain(|_, _| false)?;
+        {
+            // A write of the old cluster that may still take effect is older than every grant of the new cluster.
+            let mut marks = write.open_table(IN_FLIGHT)?;
+            let keys = marks.iter()?.map(|row| row.map(|(key, _)| key.value().to_owned()));
+            for key in keys.collect::<Result<Vec<_>, _>>()? {
+                marks.insert(key.as_str(), 0)?;
             }
-        };
-        write.commit().map_err(failed)?;
-        Ok(begun)
+        }
+        Ok(write.commit()?)
+    }
+
+    fn begin(&self, resource: &Name, operation: &OperationId, epoch: Epoch) -> Result<Begun, LedgerError> {
+        let write = self.0.begin_write()?;
+        {
+            let mut operations = write.open_table(OPERATIONS)?;
+            let at = (resource.as_str(), operation.as_str());
+            let known = operations.get(at)?.map(|record| record.value());
+            match known {
+                Some((true, epoch, _)) => return Ok(Begun::Before(Past::Done { epoch: Epoch(epoch) })),
+                Some((false, epoch, _)) => return Ok(Begun::Before(Past::Unknown { epoch: Epoch(epoch) })),
+                None => operations.insert(at, (false, epoch.0, unix_seconds()))?,
+            };
+        }
+        write.commit()?;
+        Ok(Begun::New)
     }
 
     fn done(&self, resource: &Name, operation: &OperationId, epoch: Epoch) -> Result<(), LedgerError> {
@@ -285,11 +317,5 @@ impl Ledger for RedbLedger {
         }
         write.commit()?;
         Ok(None)
-    }
-
-    fn floor(&self, key: &Key) -> Result<u64, LedgerError> {
-        let read = self.0.begin_write()?;
-        let floors = read.open_table(FLOORS)?;
-        Ok(floors.get(key.as_str())?.map_or(0, |floor| floor.value()))
     }
 }

@@ -132,7 +132,7 @@ impl Verifier {
         let message = message(self.cluster, &fence);
         let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
         match self.keys.iter().any(|key| key.0.verify_strict(&message, &signature).is_ok()) {
-            true => Ok(VerifiedFence(fence)),
+            true => Ok(VerifiedFence(fence.in_cluster(self.cluster))),
             false => Err(Unverified { fence, cluster: self.cluster }),
         }
     }
@@ -140,7 +140,7 @@ impl Verifier {
 
 /// A fence whose signature a [`Verifier`] has accepted. Gates and files require this type after `require_signed`.
 ///
-/// The type does not record the cluster. If you use several clusters, give each gate only fences from its own verifier.
+/// The fence's [cluster](Fence::cluster) is that of the verifier.
 ///
 /// Only a verifier can create this type:
 ///

@@ -5,14 +5,22 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::Path;
 
-use palisade_fence::{Epoch, Failed, Fence, FencedFile, FileError, Key, OperationId, Written};
+use palisade_fence::{
+    ClusterIdentity, Epoch, Failed, Fence, FencedFile, FileError, Key, OperationId, Written,
+};
 
 fn key() -> Key {
     Key::new("reports/daily").unwrap()
 }
 
 fn fence(epoch: u64, barrier: u64) -> Fence {
-    Fence::new(key(), Epoch(epoch), Epoch(barrier)).unwrap()
+    Fence::new(key(), Epoch(epoch), Epoch(barrier)).unwrap().in_cluster(ClusterIdentity(1))
+}
+
+/// Takes over and then writes, as a holder does.
+fn put(file: &FencedFile, fence: &Fence, content: &[u8]) -> Result<(), Failed<FileError>> {
+    file.read_fenced(fence)?;
+    file.write(fence, content)
 }
 
 fn operation(text: &str) -> OperationId {
@@ -36,9 +44,9 @@ fn a_zombie_is_refused_once_its_successor_has_written_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let file = FencedFile::new(dir.path().join("data"), key());
     assert_eq!(file.read().unwrap(), None);
-    file.write(&fence(7, 7), b"by 7").unwrap();
-    file.write(&fence(7, 7), b"by 7 again").unwrap();
-    file.write(&fence(8, 8), b"by 8").unwrap();
+    put(&file, &fence(7, 7), b"by 7").unwrap();
+    put(&file, &fence(7, 7), b"by 7 again").unwrap();
+    put(&file, &fence(8, 8), b"by 8").unwrap();
     let refused = file.write(&fence(7, 7), b"by the zombie").unwrap_err();
     assert!(refused.is_final(), "{refused}");
     assert!(matches!(&refused, Failed::Refused(r) if r.epoch == Epoch(7) && r.floor == 8), "{refused}");
@@ -60,14 +68,20 @@ fn a_file_of_the_first_release_keeps_its_floor_its_operations_and_its_content() 
     assert!(matches!(&refused, Failed::Refused(r) if r.floor == 8), "{refused}");
     let again = file.write_once(&fence(8, 8), &operation("report of Monday"), b"again").unwrap();
     assert_eq!((again, &*content(&file)), (Written::Before { epoch: Epoch(7) }, "Tuesday\n"));
+    // The holder that set the floor finishes its work, and the next takeover claims the file.
+    file.write(&"reports/daily@8/8".parse().unwrap(), b"by 8").unwrap();
+    assert!(matches!(file.write(&fence(9, 9), b"by 9"), Err(Failed::NoTakeover)));
+    put(&file, &fence(9, 9), b"by 9").unwrap();
+    let foreign = fence(10, 10).in_cluster(ClusterIdentity(2));
+    assert!(matches!(file.read_fenced(&foreign), Err(Failed::OtherCluster { .. })));
 }
 
 #[test]
 fn shared_holders_do_not_shut_each_other_out() {
     let dir = tempfile::tempdir().unwrap();
     let file = FencedFile::new(dir.path().join("data"), key());
-    file.write(&fence(9, 8), b"by 9, which joined 8").unwrap();
-    file.write(&fence(8, 8), b"by 8").unwrap();
+    put(&file, &fence(9, 8), b"by 9, which joined 8").unwrap();
+    put(&file, &fence(8, 8), b"by 8").unwrap();
     assert!(matches!(file.write(&fence(7, 7), b"before them"), Err(Failed::Refused(_))));
 }
 
@@ -77,7 +91,7 @@ fn a_fence_of_another_key_opens_nothing() {
     let file = FencedFile::new(dir.path().join("data"), key());
     let other = Fence::new(Key::new("another").unwrap(), Epoch(99), Epoch(99)).unwrap();
     assert!(matches!(file.write(&other, b"x"), Err(Failed::WrongKey { .. })));
-    file.write(&fence(1, 1), b"x").unwrap();
+    put(&file, &fence(1, 1), b"x").unwrap();
     // Nor does a handle that takes the file to be another's.
     let mistaken = FencedFile::new(dir.path().join("data"), Key::new("another").unwrap());
     assert!(matches!(mistaken.write(&other, b"y"), Err(Failed::Ledger(FileError::Damaged { .. }))));
@@ -88,13 +102,14 @@ fn a_fence_of_another_key_opens_nothing() {
 fn an_operation_happens_once_also_when_a_successor_retries_it() {
     let dir = tempfile::tempdir().unwrap();
     let file = FencedFile::new(dir.path().join("data"), key()).keep_operations(2);
+    file.read_fenced(&fence(3, 3)).unwrap();
     let of_monday = operation("report of monday");
     assert_eq!(file.write_once(&fence(3, 3), &of_monday, b"monday by 3").unwrap(), Written::Now);
     let before = Written::Before { epoch: Epoch(3) };
     assert_eq!(file.write_once(&fence(3, 3), &of_monday, b"monday again").unwrap(), before);
+    file.read_fenced(&fence(4, 4)).unwrap();
     assert_eq!(file.write_once(&fence(4, 4), &of_monday, b"monday by 4").unwrap(), before);
     assert_eq!(content(&file), "monday by 3");
-    // Who was told that it was done may rely on what it reads: its predecessor is out.
     assert!(matches!(file.write(&fence(3, 3), b"late"), Err(Failed::Refused(_))));
     assert_eq!(content(&file), "monday by 3");
     file.write_once(&fence(4, 4), &operation("tuesday"), b"tuesday").unwrap();
@@ -118,7 +133,8 @@ fn a_crash_at_any_step_leaves_the_write_done_or_not_done_as_a_whole() {
             let dir = tempfile::tempdir().unwrap();
             let at = |name: &str| dir.path().join(name);
             let file = FencedFile::new(at("data"), key());
-            file.write_once(&fence(1, 1), &operation("first"), b"first").unwrap();
+            put(&file, &fence(1, 1), b"first").unwrap();
+            file.read_fenced(&fence(2, 2)).unwrap();
             let fence_before = fs::read(at("data.fence")).unwrap();
             file.write_once(&fence(2, 2), &operation("second"), b"second").unwrap();
             let fence_after = fs::read(at("data.fence")).unwrap();
@@ -135,7 +151,7 @@ fn a_crash_at_any_step_leaves_the_write_done_or_not_done_as_a_whole() {
             let file = FencedFile::new(at("data"), key());
             let shown = content(&file);
             assert_eq!(shown, if counts { "second" } else { "first" }, "{changed:?}");
-            assert_eq!(file.write(&fence(1, 1), b"zombie").is_err(), counts, "{changed:?}");
+            assert!(file.write(&fence(1, 1), b"zombie").is_err(), "{changed:?}");
             let retried = file.write_once(&fence(2, 2), &operation("second"), b"second").unwrap();
             assert_eq!(retried == Written::Now, !counts, "{changed:?}");
             assert_eq!(content(&file), "second", "{changed:?}");
@@ -147,7 +163,7 @@ fn a_crash_at_any_step_leaves_the_write_done_or_not_done_as_a_whole() {
 fn nothing_is_written_past_a_damaged_state() {
     let dir = tempfile::tempdir().unwrap();
     let file = FencedFile::new(dir.path().join("data"), key());
-    file.write(&fence(5, 5), b"by 5").unwrap();
+    put(&file, &fence(5, 5), b"by 5").unwrap();
     let state = dir.path().join("data.fence");
     let text = fs::read_to_string(&state).unwrap().replace("floor 5", "floor 4");
     fs::write(&state, text).unwrap();
@@ -165,7 +181,7 @@ fn writers_side_by_side_take_turns_and_none_older_writes_after_a_newer() {
             let file = FencedFile::new(&path, key());
             scope.spawn(move || {
                 for _ in 0..5 {
-                    match file.write(&fence(epoch, epoch), epoch.to_string().as_bytes()) {
+                    match put(&file, &fence(epoch, epoch), epoch.to_string().as_bytes()) {
                         Ok(()) => {}
                         Err(Failed::Refused(refused)) => assert!(refused.floor > epoch),
                         Err(e) => panic!("{e}"),
@@ -194,7 +210,7 @@ fn a_file_keeps_its_mode_and_owner_and_what_lies_beside_it_is_no_more_open() {
         let given = chown(&path, Some(65534), Some(65534)).is_ok();
         let file = FencedFile::new(&path, key());
         for epoch in [1, 2] {
-            file.write(&fence(epoch, epoch), b"another").unwrap();
+            put(&file, &fence(epoch, epoch), b"another").unwrap();
             assert_eq!(mode(&path), of_file);
             assert_eq!(mode(&dir.path().join("data.fence")), of_state, "beside {of_file:o}");
         }
@@ -215,9 +231,9 @@ fn a_link_stays_and_whoever_writes_by_either_name_takes_turns() {
     // The file need not be there yet.
     let (by_link, by_name) = (FencedFile::new(at("second"), key()), FencedFile::new(at("real/data"), key()));
     assert_eq!(by_link.read().unwrap(), None);
-    by_link.write(&fence(8, 8), b"by 8").unwrap();
+    put(&by_link, &fence(8, 8), b"by 8").unwrap();
     assert!(matches!(by_name.write(&fence(7, 7), b"by 7"), Err(Failed::Refused(_))));
-    by_name.write(&fence(9, 9), b"by 9").unwrap();
+    put(&by_name, &fence(9, 9), b"by 9").unwrap();
     assert!(matches!(by_link.write(&fence(8, 8), b"by 8"), Err(Failed::Refused(_))));
     assert_eq!(content(&by_link), "by 9");
     assert!(at("first").is_symlink() && at("second").is_symlink());
@@ -230,12 +246,12 @@ fn a_floor_that_lies_beside_a_link_counts() {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
     // As it was left when a write replaced the link, which somebody has made anew since.
-    FencedFile::new(at("link"), key()).write(&fence(8, 8), b"by 8").unwrap();
+    put(&FencedFile::new(at("link"), key()), &fence(8, 8), b"by 8").unwrap();
     fs::rename(at("link"), at("data")).unwrap();
     symlink("data", at("link")).unwrap();
     let file = FencedFile::new(at("link"), key());
     assert!(matches!(file.write(&fence(7, 7), b"by 7"), Err(Failed::Refused(_))));
-    file.write(&fence(8, 8), b"by 8 again").unwrap();
+    put(&file, &fence(8, 8), b"by 8 again").unwrap();
     assert_eq!(fs::read(at("data")).unwrap(), b"by 8 again");
 }
 
@@ -244,7 +260,7 @@ fn a_read_with_a_fence_shuts_out_older_holders_and_changes_no_content() {
     for before in [None, Some(b"old".to_vec())] {
         let dir = tempfile::tempdir().unwrap();
         let file = FencedFile::new(dir.path().join("data"), key());
-        before.iter().for_each(|content| file.write(&fence(1, 1), content).unwrap());
+        before.iter().for_each(|content| put(&file, &fence(1, 1), content).unwrap());
         // A writer died before its write counted.
         fs::write(dir.path().join(format!("data.next-{}", 1 + before.iter().count())), "half").unwrap();
         assert_eq!(file.read_fenced(&fence(3, 2)).unwrap(), before);
@@ -266,7 +282,7 @@ fn a_user_who_may_not_read_the_record_can_read_the_file() {
     }
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data");
-    FencedFile::new(&path, key()).write(&fence(1, 1), b"public").unwrap();
+    put(&FencedFile::new(&path, key()), &fence(1, 1), b"public").unwrap();
     for (name, mode) in [("", 0o755), ("data", 0o644), ("data.fence", 0)] {
         fs::set_permissions(dir.path().join(name), Permissions::from_mode(mode)).unwrap();
     }

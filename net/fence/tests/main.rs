@@ -7,3 +7,5 @@ mod gate;
 mod recipes;
 #[cfg(all(feature = "redb", feature = "signed"))]
 mod signed;
+#[cfg(feature = "redb")]
+mod takeover;

@@ -213,10 +213,13 @@ fn an_invented_epoch_moves_no_floor() {
     assert_eq!((&refused.fence, refused.cluster), (&invented.fence, CLUSTER));
     assert_eq!(gate.ledger().floor(granted.fence.key()).unwrap(), 0);
     let verified = verifier().verify(granted).unwrap();
+    assert_eq!(verified.fence().cluster(), Some(CLUSTER));
+    gate.take_over(&verified).unwrap();
     gate.protect(&verified, || ()).unwrap();
     assert_eq!(gate.ledger().floor(verified.fence().key()).unwrap(), 12);
 
     let file = FencedFile::new(dir.path().join("data"), Key::new("k").unwrap()).require_signed();
+    file.read_fenced(&verified).unwrap();
     file.write(&verified, b"content").unwrap();
     assert_eq!(file.read().unwrap().unwrap(), b"content");
 }

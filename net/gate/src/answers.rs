@@ -8,8 +8,13 @@ use palisade_fence::{ClusterIdentity, Epoch, Fence, Key, Refused, Unverified};
 use palisade_types::Explain;
 use serde_json::{Value, json};
 
+use crate::config::Config;
+
 /// The header of a request that shows its fence, as `key@epoch/barrier`. Forwarded to the resource.
 pub const FENCE_HEADER: &str = "palisade-fence";
+
+/// The header that names the cluster of the fence. It makes a read a takeover.
+pub const CLUSTER_HEADER: &str = "palisade-cluster";
 
 /// The header of a request that shows what the cluster has signed its fence with. A gate that verifies it does not forward it:
 /// whoever has it can show it.
@@ -47,6 +52,36 @@ pub(crate) fn no_fence() -> Response {
     let message = "this request needs a fencing token"
         .hint(format!("acquire the lock, and send the grant's fence in the {FENCE_HEADER} header"));
     answer(StatusCode::PRECONDITION_REQUIRED, "no_fence", message, json!({}))
+}
+
+/// 428: the holder has not taken over, so what it has read may be out of date.
+pub(crate) fn no_takeover(fence: &Fence) -> Response {
+    let message = format!("the holder of {fence} has not taken over at this gate, so nothing was forwarded")
+        .hint(
+            "add `--fence-at URL` to the command that takes the lock, or the library's option `fence_at` \
+         (`fenceAt`), with this gate's URL",
+        );
+    answer(StatusCode::PRECONDITION_REQUIRED, "no_takeover", message, json!({ "key": &**fence.key() }))
+}
+
+/// 400: what it shows is no cluster ID.
+pub(crate) fn bad_cluster() -> Response {
+    let message = format!("invalid {CLUSTER_HEADER} header")
+        .hint("send the grant's cluster ID (PALISADE_FENCE_CLUSTER) once, as 16 hexadecimal digits");
+    answer(StatusCode::BAD_REQUEST, "bad_cluster", message, json!({}))
+}
+
+/// 409: the fence comes from another cluster than the gate's.
+pub(crate) fn other_cluster(config: &Config, owner: ClusterIdentity, shown: ClusterIdentity) -> Response {
+    let option = config.require_signed.as_ref().map_or(String::new(), |_| format!(" with --cluster {shown}"));
+    let message =
+        format!("this gate belongs to another cluster ({owner}), and the fence comes from cluster {shown}")
+            .hint(format!(
+                "if {shown} has replaced that cluster, stop the gate, run `{} {shown}`, and start the gate \
+                 again{option}",
+                config.adopt_command
+            ));
+    answer(StatusCode::CONFLICT, "other_cluster", message, json!({ "cluster": owner.to_string() }))
 }
 
 /// 400: what it shows is no fence.
@@ -119,8 +154,7 @@ pub(crate) fn wrong_key(wanted: Option<&Key>) -> Response {
 /// 412: somebody newer has acted.
 pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
     let message = format!(
-        "superseded: the fence is {fence}, and the floor is {}, so the lock has a newer holder or the \
-         cluster was created again",
+        "superseded: the fence is {fence}, and the floor is {}, so the lock has a newer holder",
         refused.floor
     )
     .hint("stop, and do not retry without a new grant");

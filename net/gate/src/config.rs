@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use axum::http::uri::{Authority, PathAndQuery, Scheme};
-use palisade_fence::Verifier;
 
 use crate::routes::Route;
+use crate::signatures::Signatures;
 
 /// What a gate is told at its start.
 #[derive(Clone, Debug)]
@@ -17,11 +17,13 @@ pub struct Config {
     pub upstream: Upstream,
     /// The file of the ledger: floors and what is on its way. A gate that loses it lets zombies in.
     pub ledger: PathBuf,
-    /// Which key protects which paths. Without any, each request may show a fence of whatever key.
+    /// The command that gives this ledger to another cluster, up to the cluster ID. Errors show it.
+    pub adopt_command: String,
+    /// Which key protects which paths. All other paths are read-only.
     pub routes: Vec<Route>,
-    /// Takes only fences that the cluster has signed, by this verifier. Without it nothing is verified, and a signature is passed on
+    /// Takes only fences that the cluster has signed. Without it nothing is verified, and a signature is passed on
     /// unseen.
-    pub require_signed: Option<Verifier>,
+    pub require_signed: Option<Signatures>,
     /// Whether GET, HEAD and OPTIONS must show a fence as well.
     pub fence_reads: bool,
     /// How long nothing may pass between client and resource, from the last piece of a request to the head of its answer above

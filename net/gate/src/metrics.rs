@@ -27,13 +27,14 @@ counters! {
     written: "palisade_gate_written_total";
     /// Writes that the upstream rejected.
     rejected: "palisade_gate_rejected_total";
-    /// Writes rejected because their fence was superseded.
+    /// Requests rejected because their fence was superseded.
     superseded: "palisade_gate_superseded_total";
-    /// Requests rejected for a missing, invalid or wrong fence, an invalid path, or an oversized body.
+    /// Requests rejected for a missing, invalid or wrong fence or cluster ID, a missing takeover, an invalid path, or an
+    /// oversized body.
     refused: "palisade_gate_refused_total";
     /// Writes rejected because the signature of their fence was missing or invalid.
     unverified: "palisade_gate_unverified_total";
-    /// Writes blocked because a write with an earlier epoch has an unknown outcome.
+    /// Requests blocked because a write with an earlier epoch has an unknown outcome.
     held_back: "palisade_gate_held_back_total";
     /// Writes with an unknown outcome.
     unknown: "palisade_gate_unknown_total";

@@ -12,7 +12,7 @@ use palisade_types::{Diagnostic, Explain};
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::GateError;
-use crate::answers::{self, FENCE_HEADER, SIGNATURE_HEADER};
+use crate::answers::{self, CLUSTER_HEADER, FENCE_HEADER, SIGNATURE_HEADER};
 use crate::body::Passage;
 use crate::buffer::{self, Unfinished};
 use crate::config::Config;
@@ -23,6 +23,7 @@ use crate::paths::canonical;
 use crate::relay::{Patience, Relay};
 use crate::resource::{NoAnswer, Resource};
 use crate::routes::Routes;
+use crate::signatures::Signatures;
 use crate::tls::Tls;
 use crate::turns::{Turn, Turns};
 
@@ -76,6 +77,10 @@ impl Proxy {
         })
     }
 
+    pub(crate) fn signatures(&self) -> Option<&Signatures> {
+        self.config.require_signed.as_ref()
+    }
+
     /// Whether the ledger can be written, or why nobody is admitted.
     pub(crate) async fn look(&self) -> Result<(), String> {
         let look = async {
@@ -110,7 +115,7 @@ impl Proxy {
         }
     }
 
-    /// The fence in a request's header.
+    /// The fence in a request's headers, with its cluster if they name one.
     fn carried(request: &Request) -> Result<Fence, Box<Response>> {
         let mut shown = request.headers().get_all(FENCE_HEADER).iter();
         let bad = |why: Diagnostic| Box::new(answers::bad_fence(why));
@@ -122,15 +127,16 @@ impl Proxy {
         let text = std::str::from_utf8(value.as_bytes()).map_err(|_| {
             bad("the value is not UTF-8".hint("percent-encode the whole fence, as in PALISADE_FENCE"))
         })?;
-        text.parse().map_err(|e: FenceError| bad(e.to_string().into()))
+        let fence: Fence = text.parse().map_err(|e: FenceError| bad(e.to_string().into()))?;
+        let mut named = request.headers().get_all(CLUSTER_HEADER).iter();
+        let Some(cluster) = named.next() else { return Ok(fence) };
+        let cluster = cluster.to_str().ok().and_then(|id| id.parse().ok()).filter(|_| named.next().is_none());
+        Ok(fence.in_cluster(cluster.ok_or_else(|| Box::new(answers::bad_cluster()))?))
     }
 
     /// The fence of a request, if it shows the right one.
     fn fence(&self, request: &Request) -> Result<Fence, Box<Response>> {
         let fence = Proxy::carried(request)?;
-        if self.routes.is_empty() {
-            return Ok(fence);
-        }
         let path = canonical(request.uri().path()).ok_or_else(|| Box::new(answers::bad_path()))?;
         // The other path of a MOVE or COPY (RFC 4918) is another's to protect.
         if request.headers().contains_key(DESTINATION) {
@@ -144,7 +150,10 @@ impl Proxy {
 
     /// The same fence, if the cluster has signed it or no signature is wanted.
     fn verified(&self, fence: Fence, request: &Request) -> Result<Fence, Box<Response>> {
-        let Some(verifier) = &self.config.require_signed else { return Ok(fence) };
+        let Some(verifier) = self.signatures().map(|keys| keys.0.current()) else { return Ok(fence) };
+        if let Some(shown) = fence.cluster().filter(|shown| *shown != verifier.cluster()) {
+            return Err(Box::new(answers::other_cluster(&self.config, verifier.cluster(), shown)));
+        }
         let mut shown = request.headers().get_all(SIGNATURE_HEADER).iter();
         let bad = |why: &str| Box::new(answers::bad_signature(why));
         let value = match (shown.next(), shown.next()) {
@@ -169,28 +178,44 @@ impl Proxy {
         reads: bool,
         room: OwnedSemaphorePermit,
     ) -> Response {
-        if reads && self.turns.is_settled(&fence) {
-            return self.read(request).await;
+        let takes_over = reads && fence.cluster().is_some();
+        let mut turn = None;
+        if !(reads && self.turns.is_settled(&fence)) {
+            turn = self.turns.wait(fence.key()).await;
+            if turn.is_none() {
+                self.metrics.busy.one();
+                return answers::busy();
+            }
         }
-        let Some(mut turn) = self.turns.wait(fence.key()).await else {
-            self.metrics.busy.one();
-            return answers::busy();
-        };
-        let held_back = turn.held_back(&fence);
-        // Who is held back raises the floor all the same, so that the older one makes its outcome unknown no longer.
-        let departs = held_back.is_none() && !reads;
+        let held_back = turn.as_ref().and_then(|turn| turn.held_back(&fence));
+        let shut_out = self.turns.shut_out(&fence);
+        // A request that will not pass changes nothing in the ledger, but the ledger's own refusal comes first.
+        let passes = held_back.is_none() && shut_out.is_none();
         let (ledger, shown) = (Arc::clone(&self.ledger), fence.clone());
-        let admitted = tokio::task::spawn_blocking(move || match departs {
-            true => ledger.depart(&shown),
-            false => ledger.admit(&shown),
+        let admitted = tokio::task::spawn_blocking(move || {
+            let state = || ledger.state(shown.key()).map_err(Failed::Ledger);
+            match (takes_over, passes) {
+                (true, true) => ledger.take_over(&shown),
+                (true, false) => state()?.take_over(&shown).map(drop),
+                (false, true) if !reads => ledger.depart(&shown),
+                (false, _) => state()?.check(&shown),
+            }
         });
-        match admitted.await {
-            Ok(Ok(())) => {}
-            Ok(Err(Failed::Refused(refused))) => {
+        match (admitted.await, shut_out) {
+            (Ok(Ok(())), None) => {}
+            (Ok(Err(Failed::Refused(refused))), _) | (Ok(Ok(())), Some(refused)) => {
                 self.metrics.superseded.one();
                 return answers::superseded(&fence, refused);
             }
-            failed => {
+            (Ok(Err(Failed::NoTakeover)), _) => {
+                self.metrics.refused.one();
+                return answers::no_takeover(&fence);
+            }
+            (Ok(Err(Failed::OtherCluster { owner, shown })), _) => {
+                self.metrics.refused.one();
+                return answers::other_cluster(&self.config, owner, shown);
+            }
+            (failed, _) => {
                 // Whether the mark is durable is not known, but nothing was forwarded.
                 self.metrics.ledger_failed.one();
                 tracing::error!(?failed, "cannot update the gate's ledger");
@@ -198,16 +223,21 @@ impl Proxy {
             }
         }
         if let Some((epoch, left)) = held_back {
+            self.turns.shut_out_older(&fence);
             self.metrics.held_back.one();
             return answers::held_back(&fence, epoch, left);
         }
         self.turns.settle(&fence);
-        if reads {
-            drop(turn);
-            return self.read(request).await;
+        match turn.filter(|_| !reads) {
+            Some(mut turn) => {
+                turn.departs(fence.epoch());
+                self.write(fence, request, turn, room).await
+            }
+            None if takes_over && request.method() == Method::OPTIONS => {
+                StatusCode::NO_CONTENT.into_response()
+            }
+            None => self.read(request).await,
         }
-        turn.departs(fence.epoch());
-        self.write(fence, request, turn, room).await
     }
 
     /// Forwards what changes nothing.
@@ -349,10 +379,18 @@ async fn answer(gate: Arc<Proxy>, mut request: Request) -> Response {
         OVERRIDES.iter().for_each(|name| drop(request.headers_mut().remove(*name)));
     }
     let reads = reads && !OVERRIDES.iter().any(|name| request.headers().contains_key(*name));
+    let names_cluster = request.headers().contains_key(CLUSTER_HEADER)
+        || (gate.signatures().is_some() && request.headers().contains_key(SIGNATURE_HEADER));
+    let only_takes_over = reads && names_cluster && request.method() == Method::OPTIONS;
     // A read's fence counts on any path, because a listing or a search can show what the key protects.
-    let fence = match if is_open { Proxy::carried(&request) } else { gate.fence(&request) } {
+    let fence = match if is_open || only_takes_over { Proxy::carried(&request) } else { gate.fence(&request) }
+    {
         Ok(fence) => fence,
-        Err(_) if is_open && request.headers().get_all(FENCE_HEADER).iter().all(|it| it.is_empty()) => {
+        Err(_)
+            if is_open
+                && !only_takes_over
+                && request.headers().get_all(FENCE_HEADER).iter().all(|it| it.is_empty()) =>
+        {
             return gate.read(request).await;
         }
         Err(refused) => {

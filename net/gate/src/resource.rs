@@ -129,9 +129,7 @@ fn prepare(config: &Config, request: Request) -> Result<(Parts, Watched, Passage
     if config.require_signed.is_some() {
         headers.remove(SIGNATURE_HEADER);
     }
-    if !config.routes.is_empty() {
-        OTHER_PATHS.iter().for_each(|name| drop(headers.remove(*name)));
-    }
+    OTHER_PATHS.iter().for_each(|name| drop(headers.remove(*name)));
     if let Ok(host) = HeaderValue::from_str(config.upstream.authority().as_str()) {
         headers.insert(header::HOST, host);
     }

@@ -143,11 +143,6 @@ impl Routes {
         Ok(Routes(all))
     }
 
-    /// Whether each request may show a fence of whatever key.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// The key that protects a path in its canonical spelling. `None` if nobody may write there.
     pub(crate) fn protector(&self, path: &[u8]) -> Option<Key> {
         let path: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();

@@ -8,7 +8,9 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::RedbLedger;
-use palisade_listener::{Limits, Link, Loan, Server, Service, Serving, TlsSet, raise_file_limit};
+use palisade_listener::{
+    CredentialReport, Limits, Link, Loan, Server, Service, Serving, TlsSet, keep_reloading, raise_file_limit,
+};
 use palisade_tls::rustls::{CommonState, ServerConfig};
 use palisade_types::{Diagnostic, Explain};
 use tokio::net::TcpListener;
@@ -63,9 +65,13 @@ impl Gate {
             let why = "an https:// upstream needs a CA file, and an http:// upstream cannot use one";
             return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, why).into());
         }
-        // A start that fails must not leave a new ledger, which the next start would take for an old one.
         let routes = Routes::new(&config.routes)?;
         let ledger = RedbLedger::open(&config.ledger)?;
+        let signer = config.require_signed.as_ref().map(|keys| keys.0.current().cluster());
+        if let Some((owner, signer)) = ledger.cluster()?.zip(signer).filter(|(owner, signer)| owner != signer)
+        {
+            return Err(GateError::OtherCluster { owner, signer, adopt_command: config.adopt_command });
+        }
         // Those beyond the bound on requests are told so, and as many may be idle.
         let wanted = config.requests_max.saturating_mul(2).saturating_add(NEWCOMERS);
         // Each may need a second descriptor, for the resource.
@@ -112,7 +118,10 @@ impl Gate {
         stop: impl Future<Output = ()>,
     ) -> Result<(), GateError> {
         let Gate { proxy, limits, end_within, tls, loan } = self;
-        let _reloading = tls.follow();
+        let mut reloading = tls.follow();
+        if let Some(keys) = proxy.signatures() {
+            reloading.spawn(keep_reloading(Arc::clone(&keys.0), |_, _| Ok(())));
+        }
         let (serves, mut has_ended) = oneshot::channel::<()>();
         let (tends, has_served) = oneshot::channel::<()>();
         let requests = async {
@@ -221,6 +230,14 @@ struct AdminPort {
 }
 
 impl AdminPort {
+    fn report(&self) -> CredentialReport {
+        let mut report = self.tls.report();
+        if let Some(keys) = self.proxy.signatures() {
+            report.add_files("public keys", keys.0.refusal());
+        }
+        report
+    }
+
     /// Why no write is admitted.
     async fn trouble(&self) -> Option<Diagnostic> {
         match self.tls.unusable() {
@@ -250,7 +267,7 @@ impl Service for AdminPort {
             }
             "/healthz" => match self.trouble().await {
                 None => {
-                    let warning = self.tls.report().warning().map(|text| format!("warning: {text}\n"));
+                    let warning = self.report().warning().map(|text| format!("warning: {text}\n"));
                     format!("ok\n{}", warning.unwrap_or_default()).into_response()
                 }
                 Some(why) => {
@@ -260,7 +277,7 @@ impl Service for AdminPort {
             },
             "/metrics" => {
                 let mut text = self.proxy.metrics.render();
-                self.tls.report().render_metrics(&mut text);
+                self.report().render_metrics(&mut text);
                 text.into_response()
             }
             _ => StatusCode::NOT_FOUND.into_response(),

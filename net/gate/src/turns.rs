@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_fence::{Epoch, Fence, Key};
+use palisade_fence::{Epoch, Fence, Floor, Key, Refused};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
@@ -26,6 +26,8 @@ struct Slot {
     state: Arc<tokio::sync::Mutex<State>>,
     /// No write of a lower epoch can take effect any more.
     settled: Epoch,
+    /// The floor that a takeover wants and has not got, because it was held back.
+    wanted: Option<Floor>,
 }
 
 /// All keys with requests or unknown outcomes.
@@ -57,7 +59,21 @@ impl Turns {
     pub(crate) fn settle(&self, fence: &Fence) {
         if let Some(slot) = self.keys().get_mut(fence.key()) {
             slot.settled = slot.settled.max(fence.barrier());
+            slot.wanted.take_if(|wanted| wanted.0 <= fence.barrier().0);
         }
+    }
+
+    /// This fence was held back. Older holders are refused from now on, or their writes could hold it back permanently.
+    /// The ledger's floor stays, because the holder must still take over before it may write.
+    pub(crate) fn shut_out_older(&self, fence: &Fence) {
+        if let Some(slot) = self.keys().get_mut(fence.key()) {
+            slot.wanted = Some(Floor(slot.wanted.unwrap_or_default().0.max(fence.barrier().0)));
+        }
+    }
+
+    /// The refusal of a fence that [`Turns::shut_out_older`] has shut out.
+    pub(crate) fn shut_out(&self, fence: &Fence) -> Option<Refused> {
+        self.keys().get(fence.key())?.wanted?.admit(fence).err()
     }
 
     /// Whether all older holders are known to be shut out, so that a read with this fence needs no turn.
@@ -74,7 +90,7 @@ impl Turns {
             let idle =
                 (Arc::strong_count(&slot.state) == 1).then(|| Arc::clone(&slot.state).try_lock_owned());
             let Some(Ok(mut state)) = idle else { return true };
-            let is_kept = state.unknown.is_some();
+            let is_kept = state.unknown.is_some() || slot.wanted.is_some();
             if state.unknown.take_if(|unknown| unknown.until <= now).is_some() {
                 lapsed.push((key.clone(), Turn { state, upstream_max: self.upstream_max, departed: None }));
             }

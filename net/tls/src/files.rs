@@ -167,6 +167,14 @@ impl Files {
             .collect())
     }
 
+    /// Reads a PEM file that is not secret, for a caller that parses the file itself.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or is binary.
+    pub fn public_pem(&mut self, file: &Path) -> Result<String, FileError> {
+        self.ascii(file, Secrecy::Public)
+    }
+
     /// Compares contents, because a swapped link or a copy may keep the time and the size.
     pub(crate) fn have_changed(&self) -> bool {
         !self.read.iter().all(|(file, secrecy, before)| {

@@ -4,14 +4,16 @@ use std::fs;
 use std::path::Path;
 
 use palisade_disk_faults::{Call, Cut, Disk, Fault, Rule};
-use palisade_fence::{Epoch, Failed, Fence, FencedFile, Key, Ledger, RedbLedger};
+use palisade_fence::{ClusterIdentity, Epoch, Failed, Fence, FencedFile, Key, Ledger, RedbLedger};
 
 use super::full::{fill, with_small_disk};
-use crate::fencing::gate::{Resource, answer, get, send, start};
+use crate::fencing::gate::{Resource, answer, get, send, start, take_over};
 use crate::support::{free_ports, note, until};
 
 fn fence(epoch: u64) -> Fence {
-    Fence::new(Key::new("k").expect("a name"), Epoch(epoch), Epoch(epoch)).expect("a fence")
+    Fence::new(Key::new("k").expect("a name"), Epoch(epoch), Epoch(epoch))
+        .expect("a fence")
+        .in_cluster(ClusterIdentity(1))
 }
 
 /// Runs a test in a directory on a disk whose power can be cut.
@@ -37,6 +39,7 @@ fn a_power_cut_takes_neither_content_nor_floor_from_a_fenced_file() {
         let file = FencedFile::new(at.join("data"), fence(1).key().clone());
         for (epoch, cut) in (2..).zip(cuts()) {
             let text = format!("by {epoch}");
+            file.read_fenced(&fence(epoch)).expect("a takeover");
             file.write(&fence(epoch), text.as_bytes()).expect("a write");
             disk.cut(cut).expect("a cut");
             disk.power_on().expect("power");
@@ -54,12 +57,12 @@ fn a_power_cut_takes_no_floor_from_a_ledger_also_after_a_sync_that_failed() {
         let path = at.join("ledger");
         for (epoch, cut) in (1..).step_by(2).zip(cuts()) {
             let ledger = RedbLedger::open(&path).expect("a ledger");
-            ledger.admit(&fence(epoch)).expect("it is admitted");
+            ledger.take_over(&fence(epoch)).expect("it is admitted");
             disk.fail(Rule::every(&[Call::Sync], Fault::Io).of("ledger").nth(1));
-            assert!(matches!(ledger.admit(&fence(epoch + 1)), Err(Failed::Ledger(_))));
+            assert!(matches!(ledger.take_over(&fence(epoch + 1)), Err(Failed::Ledger(_))));
             disk.heal();
             // It goes on by itself, and what it admits from then on is durable.
-            until("the ledger goes on", || ledger.admit(&fence(epoch + 1)).ok());
+            until("the ledger goes on", || ledger.take_over(&fence(epoch + 1)).ok());
             disk.cut(cut).expect("a cut");
             drop(ledger);
             disk.power_on().expect("power");
@@ -76,7 +79,10 @@ fn a_gate_whose_disk_was_full_goes_on_by_itself_and_has_forgotten_nothing() {
         let gate = start(at, port, resource.port, "60s");
         // The resource answers whenever it is asked.
         (0..10_000).for_each(|_| resource.go.send(()).expect("it listens"));
-        let status = |fence: &str| answer(send(port, fence, "x"))[..12].to_owned();
+        let status = |fence: &str| match take_over(port, fence) {
+            taken if taken.starts_with("HTTP/1.1 204") => answer(send(port, fence, "x"))[..12].to_owned(),
+            refused => refused[..12].to_owned(),
+        };
         assert_eq!(status("k@7/7"), "HTTP/1.1 200");
         assert!(get(port + 100, "/healthz").starts_with("HTTP/1.1 200"));
         let foreign = fill(at);

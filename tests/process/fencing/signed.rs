@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use palisade_fence::{PublicKey, Verifier};
 use rustix::process::Signal;
 
-use crate::fencing::gate::{Resource, answer, send_with, start_with};
+use crate::fencing::gate::{Resource, answer, send_with, start_with, take_over, take_over_with};
 use crate::support::{
     Cluster, PATIENCE, Process, finish, format, free_ports, one_cluster, palisade, shards, until,
 };
@@ -92,6 +92,7 @@ impl Guarded<'_> {
     }
 
     fn status(&self, shown: &Shown) -> u16 {
+        take_over_with(self.port, &shown.headers());
         let text = self.put(&shown.headers());
         text.split(' ').nth(1).unwrap().parse().unwrap()
     }
@@ -142,7 +143,14 @@ fn a_gate_that_wants_signatures_refuses_an_invented_epoch_and_follows_when_the_k
     gate.restart(&["--cluster", &cluster_id, "--require-signed", new]);
     assert_eq!((gate.status(&third), gate.status(&kept)), (200, 403));
     // As if it were another cluster, or this one after a restore.
-    gate.restart(&["--cluster", "00000000deadbeef", "--require-signed", new]);
+    gate.stop();
+    let run = |more: &[&str]| finish(palisade().arg("gate").arg("--dir").arg(file("gate")).args(more));
+    let restored = ["--cluster", "00000000deadbeef", "--require-signed", new];
+    let listen = format!("--listen=127.0.0.1:{}", gate.port);
+    let early = run(&[&restored[..], &["--upstream=http://127.0.0.1:9", "--protect=/=k", &listen]].concat());
+    assert!(early.code == Some(78) && early.stderr.contains("--adopt 00000000deadbeef"), "{}", early.stderr);
+    assert_eq!(run(&["--adopt", "00000000deadbeef"]).code, Some(0));
+    gate.restart(&restored);
     assert_eq!(gate.status(&third), 403);
     assert_eq!(identity(&cluster), cluster_id);
 }
@@ -198,8 +206,7 @@ fn a_floor_that_an_invented_epoch_has_raised_is_lowered_by_hand_while_the_gate_d
     let mut gate =
         Guarded { dir: dir.path(), port: free_ports(), resource: Resource::start(), process: None };
     gate.restart(&[]);
-    let invented = format!("Palisade-Fence: k@{0}/{0}\r\n", u64::MAX / 2);
-    assert!(gate.put(&invented).starts_with("HTTP/1.1 200"));
+    assert!(take_over(gate.port, &format!("k@{0}/{0}", u64::MAX / 2)).starts_with("HTTP/1.1 204"));
     let granted = "Palisade-Fence: k@7/7\r\n";
     assert!(gate.put(granted).starts_with("HTTP/1.1 412"));
     let lower = |to: &str| {
@@ -231,7 +238,9 @@ fn a_gate_that_wants_signatures_says_what_it_lacks() {
     let private = dir.path().join("private.pem");
     let start = |more: &[&str]| {
         let mut command = palisade();
-        command.args(["gate", "--upstream", "http://127.0.0.1:9", "--dir"]).arg(dir.path().join("gate"));
+        command
+            .args(["gate", "--upstream", "http://127.0.0.1:9", "--protect", "/=k", "--dir"])
+            .arg(dir.path().join("gate"));
         finish(command.args(more))
     };
     let alone = start(&["--require-signed", private.to_str().unwrap()]);

@@ -52,8 +52,9 @@ fn gate(cluster: &Cluster, resource: &Resource, options: &str) -> (Process, [Str
     let addresses = [port, port + 100].map(|port| format!("127.0.0.1:{port}"));
     let options =
         format!("--listen {} --upstream http://127.0.0.1:{} {options}", addresses[0], resource.port);
+    cluster.prints("[ -d gate ] || palisade gate --dir gate --new-ledger");
     let mut gate = Process::start(
-        &mut cluster.shell(&format!("ulimit -n 128; exec palisade gate --dir gate {options}")),
+        &mut cluster.shell(&format!("ulimit -n 128; exec palisade gate --dir gate --protect /=k {options}")),
     );
     gate.line();
     (gate, addresses)

@@ -3,7 +3,7 @@
 use palisade_types::{ShardId, shard_of};
 use serde_json::{Value, json};
 
-use crate::fencing::gate::{Resource, answer, send_with, start_with};
+use crate::fencing::gate::{Resource, answer, send_with, start_with, take_over_with};
 use crate::proxy::kit::{Proxy, includes};
 use crate::support::asking::until_newest;
 use crate::support::browser::Browser;
@@ -243,8 +243,9 @@ fn one_gate_takes_the_signed_fences_of_all_shards() {
     );
     let put = |fence: &Value, signature: &Value| {
         let [fence, signature] = [fence, signature].map(|text| text.as_str().expect("a text"));
-        let sent =
-            send_with(port, &format!("Palisade-Fence: {fence}\r\nPalisade-Signature: {signature}\r\n"), "x");
+        let headers = format!("Palisade-Fence: {fence}\r\nPalisade-Signature: {signature}\r\n");
+        take_over_with(port, &headers);
+        let sent = send_with(port, &headers, "x");
         resource.go.send(()).expect("a resource");
         answer(sent)[9..12].to_owned()
     };

@@ -274,7 +274,9 @@ fn the_ledger_of_every_release_keeps_its_floors_and_its_write_with_an_unknown_ou
             put(&format!("{key}@{0}/{0}", floor - 1), "412");
             put(&format!("{key}@{floor}/{floor}"), "200");
         }
+        put("orders@9/9", "428");
+        has(&gate::take_over(port, "orders@9/9"), "HTTP/1.1 204");
         put("orders@9/9", "200");
-        has(&put("unknown@6/6", "503"), "held_back");
+        has(&gate::take_over(port, "unknown@6/6"), "held_back");
     }
 }

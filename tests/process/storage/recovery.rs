@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::cli::readme::{Example, examples};
 use crate::cluster::forming::until_says;
-use crate::fencing::gate::{Resource, answer, get, send_with};
+use crate::fencing::gate::{Resource, answer, get, send_with, take_over_with};
 use crate::support::shell::{has, line_with};
 use crate::support::tls_kit::{FILES, authority, certify, certify_client, configure};
 use crate::support::{Cluster, Process, finish, free_ports, one_cluster, until};
@@ -30,6 +30,7 @@ fn new_holder(cluster: &Cluster) -> String {
 
 /// The status of a write through a gate.
 fn write(gate: u16, resource: &Resource, headers: &str) -> String {
+    take_over_with(gate, headers);
     let sent = send_with(gate, headers, "x");
     resource.go.send(()).expect("the resource runs");
     answer(sent).split(' ').nth(1).expect("a status").to_owned()
@@ -158,7 +159,10 @@ impl Procedure {
             ("restore - ", "restore - --no-wait ".to_owned()),
             ("fence.pub", format!("{KEYS}/one.pub.pem")),
             ("http://127.0.0.1:8080", format!("http://127.0.0.1:{}", self.resource.port)),
-            ("--protect /reports=report", format!("--protect /r=report --listen 127.0.0.1:{}", self.gate)),
+            (
+                "--protect /reports=report",
+                format!("--protect /report=report --listen 127.0.0.1:{}", self.gate),
+            ),
         ] {
             line = line.replace(theirs, &ours);
         }
@@ -196,7 +200,7 @@ fn by_the_manual_one_shard_becomes_four_and_a_signed_gate_takes_only_new_holders
     let [resume, start, restore, stop] =
         ["**Give out the new cluster ID", "**Start the nodes", "**Restore", "**Stop all nodes"]
             .map(&mut from);
-    let [gate, audit] = &resume[..] else { panic!("the last step has two commands") };
+    let [adopt, gate, audit] = &resume[..] else { panic!("the last step has three commands") };
 
     // Its ports have room for four shards.
     let mut cluster = Cluster::format_sharded(4, SIGNING);
@@ -215,6 +219,7 @@ fn by_the_manual_one_shard_becomes_four_and_a_signed_gate_takes_only_new_holders
     // The gate also takes the ID that `format` prints.
     let old_ids = first_status(&site.cluster);
     site.exports = format!("export PALISADE_CLUSTER_ID={}\n", old_ids["cluster_id"]);
+    site.cluster.prints("palisade gate --dir gate --new-ledger");
     let (mut old_gate, mut old_audit) = (site.spawn(&gate.command), site.spawn(&audit.command));
     line_with(&mut old_gate, "ready");
     assert_eq!(write(site.gate, &site.resource, &old_holder), "200");
@@ -239,6 +244,7 @@ fn by_the_manual_one_shard_becomes_four_and_a_signed_gate_takes_only_new_holders
     assert!((1..=3).all(|node| site.cluster.node_dir(node).join("3").is_dir()));
     until("the HTTP API", || site.cluster.node_dir(1).join("http.sock").exists().then_some(()));
     site.exports = format!("export PALISADE_CLUSTER_ID={}\n", status["cluster"]);
+    assert!(site.spawn(&adopt.command).wait().success());
     let (mut new_gate, mut new_audit) = (site.spawn(&gate.command), site.spawn(&audit.command));
     line_with(&mut new_gate, "ready");
     assert_eq!([&old_holder, &holder].map(|who| write(site.gate, &site.resource, who)), ["403", "200"]);

@@ -22,6 +22,10 @@ fn answer(written: Result<Written, Failed<FileError>>) -> Answer {
 }
 
 impl super::Resource for Resource {
+    fn take_over(&mut self, fence: &Fence) {
+        self.0.read_fenced(fence).unwrap();
+    }
+
     fn write(&mut self, fence: &Fence, text: &str, between: &mut dyn FnMut()) -> Answer {
         between();
         answer(self.0.write(fence, text.as_bytes()).map(|()| Written::Now))

@@ -79,8 +79,10 @@ fn a_message_counts_once_whoever_repeats_it_and_a_zombie_sends_none() {
     let gate = FenceGate::of_many(RedbLedger::open(&dir.path().join("ledger")).unwrap());
     let payments = Payments::start();
     let order = OperationId::new("order 17").unwrap();
+    gate.take_over(&fence(1)).unwrap();
     assert!(!payments.pay(&gate, &fence(1), &order, "100").unwrap(), "its answer was lost");
     // The successor cannot know whether the first was heard, and need not.
+    gate.take_over(&fence(2)).unwrap();
     assert!(payments.pay(&gate, &fence(2), &order, "100").unwrap());
     let zombie = payments.pay(&gate, &fence(1), &OperationId::new("order 18").unwrap(), "100");
     assert!(matches!(zombie, Err(Failed::Refused(refused)) if refused.floor == 2));

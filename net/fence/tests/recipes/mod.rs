@@ -2,18 +2,16 @@
 //! SIGSTOP, superseded, continued, and refused; and each must be found wanting when it checks the fence before
 //! instead of with the write.
 //!
-//! A database or object store that is not installed is SKIPPED, by name.
+//! An object store that is not installed is SKIPPED, by name.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 mod file;
 mod message;
 mod object;
-mod postgres;
 mod servers;
-mod sqlite;
 mod zombie;
 
-use palisade_fence::{Epoch, Fence, Key, OperationId};
+use palisade_fence::{ClusterIdentity, Epoch, Fence, Key, OperationId};
 
 /// The key that protects the resource of a recipe.
 const KEY: &str = "reports/daily";
@@ -28,6 +26,8 @@ enum Answer {
 
 /// One text that is protected by a fence, as a writer's process sees it.
 trait Resource {
+    fn take_over(&mut self, fence: &Fence);
+
     /// Replaces the text. `between` runs at the moment at which a stop is worst: after the fence was checked, if there is such a
     /// moment in the writer's process.
     fn write(&mut self, fence: &Fence, text: &str, between: &mut dyn FnMut()) -> Answer;
@@ -43,20 +43,16 @@ trait Resource {
 fn open(kind: &str, address: &str) -> Box<dyn Resource> {
     match kind {
         "file" => Box::new(file::Resource::open(address)),
-        "sqlite" => Box::new(sqlite::Resource::open(address, sqlite::How::Table)),
-        "sqlite-row" => Box::new(sqlite::Resource::open(address, sqlite::How::Row)),
-        "sqlite-checks-before" => Box::new(sqlite::Resource::open(address, sqlite::How::ChecksBefore)),
-        "postgres" => Box::new(postgres::Resource::open(address, postgres::How::Table)),
-        "postgres-row" => Box::new(postgres::Resource::open(address, postgres::How::Row)),
-        "postgres-checks-before" => Box::new(postgres::Resource::open(address, postgres::How::ChecksBefore)),
         "object" => Box::new(object::Resource::open(address, object::How::Conditional)),
         "object-checks-before" => Box::new(object::Resource::open(address, object::How::ChecksBefore)),
         other => panic!("no recipe {other}"),
     }
 }
 
+const CLUSTER: ClusterIdentity = ClusterIdentity(1);
+
 fn fence(epoch: u64) -> Fence {
-    Fence::new(Key::new(KEY).unwrap(), Epoch(epoch), Epoch(epoch)).unwrap()
+    Fence::new(Key::new(KEY).unwrap(), Epoch(epoch), Epoch(epoch)).unwrap().in_cluster(CLUSTER)
 }
 
 /// All that holds for a recipe.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_fence::{Fence, Key, OperationId, Record, Step};
+use palisade_fence::{Failed, Fence, Key, OperationId, Record, Step};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use ureq::Agent;
 use ureq::http::StatusCode;
@@ -71,6 +71,13 @@ impl Resource {
         }
     }
 
+    /// The object's record, content and entity tag.
+    fn opened(&self) -> (Record, Vec<u8>, Option<String>) {
+        let Some((bytes, tag)) = self.get() else { return Default::default() };
+        let (record, content) = Record::open(&bytes, &self.key).unwrap();
+        (record, content.to_vec(), Some(tag))
+    }
+
     fn replace(
         &self,
         fence: &Fence,
@@ -79,27 +86,15 @@ impl Resource {
         between: &mut dyn FnMut(),
     ) -> Answer {
         loop {
-            let got = self.get();
-            let (bytes, tag) = got.as_ref().map_or((&[][..], None), |(b, t)| (&b[..], Some(t.as_str())));
-            let record = match tag {
-                Some(_) => Record::open(bytes, &self.key).unwrap().0,
-                None => Record::default(),
-            };
+            let (record, _, tag) = self.opened();
             let next = match record.admit(fence, operation, OPERATIONS_KEPT) {
                 Ok(Step::Write(next)) => next,
-                Ok(Step::Before { epoch, raised: None }) => return Answer::Before { epoch: epoch.0 },
-                // The same content under a higher floor.
-                Ok(Step::Before { epoch, raised: Some(raised) }) => {
-                    let (_, same) = Record::open(bytes, &self.key).unwrap();
-                    if self.put(&raised.seal(&self.key, same), tag) {
-                        return Answer::Before { epoch: epoch.0 };
-                    }
-                    continue;
-                }
-                Err(refused) => return Answer::Refused { floor: refused.floor },
+                Ok(Step::Before { epoch }) => return Answer::Before { epoch: epoch.0 },
+                Err(Failed::Refused(refused)) => return Answer::Refused { floor: refused.floor },
+                Err(e) => panic!("{e}"),
             };
             between();
-            if self.put(&next.seal(&self.key, text.as_bytes()), tag) {
+            if self.put(&next.seal(&self.key, text.as_bytes()), tag.as_deref()) {
                 return Answer::Written;
             }
         }
@@ -107,6 +102,16 @@ impl Resource {
 }
 
 impl super::Resource for Resource {
+    fn take_over(&mut self, fence: &Fence) {
+        loop {
+            let (record, content, tag) = self.opened();
+            let taken = record.take_over(fence).unwrap();
+            if taken.is_none_or(|taken| self.put(&taken.seal(&self.key, &content), tag.as_deref())) {
+                return;
+            }
+        }
+    }
+
     fn write(&mut self, fence: &Fence, text: &str, between: &mut dyn FnMut()) -> Answer {
         self.replace(fence, None, text, between)
     }

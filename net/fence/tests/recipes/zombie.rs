@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use palisade_fence::{Fence, OperationId};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Answer, Resource, fence, open};
+use super::{Answer, CLUSTER, Resource, fence, open};
 
 const RECIPE: &str = "PALISADE_RECIPE";
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
@@ -109,9 +109,13 @@ fn writer_process() {
     let mut resource = open(kind, address);
     println!();
     let mut orders = std::io::stdin().lines().map(Result::unwrap);
+    let mut is_new = true;
     while let Some(order) = orders.next() {
         let words: Vec<&str> = order.split(' ').collect();
-        let fence: Fence = words[1].parse().unwrap();
+        let fence = words[1].parse::<Fence>().unwrap().in_cluster(CLUSTER);
+        if std::mem::take(&mut is_new) {
+            resource.take_over(&fence);
+        }
         let mut pause = || {
             println!("answer between");
             orders.next().unwrap();
@@ -181,7 +185,6 @@ pub(crate) fn retried_by_a_successor(kind: &str, address: &str, resource: &mut d
     first.tell(&format!("once {} noon zombie", fence(5)));
     let retry = format!("once {} monday monday-by-6", fence(6));
     assert_eq!(successor.ask(&retry), Answer::Before { epoch: 5 });
-    // That it was told so shuts out its predecessor: it may rely on what it reads.
     first.signal(Signal::CONT);
     assert_eq!(first.answer(), Answer::Refused { floor: 6 });
     assert_eq!(resource.read(), "monday-by-5");

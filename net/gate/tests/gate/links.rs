@@ -19,6 +19,7 @@ async fn a_redirect_of_a_write_leads_to_the_gate_or_is_refused_and_holds_nobody_
     tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(redirect)).await });
     let (status, answer) = gate.put("/neither", Some("k@1/1"), "x").await;
     assert_eq!((status, answer["error"].as_str()), (StatusCode::BAD_GATEWAY, Some("redirected")));
+    gate.take_over("k@2/2").await;
     for name in ["host", "x-forwarded-host"] {
         let request = Request::put(format!("http://{}/{name}", gate.address)).header(FENCE_HEADER, "k@2/2");
         let answer = gate.client.request(request.body(Body::empty()).unwrap()).await.unwrap();

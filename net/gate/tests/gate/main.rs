@@ -5,5 +5,6 @@ mod links;
 mod outcomes;
 mod signed;
 mod support;
+mod takeover;
 mod tls;
 mod turns;

@@ -100,6 +100,7 @@ async fn head(
     fence: &str,
     body: Body,
 ) -> axum::http::Response<hyper::body::Incoming> {
+    gate.take_over(fence).await;
     let request = Request::put(format!("http://{}{path}", gate.address)).header(FENCE_HEADER, fence);
     timeout(DEADLINE, gate.client.request(request.body(body).unwrap())).await.unwrap().unwrap()
 }
@@ -146,7 +147,9 @@ async fn half_an_answer_leaves_the_outcome_unknown() {
 async fn what_a_proxy_answers_for_a_resource_it_has_lost_sight_of_is_no_outcome() {
     let dir = tempfile::tempdir().unwrap();
     let (_resource, upstream) = Resource::start().await;
-    let gate = Gate::start(config(dir.path(), upstream)).await;
+    let mut config = config(dir.path(), upstream);
+    config.routes.push("/status/{n}=k{n}".parse().unwrap());
+    let gate = Gate::start(config).await;
     for (status, next) in [
         (202, 503),
         (400, 200),
@@ -163,7 +166,11 @@ async fn what_a_proxy_answers_for_a_resource_it_has_lost_sight_of_is_no_outcome(
         // The resource's answer is passed on as it is; the successor learns what the gate makes of it.
         let answered = gate.put(&format!("/status/{status}"), Some(&format!("k{status}@5/5")), "x").await.0;
         assert_eq!(answered, status);
-        assert_eq!(gate.put("/r", Some(&format!("k{status}@6/6")), "x").await.0, next, "after {status}");
+        assert_eq!(
+            gate.put(&format!("/of/k{status}"), Some(&format!("k{status}@6/6")), "x").await.0,
+            next,
+            "after {status}"
+        );
     }
 }
 
@@ -234,10 +241,10 @@ async fn a_search_keeps_its_body_and_the_resource_learns_who_sends_it() {
 
 #[tokio::test]
 async fn an_unknown_outcome_holds_back_only_those_for_whom_its_grant_has_ended() {
-    let dir = tempfile::tempdir().unwrap();
     let (_resource, upstream) = Resource::start().await;
     for is_restarted in [false, true] {
-        let key = |numbers| format!("{is_restarted}@{numbers}");
+        let dir = tempfile::tempdir().unwrap();
+        let key = |numbers| format!("k@{numbers}");
         let mut gate = Gate::start(config(dir.path(), upstream)).await;
         assert_eq!(gate.put("/status/504", Some(&key("5/5")), "x").await.0, 504);
         assert_eq!(gate.put("/r", Some(&key("6/5")), "x").await.0, 200);

@@ -8,17 +8,20 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, StatusCode};
 use http_body_util::BodyExt;
-use palisade_fence::{ClusterIdentity, Fence, Key, Ledger, RedbLedger, Signer, SigningKey, Verifier};
-use palisade_gate::{Config, FENCE_HEADER, SIGNATURE_HEADER};
+use palisade_fence::{ClusterIdentity, Fence, Key, Ledger, RedbLedger, Signer, SigningKey};
+use palisade_gate::{CLUSTER_HEADER, Config, FENCE_HEADER, SIGNATURE_HEADER, Signatures};
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use crate::support::{DEADLINE, Gate, config};
+use crate::tls::until;
 
 const CLUSTER: ClusterIdentity = ClusterIdentity(0x77b1_c0de_00c0_ffee);
 const ONE: &str = include_str!("../../../fence/tests/data/one.pem");
 const TWO: &str = include_str!("../../../fence/tests/data/two.pem");
+const ONE_PUBLIC: &str = include_str!("../../../fence/tests/data/one.pub.pem");
+const TWO_PUBLIC: &str = include_str!("../../../fence/tests/data/two.pub.pem");
 
 fn key(pem: &str) -> SigningKey {
     SigningKey::from_pem(pem).unwrap()
@@ -46,12 +49,22 @@ async fn resource() -> (Seen, SocketAddr) {
 
 /// Accepts what one of these keys has signed; of none, whatever comes.
 async fn start(dir: &Path, upstream: SocketAddr, accepts: &[&str]) -> Gate {
-    let verifier = Verifier::new(CLUSTER, accepts.iter().map(|pem| key(pem).public()));
-    Gate::start(Config { require_signed: verifier.ok(), ..config(dir, upstream) }).await
+    let file = |(number, pem): (usize, &&str)| {
+        let path = dir.join(format!("{number}.pub"));
+        std::fs::write(&path, if *pem == ONE { ONE_PUBLIC } else { TWO_PUBLIC }).unwrap();
+        path
+    };
+    let keys = Signatures::read(CLUSTER, accepts.iter().enumerate().map(file).collect());
+    Gate::start(Config { require_signed: keys.ok(), ..config(dir, upstream) }).await
 }
 
+/// Tries to take over, and then writes in any case.
 async fn put(gate: &Gate, fence: &str, signatures: &[&str]) -> (StatusCode, Value) {
-    let mut request = Request::put(format!("http://{}/r", gate.address)).header(FENCE_HEADER, fence);
+    let headers: Vec<_> =
+        signatures.iter().map(|it| (SIGNATURE_HEADER, *it)).chain([(FENCE_HEADER, fence)]).collect();
+    gate.ask("OPTIONS /", &headers, "").await;
+    let path = if fence.starts_with("other") { "/of/other" } else { "/r" };
+    let mut request = Request::put(format!("http://{}{path}", gate.address)).header(FENCE_HEADER, fence);
     for signature in signatures {
         request = request.header(SIGNATURE_HEADER, *signature);
     }
@@ -95,7 +108,7 @@ async fn what_the_cluster_has_not_signed_is_refused_and_moves_no_floor() {
         let (found, body) = put(&gate, fence, signatures).await;
         assert_eq!((found, &body["error"]), (status, &error.into()), "{fence} {signatures:?}: {body}");
     }
-    metric(&gate, "palisade_gate_unverified_total 10\n").await;
+    metric(&gate, "palisade_gate_unverified_total 20\n").await;
     metric(&gate, "palisade_gate_refused_total 0\n").await;
     assert_eq!(*seen.lock().unwrap(), []);
     gate.end().await;
@@ -134,6 +147,37 @@ async fn where_no_signature_is_wanted_it_is_passed_on_unseen() {
     let dir = tempfile::tempdir().unwrap();
     let (seen, upstream) = resource().await;
     let gate = start(dir.path(), upstream, &[]).await;
-    assert_eq!(put(&gate, "k@1/1", &["whatever"]).await.0, StatusCode::OK);
+    gate.take_over("k@1/1").await;
+    let write = [(FENCE_HEADER, "k@1/1"), (SIGNATURE_HEADER, "whatever")];
+    assert_eq!(gate.ask("PUT /r", &write, "k@1/1").await.0, StatusCode::OK);
     assert_eq!(*seen.lock().unwrap(), [("k@1/1".to_owned(), true)]);
+}
+
+#[tokio::test]
+async fn a_replaced_public_key_is_used_without_a_restart_and_a_bad_file_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_seen, upstream) = resource().await;
+    let (gate, file) = (start(dir.path(), upstream, &[ONE]).await, dir.path().join("0.pub"));
+    let status = async |pem| put(&gate, "k@1/1", &[&sign(CLUSTER, pem, "k@1/1")]).await.0.as_u16();
+    for (content, warning) in [(Some("junk"), "not an Ed25519"), (None, "cannot read the file")] {
+        content.map_or_else(|| std::fs::remove_file(&file), |text| std::fs::write(&file, text)).unwrap();
+        until(async || gate.get(gate.admin, "/healthz").await.contains(warning)).await;
+        assert_eq!([status(ONE).await, status(TWO).await], [200, 403]);
+    }
+    std::fs::write(&file, TWO_PUBLIC).unwrap();
+    until(async || gate.get(gate.admin, "/healthz").await == "ok\n").await;
+    assert_eq!([status(ONE).await, status(TWO).await], [403, 200]);
+}
+
+#[tokio::test]
+async fn a_restored_cluster_learns_how_to_be_adopted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_seen, upstream) = resource().await;
+    let gate = start(dir.path(), upstream, &[ONE]).await;
+    let (id, signature) = ("0000000000000005", sign(ClusterIdentity(5), ONE, "k@1/1"));
+    let headers = [(FENCE_HEADER, "k@1/1"), (CLUSTER_HEADER, id), (SIGNATURE_HEADER, &signature)];
+    let (status, body) = gate.ask("OPTIONS /", &headers, "").await;
+    let message = body["message"].as_str().unwrap();
+    assert_eq!(status, StatusCode::CONFLICT);
+    assert!(message.contains(&format!("`adopt {id}`")) && message.contains("--cluster"), "{message}");
 }

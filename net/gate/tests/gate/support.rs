@@ -14,7 +14,7 @@ use hyper::body::{Body as HttpBody, Frame};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use palisade_gate::{Config, FENCE_HEADER, Tls};
+use palisade_gate::{CLUSTER_HEADER, Config, FENCE_HEADER, Tls};
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -23,6 +23,8 @@ use tokio::time::timeout;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 /// Long enough that whoever waits for nothing is done.
 pub(crate) const HELD_UP: Duration = Duration::from_millis(200);
+
+pub(crate) const CLUSTER: &str = "77b1c0de00c0ffee";
 
 pub(crate) struct Gate {
     pub(crate) address: SocketAddr,
@@ -36,7 +38,8 @@ pub(crate) fn config(dir: &Path, upstream: SocketAddr) -> Config {
     Config {
         upstream: format!("http://{upstream}").parse().unwrap(),
         ledger: dir.join("ledger"),
-        routes: Vec::new(),
+        adopt_command: "adopt".to_owned(),
+        routes: ["/=k", "/of/{key}={key}"].map(|route| route.parse().unwrap()).into(),
         require_signed: None,
         fence_reads: false,
         answer_within: DEADLINE,
@@ -78,16 +81,39 @@ impl Gate {
         timeout(DEADLINE, self.ended).await.unwrap().unwrap();
     }
 
+    pub(crate) async fn take_over(&self, fence: &str) -> (StatusCode, Value) {
+        self.ask("OPTIONS /", &[(FENCE_HEADER, fence), (CLUSTER_HEADER, CLUSTER)], "").await
+    }
+
+    /// Takes over and then writes, as a holder does. Returns the first refusal, or the answer to the write.
     pub(crate) async fn put(
         &self,
         path: &str,
         fence: Option<&str>,
         body: impl Into<Body>,
     ) -> (StatusCode, Value) {
-        let mut request = Request::put(format!("http://{}{path}", self.address));
-        if let Some(fence) = fence {
-            request = request.header(FENCE_HEADER, fence.as_bytes());
+        let Some(fence) = fence else { return self.ask(&format!("PUT {path}"), &[], body).await };
+        match self.take_over(fence).await {
+            (StatusCode::NO_CONTENT, _) => self.write(path, fence, body).await,
+            refused => refused,
         }
+    }
+
+    pub(crate) async fn write(&self, path: &str, fence: &str, body: impl Into<Body>) -> (StatusCode, Value) {
+        self.ask(&format!("PUT {path}"), &[(FENCE_HEADER, fence)], body).await
+    }
+
+    /// `line` is a method and a path.
+    pub(crate) async fn ask(
+        &self,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Body>,
+    ) -> (StatusCode, Value) {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request = Request::builder().method(method).uri(format!("http://{}{path}", self.address));
+        let request =
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
         let asked = self.client.request(request.body(body.into()).unwrap());
         let response = timeout(DEADLINE, asked).await.unwrap().unwrap();
         let status = response.status();
@@ -95,13 +121,9 @@ impl Gate {
         (status, serde_json::from_slice(&body).unwrap_or(Value::Null))
     }
 
+    /// A read that takes over.
     pub(crate) async fn read(&self, path: &str, fence: &str) -> StatusCode {
-        let request = Request::get(format!("http://{}{path}", self.address)).header(FENCE_HEADER, fence);
-        timeout(DEADLINE, self.client.request(request.body(Body::empty()).unwrap()))
-            .await
-            .unwrap()
-            .unwrap()
-            .status()
+        self.ask(&format!("GET {path}"), &[(FENCE_HEADER, fence), (CLUSTER_HEADER, CLUSTER)], "").await.0
     }
 
     pub(crate) async fn get(&self, address: SocketAddr, path: &str) -> String {

@@ -79,7 +79,7 @@ async fn get(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
     Ok(())
 }
 
-async fn until(mut is_so: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(mut is_so: impl AsyncFnMut() -> bool) {
     let looking = async {
         while !is_so().await {
             tokio::time::sleep(HELD_UP).await;
@@ -109,6 +109,8 @@ async fn a_write_reaches_only_a_trusted_resource() {
         assert!(answer.to_string().contains("a CA that this client does not trust"), "{answer}");
     }
     let outer = secured.outer("ours", "friend").await;
+    // A read is forwarded, so it takes over at both gates.
+    assert_eq!(outer.read("/a", "k@1/1").await, StatusCode::OK);
     assert_eq!(outer.put("/a", Some("k@1/1"), "x").await.0, StatusCode::OK);
 }
 

@@ -98,11 +98,11 @@ async fn a_superseded_fence_is_refused_in_plain_words_also_after_a_restart() {
     assert_eq!(gate.put("/r", Some("k@8/8"), "by 8").await.0, StatusCode::OK);
     gate.end().await;
     let gate = Gate::start(config(dir.path(), upstream)).await;
-    let (status, body) = gate.put("/r", Some("k@7/7"), "by the zombie").await;
+    let (status, body) = gate.write("/r", "k@7/7", "by the zombie").await;
     assert_eq!(status, StatusCode::PRECONDITION_FAILED);
     assert_eq!((&body["error"], &body["floor"]), (&"superseded".into(), &8.into()));
     assert!(body["message"].as_str().unwrap().contains("do not retry"), "{body}");
-    assert_eq!(gate.put("/r", Some("other@1/1"), "another key").await.0, StatusCode::OK);
+    assert_eq!(gate.put("/of/other", Some("other@1/1"), "another key").await.0, StatusCode::OK);
     assert_eq!(gate.get(gate.address, "/r").await, "by 7,by 7 again,by 8,another key");
     assert_eq!(resource.written(), "by 7,by 7 again,by 8,another key");
     let metrics = gate.get(gate.admin, "/metrics").await;
@@ -146,7 +146,7 @@ async fn writes_of_one_key_go_one_after_the_other_and_a_crowd_is_turned_away() {
     let first = put("/slow", "k@1/1");
     timeout(DEADLINE, resource.came.acquire()).await.unwrap().unwrap().forget();
     // Another key has a turn of its own.
-    assert_eq!(put("/r", "other@1/1").await.unwrap(), StatusCode::OK);
+    assert_eq!(put("/of/other", "other@1/1").await.unwrap(), StatusCode::OK);
     let waiting: Vec<_> = (0..6).map(|_| put("/r", "k@1/1")).collect();
     // Those who find the queue full are told at once, whatever the first does.
     let metrics = async || gate.get(gate.admin, "/metrics").await;
@@ -186,7 +186,7 @@ async fn while_an_outcome_is_unknown_no_higher_epoch_passes() {
     assert_eq!((status, &body["error"]), (StatusCode::SERVICE_UNAVAILABLE, &"held_back".into()));
     assert_eq!(body["unknown_epoch"], 1);
     // Until somebody newer has come.
-    assert_eq!(gate.put("/r", Some("k@1/1"), "by 1").await.0, StatusCode::PRECONDITION_FAILED);
+    assert_eq!(gate.write("/r", "k@1/1", "by 1").await.0, StatusCode::PRECONDITION_FAILED);
     // Now the late one takes effect, and nothing of a higher epoch lies under it.
     resource.go.add_permits(1);
     let passed = async {
@@ -294,7 +294,7 @@ async fn who_is_held_back_shuts_out_the_older_one_that_would_hold_it_back_for_ev
     assert_eq!(gate.put("/slow", Some("k@5/5"), "x").await.0, StatusCode::GATEWAY_TIMEOUT);
     assert_eq!(gate.put("/slow", Some("k@5/5"), "x").await.0, StatusCode::GATEWAY_TIMEOUT);
     assert_eq!(gate.put("/r", Some("k@6/6"), "x").await.0, StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(gate.put("/slow", Some("k@5/5"), "x").await.0, StatusCode::PRECONDITION_FAILED);
+    assert_eq!(gate.write("/slow", "k@5/5", "x").await.0, StatusCode::PRECONDITION_FAILED);
 }
 
 #[tokio::test]
@@ -371,7 +371,7 @@ async fn a_gate_ends_although_a_client_has_sent_half_a_request() {
 }
 
 #[tokio::test]
-async fn a_read_with_a_fence_shuts_out_older_holders_and_waits_for_none_of_its_own_writes() {
+async fn a_read_that_takes_over_shuts_out_older_holders_and_waits_for_none_of_its_own_writes() {
     for path in ["/r", "/search?for=r"] {
         let dir = tempfile::tempdir().unwrap();
         let (resource, upstream) = Resource::start().await;
@@ -379,7 +379,7 @@ async fn a_read_with_a_fence_shuts_out_older_holders_and_waits_for_none_of_its_o
         config.routes = vec!["/r=k".parse().unwrap(), "/slow=k".parse().unwrap()];
         let gate = Gate::start(config).await;
         assert_eq!(gate.read(path, "k@2/2").await, StatusCode::OK);
-        assert_eq!(gate.put("/r", Some("k@1/1"), "late").await.0, StatusCode::PRECONDITION_FAILED);
+        assert_eq!(gate.write("/r", "k@1/1", "late").await.0, StatusCode::PRECONDITION_FAILED);
         assert_eq!(gate.read(path, "k@1/1").await, StatusCode::PRECONDITION_FAILED);
         assert_eq!(gate.read(path, "2").await, StatusCode::BAD_REQUEST);
         let reading = async {

@@ -346,8 +346,11 @@ const TOOLS: &[Topic] = &[
     topic(
         "gate",
         &["log", "log_format"],
-        &[r"palisade gate --upstream http://127.0.0.1:8080 \
-    --dir /var/lib/palisade-gate --protect /reports=report"],
+        &[
+            "palisade gate --dir /var/lib/palisade-gate --new-ledger",
+            r"palisade gate --upstream http://127.0.0.1:8080 \
+    --dir /var/lib/palisade-gate --protect /reports=report",
+        ],
     ),
     topic(
         "sql",

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use clap::Args;
 use palisade_client::ClusterId;
-use palisade_fence::{ClusterIdentity, Epoch, Key, NotLowered, PublicKey, RedbLedger, Verifier};
-use palisade_gate::{Config, Gate, GateError, Route, Tls, Upstream};
+use palisade_fence::{ClusterIdentity, Epoch, Key, Ledger, NotLowered, RedbLedger};
+use palisade_gate::{Config, Gate, GateError, Route, Signatures, Tls, Upstream};
 use palisade_types::{Diagnostic, Explain};
 use tokio::net::TcpListener;
 
 use crate::args::{Global, duration};
+use crate::connect::credentials::{absolute, quoted};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
 use crate::{connect, output};
@@ -22,7 +23,8 @@ pub(crate) struct GateArgs {
     /// Forward requests to this service: http://HOST:PORT or https://HOST:PORT, with an optional path.
     ///
     /// Make sure that only the gate can write to the service.
-    #[arg(long, value_name = "URL", env = "PALISADE_GATE_UPSTREAM", required_unless_present = "lower_floor")]
+    #[arg(long, value_name = "URL", env = "PALISADE_GATE_UPSTREAM")]
+    #[arg(required_unless_present_any = ["new_ledger", "adopt", "lower_floor"])]
     upstream: Option<Upstream>,
     /// Listen on this address.
     #[arg(long, value_name = "IP:PORT", env = "PALISADE_GATE_LISTEN", default_value = "127.0.0.1:7600")]
@@ -32,24 +34,31 @@ pub(crate) struct GateArgs {
     /// If a proxy or another program needs the default port, the gate uses the listen port plus 99 instead.
     #[arg(long, value_name = "IP:PORT", env = "PALISADE_GATE_ADMIN")]
     admin: Option<SocketAddr>,
-    /// Keep the gate's ledger in this directory. If the ledger is lost, old holders can write again.
+    /// Keep the gate's ledger in this directory. The gate does not start without its ledger.
     #[arg(long, value_name = "DIR", env = "PALISADE_GATE_DIR")]
     #[arg(visible_alias = "data-dir")]
     dir: PathBuf,
-    /// Exit if the ledger is missing, instead of creating a new one. Use this option after the first start.
-    #[arg(long)]
+    /// Create a ledger in --dir and exit, instead of serving. Do this once, before the first start.
+    #[arg(long, conflicts_with_all = ["adopt", "lower_floor"])]
+    new_ledger: bool,
+    /// Give the ledger to the cluster with this ID and exit, instead of serving.
+    ///
+    /// Use this after a cluster was restored or created again. Stop the gate first.
+    #[arg(long, value_name = "ID", value_parser = cluster, conflicts_with = "lower_floor")]
+    adopt: Option<Cluster>,
+    /// Exit if the ledger is missing, which the gate always does.
+    #[arg(long, hide = true)]
     require_ledger: bool,
-    /// Require a fence of KEY for this path and all paths below it. Can be repeated.
+    /// Require a fence of KEY for this path and all paths below it. Give this option at least once.
     ///
     /// All other paths become read-only. The longest matching path applies, and percent-encoding (%20) does not
     /// affect matching. For a lock for each path, use a placeholder on both sides, as in /orders/{id}=order/{id}.
-    /// Without this option, a request can carry a fence of any key.
     #[arg(long, value_name = "/PATH=KEY")]
     protect: Vec<Route>,
     /// Accept only signed fences, and verify them with the public key in this PEM file.
     ///
     /// Use the public key that belongs to the nodes' `fence_signing_key`. To accept two keys during a key rotation,
-    /// repeat the option.
+    /// repeat the option. The gate reloads the files when they change.
     #[arg(long, value_name = "FILE", requires = "cluster")]
     require_signed: Vec<PathBuf>,
     /// Accept signatures only from the cluster with this ID.
@@ -207,7 +216,19 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
         let key = Key::new(key).map_err(|e| Failure::usage(format!("--lower-floor: {e}")))?;
         return lower_floor(&args.dir, &key, Epoch(to));
     }
+    if args.new_ledger {
+        return new_ledger(&args.dir);
+    }
+    if let Some(cluster) = args.adopt {
+        return adopt(&args.dir, cluster.id(global).await?);
+    }
     let Some(upstream) = args.upstream.clone() else { return Err(Failure::usage("--upstream is required")) };
+    if args.protect.is_empty() {
+        return Err(Failure::usage(
+            "--protect is required, because the gate must know which lock protects each path"
+                .hint("add --protect /PATH=KEY. To protect all paths with one lock, use --protect /=KEY"),
+        ));
+    }
     let tls = args.tls(&upstream)?;
     args.protect.iter().for_each(|route| warn_of_false_placeholder(global, route));
     let may_write = "without --client-ca-file anyone who can reach the gate can write";
@@ -224,22 +245,15 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     if args.upstream_max < args.answer_within {
         return Err(Failure::usage("--upstream-max must be at least as long as --answer-within"));
     }
-    let cluster = match args.cluster {
-        Some(cluster) => Some(cluster.id(global).await?),
+    let require_signed = match args.cluster {
+        Some(cluster) => {
+            Some(Signatures::read(cluster.id(global).await?, args.require_signed).map_err(|e| {
+                Failure::new(exit::CONFIG, e.context("cannot read a public key for --require-signed"))
+            })?)
+        }
         None => None,
     };
-    let require_signed = verifier(&args.require_signed, cluster)?;
-    let (ledger, dir) = (args.dir.join(LEDGER), args.dir.display());
-    let is_new = ledger.metadata().map_or_else(|e| e.kind() == ErrorKind::NotFound, |file| file.len() == 0);
-    if is_new && args.require_ledger {
-        let why = format!("there is no ledger in {dir}").hint(
-            "check --dir and that its volume is mounted. For the first start, leave out --require-ledger",
-        );
-        return Err(Failure::new(exit::CONFIG, why));
-    }
-    std::fs::create_dir_all(&args.dir).map_err(|e| {
-        Failure::new(exit::CONFIG, format!("cannot create the directory {}: {e}", args.dir.display()))
-    })?;
+    let ledger = existing_ledger(&args.dir)?;
     let listener = listen(args.listen).await?;
     let mut ends = Ends::but_hang_up()?;
     let stop = async move {
@@ -248,6 +262,7 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     let config = Config {
         upstream,
         ledger,
+        adopt_command: command(&args.dir, "--adopt"),
         routes: args.protect,
         require_signed,
         fence_reads: args.fence_reads,
@@ -260,13 +275,6 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     };
     let mut gate = Gate::open_with(config, tls).map_err(|e| failure(&e))?;
     gate.buffer_bodies(args.buffer_max);
-    if is_new {
-        let text = format!(
-            "created a new ledger in {dir}, so the gate does not know which holders were replaced"
-        )
-        .hint("if this is not the first start, restore the ledger. Use --require-ledger for later starts");
-        output::warn(global, &text);
-    }
     let admin = match args.admin {
         Some(admin) => listen(admin).await?,
         None => usual_admin_port(&mut gate, args.listen.port()).await?,
@@ -303,33 +311,56 @@ async fn usual_admin_port(gate: &mut Gate, own: u16) -> Result<TcpListener, Fail
 /// The ledger's file in its directory.
 const LEDGER: &str = "ledger.redb";
 
-/// Reads the public keys, if signatures are wanted.
-fn verifier(files: &[PathBuf], cluster: Option<ClusterIdentity>) -> Result<Option<Verifier>, Failure> {
-    let Some(cluster) = cluster else { return Ok(None) };
-    let read = |file: &PathBuf| {
-        let text = std::fs::read_to_string(file).map_err(|e| e.to_string().into());
-        let key = text.and_then(|text| PublicKey::from_pem(&text).map_err(|e| e.explain()));
-        key.map_err(|why| {
-            Failure::new(
-                exit::CONFIG,
-                why.context(format!("cannot read the public key {} for --require-signed", file.display())),
-            )
-        })
-    };
-    let keys = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-    Verifier::new(cluster, keys).map(Some).map_err(|e| Failure::usage(e.context("--require-signed")))
+/// The command that changes this directory's ledger, from any working directory.
+fn command(dir: &Path, option: &str) -> String {
+    format!("palisade gate --dir {} {option}", quoted(&absolute(dir)))
+}
+
+/// An empty file counts as missing, because opening it would create a ledger.
+fn has_no_ledger(dir: &Path) -> bool {
+    dir.join(LEDGER).metadata().map_or_else(|e| e.kind() == ErrorKind::NotFound, |file| file.len() == 0)
+}
+
+fn existing_ledger(dir: &Path) -> Result<PathBuf, Failure> {
+    if has_no_ledger(dir) {
+        let why = format!("there is no ledger in {}", dir.display()).hint(format!(
+            "check --dir and that its volume is mounted. Before the first start, run `{}`",
+            command(dir, "--new-ledger")
+        ));
+        return Err(Failure::new(exit::CONFIG, why));
+    }
+    Ok(dir.join(LEDGER))
+}
+
+fn open_ledger(path: &Path) -> Result<RedbLedger, Failure> {
+    RedbLedger::open(path).map_err(|e| failure(&GateError::Ledger(e)))
+}
+
+fn new_ledger(dir: &Path) -> Result<u8, Failure> {
+    std::fs::create_dir_all(dir).map_err(|e| {
+        Failure::new(exit::CONFIG, format!("cannot create the directory {}: {e}", dir.display()))
+    })?;
+    if !has_no_ledger(dir) {
+        let why =
+            format!("{} already has a ledger", dir.display()).hint("start the gate without --new-ledger");
+        return Err(Failure::new(exit::CONFIG, why));
+    }
+    open_ledger(&dir.join(LEDGER))?;
+    // Nobody may be there to read it.
+    let _ = writeln!(std::io::stdout(), "created a ledger in {}", dir.display());
+    Ok(0)
+}
+
+fn adopt(dir: &Path, cluster: ClusterIdentity) -> Result<u8, Failure> {
+    open_ledger(&existing_ledger(dir)?)?.adopt(cluster).map_err(|e| failure(&GateError::Ledger(e)))?;
+    // Nobody may be there to read it.
+    let _ = writeln!(std::io::stdout(), "the ledger in {} belongs to cluster {cluster}", dir.display());
+    Ok(0)
 }
 
 /// Mends a floor that is too high.
 fn lower_floor(dir: &Path, key: &Key, to: Epoch) -> Result<u8, Failure> {
-    let path = dir.join(LEDGER);
-    if !path.is_file() {
-        return Err(Failure::new(
-            exit::CONFIG,
-            format!("there is no ledger at {}", path.display()).hint("check --dir"),
-        ));
-    }
-    let ledger = RedbLedger::open(&path).map_err(|e| failure(&GateError::Ledger(e)))?;
+    let ledger = open_ledger(&existing_ledger(dir)?)?;
     match ledger.lower_floor(key, to) {
         Ok(before) => {
             // Nobody may be there to read it.
@@ -343,7 +374,7 @@ fn lower_floor(dir: &Path, key: &Key, to: Epoch) -> Result<u8, Failure> {
 
 fn failure(error: &GateError) -> Failure {
     let code = match error {
-        GateError::Ledger(_) | GateError::Route(_) => exit::CONFIG,
+        GateError::Ledger(_) | GateError::OtherCluster { .. } | GateError::Route(_) => exit::CONFIG,
         GateError::Io(_) => exit::OS,
     };
     Failure::new(code, error)

@@ -132,17 +132,18 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
         ));
     }
     remark(
-        "the restored cluster has a new ID, which `palisade status` will show. A gate that requires \
-         signatures accepts only the old cluster's holders until you give it the new ID"
+        "the restored cluster has a new ID, which `palisade status` will show. Gates accept only the old \
+         cluster's holders until you give them the new ID"
             .hint(
-                "stop such gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, \
+                "stop all gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, \
                  and restart `palisade audit --follow` without --from",
             ),
     );
-    remark(
-        "a database with --strict tables refuses the restored cluster until it adopts the new ID"
-            .hint("run `SELECT palisade_adopt('ID')` on PostgreSQL, or `CALL palisade_adopt('ID')` on MySQL"),
-    );
+    remark("every protected resource refuses the restored cluster until it adopts the new ID".hint(
+        "run `SELECT palisade_adopt('ID')` on PostgreSQL, `CALL palisade_adopt('ID')` on MySQL, \
+             `INSERT INTO palisade_adopt VALUES ('ID')` on SQLite, and `palisade gate --dir DIR --adopt ID` \
+             for a stopped gate",
+    ));
     Ok(0)
 }
 

@@ -255,11 +255,10 @@ fn a_gate_started_as_certs_says_serves_curl_only_with_a_certificate() {
     // Its own administration port serves as the resource.
     let gate = |scheme: &str, more: &str| {
         let admin = port + 100;
-        at(
-            dir,
-            &format!("gate --dir d --listen 127.0.0.1:{port} --upstream {scheme}://127.0.0.1:{admin} {more}"),
-        )
+        let addresses = format!("--listen 127.0.0.1:{port} --upstream {scheme}://127.0.0.1:{admin}");
+        at(dir, &format!("gate --dir d --protect /=k {addresses} {more}"))
     };
+    ends(&mut at(dir, "gate --dir d --new-ledger"), 0, "created");
     ends(&mut gate("https", ""), 64, "--upstream-ca-file");
     ends(&mut gate("http", "--upstream-authorities ca/ca.crt"), 64, "use an https:// URL in --upstream");
     ends(

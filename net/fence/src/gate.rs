@@ -128,7 +128,7 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         self.ledger.adopt(cluster)
     }
 
-    /// Runs `write` if the holder has taken over and is not superseded. Wrap every write to the resource in this method.
+    /// Runs `write` if the holder has taken over and is not superseded. Wrap every write in this method.
     ///
     /// The call blocks while another write for the same key runs. Work that `write` leaves running in the background is
     /// not protected.

@@ -1,7 +1,7 @@
 //! `palisade gate`: a reverse proxy that is the only writer of an HTTP resource which cannot check a fence.
 //!
-//! A holder first takes over, with a read that has the headers `Palisade-Fence` and `Palisade-Cluster`. That raises the floor.
-//! A request that changes something shows its fence too. Requests of one key go one after the
+//! A holder first takes over, with a read that has the headers `Palisade-Fence` and `Palisade-Cluster`. That raises
+//! the floor. A request that changes something shows its fence too. Requests of one key go one after the
 //! other: the fence is checked, and a durable mark says that a write is on its way; then it is
 //! forwarded; when its outcome is known, which takes the whole answer, the mark goes and the next one comes. While the outcome of a
 //! write is *unknown* (no answer, half an answer, one that a proxy gives for a resource that it has lost sight of, a crash of the
@@ -14,8 +14,8 @@
 //! `config.rs` says what can be set, `routes.rs` which key protects which paths, `paths.rs` what a path stands for; `serve.rs` has the two
 //! ports; `proxy.rs` is the way of one request, `turns.rs` keeps those of one key in order and remembers unknown outcomes;
 //! `resource.rs` sends requests on, `body.rs` and `relay.rs` watch the bodies of request and answer pass, `outcome.rs` says what a status tells;
-//! `answers.rs` is what the gate itself answers. `links.rs` leads the links of an answer through the gate. `tls.rs` has the certificates,
-//! and `signatures.rs` the public keys.
+//! `answers.rs` is what the gate itself answers. `links.rs` leads the links of an answer through the gate.
+//! `tls.rs` has the certificates, and `signatures.rs` the public keys.
 
 mod answers;
 mod body;

@@ -29,8 +29,7 @@ counters! {
     rejected: "palisade_gate_rejected_total";
     /// Requests rejected because their fence was superseded.
     superseded: "palisade_gate_superseded_total";
-    /// Requests rejected for a missing, invalid or wrong fence or cluster ID, a missing takeover, an invalid path, or an
-    /// oversized body.
+    /// Requests rejected for a missing takeover, a bad fence or cluster ID, an invalid path, or an oversized body.
     refused: "palisade_gate_refused_total";
     /// Writes rejected because the signature of their fence was missing or invalid.
     unverified: "palisade_gate_unverified_total";

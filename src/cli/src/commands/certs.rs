@@ -144,7 +144,7 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
             let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
                 .map(|name| quoted(&absolute(&order.out.join(name))));
             let next = format!(
-                "start `palisade gate` with:\n\
+                "add these options to `palisade gate`:\n\
                  --tls-certificate {own} --tls-key {key} --client-ca-file {trusted}"
             );
             order.issue(global, &Subject::server(&hosts.host)?, &next)?;

@@ -102,6 +102,11 @@ impl Router {
         self.sessions.is_empty() && self.calls.is_empty() && !has_registrations
     }
 
+    /// The cluster ID in the last hello. A node shows none before its cluster is formed.
+    pub fn identity(&self) -> Option<palisade_types::ClusterIdentity> {
+        self.out.channel.cluster.identity
+    }
+
     /// The leaders that it is connected to.
     pub fn leaders(&self) -> impl Iterator<Item = (ShardId, NodeId)> {
         self.out.channel.peers().filter(|(.., peer)| peer.leads()).map(|(shard, _, peer)| (shard, peer.node))

@@ -28,6 +28,7 @@
 //! | To do this | Use |
 //! |---|---|
 //! | Take a lock | [`Client::fenced`], [`Client::advisory`] |
+//! | Make a resource reject earlier holders | [`FencedRequest::fence_at`] |
 //! | Run blocking work under a lock | [`FencedRequest::locked_blocking`] |
 //! | Take several locks without a deadlock | [`Client::lock_all`], [`Session::set`] |
 //! | Take a free place in a pool | [`FencedRequest::of`] |
@@ -43,9 +44,9 @@
 //! # Why you need the fence
 //! A process can be paused for longer than its lease, and then continue as if it still held the lock. The guard reports
 //! the loss as soon as the process runs again ([`Guard::lost`], [`Guard::is_valid`]), but a write that was already in
-//! flight still arrives. Only the resource can reject that write. The resource stores the highest barrier that it has
-//! seen, and checks the [`Fence`] of each write against it, as [`Floor`] describes. The `palisade-fence` crate
-//! implements this check.
+//! flight still arrives. Only the resource can reject that write. A new holder [takes over](FenceAt) at the resource,
+//! which raises the resource's [`Floor`]. The resource checks the [`Fence`] of each write against that floor. The
+//! `palisade-fence` crate implements this check.
 //!
 //! # Errors
 //! Most errors have an `is_final()` method. Call it before you retry: if it returns `true`, the same call can never
@@ -85,6 +86,7 @@ mod transport;
 // The handles from which all calls start.
 mod cluster;
 mod sessions;
+mod takeover;
 mod watch;
 
 // The calls, by subject.
@@ -115,6 +117,7 @@ pub use errors::error::{
     AcquireError, CallError, ConnectError, LostReason, ReportError, ShutDownError, TooLate, UnavailableCause,
 };
 pub use errors::rejections::{AuthenticationCause, AuthenticationError};
+pub use errors::takeover::{TakeOverCause, TakeOverError};
 pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
 pub use jobs::reports::{JobReport, SlotReport, SlotState};
 pub use jobs::schedule::{Period, Schedule, ScheduleError, slot_time};
@@ -172,6 +175,7 @@ pub use settings::config::ClientConfig;
 pub use settings::credentials::{CredentialFiles, Credentials};
 pub use state::caller::HOLDING_VARIABLE;
 pub use system::termination::Termination;
+pub use takeover::fence_at::FenceAt;
 pub use transport::diagnosis::KnownCluster;
 pub use transport::link::LinkCounts;
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};

@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, HeaderName};
 use palisade_client::upstream::{ClusterPin, KnownLayout};
-use palisade_types::Explain;
+use palisade_types::{ClusterIdentity, Explain};
 use tokio::time::timeout;
 
 use crate::asker::Asker;
@@ -35,6 +35,15 @@ pub(crate) async fn identify(entry: &Asker) -> Result<(), Problem> {
         Ok(Err(failure)) => Err(entry.problem(failure)),
         _ => Ok(()),
     }
+}
+
+/// The cluster that has just answered a claim. The last hello has no ID if it is older than the cluster.
+pub(crate) async fn of_answer(entry: &Asker, known: &KnownLayout) -> Option<ClusterIdentity> {
+    if known.identity().is_none() {
+        // The caller must learn of its grant in any case.
+        let _ = Box::pin(identify(entry)).await;
+    }
+    known.identity()
 }
 
 /// Lets a request pass only if this proxy is known to serve the caller's cluster.

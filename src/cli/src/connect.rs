@@ -9,7 +9,7 @@ pub(crate) mod shards;
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClientConfig, ClusterId, ClusterIdentity, ConnectError, Refusal};
+use palisade_client::{CallError, Client, ClientConfig, ClusterId, ClusterIdentity, ConnectError, Refusal, TakeOverCause};
 use palisade_os::stdio;
 use palisade_types::time::Span;
 use palisade_types::{BadRequestKind, Explain};
@@ -230,6 +230,12 @@ pub(crate) fn code(error: &CallError) -> u8 {
         CallError::Refused(refusal) if refusal.bad_request_kind() == Some(BadRequestKind::Disruptive) => {
             exit::REFUSED
         }
+        CallError::TakeOver(error) => match error.cause() {
+            TakeOverCause::Superseded => exit::LOST,
+            TakeOverCause::Unavailable => exit::UNAVAILABLE,
+            TakeOverCause::NotAllowed => exit::NOT_ALLOWED,
+            _ => exit::CONFIG,
+        },
         CallError::Name { .. } | CallError::Beyond { .. } => exit::USAGE,
         CallError::Refused(Refusal::ClassMismatch { .. } | Refusal::BadRequest { .. }) => exit::USAGE,
         CallError::Refused(

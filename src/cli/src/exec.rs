@@ -5,6 +5,7 @@ pub(crate) mod answers;
 pub(crate) mod bound;
 pub(crate) mod child;
 pub(crate) mod endpoints;
+mod grant;
 pub(crate) mod hold;
 pub(crate) mod interrupt;
 pub(crate) mod launch;

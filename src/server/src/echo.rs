@@ -59,7 +59,7 @@ impl Echo {
                 inflight_max: LIMITS.in_flight as u32,
                 election_timeout_ms: 1_000,
                 term: Term(0),
-                identity: None,
+                identity: Some(palisade_types::ClusterIdentity(1)),
             },
             sessions: 0,
             grants: 0,

@@ -1,9 +1,11 @@
 //! The Rust worker of the bank storm. `test_storm.py` describes its input and output.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client::{Client, ClientConfig};
+use tokio::sync::Mutex;
 use tokio_postgres::NoTls;
 use tokio_postgres::types::Type;
 
@@ -15,16 +17,14 @@ fn say(line: &str) -> Outcome<String> {
 }
 
 async fn transfer(client: &Client, id: &str, accounts: [&str; 2]) -> Outcome<()> {
-    let (mut db, connection) = tokio_postgres::connect(&std::env::var("DATABASE_URL")?, NoTls).await?;
+    let (db, connection) = tokio_postgres::connect(&std::env::var("DATABASE_URL")?, NoTls).await?;
     tokio::spawn(connection);
+    let db = Arc::new(Mutex::new(db));
     let keys = accounts.map(|account| format!("account/{account}"));
-    let locks = client.lock_all_fenced(keys.iter().map(|key| (key.as_str(), key.as_str()))).acquire().await?;
+    let locks = client.lock_all_fenced(keys.iter().map(|key| (key.as_str(), key.as_str())));
+    let locks = locks.fence_at(&db).acquire().await?;
     let fences: Vec<String> = locks.fences().map(ToString::to_string).collect();
-    let (cluster, mut balances) = (std::env::var("PALISADE_CLUSTER_ID").ok(), Vec::new());
-    for fence in &fences {
-        let take_over = "CALL palisade_take_over($1, $2)";
-        db.query_typed(take_over, &[(fence, Type::TEXT), (&cluster, Type::TEXT)]).await?;
-    }
+    let (mut db, mut balances) = (db.lock().await, Vec::new());
     for (account, change) in accounts.into_iter().zip([-1, 1]) {
         let rows =
             db.query_typed("SELECT balance FROM account WHERE id = $1", &[(&account, Type::TEXT)]).await?;

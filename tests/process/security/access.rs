@@ -164,7 +164,7 @@ fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
 fn one_verb_is_enough(cluster: &Cluster) {
     let said = cluster.prints(
         "exec 2>&1
-        ./as lock lock --resource r a/1 -- sh -ec ': ${PALISADE_CHECK_CLUSTER:?}; palisade check; palisade note set n'
+        ./as lock lock --resource r a/1 -- sh -ec ': ${PALISADE_FENCE_CLUSTER:?}; palisade check; palisade note set n'
         ./as lock lock --resource r a/1 -- palisade note get
         ./as lock elect b/1 --value v -- palisade check
         for time in 1 2; do ./as lock once c/1 --slot s -- echo ' ran'; done

@@ -9,8 +9,8 @@ use crate::{Canceller, LeadError, Leader, LostReason};
 #[must_use = "this does nothing until `run` is called"]
 #[derive(Debug)]
 pub struct Candidate {
-    inner: crate::Candidate,
-    thread: Thread,
+    pub(super) inner: crate::Candidate,
+    pub(super) thread: Thread,
 }
 
 impl SessionBuilder {

@@ -41,6 +41,7 @@ mod notes;
 mod once;
 mod set;
 mod streams;
+mod take_over;
 mod write;
 
 use std::ops::Deref;

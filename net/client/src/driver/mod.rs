@@ -312,7 +312,8 @@ impl Driver {
     fn event(&mut self, now: Time, event: Event) {
         match event {
             Event::SessionOpened { handle, session, ttl, gone_within, short_ttl } => {
-                self.session_opened(Opened { handle, session, ttl, gone_within, short_ttl });
+                let cluster = self.router.identity();
+                self.session_opened(Opened { handle, session, ttl, gone_within, short_ttl, cluster });
                 self.notices.check_endpoints(&self.router, &self.links.diagnosis);
             }
             Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),

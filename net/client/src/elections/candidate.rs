@@ -16,10 +16,12 @@ use crate::elections::observe::ObserveError;
 use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::errors::work_error::boxed_method;
 use crate::locks::block::{Block, on_thread};
+use crate::locks::take_over::fence_at_method;
 use crate::sessions::closing::{STOP_WITHIN, await_blocks};
 use crate::sessions::session::{Session, SessionBuilder};
 use crate::state::command::Scope;
 use crate::system::clock;
+use crate::takeover::fence_at::FenceAt;
 use crate::watch::WatchError;
 
 /// The pause between terms, so that work that returns immediately does not flood the cluster with elections.
@@ -36,7 +38,8 @@ type Ending = watch::Sender<Option<Result<(), ObserveError>>>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeadError<E> {
-    /// The campaign can never succeed, for example because it is not allowed or the key is a lock.
+    /// The campaign can never succeed, for example because it is not allowed, the key is a lock, or a takeover has
+    /// [failed permanently](crate::TakeOverError::is_final).
     Campaign(CallError),
     /// The election cannot be observed for [`Candidate::on_leader`].
     Observe(ObserveError),
@@ -100,6 +103,7 @@ pub struct Candidate {
     election: String,
     value: Vec<u8>,
     max_hold: Option<Duration>,
+    fence_at: Vec<FenceAt>,
     on_lost: Option<Box<dyn FnMut(LostReason) + Send>>,
     on_leader: Option<OnLeader>,
     canceller: Canceller,
@@ -131,6 +135,7 @@ impl SessionBuilder {
             election,
             value: value.into(),
             max_hold: None,
+            fence_at: Vec::new(),
             on_lost: None,
             on_leader: None,
             canceller: Canceller(Ending::default()),
@@ -140,6 +145,8 @@ impl SessionBuilder {
         }
     }
 }
+
+fence_at_method!(Candidate: fence_at);
 
 impl Candidate {
     /// Ends each leadership after this time. See [`crate::FencedRequest::max_hold`].
@@ -332,7 +339,7 @@ impl Candidate {
             None => self.sessions.clone().open().await?,
         };
         let mut request = self.session.insert(session).campaign(&self.election, &self.value[..]);
-        request.0.max_hold = self.max_hold;
+        (request.0.max_hold, request.0.fence_at) = (self.max_hold, self.fence_at.clone());
         request.lead().await
     }
 

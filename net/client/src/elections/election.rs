@@ -10,6 +10,7 @@ use palisade_wire::Wait;
 use crate::errors::error::{AcquireError, CallError, value};
 use crate::locks::guard::Guard;
 use crate::locks::lock::{Queued, Request, waiting_methods};
+use crate::locks::take_over::fence_at_method;
 use crate::sessions::session::Session;
 use crate::state::command::HolderWrite;
 
@@ -42,6 +43,7 @@ impl Session {
 }
 
 waiting_methods!(CampaignRequest, "the candidate waits indefinitely");
+fence_at_method!(CampaignRequest: 0.fence_at);
 
 impl CampaignRequest {
     /// Ends the leadership after this time. See [`crate::FencedRequest::max_hold`].

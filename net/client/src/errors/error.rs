@@ -13,6 +13,7 @@ use palisade_types::{
 };
 
 use crate::errors::rejections::AuthenticationError;
+use crate::errors::takeover::TakeOverError;
 
 /// The reason why a session or a lock was lost. Stop the work that depended on it.
 ///
@@ -165,6 +166,9 @@ pub enum CallError {
         /// The keys of that work.
         keys: Vec<String>,
     },
+    /// The lock was granted, but the takeover at a [resource](crate::FenceAt) failed.
+    #[error(transparent)]
+    TakeOver(TakeOverError),
 }
 
 explain!(CallError {
@@ -178,6 +182,7 @@ explain!(CallError {
     Self::Stopped => "the client has stopped",
     Self::Authentication(error) => error.context("authentication failed"),
     Self::StillRunning { keys } => format!("cannot close, because work is still running under {}", keys.join(", ")),
+    Self::TakeOver(error) => error,
 });
 
 /// The kind of the last connection problem before a call failed with [`CallError::Unavailable`].
@@ -252,6 +257,7 @@ impl CallError {
         match self {
             CallError::Unavailable { .. } | CallError::StillRunning { .. } => false,
             CallError::Refused(refusal) => refusal.is_final(),
+            CallError::TakeOver(error) => error.is_final(),
             CallError::SessionLost(_)
             | CallError::Name { .. }
             | CallError::Beyond { .. }

@@ -18,11 +18,13 @@ use crate::locks::block::{Block, OnDrop, on_thread};
 use crate::locks::guard::Guard;
 use crate::locks::lock::{Claimed, Queued, Request, check_max_hold, waiting_methods};
 use crate::locks::notes::as_loss;
+use crate::locks::take_over::fence_at_method;
 use crate::sessions::closing::{STOP_WITHIN, time_for_jobs};
 use crate::sessions::session::Session;
 use crate::sessions::source::Source;
 use crate::state::command::{ClaimSpec, Command, RunResult, time_of, wait_of};
 use crate::system::clock;
+use crate::takeover::fence_at::FenceAt;
 
 const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
@@ -97,6 +99,7 @@ type OnPause = Box<dyn FnMut(&SlotRun, Duration) + Send>;
 pub struct JobRequest(pub(crate) Request, Slot);
 
 waiting_methods!(JobRequest, "the request waits for one hour");
+fence_at_method!(JobRequest: 0.fence_at);
 
 impl JobRequest {
     pub(crate) fn new(source: Source, key: String, slot: String) -> JobRequest {
@@ -213,6 +216,7 @@ impl JobRequest {
     async fn await_turn(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest(mut request, mut slot) = self;
         check_max_hold(request.max_hold)?;
+        request.fence_at.iter().try_for_each(FenceAt::check)?;
         let no_tries =
             || CallError::Refused(Refusal::BadRequest { reason: "`tries` must be at least 1".into() });
         let most = NonZeroU16::new(slot.tries).ok_or_else(no_tries)?;
@@ -233,7 +237,8 @@ impl JobRequest {
                 Claimed::Granted(mut guard) => {
                     guard.limit_hold(request.max_hold);
                     guard.report().run_began.get_or_init(|| guard.handle().shared.next_tag().0);
-                    return Ok(Turn::Run(Run { guard, may_repeat: most.get() > 1 }));
+                    let run = Run { guard, may_repeat: most.get() > 1 };
+                    return Ok(Turn::Run(run.taken_over(&request.fence_at).await?));
                 }
                 Claimed::SlotOver(last) => *last,
             };
@@ -314,6 +319,26 @@ impl Run {
     /// Fails for the same reasons as [`Run::finish`].
     pub fn stopped(self, status: u8) -> impl Future<Output = Result<(), CallError>> {
         record(&self, RunResult { status, stopped: self.may_repeat })
+    }
+
+    /// Gives up a run whose work has not begun. This is recorded as [stopped](Run::stopped), even with one try.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Run::finish`].
+    pub fn withdraw(self) -> impl Future<Output = Result<(), CallError>> {
+        record(&self, RunResult::NOT_BEGUN)
+    }
+
+    /// Withdraws the run if a takeover fails or is canceled.
+    async fn taken_over(self, resources: &[FenceAt]) -> Result<Run, CallError> {
+        let canceled = OnDrop(Some(|| drop(record(&self, RunResult::NOT_BEGUN))));
+        let taken = self.take_over_at(resources).await;
+        canceled.disarm();
+        let Err(error) = taken else { return Ok(self) };
+        let shared = self.handle().shared.clone();
+        // An unconfirmed result is still sent in the background.
+        let _ = shared.limit(Duration::MAX, self.withdraw()).await;
+        Err(error)
     }
 }
 

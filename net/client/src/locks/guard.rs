@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client_core::Conflict;
 use palisade_types::pool::place_of;
-use palisade_types::{Class, Fence, Mode, Note, OnDeath, SessionId, Signature, SignedFence, Time, explain};
+use palisade_types::{Class, ClusterIdentity, Fence, Mode, Note, OnDeath, SessionId, Signature, SignedFence, Time, explain};
 use tokio::sync::oneshot;
 
 use crate::errors::error::{CallError, LostReason, TooLate};
@@ -15,6 +15,7 @@ use crate::state::claim::{IS_INTERRUPTING, Report, Shown};
 use crate::state::command::Command;
 use crate::state::hold::Hold;
 use crate::system::clock;
+use crate::takeover::fence_at::FenceAt;
 
 /// How long finished work waits for its release. The release then continues in the background.
 const RELEASE_WITHIN: Duration = Duration::from_secs(10);
@@ -92,6 +93,8 @@ pub struct Guard {
     pub(crate) shown: Shown,
     /// What came with the grant, or was written since.
     pub(crate) note: Mutex<Option<Note>>,
+    /// The resources at which its fence has taken over.
+    pub(crate) taken_over: Mutex<Vec<FenceAt>>,
     pub(crate) names_resource: bool,
     pub(crate) is_place: bool,
     /// When its longest hold ends.
@@ -100,7 +103,7 @@ pub struct Guard {
 
 impl Guard {
     /// Returns the fencing token of this grant. Send it with every write, so that the resource can reject this holder
-    /// once a newer holder has written.
+    /// once a newer holder has taken over.
     ///
     /// ```no_run
     /// # async fn example(guard: palisade_client::Guard) -> Result<(), Box<dyn std::error::Error>> {
@@ -110,6 +113,11 @@ impl Guard {
     /// ```
     pub fn fence(&self) -> &Fence {
         &self.shown.0
+    }
+
+    /// Returns the ID of the cluster that has granted the lock. A takeover names this ID.
+    pub fn cluster(&self) -> ClusterIdentity {
+        self.handle().cluster()
     }
 
     /// Returns the cluster's signature of the fence. Send it with the fence to a resource that requires signatures.
@@ -311,8 +319,8 @@ impl Guard {
     /// Atomically turns an exclusive lock into a shared lock, and admits waiting readers. Use it when you have finished
     /// writing but still need to read.
     ///
-    /// The returned guard has a new fence. Once the resource has seen that fence or a later one, it rejects exclusive
-    /// writes that are still in flight. A downgrade cannot be undone.
+    /// The returned guard has a new fence. After a [takeover](Guard::take_over) with that fence, the resource rejects
+    /// exclusive writes that are still in flight. A downgrade cannot be undone.
     ///
     /// The call keeps waiting through an outage for as long as the session is alive. Dropping the future releases the
     /// lock.
@@ -327,8 +335,9 @@ impl Guard {
             return Err(NotDowngraded { guard: None, error });
         }
         match answer.await {
-            Ok(Ok(shown)) => {
-                (self.shown, self.mode) = (shown, Mode::Shared);
+            Ok(Ok((fence, signature))) => {
+                (self.shown, self.mode) = ((fence.in_cluster(self.cluster()), signature), Mode::Shared);
+                self.taken().clear();
                 Ok(self)
             }
             Ok(Err(refusal)) => {

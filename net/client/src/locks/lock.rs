@@ -11,12 +11,14 @@ use crate::errors::error::{AcquireError, CallError, LostReason, bad, name, value
 use crate::locks::block::Block;
 use crate::locks::guard::{Claim, Guard};
 use crate::locks::pool::Place;
+use crate::locks::take_over::fence_at_method;
 use crate::sessions::session::{Handle, Session};
 use crate::sessions::source::{DefaultSession, Source};
 use crate::state::caller::Caller;
 use crate::state::claim::{End, Progress, Report, Reporter};
 use crate::state::command::{ClaimSpec, Command, time_of, wait_of};
 use crate::system::clock;
+use crate::takeover::fence_at::FenceAt;
 
 /// The state of a waiting request, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why the program
 /// waits.
@@ -47,6 +49,7 @@ pub(crate) struct Request {
     pub(crate) on_queued: Option<OnQueued>,
     /// Of a claim to a place of a pool.
     pub(crate) place: Option<Box<Place>>,
+    pub(crate) fence_at: Vec<FenceAt>,
 }
 
 impl std::fmt::Debug for Request {
@@ -76,6 +79,7 @@ impl Request {
             value: None,
             on_queued: None,
             place: None,
+            fence_at: Vec::new(),
         }
     }
 
@@ -98,6 +102,7 @@ impl Request {
     pub(crate) async fn acquire(mut self) -> Result<Guard, AcquireError> {
         let spec = self.spec()?;
         check_max_hold(self.max_hold)?;
+        self.fence_at.iter().try_for_each(FenceAt::check)?;
         let began = self.source.shared().next_tag();
         let claimed = match self.place.take() {
             None => self.claim(ClaimSpec::Acquire(spec)).await,
@@ -113,6 +118,11 @@ impl Request {
         match claimed? {
             Claimed::Granted(mut guard) => {
                 guard.limit_hold(self.max_hold);
+                if let Err(error) = guard.take_over_at(&self.fence_at).await {
+                    self.source.shared().note_failure(began, &error);
+                    Box::pin(guard.release_after_work()).await;
+                    return Err(error.into());
+                }
                 // No fence would stop work that is still running after a close.
                 if self.on_death == OnDeath::Quarantine && !self.has_closure {
                     Block::open_until_released(&guard);
@@ -169,7 +179,8 @@ impl Request {
                         tell(Queued { place, holder: *holder });
                     }
                 }
-                Progress::Granted(shown, note) => {
+                Progress::Granted((fence, signature), note) => {
+                    let shown = (fence.in_cluster(claim.handle.cluster()), signature);
                     let note = note.into();
                     let guard = Guard {
                         claim,
@@ -178,6 +189,7 @@ impl Request {
                         on_death,
                         shown,
                         note,
+                        taken_over: Default::default(),
                         names_resource,
                         is_place,
                         until: None,
@@ -418,6 +430,7 @@ impl FencedRequest {
 }
 
 request_methods!(FencedRequest);
+fence_at_method!(FencedRequest: 0.fence_at);
 
 /// A request for an advisory lock. Set its options, then call `acquire`. Created by [`crate::Session::advisory`].
 ///

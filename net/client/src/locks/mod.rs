@@ -8,3 +8,4 @@ pub(crate) mod notes;
 pub(crate) mod pool;
 pub(crate) mod reentry;
 pub(crate) mod set;
+pub(crate) mod take_over;

@@ -136,6 +136,7 @@ impl<G: Level> Grants<G> {
         wrap: impl FnOnce(Guard) -> G,
     ) -> Result<Arc<G>, AcquireError> {
         if let Some(level) = self.reenter(&request)? {
+            level.guard().take_over_at(&request.fence_at).await?;
             return Ok(level);
         }
         let key = request.key.clone();
@@ -166,7 +167,7 @@ macro_rules! reentrant_methods {
     ($($name:ident),*) => {$(
         impl $name {
             /// Acquires the lock, or returns the existing guard if `holder` already holds the key. An existing guard
-            /// keeps the options of the first request.
+            /// keeps the options of the first request, but takes over at any new resource.
             ///
             /// Each `Arc` is one level, and the key is released when the last level is dropped, in any order. To wait
             /// for the release, end each level with [`Guard::release_level`].

@@ -13,18 +13,20 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use palisade_types::waits::HOLDING_MAX;
-use palisade_types::{Class, Explain, Fence, Mode, Time, explain};
+use palisade_types::{Class, ClusterIdentity, Explain, Fence, Mode, Time, explain};
 use palisade_wire::Wait;
 
-use crate::errors::error::{AcquireError, CallError, LostReason};
+use crate::errors::error::{AcquireError, CallError, LostReason, bad};
 use crate::locks::guard::Guard;
 use crate::locks::lock::{Request, check_max_hold};
 use crate::locks::reentry::{self, Grants, Holder, Level};
+use crate::locks::take_over::fence_at_method;
 use crate::sessions::session::Session;
 use crate::sessions::source::Source;
 use crate::state::caller::enclose_async;
 use crate::state::command::wait_of;
 use crate::system::clock;
+use crate::takeover::fence_at::FenceAt;
 
 /// The most keys of [`Session::lock_all`], in every client.
 const LOCK_ALL_MAX: usize = 64;
@@ -122,7 +124,10 @@ pub struct SetRequest {
     /// It follows the rules of [`Session::lock_all`].
     is_lock_all: bool,
     pub(crate) has_closure: bool,
+    fence_at: Vec<FenceAt>,
 }
+
+fence_at_method!(SetRequest: fence_at);
 
 impl std::fmt::Debug for SetRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -168,7 +173,7 @@ impl Session {
 impl SetRequest {
     fn new(source: Source) -> SetRequest {
         let (requests, mode, wait) = (Vec::new(), Mode::Exclusive, Wait::Forever);
-        SetRequest { source, requests, mode, wait, max_hold: None, is_lock_all: false, has_closure: false }
+        SetRequest { source, requests, mode, wait, max_hold: None, is_lock_all: false, has_closure: false, fence_at: Vec::new() }
     }
 
     pub(crate) fn lock_all(source: Source) -> SetRequest {
@@ -220,7 +225,8 @@ impl SetRequest {
     /// granted.
     pub async fn acquire(mut self) -> Result<SetGuard, SetError> {
         self.prepare()?;
-        self.acquire_prepared().await
+        let resources = std::mem::take(&mut self.fence_at);
+        self.acquire_prepared().await?.take_over(&resources).await
     }
 
     /// Acquires the locks that `holder` does not hold yet, and adds a level to the others. The holder can then re-enter
@@ -240,7 +246,7 @@ impl SetRequest {
         wrap: impl Fn(Guard) -> G,
     ) -> Result<SetGuard<Arc<G>>, SetError> {
         self.prepare()?;
-        let mut set = SetGuard { guards: Vec::new() };
+        let (mut set, resources) = (SetGuard { guards: Vec::new() }, std::mem::take(&mut self.fence_at));
         for mut request in std::mem::take(&mut self.requests) {
             request.mode = self.mode;
             match grants.reenter(&request) {
@@ -257,7 +263,7 @@ impl SetRequest {
         set.guards
             .extend(new.guards.into_iter().map(|guard| grants.add(key_of(&guard).to_owned(), wrap(guard))));
         set.guards.sort_by(|a, b| key_of(a).cmp(key_of(b)));
-        Ok(set)
+        set.take_over(&resources).await
     }
 
     /// Sorts and checks the requests.
@@ -346,11 +352,16 @@ impl SetRequest {
                 return Err(SetError::Duplicate { key: pair[0].key.clone() });
             }
         }
+        if !self.fence_at.is_empty() && self.requests.iter().all(|request| request.class == Class::Advisory) {
+            let error = bad("fence_at needs a fenced lock".hint("use lock_all_fenced")).into();
+            return Err(SetError::Acquire { key: self.requests[0].key.clone(), error });
+        }
         for request in &self.requests {
             let key = || request.key.clone();
             request
                 .spec()
                 .and(check_max_hold(self.max_hold))
+                .and(self.fence_at.iter().try_for_each(FenceAt::check))
                 .map_err(|e: CallError| SetError::Acquire { key: key(), error: e.into() })?;
         }
         Ok(())
@@ -381,6 +392,31 @@ pub struct SetGuard<L = Guard> {
 }
 
 impl<L: Level> SetGuard<L> {
+    /// Takes over with each fenced lock in turn, and releases the set if that fails.
+    async fn take_over(self, resources: &[FenceAt]) -> Result<SetGuard<L>, SetError> {
+        if resources.is_empty() {
+            return Ok(self);
+        }
+        let each = async {
+            for level in &self.guards {
+                if level.guard().class() == Class::Fenced {
+                    let taken = level.guard().take_over_at(resources).await;
+                    taken.map_err(|e| SetError::Acquire { key: key_of(level).to_owned(), error: e.into() })?;
+                }
+            }
+            Ok(())
+        };
+        let taken = tokio::select! {
+            biased;
+            (key, reason) = self.lost() => Err(SetError::Lost { key, reason }),
+            taken = each => taken,
+        };
+        let Err(error) = taken else { return Ok(self) };
+        // An unconfirmed release continues in the background.
+        let _ = self.release().await;
+        Err(error)
+    }
+
     /// Returns the guard of one key, for example to get its signature or note. Returns `None` if the key is not in the
     /// set.
     pub fn guard(&self, key: &str) -> Option<&Guard> {
@@ -395,6 +431,11 @@ impl<L: Level> SetGuard<L> {
     /// Returns the fences of all keys, for a write that affects all of them.
     pub fn fences(&self) -> impl Iterator<Item = &Fence> {
         self.guards.iter().map(L::guard).map(Guard::fence)
+    }
+
+    /// Returns the ID of the cluster that has granted the locks.
+    pub fn cluster(&self) -> ClusterIdentity {
+        self.guards[0].guard().cluster()
     }
 
     /// Returns `true` if you can still rely on every lock in the set. Check it between steps of the work. See

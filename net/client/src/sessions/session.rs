@@ -5,11 +5,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_client_core::{Home, SessionSpec};
-use palisade_types::{Name, SessionId, ShardId, Time};
+use palisade_types::{ClusterIdentity, Name, SessionId, ShardId, Time};
 use tokio::sync::oneshot;
 
 use crate::errors::error::{CallError, LostReason, name};
 use crate::sessions::closing;
+use crate::sessions::identity;
 use crate::sessions::renewals::Renewals;
 use crate::sessions::shared::Shared;
 use crate::state::command::{Command, Lease, LostReceiver, Opened, Scope, Tag};
@@ -107,8 +108,11 @@ impl SessionBuilder {
             opened: None,
         };
         handle.shared.send(Command::Open { tag, spec, lease, lost: lost_in, reply })?;
-        let opened =
+        let mut opened =
             handle.shared.answer(answer).await.inspect_err(|error| handle.shared.note_failure(tag, error))?;
+        if opened.cluster.is_none() {
+            opened.cluster = Some(Box::pin(identity::ask(&handle.shared)).await?);
+        }
         handle.opened = Some(opened);
         Ok(Session { handle: Arc::new(handle) })
     }
@@ -149,6 +153,10 @@ impl Handle {
 
     pub(crate) fn opened(&self) -> &Opened {
         self.opened.as_ref().expect("a session is handed out only after its open was answered")
+    }
+
+    pub(crate) fn cluster(&self) -> ClusterIdentity {
+        self.opened().cluster.expect("a session is handed out only when its cluster is known")
     }
 
     /// The driver keeps no memory of sessions that are over, but their handles do.
@@ -217,6 +225,11 @@ impl Session {
     /// [`crate::Guard::session`] returns.
     pub fn id(&self) -> SessionId {
         self.handle.opened().session
+    }
+
+    /// Returns the ID of the session's cluster, as `palisade status` prints it. A restored cluster has a new ID.
+    pub fn cluster(&self) -> ClusterIdentity {
+        self.handle.cluster()
     }
 
     /// Returns the TTL that the cluster granted.

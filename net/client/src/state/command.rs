@@ -217,6 +217,8 @@ pub(crate) struct Opened {
     pub(crate) ttl: Duration,
     pub(crate) gone_within: Duration,
     pub(crate) short_ttl: bool,
+    /// The driver does not know it if the connection is older than the cluster.
+    pub(crate) cluster: Option<palisade_types::ClusterIdentity>,
 }
 
 /// The lease of a session, shared by its handles, its guards and the driver. Read against the clock,

@@ -140,8 +140,13 @@ impl Dialer {
 
     /// Asks the node at an endpoint which cluster it belongs to.
     pub(crate) async fn cluster_at(&self, endpoint: &str) -> io::Result<ClusterId> {
+        Ok(self.hello_at(endpoint).await?.cluster)
+    }
+
+    /// Greets the node at an endpoint on a new connection.
+    pub(crate) async fn hello_at(&self, endpoint: &str) -> io::Result<palisade_wire::ServerHello> {
         let (stream, shown) = self.connect(self.credentials().as_ref(), endpoint, 0).await?;
-        Ok(greet(&mut protect(stream, endpoint, &shown).await?, &shown, None).await?.cluster)
+        greet(&mut protect(stream, endpoint, &shown).await?, &shown, None).await
     }
 
     /// New links use these credentials, and the present ones become outdated.

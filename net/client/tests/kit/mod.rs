@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 
 /// A key that somebody else holds for ever.
 pub(crate) const HELD: &str = "held";
+pub(crate) const CLUSTER: ClusterIdentity = ClusterIdentity(0xc1);
 pub(crate) const SESSION: SessionId = SessionId { shard: ShardId(0), opened: LogIndex(7) };
 
 /// The end of the server's log.
@@ -159,7 +160,7 @@ pub(crate) fn hello(address: &str) -> ServerHello {
         inflight_max: 64,
         election_timeout_ms: 1_000,
         term: Term(0),
-        identity: None,
+        identity: Some(CLUSTER),
     }
 }
 

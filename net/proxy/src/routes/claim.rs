@@ -184,7 +184,8 @@ impl Claim {
             }
             answer => {
                 let answer = answer?;
-                Claimed::of(call.entry.upstreams.of_session(session.token())?, ticket, answer)
+                let cluster = crate::pin::of_answer(&call.entry, &call.shared.pool.layout).await;
+                Claimed::of(call.entry.upstreams.of_session(session.token())?, ticket, answer, cluster)
             }
         }
     }

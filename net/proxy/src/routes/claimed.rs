@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use palisade_client::upstream;
-use palisade_types::{Fence, Reply, RunState, Ticket};
+use palisade_types::{ClusterIdentity, Fence, Reply, RunState, Ticket};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 
@@ -38,6 +38,10 @@ pub(super) enum State {
     Granted {
         /// The fencing token, in ASCII. Send it to the resource with every write.
         fence: String,
+        /// The ID of the cluster that gave the grant. A takeover at a resource needs it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[schemars(with = "Option<String>")]
+        cluster: Option<Cluster>,
         /// The key.
         key: Name,
         /// The epoch of the grant.
@@ -69,10 +73,19 @@ pub(super) enum State {
     GivenUp { run: Run },
 }
 
+pub(super) struct Cluster(ClusterIdentity);
+
+impl Serialize for Cluster {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
 impl State {
-    fn of(upstream::Answer { reply, signature }: upstream::Answer) -> Result<State, Problem> {
+    fn of(upstream::Answer { reply, signature }: upstream::Answer, cluster: Option<ClusterIdentity>) -> Result<State, Problem> {
         let granted = |fence: Fence, note| State::Granted {
             fence: fence.to_ascii(),
+            cluster: cluster.map(Cluster),
             key: Name(fence.key().clone()),
             epoch: Digits(fence.epoch().0),
             barrier: Digits(fence.barrier().0),
@@ -104,9 +117,10 @@ impl Claimed {
         upstream: &upstream::Upstream,
         ticket: Ticket,
         answer: upstream::Answer,
+        cluster: Option<ClusterIdentity>,
     ) -> Result<Claimed, Problem> {
         let conflict = Conflict::of(upstream, &answer.reply);
-        Ok(Claimed { conflict, ..Claimed::new(ticket, State::of(answer)?) })
+        Ok(Claimed { conflict, ..Claimed::new(ticket, State::of(answer, cluster)?) })
     }
 
     fn status(&self) -> StatusCode {

@@ -70,7 +70,8 @@ async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Js
         () = call.serving.link.stopped_sending() => Ok(Awaited::default()),
     };
     let Awaited { granted, ask_again } = awaited.map_err(|failure| entry.problem(failure).of_read())?;
-    let granted = granted.into_iter().map(|(ticket, grant)| Claimed::of(&upstream, ticket, grant));
+    let cluster = crate::pin::of_answer(entry, &call.shared.pool.layout).await;
+    let granted = granted.into_iter().map(|(ticket, grant)| Claimed::of(&upstream, ticket, grant, cluster));
     Ok(Json(Waited {
         granted: granted.collect::<Result<_, _>>()?,
         ask_again: ask_again.into_iter().map(|ticket| ticket.0).collect(),

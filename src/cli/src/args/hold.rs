@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
 use clap::Args;
+use palisade_client::FenceAt;
 
 use super::duration;
 
@@ -77,6 +78,17 @@ impl WaitArgs {
     }
 }
 
+/// Where the new holder takes over.
+#[derive(Args, Debug)]
+pub(crate) struct FenceArgs {
+    /// Take over at the gate with this URL after the grant. Can be repeated.
+    ///
+    /// The gate then rejects earlier holders, and accepts writes with the new fencing token. If the takeover fails, the
+    /// key is released and the command does not run.
+    #[arg(long, value_name = "URL", value_parser = FenceAt::gate)]
+    pub(crate) fence_at: Vec<FenceAt>,
+}
+
 /// The key. `--` introduces the command, so a key that looks like an option needs `--key`.
 #[derive(Args, Debug)]
 pub(crate) struct KeyArg {
@@ -108,7 +120,7 @@ pub(crate) struct LockArgs {
     /// Take an advisory lock, whose fencing token no resource checks.
     ///
     /// Use an advisory lock if two overlapping runs would waste work but cause no damage.
-    #[arg(long, help_heading = PURPOSE)]
+    #[arg(long, conflicts_with = "fence_at", help_heading = PURPOSE)]
     pub(crate) advisory: bool,
     /// Take an exclusive lock, which has one holder at a time. This is the default.
     #[arg(short = 'x', short_alias = 'e', long, help_heading = "Lock type")]
@@ -133,6 +145,8 @@ pub(crate) struct LockArgs {
     pub(crate) wait: WaitArgs,
     #[command(flatten)]
     pub(crate) session: SessionArgs,
+    #[command(flatten)]
+    pub(crate) fence: FenceArgs,
     /// Hold the lock without running a command, until a signal arrives.
     ///
     /// The grant is printed as one line of JSON. The lock is also released when the reader of stdout closes the pipe.
@@ -152,6 +166,8 @@ pub(crate) struct ElectArgs {
     pub(crate) wait: WaitArgs,
     #[command(flatten)]
     pub(crate) session: SessionArgs,
+    #[command(flatten)]
+    pub(crate) fence: FenceArgs,
     /// Publish this value to observers while this process leads (at most 16 KiB).
     #[arg(long, value_name = "TEXT")]
     pub(crate) value: OsString,

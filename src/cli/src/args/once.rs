@@ -64,6 +64,8 @@ pub(crate) struct OnceArgs {
     #[command(flatten)]
     pub(crate) session: SessionArgs,
     #[command(flatten)]
+    pub(crate) fence: super::hold::FenceArgs,
+    #[command(flatten)]
     pub(crate) key: KeyArg,
     /// The command to run and its arguments. No shell is used.
     #[arg(last = true, required = true, value_name = "COMMAND")]

@@ -16,7 +16,7 @@ use crate::exit::{self, Failure};
 use crate::output::{self, row::rows};
 
 /// Holds the id of the wrapper's cluster. It is not [`connect::CLUSTER`], because the command may use other clusters too.
-pub(crate) const CLUSTER: &str = "PALISADE_CHECK_CLUSTER";
+pub(crate) const CLUSTER: &str = "PALISADE_FENCE_CLUSTER";
 
 /// What the environment says that this process was given.
 struct Given {

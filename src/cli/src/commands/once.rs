@@ -112,7 +112,7 @@ async fn take_turn(
         };
         let (key, session, command) = (&*args.key, &args.session, &*args.command);
         let wait = &WaitArgs { no_wait, wait: Some(left()), quiet, conflict_code };
-        let wanted = Wanted { key, session, wait, command, tells_wait: args.verbose };
+        let wanted = Wanted { key, session, wait, command, fence_at: &args.fence.fence_at, tells_wait: args.verbose };
         match in_session(global, client, signals, wanted, get).await {
             Err(failure)
                 if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>
@@ -277,6 +277,10 @@ impl Granted for Running {
     fn loss(&self, reason: LostReason) -> Failure {
         let again = format!("; slot {} may run again", self.slot);
         Failure::new(exit::LOST, super::lock::lost(&self.run, reason).append(again))
+    }
+
+    async fn withdraw(self, global: &Global, _: &mut Signals) {
+        farewell(global, "record that the run did not begin", self.run.withdraw()).await;
     }
 
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {

@@ -69,7 +69,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let mixture_check = MixtureCheck::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
-        Ok(Ok(())) => keep(global, &client, &present, launch.as_mut(), &mixture_check, &mut signals).await,
+        Ok(Ok(())) => keep(global, &client, &present, launch.as_mut(), &mut signals).await,
         Ok(Err(error)) => Err(connect::failure(&error)),
         Err(code) => Ok(code),
     };
@@ -83,7 +83,6 @@ async fn keep(
     client: &Client,
     present: &Present,
     launch: Option<&mut Launch<'_>>,
-    mixture_check: &MixtureCheck,
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
     let session = present.session.id().to_string();
@@ -97,6 +96,6 @@ async fn keep(
     };
     let mut environment = vec![("PALISADE_KEY", present.key.clone()), ("PALISADE_SESSION", session)];
     environment.extend(global.credentials.environment());
-    environment.extend(mixture_check.for_check());
+    environment.push((super::check::CLUSTER, present.session.cluster().to_string()));
     run_command(client, present, launch, &environment, signals).await
 }

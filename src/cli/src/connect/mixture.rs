@@ -1,15 +1,14 @@
-//! Finds out in which cluster something is held, and warns if the endpoints lead to several clusters.
+//! Warns if the endpoints lead to several clusters.
 
 use std::time::Duration;
 
-use palisade_client::{Client, ClusterId};
+use palisade_client::Client;
 use palisade_os::stdio;
 use palisade_types::Explain;
 use tokio::task::JoinHandle;
 
 use super::endpoint_status;
 use crate::args::Global;
-use crate::commands::check;
 use crate::connect::{self, CLUSTER};
 
 /// How long an endpoint may take to answer.
@@ -22,7 +21,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// A look at the endpoints. It runs beside the work, so that an endpoint that is down does not delay a lock.
 pub(crate) struct MixtureCheck {
     looking: Option<JoinHandle<()>>,
-    used: Option<ClusterId>,
 }
 
 impl MixtureCheck {
@@ -34,12 +32,7 @@ impl MixtureCheck {
         let has_choice =
             connect::meant(global) == (None, None) && endpoints.len() > 1 && !endpoints.iter().all(is_member);
         let looking = has_choice.then(|| tokio::spawn(look(client.clone(), endpoints.clone())));
-        MixtureCheck { looking, used: known.map(|known| known.id) }
-    }
-
-    /// The variable that tells `palisade check` which cluster the client uses.
-    pub(crate) fn for_check(&self) -> Option<(&'static str, String)> {
-        Some((check::CLUSTER, self.used?.to_string()))
+        MixtureCheck { looking }
     }
 
     /// Gives the warning a moment to appear after a short command.

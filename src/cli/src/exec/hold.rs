@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_client::{
-    AcquireError, CallError, Client, Conflict, Guard, HolderInfo, LostReason, Queued, Refusal, Renewals,
+    AcquireError, CallError, Client, Conflict, FenceAt, Guard, HolderInfo, LostReason, Queued, Refusal, Renewals,
     Session, SessionBuilder,
 };
 use palisade_os::{clock, stdio};
@@ -16,6 +16,7 @@ use palisade_types::limits::{TTL_MAX, TTL_MIN};
 use palisade_types::{Explain, Time, name};
 use rustix::rand::{GetRandomFlags, getrandom};
 
+use super::grant::{environment, take_over};
 use super::launch::{AtEnd, Launch};
 use super::loss;
 use super::nesting;
@@ -73,7 +74,7 @@ pub(crate) trait Held {
 }
 
 /// Something held that only one, or only those who share it, can have.
-pub(crate) trait Granted {
+pub(crate) trait Granted: Sized {
     /// What is so as long as this process runs.
     const LASTS: &str;
     /// What the grant is.
@@ -96,6 +97,10 @@ pub(crate) trait Granted {
     fn loss(&self, reason: LostReason) -> Failure;
     /// Gives it up before the exit with `status`. An error replaces that status.
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure>;
+    /// Gives it up before anything has run under it.
+    async fn withdraw(self, global: &Global, signals: &mut Signals) {
+        let _ = self.give_up(global, exit::UNAVAILABLE, signals).await;
+    }
 }
 
 impl<G: Granted> Held for G {
@@ -150,6 +155,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) wait: &'a WaitArgs,
     /// None: until signalled.
     pub(crate) command: &'a [OsString],
+    pub(crate) fence_at: &'a [FenceAt],
     /// Whether a long wait is worth a line on stderr.
     pub(crate) tells_wait: bool,
 }
@@ -206,13 +212,17 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(Err(NotHeld::Failed(failure))) if failure.code == exit::UNAVAILABLE => return Err(failure),
         Ok(Err(NotHeld::Failed(failure) | NotHeld::OverLimit(failure))) => Err(failure),
         Ok(Ok(Got::End(end))) => end,
-        Ok(Ok(Got::Grant(held))) => {
+        Ok(Ok(Got::Grant(held))) => 'held: {
+            let taken = unless_ended(take_over(held.guard(), wanted.fence_at), signals).await?;
+            if let Some(end) = taken.map_or_else(|code| Some(Ok(code)), |taken| taken.err().map(Err)) {
+                held.withdraw(global, signals).await;
+                break 'held end;
+            }
             let told = tokio::spawn(say_conflict(wanted.key.to_owned(), held.guard().conflicted()));
             let end = match notes.zip(launch.as_mut()) {
                 None => hold(&held, (row::json(GrantJson::new(held.guard())), G::LASTS), signals).await,
                 Some((notes, launch)) => {
                     let mut environment = environment(global, held.guard());
-                    environment.extend(mixture_check.for_check());
                     environment.extend(held.variable());
                     environment.push(notes.variable());
                     tokio::select! {
@@ -533,6 +543,7 @@ rows! {
         epoch: u64 = guard.fence().epoch().0,
         barrier: u64 = guard.fence().barrier().0,
         fence: String = guard.fence().to_string(),
+        cluster: String = guard.cluster().to_string(),
         session: String = guard.session().to_string(),
         ?signature: Option<String> = guard.signature().map(|signature| signature.to_string()),
         ?place: Option<u16> = guard.place(),
@@ -574,21 +585,4 @@ pub(crate) async fn hold(
             },
         }
     }
-}
-
-/// What a command under a lock finds in its environment.
-fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
-    let fence = guard.fence();
-    let signature = guard.signature().map(|signature| ("PALISADE_SIGNATURE", signature.to_string()));
-    let place = guard.place().map(|place| ("PALISADE_PLACE", place.to_string()));
-    let always = [
-        ("PALISADE_KEY", fence.key().to_string()),
-        ("PALISADE_EPOCH", fence.epoch().to_string()),
-        ("PALISADE_BARRIER", fence.barrier().to_string()),
-        ("PALISADE_FENCE", fence.to_ascii()),
-        ("PALISADE_SESSION", guard.session().to_string()),
-        (nesting::VARIABLE, nesting::and(guard.session())),
-        nesting::holding(fence),
-    ];
-    always.into_iter().chain(signature).chain(place).chain(global.credentials.environment()).collect()
 }

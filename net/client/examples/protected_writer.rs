@@ -25,17 +25,24 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-/// The protected resource: a balance and its floor. The mutex makes checking the floor, raising the floor and writing
-/// one step. A database would use a transaction.
+/// The protected resource: a balance and its floor. The mutex makes checking the floor and writing one step. A
+/// database would use a transaction.
 #[derive(Default)]
 pub(crate) struct Account(Mutex<(Floor, i64)>);
 
 impl Account {
-    /// Sets the balance, unless the account has already seen a newer fence.
+    /// Raises the floor, so that the account rejects all earlier holders. A new holder calls this before it reads.
+    fn take_over(&self, fence: &Fence) -> Result<(), Refused> {
+        let mut account = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        account.0 = account.0.admit(fence)?;
+        Ok(())
+    }
+
+    /// Sets the balance, unless a newer holder has taken over.
     pub(crate) fn set(&self, fence: &Fence, balance: i64) -> Result<(), Refused> {
         let mut account = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let floor = account.0.admit(fence)?;
-        *account = (floor, balance);
+        account.0.admit(fence)?;
+        account.1 = balance;
         Ok(())
     }
 
@@ -50,6 +57,7 @@ pub(crate) fn meet(client: &Client, account: &Account) -> Result<Refused, Error>
     let (first, second) = (writer(client, "first")?, writer(client, "second")?);
     let lock = |session: &Session| session.fenced(ACCOUNT, "accounts-db").acquire();
     let held: Guard = lock(&first)?;
+    account.take_over(held.fence())?;
     account.set(held.fence(), 100)?;
     // The first writer reads 100 and is about to write 100 + 50. Before it can write, an operator revokes its lock.
     let (read, epoch): (i64, Epoch) = (account.balance(), held.fence().epoch());
@@ -57,6 +65,7 @@ pub(crate) fn meet(client: &Client, account: &Account) -> Result<Refused, Error>
         client.operator("example")?.force_release(ACCOUNT, epoch, "it takes too long").await
     })?;
     let taken = lock(&second)?;
+    account.take_over(taken.fence())?;
     account.set(taken.fence(), account.balance() - 30)?;
     // The first writer continues. Every write carries a fence, so it does not matter whether the writer has noticed the
     // loss of its lock.

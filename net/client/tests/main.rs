@@ -11,5 +11,6 @@ mod runtimes;
 mod sets;
 mod shell;
 mod shutdown;
+mod takeovers;
 mod values;
 mod watches;

@@ -9,7 +9,9 @@ pub(crate) mod shards;
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClientConfig, ClusterId, ClusterIdentity, ConnectError, Refusal, TakeOverCause};
+use palisade_client::{
+    CallError, Client, ClientConfig, ClusterId, ClusterIdentity, ConnectError, Refusal, TakeOverCause,
+};
 use palisade_os::stdio;
 use palisade_types::time::Span;
 use palisade_types::{BadRequestKind, Explain};

@@ -3,6 +3,7 @@
 mod bound;
 mod callers;
 mod cut_off;
+mod fence_at;
 mod leftovers;
 mod lock;
 mod pauses;

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use palisade_client_core::Conflict;
 use palisade_types::pool::place_of;
-use palisade_types::{Class, ClusterIdentity, Fence, Mode, Note, OnDeath, SessionId, Signature, SignedFence, Time, explain};
+use palisade_types::{
+    Class, ClusterIdentity, Fence, Mode, Note, OnDeath, SessionId, Signature, SignedFence, Time, explain,
+};
 use tokio::sync::oneshot;
 
 use crate::errors::error::{CallError, LostReason, TooLate};

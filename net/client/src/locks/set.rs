@@ -173,7 +173,16 @@ impl Session {
 impl SetRequest {
     fn new(source: Source) -> SetRequest {
         let (requests, mode, wait) = (Vec::new(), Mode::Exclusive, Wait::Forever);
-        SetRequest { source, requests, mode, wait, max_hold: None, is_lock_all: false, has_closure: false, fence_at: Vec::new() }
+        SetRequest {
+            source,
+            requests,
+            mode,
+            wait,
+            max_hold: None,
+            is_lock_all: false,
+            has_closure: false,
+            fence_at: Vec::new(),
+        }
     }
 
     pub(crate) fn lock_all(source: Source) -> SetRequest {
@@ -401,7 +410,8 @@ impl<L: Level> SetGuard<L> {
             for level in &self.guards {
                 if level.guard().class() == Class::Fenced {
                     let taken = level.guard().take_over_at(resources).await;
-                    taken.map_err(|e| SetError::Acquire { key: key_of(level).to_owned(), error: e.into() })?;
+                    taken
+                        .map_err(|e| SetError::Acquire { key: key_of(level).to_owned(), error: e.into() })?;
                 }
             }
             Ok(())

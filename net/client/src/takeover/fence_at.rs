@@ -117,9 +117,9 @@ impl FenceAt {
                     failed(" at PostgreSQL", cause, why, source.map(AnyError::from))
                 })
             }
-            Resource::Function(call) => call(fence.clone(), cluster).await.map_err(|error| {
-                failed("", cause_of(&*error), error.to_string().explain(), Some(error))
-            }),
+            Resource::Function(call) => call(fence.clone(), cluster)
+                .await
+                .map_err(|error| failed("", cause_of(&*error), error.to_string().explain(), Some(error))),
         }
     }
 }

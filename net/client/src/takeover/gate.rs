@@ -79,7 +79,8 @@ impl Gate {
         if let Some(signature) = signature {
             request = request.header("palisade-signature", signature.to_string());
         }
-        let request = request.body(Empty::new()).map_err(|it| (TakeOverCause::Other, it.to_string().explain()))?;
+        let request =
+            request.body(Empty::new()).map_err(|it| (TakeOverCause::Other, it.to_string().explain()))?;
         // The caller's runtime may have no I/O. Dropping the set ends the task.
         let mut task = JoinSet::new();
         {
@@ -93,12 +94,17 @@ impl Gate {
         }
     }
 
-    async fn send(self, request: Request<Empty<Bytes>>, credentials: Option<Credentials>) -> io::Result<Answer> {
+    async fn send(
+        self,
+        request: Request<Empty<Bytes>>,
+        credentials: Option<Credentials>,
+    ) -> io::Result<Answer> {
         let stream = palisade_dial::connect(&self.endpoint, ANSWER_TIME, 0).await?;
         if !self.uses_tls {
             return exchange(stream, request).await;
         }
-        let name = server_name(&self.endpoint).ok_or_else(|| io::Error::other("invalid host name for TLS"))?;
+        let name =
+            server_name(&self.endpoint).ok_or_else(|| io::Error::other("invalid host name for TLS"))?;
         exchange(TlsConnector::from(tls(credentials).await?).connect(name, stream).await?, request).await
     }
 }
@@ -111,8 +117,11 @@ async fn tls(credentials: Option<Credentials>) -> io::Result<Arc<rustls::ClientC
         return Ok(own);
     }
     let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?.certs);
-    let builder = rustls::ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    roots.add_parsable_certificates(
+        tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?.certs,
+    );
+    let builder =
+        rustls::ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     Ok(Arc::new(builder.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth()))
 }
 

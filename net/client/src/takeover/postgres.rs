@@ -31,7 +31,9 @@ pub(super) async fn take_over(
     let (fence, cluster) = (fence.to_string(), cluster.to_string());
     // It prepares no named statement, so it also works behind a pooler.
     let arguments = [(&fence as _, Type::TEXT), (&cluster as _, Type::TEXT)];
-    let Err(error) = db.query_typed("CALL palisade_take_over($1, $2)", &arguments).await else { return Ok(()) };
+    let Err(error) = db.query_typed("CALL palisade_take_over($1, $2)", &arguments).await else {
+        return Ok(());
+    };
     let why = match error.as_db_error().map(|said| (said.message(), said.hint())) {
         Some((message, Some(hint))) => message.hint(hint.to_owned()),
         Some((message, None)) => message.explain(),

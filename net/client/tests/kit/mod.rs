@@ -19,7 +19,6 @@ use tokio::sync::mpsc;
 
 /// A key that somebody else holds for ever.
 pub(crate) const HELD: &str = "held";
-pub(crate) const CLUSTER: ClusterIdentity = ClusterIdentity(0xc1);
 pub(crate) const SESSION: SessionId = SessionId { shard: ShardId(0), opened: LogIndex(7) };
 
 /// The end of the server's log.

@@ -82,7 +82,10 @@ impl Serialize for Cluster {
 }
 
 impl State {
-    fn of(upstream::Answer { reply, signature }: upstream::Answer, cluster: Option<ClusterIdentity>) -> Result<State, Problem> {
+    fn of(
+        upstream::Answer { reply, signature }: upstream::Answer,
+        cluster: Option<ClusterIdentity>,
+    ) -> Result<State, Problem> {
         let granted = |fence: Fence, note| State::Granted {
             fence: fence.to_ascii(),
             cluster: cluster.map(Cluster),

@@ -26,7 +26,14 @@ pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure>
             None => request.lead().await,
         }
     };
-    let wanted = Wanted { key, session, wait, command, fence_at: &args.fence.fence_at, tells_wait: terminal::shows_stderr() };
+    let wanted = Wanted {
+        key,
+        session,
+        wait,
+        command,
+        fence_at: &args.fence.fence_at,
+        tells_wait: terminal::shows_stderr(),
+    };
     acquire_and_hold(global, wanted, get).await
 }
 

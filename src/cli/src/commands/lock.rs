@@ -17,7 +17,14 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
     let get = async |session: &Session, queued| {
         Ok(Lock { guard: acquire(session, &args, queued).await?, quarantine: args.quarantine })
     };
-    let wanted = Wanted { key, session, wait, command, fence_at: &args.fence.fence_at, tells_wait: terminal::shows_stderr() };
+    let wanted = Wanted {
+        key,
+        session,
+        wait,
+        command,
+        fence_at: &args.fence.fence_at,
+        tells_wait: terminal::shows_stderr(),
+    };
     acquire_and_hold(global, wanted, get).await
 }
 

@@ -112,7 +112,8 @@ async fn take_turn(
         };
         let (key, session, command) = (&*args.key, &args.session, &*args.command);
         let wait = &WaitArgs { no_wait, wait: Some(left()), quiet, conflict_code };
-        let wanted = Wanted { key, session, wait, command, fence_at: &args.fence.fence_at, tells_wait: args.verbose };
+        let wanted =
+            Wanted { key, session, wait, command, fence_at: &args.fence.fence_at, tells_wait: args.verbose };
         match in_session(global, client, signals, wanted, get).await {
             Err(failure)
                 if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>

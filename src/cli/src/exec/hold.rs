@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_client::{
-    AcquireError, CallError, Client, Conflict, FenceAt, Guard, HolderInfo, LostReason, Queued, Refusal, Renewals,
-    Session, SessionBuilder,
+    AcquireError, CallError, Client, Conflict, FenceAt, Guard, HolderInfo, LostReason, Queued, Refusal,
+    Renewals, Session, SessionBuilder,
 };
 use palisade_os::{clock, stdio};
 use palisade_types::limits::{TTL_MAX, TTL_MIN};

@@ -193,7 +193,7 @@ fn an_hour_of_contention_has_no_deadlock_and_real_ones_are_then_found_within_ten
             .iter()
             .filter(|row| row.for_ms > 10_000 && !matches!(row.state, ClaimState::Holds(_)))
             .count();
-        assert_eq!(sizes(rows.clone()), [], "at {} ms", world.now);
+        assert_eq!(sizes(rows.clone()), [0_usize; 0], "at {} ms", world.now);
         cycles_of_sessions += sizes(as_if_one_thread(&rows)).len();
     }
     let counts = [world.grants as usize, long_waits, cycles_of_sessions];

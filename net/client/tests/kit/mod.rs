@@ -159,7 +159,7 @@ pub(crate) fn hello(address: &str) -> ServerHello {
         inflight_max: 64,
         election_timeout_ms: 1_000,
         term: Term(0),
-        identity: None,
+        identity: Some(CLUSTER),
     }
 }
 

@@ -182,8 +182,8 @@ impl FromStr for Fence {
 
 /// The lowest epoch that a protected resource still accepts for a key.
 ///
-/// The resource stores one floor for each key, starting at 0. The resource must read, check and raise the floor in the
-/// same atomic, durable step as the protected write.
+/// The resource stores one floor for each key, starting at 0. Only a takeover raises the floor. The resource must check
+/// the floor in the same atomic step as the protected write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Floor(pub u64);
 
@@ -204,8 +204,8 @@ explain!(Refused {
 });
 
 impl Floor {
-    /// Applies the fencing rule: accepts the fence only if `epoch >= floor`. Returns the new floor, `max(floor,
-    /// barrier)`, which you must store together with the write.
+    /// Accepts the fence only if `epoch >= floor`, and returns `max(floor, barrier)`. A takeover stores that floor. A
+    /// write must be refused if that floor is not stored already.
     ///
     /// # Errors
     /// [`Refused`] when the epoch is below the floor.

@@ -73,7 +73,6 @@ mod rule;
 mod shown;
 #[cfg(feature = "signed")]
 mod signed;
-pub mod sql;
 #[cfg(feature = "redb")]
 mod store;
 

@@ -246,6 +246,7 @@ fn explain(error: AcquireError, handle: &Handle) -> AcquireError {
 }
 
 /// How a claim was answered that did not fail.
+#[allow(clippy::large_enum_variant, reason = "a box would cost each grant an allocation")]
 pub(crate) enum Claimed {
     Granted(Guard),
     SlotOver(Box<SlotRun>),

@@ -1,6 +1,7 @@
 //! The error of a takeover at a resource.
 
 use std::error::Error;
+use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
@@ -25,10 +26,9 @@ pub enum TakeOverCause {
 /// The reason why a takeover at a resource failed. See [`crate::FenceAt`].
 ///
 /// If a database or your function returned an error, that error is the [`source`](Error::source).
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct TakeOverError(Arc<AssertUnwindSafe<Parts>>);
 
-#[derive(Debug)]
 struct Parts {
     cause: TakeOverCause,
     text: Diagnostic,
@@ -58,6 +58,12 @@ impl TakeOverError {
 explain!(TakeOverError {
     Self(parts) => parts.text.clone(),
 });
+
+impl fmt::Debug for TakeOverError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TakeOverError").field(&self.0.cause).field(&self.0.text).finish()
+    }
+}
 
 impl Error for TakeOverError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_types::{Class, ClusterVersion, Epoch, MembersError, NodeId, Term, Ticket};
 
 use super::*;
-use crate::{NotDowngraded, WatchError};
+use crate::{NotDowngraded, TakeOverCause, WatchError};
 
 const MAYBE_LATER: bool = false;
 const FINAL: bool = true;
@@ -120,6 +120,8 @@ fn calls() -> Vec<CallError> {
         CallError::Stopped,
         CallError::StillRunning { keys: vec!["k".to_owned()] },
         CallError::Authentication(rejected()),
+        CallError::TakeOver(TakeOverError::new(TakeOverCause::Superseded, "superseded", None)),
+        CallError::TakeOver(TakeOverError::new(TakeOverCause::OtherCluster, "another cluster", None)),
     ];
     let lost = reasons().into_iter().map(CallError::SessionLost);
     others.into_iter().chain(lost).chain(refusals().into_iter().map(CallError::Refused)).collect()
@@ -131,6 +133,10 @@ fn side_of_call(error: &CallError) -> bool {
         CallError::Unavailable { .. } => MAYBE_LATER,
         CallError::Refused(refusal) => side_of_refusal(refusal),
         CallError::SessionLost(reason) => side_of_reason(reason),
+        CallError::TakeOver(error) => match error.cause() {
+            TakeOverCause::Superseded | TakeOverCause::Unavailable => MAYBE_LATER,
+            TakeOverCause::OtherCluster | TakeOverCause::NotAllowed | TakeOverCause::Other => FINAL,
+        },
         CallError::Name { .. }
         | CallError::Beyond { .. }
         | CallError::Authentication(_)

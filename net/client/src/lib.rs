@@ -117,7 +117,7 @@ pub use errors::error::{
     AcquireError, CallError, ConnectError, LostReason, ReportError, ShutDownError, TooLate, UnavailableCause,
 };
 pub use errors::rejections::{AuthenticationCause, AuthenticationError};
-pub use errors::takeover::{TakeOverCause, TakeOverError};
+pub use errors::takeover_error::{TakeOverCause, TakeOverError};
 pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
 pub use jobs::reports::{JobReport, SlotReport, SlotState};
 pub use jobs::schedule::{Period, Schedule, ScheduleError, slot_time};

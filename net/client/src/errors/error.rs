@@ -13,7 +13,7 @@ use palisade_types::{
 };
 
 use crate::errors::rejections::AuthenticationError;
-use crate::errors::takeover::TakeOverError;
+use crate::errors::takeover_error::TakeOverError;
 
 /// The reason why a session or a lock was lost. Stop the work that depended on it.
 ///

@@ -2,5 +2,5 @@
 
 pub(crate) mod error;
 pub(crate) mod rejections;
-pub(crate) mod takeover;
+pub(crate) mod takeover_error;
 pub(crate) mod work_error;

@@ -9,7 +9,7 @@ use palisade_types::{ClusterIdentity, Diagnostic, Explain, Fence, Refused, Signa
 
 use super::gate::Gate;
 use crate::errors::error::{CallError, bad};
-use crate::errors::takeover::{TakeOverCause, TakeOverError};
+use crate::errors::takeover_error::{TakeOverCause, TakeOverError};
 use crate::sessions::shared::Shared;
 
 type AnyError = Box<dyn Error + Send + Sync>;

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
-use crate::errors::takeover::TakeOverCause;
+use crate::errors::takeover_error::TakeOverCause;
 use crate::sessions::shared::Shared;
 use crate::settings::credentials::Credentials;
 

@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
 
-use crate::errors::takeover::TakeOverCause;
+use crate::errors::takeover_error::TakeOverCause;
 use crate::system::runtime::Runtime;
 
 /// A transaction borrows its client mutably, so the mutex also keeps the takeover out of every transaction.

@@ -356,8 +356,8 @@ const TOOLS: &[Topic] = &[
         "sql",
         &[],
         &[
-            "palisade sql postgres --table report --key db/report --strict > protect.sql",
-            "palisade sql mysql --table orders --key 'order/%s' --column id --strict",
+            "palisade sql postgres --table report --key db/report > protect.sql",
+            "palisade sql mysql --table orders --key 'order/%s' --column id",
             "palisade sql postgres --table outbox --key relay --operations update,delete",
         ],
     ),

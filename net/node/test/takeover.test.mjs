@@ -159,6 +159,20 @@ test("a grant takes over once at each resource, and a failed inner level leaves 
   assert.deepEqual(seen, ["first k@1/1", "second k@1/1", "first k@2/1"]);
 });
 
+test("an inner level repeats a takeover that has failed", async (t) => {
+  const [{ client }, steps] = [await setUp(t), []];
+  const holder = client.holder();
+  const lock = (options, work) => client.lock("k", { resource: "r", holder, ...options }, work);
+  const fenceAt = (fence) => {
+    if (steps.push(fence) === 1) throw new Error("down");
+  };
+  await lock({}, async () => {
+    await assert.rejects(lock({ fenceAt }, noWork), TakeoverError);
+    await lock({ fenceAt }, () => steps.push("work"));
+  });
+  assert.deepEqual(steps, ["k@1/1", "k@1/1", "work"]);
+});
+
 test("a candidate resigns and campaigns again after an outage, but not after a refusal", async (t) => {
   const { client, proxy, logger } = await setUp(t);
   const errors = [failure("down", { code: "57P03" }), undefined, failure("another cluster", { code: "PF409" })];

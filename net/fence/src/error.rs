@@ -6,8 +6,6 @@ use std::path::PathBuf;
 
 use palisade_types::{ClusterIdentity, Key, Refused, explain};
 
-use crate::record::RecordError;
-
 /// The error returned by a takeover or a fenced write. Check [`Failed::is_final`] before you retry.
 #[derive(Debug, thiserror::Error)]
 pub enum Failed<E: std::error::Error + 'static> {
@@ -101,3 +99,18 @@ explain!(FileError {
         .hint("restore the file from a copy, or remove it once you are sure that no earlier holder is still \
          running"),
 });
+
+/// The error returned when a stored [`Record`](crate::Record) cannot be parsed.
+/// Do not write after this error, because the floor is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RecordError {
+    /// The record is truncated or corrupt.
+    #[error("the fence record is truncated or has an invalid checksum, or the content has no record")]
+    Damaged,
+    /// The record has an unsupported format version.
+    #[error("the fence record has an unsupported format version")]
+    Version,
+    /// The record belongs to another key. Two locks cannot protect one resource.
+    #[error("the fence record belongs to another key")]
+    OtherKey,
+}

@@ -76,7 +76,7 @@ mod signed;
 #[cfg(feature = "redb")]
 mod store;
 
-pub use error::{Failed, FileError};
+pub use error::{Failed, FileError, RecordError};
 pub use file::{FencedFile, Written};
 pub use gate::{FenceGate, Once, Undone};
 #[cfg(feature = "signed")]
@@ -88,7 +88,7 @@ pub use palisade_types::{
     ClusterIdentity, ClusterIdentityError, Diagnostic, Epoch, Explain, Fence, FenceError, Floor, Key,
     Refused, Signature, SignedFence,
 };
-pub use record::{Record, RecordError, Step};
+pub use record::{Record, Step};
 #[cfg(feature = "redb")]
 pub use redb_ledger::{LedgerError, NotLowered, RedbLedger};
 pub use rule::FenceState;

@@ -18,28 +18,13 @@ use std::fmt::Write;
 
 use palisade_types::{ClusterIdentity, Epoch, Fence, Key};
 
-use crate::error::Failed;
+use crate::error::{Failed, RecordError};
 use crate::operation::OperationId;
 use crate::rule::FenceState;
 
 const MAGIC: &str = "palisade-fence 2";
 const MAGIC_WITHOUT_CLUSTER: &str = "palisade-fence 1";
 const NO_CLUSTER: &str = "none";
-
-/// The error returned when a stored [`Record`] cannot be parsed. Do not write after this error, because the floor is
-/// unknown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RecordError {
-    /// The record is truncated or corrupt.
-    #[error("the fence record is truncated or has an invalid checksum, or the content has no record")]
-    Damaged,
-    /// The record has an unsupported format version.
-    #[error("the fence record has an unsupported format version")]
-    Version,
-    /// The record belongs to another key. Two locks cannot protect one resource.
-    #[error("the fence record belongs to another key")]
-    OtherKey,
-}
 
 /// Fence state to store together with the content. Use it for a store with compare-and-swap, such as an object store.
 ///

@@ -12,10 +12,11 @@ use crate::support::{Cluster, one_cluster};
 const PROGRAMS: [&str; 6] =
     ["make-report", "sync-mirror", "scheduler", "web-server", "backup", "import-part"];
 
-/// A page's commands as one script, without the watches, which never end.
+/// A page's commands as one script, without the watches, which never end, and those that need a gate.
 fn script(page: &str) -> String {
     let commands = examples(page, &["sh", "console"]).into_iter().map(|example| example.command);
-    Vec::from_iter(commands.filter(|command| !command.contains("watch "))).join("\n")
+    Vec::from_iter(commands.filter(|command| !command.contains("watch ") && !command.contains("--fence-at")))
+        .join("\n")
 }
 
 #[test]

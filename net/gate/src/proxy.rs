@@ -179,8 +179,13 @@ impl Proxy {
         room: OwnedSemaphorePermit,
     ) -> Response {
         let takes_over = reads && fence.cluster().is_some();
+        let is_settled = reads && self.turns.is_settled(&fence);
+        // The ledger would make this read wait for the syncs of other keys.
+        if is_settled && !takes_over && self.turns.shut_out(&fence).is_none() {
+            return self.read(request).await;
+        }
         let mut turn = None;
-        if !(reads && self.turns.is_settled(&fence)) {
+        if !is_settled {
             turn = self.turns.wait(fence.key()).await;
             if turn.is_none() {
                 self.metrics.busy.one();

@@ -126,6 +126,7 @@ class Driver:
         lock = self.held[name]
         fields = {"fence": lock.fence, "signature": lock.signature, "place": lock.place, "of": lock.pool_size}
         fields["conflict"] = lock.conflict and lock.conflict._asdict()
+        fields["cluster"] = lock.cluster
         return {"result": {**vars(lock.fence), **fields, "note": {"value": lock.note, "epoch": lock.note_epoch}}}
 
     async def op_contend(self, key, callers, calls, timeout_ms):

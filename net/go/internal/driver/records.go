@@ -24,7 +24,7 @@ func recordOfLock(l *palisade.Lock) result {
 	return result{
 		"fence": l.Fence, "key": l.Key, "epoch": l.Epoch, "barrier": l.Barrier, "signature": l.Signature,
 		"place": l.Place, "of": l.PoolSize, "note": result{"epoch": l.NoteEpoch, "value": l.Note},
-		"conflict": l.Conflict,
+		"conflict": l.Conflict, "cluster": l.Cluster,
 	}
 }
 

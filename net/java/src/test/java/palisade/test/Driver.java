@@ -340,7 +340,7 @@ public final class Driver {
         String key = lock.key() + (lock.place().isPresent() ? "#" + lock.place().getAsInt() : "");
         var fields = result("fence", lock.fence(), "key", key, "epoch", lock.epoch(), "barrier", lock.barrier(),
                 "signature", lock.signature(), "place", lock.place(), "of", lock.differentPoolSize(),
-                "note", lock.noteDetails(), "conflict", lock.conflict());
+                "note", lock.noteDetails(), "conflict", lock.conflict(), "cluster", lock.cluster());
         fields.replaceAll((name, value) -> Records.of(value));
         return fields;
     }

@@ -27,8 +27,8 @@ pub use base::address::AddressError;
 pub use base::codec::{DecodeError, Reader, Writer};
 pub use base::diagnostic::{Diagnostic, Explain};
 pub use base::ids::{
-    ClusterId, ConnId, Epoch, Incarnation, LogIndex, NodeId, RequestId, SessionId, SessionToken, ShardId,
-    StartNonce, Term, Ticket,
+    ClusterId, ConnId, Epoch, Incarnation, LogIndex, NodeId, RequestId, Revision, SessionId, SessionToken,
+    ShardId, StartNonce, Term, Ticket,
 };
 pub use base::lease_clock::{LeaseClock, Moment, SystemClock};
 pub use base::name::{Key, Name, NameError};

@@ -8,10 +8,10 @@ mod wire;
 use criterion::{criterion_group, criterion_main};
 use palisade_machine::Command;
 use palisade_types::block::BlockBuilder;
-use palisade_types::{Class, Key, LogIndex, Mode, OnDeath, SessionId, ShardId, Ticket};
+use palisade_types::{Class, Key, Mode, OnDeath, Revision, SessionId, ShardId, Ticket};
 
 const SHARD: ShardId = ShardId(0);
-const SESSION: SessionId = SessionId { shard: SHARD, opened: LogIndex(1) };
+const SESSION: SessionId = SessionId { shard: SHARD, opened: Revision(1) };
 /// The commands in a block of a busy leader.
 const FULL_BLOCK: u64 = 256;
 

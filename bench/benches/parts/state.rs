@@ -27,7 +27,7 @@ impl State {
         state.apply(&[Command::RaiseVersion { version: ClusterVersion::NEWEST }]);
         for token in (1..=SESSIONS.into()).map(SessionToken) {
             state.apply(&[Command::OpenSession { token, ttl_ms: 30_000, owner: None, incarnation: None }]);
-            state.sessions.push(SessionId { shard: SHARD, opened: state.machine.applied() });
+            state.sessions.push(SessionId { shard: SHARD, opened: state.machine.revision() });
         }
         for _ in 0..HELD {
             let (acquire, _) = state.next_cycle(|number| number);
@@ -67,7 +67,7 @@ impl State {
             if done == warmed {
                 warmed += self.machine.warm(&mut ahead);
             }
-            let at = Applied { index: self.machine.applied().next(), clock_ms: 0 };
+            let at = Applied { index: self.machine.index().next(), clock_ms: 0 };
             self.machine.apply(at, command, &mut effects).expect("a valid command");
             effects.clear();
         }

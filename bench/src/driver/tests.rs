@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use palisade_types::{
-    Cause, Epoch, Fence, Key, LogIndex, OperatorAct, Outcome as End, Refusal, Reply, RequestId, SessionId,
+    Cause, Epoch, Fence, Key, OperatorAct, Outcome as End, Refusal, Reply, RequestId, Revision, SessionId,
     ShardId, Term, Ticket,
 };
 use palisade_wire::{Frames, Push, Request, Wait, encode_reply};
@@ -75,7 +75,7 @@ impl World {
 
     fn opens(&mut self) -> Reply {
         self.opened += 1;
-        let session = SessionId { shard: ShardId(0), opened: LogIndex(self.opened) };
+        let session = SessionId { shard: ShardId(0), opened: Revision(self.opened) };
         Reply::Opened { session, ttl_ms: 30_000, gone_within_ms: 30_000, short_ttl: false }
     }
 
@@ -183,7 +183,7 @@ fn a_session_acquires_releases_and_begins_anew() {
 #[test]
 fn a_resource_is_claimed_beside_the_first_acquire_and_again_only_if_that_was_put_off() {
     let mut world = world(|s| (s.workers.sessions, s.keys, s.fenced) = (1, 1, true)).begun();
-    let claimed = Reply::ResourceClaimed { revision: LogIndex(1), keys: 1, other: None };
+    let claimed = Reply::ResourceClaimed { revision: Revision(1), keys: 1, other: None };
     for (epoch, reply) in (1..).zip([Reply::Refused(Refusal::Busy { retry_after_ms: 1 }), claimed]) {
         let asked = world.acquire();
         let (id, claim) = world.next().unwrap();

@@ -1,7 +1,7 @@
 //! Replies read only as far as the generator needs, without allocating. Frames have been checked
 //! before: only their bodies are looked at here.
 
-use palisade_types::{DecodeError, LogIndex, Reader, SessionId, ShardId};
+use palisade_types::{DecodeError, Reader, Revision, SessionId, ShardId};
 
 /// A grant, as a reply or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) fn refusals(body: &[u8]) -> Result<u32, DecodeError> {
 }
 
 fn read_session(r: &mut Reader<'_>) -> Result<SessionId, DecodeError> {
-    Ok(SessionId { shard: ShardId(r.u32()?), opened: LogIndex(r.u64()?) })
+    Ok(SessionId { shard: ShardId(r.u32()?), opened: Revision(r.u64()?) })
 }
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn a_grant_is_read_as_it_was_written() {
-        let session = SessionId { shard: ShardId(1), opened: LogIndex(9) };
+        let session = SessionId { shard: ShardId(1), opened: Revision(9) };
         let fence = Fence::new(Key::new("a-key").unwrap(), Epoch(12), Epoch(3)).unwrap();
         let body = body(&Reply::Granted { session, ticket: Ticket(5), fence });
         assert_eq!(grant(&body), Ok(Grant { session, ticket: 5, key: b"a-key", epoch: 12 }));
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn refused_renewals_are_counted() {
-        let session = SessionId { shard: ShardId(1), opened: LogIndex(9) };
+        let session = SessionId { shard: ShardId(1), opened: Revision(9) };
         let reply = Reply::Renewed { refused: vec![Refusal::NotAttached { session }] };
         assert_eq!(refusals(&body(&reply)), Ok(1));
         assert_eq!(refusals(&body(&Reply::Renewed { refused: Vec::new() })), Ok(0));

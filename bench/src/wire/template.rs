@@ -120,10 +120,10 @@ pub(crate) fn key_of(acquire: &[u8], bytes: usize) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use palisade_types::{LogIndex, ShardId};
+    use palisade_types::{Revision, ShardId};
     use palisade_wire::Frames;
 
-    const SESSION: SessionId = SessionId { shard: ShardId(3), opened: LogIndex(77) };
+    const SESSION: SessionId = SessionId { shard: ShardId(3), opened: Revision(77) };
 
     fn decode(bytes: &[u8]) -> (u64, Request) {
         let frame = Frames::new(bytes).next_frame().unwrap().unwrap();

@@ -10,8 +10,8 @@ use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
 use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{
-    Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
-    Outcome, PoolSize, Refusal, Reply, ServiceOrder, SessionId, ShardId, SlotRun, Ticket, Time, Value,
+    Cause, Class, Fence, HolderInfo, Key, LimitChanges, Mode, Name, NodeId, OnDeath, OperatorAct, Outcome,
+    PoolSize, Refusal, Reply, Revision, ServiceOrder, SessionId, ShardId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, Request, Wait};
 
@@ -234,14 +234,14 @@ pub enum CallRequest {
         /// The new one.
         document: Arc<Document>,
         /// Only if the one in force has this revision; 0 if there must be none.
-        if_revision: Option<LogIndex>,
+        if_revision: Option<Revision>,
     },
     /// Changes limits of the cluster.
     SetLimits {
         /// The new values.
         changes: LimitChanges,
         /// Only if their last change has this revision; 0 if there must have been none.
-        if_revision: LogIndex,
+        if_revision: Revision,
     },
     /// Changes the size of a pool.
     ResizePool {
@@ -405,7 +405,7 @@ pub enum Event {
     },
     /// A guarded write has changed its keys at this revision, or has changed nothing because of this guard. Any other
     /// refusal is a `WriteDone`.
-    Written { write: WriteId, result: Result<LogIndex, FailedGuard> },
+    Written { write: WriteId, result: Result<Revision, FailedGuard> },
     /// The session is over, and whether the put or delete took effect before is not known. That matters
     /// only for lasting keys, notes and results of runs: the session's ephemeral keys are gone, or about to be.
     WriteLost { write: WriteId, reason: LostReason },

@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use palisade_types::{Cursor, Epoch, Event, Fence, Happened, Key, LogIndex, Name, SessionId, Value};
+use palisade_types::{Cursor, Epoch, Event, Fence, Happened, Key, Name, Revision, SessionId, Value};
 
 use crate::watch::{Listing, WatchItem};
 
@@ -26,7 +26,7 @@ pub struct Leader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
     /// The revision of the change, or the revision of the current state.
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// The leader, or `None` if the election has no leader.
     pub leader: Option<Leader>,
     /// The last epoch granted, to the current leader or to the previous leader. If the election is unknown, the next
@@ -72,7 +72,7 @@ struct Seat {
 
 #[derive(Debug)]
 struct Vacated {
-    revision: LogIndex,
+    revision: Revision,
     epoch: Epoch,
     cursor: Option<Cursor>,
 }
@@ -182,7 +182,7 @@ impl Observer {
         }
     }
 
-    fn tell(&mut self, revision: LogIndex, seat: Seat, cursor: Option<Cursor>) {
+    fn tell(&mut self, revision: Revision, seat: Seat, cursor: Option<Cursor>) {
         self.told.push_back(Observed {
             revision,
             leader: seat.leader.clone(),
@@ -201,8 +201,8 @@ impl Default for Observer {
     }
 }
 
-fn revision_of(cursor: &Cursor) -> LogIndex {
-    cursor.revisions.first().map_or(LogIndex(0), |(_, revision)| *revision)
+fn revision_of(cursor: &Cursor) -> Revision {
+    cursor.revisions.first().map_or(Revision(0), |(_, revision)| *revision)
 }
 
 fn said(event: Event) -> Result<Said, NotAnElection> {

@@ -12,7 +12,7 @@ use palisade_types::schedules::JobRecord;
 use palisade_types::search::{Matches, SEARCH_ROWS_MAX};
 use palisade_types::shards::{all_shards, shard_of_prefix};
 use palisade_types::{
-    LockRow, LogIndex, NoteRow, PoolRow, Refusal, Reply, ResourceRow, SessionId, SessionRow, ShardId,
+    LockRow, NoteRow, PoolRow, Refusal, Reply, ResourceRow, Revision, SessionId, SessionRow, ShardId,
     SlotRun, ValueRow, shard_of,
 };
 use palisade_wire::{Query, Shards};
@@ -96,10 +96,10 @@ pub fn merge(query: &Query, mut replies: Vec<Reply>) -> Reply {
 
 /// What several reads promise together.
 pub fn joined(marks: impl IntoIterator<Item = ReadMark>) -> ReadMark {
-    let nothing = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(0) };
+    let nothing = ReadMark { consistency: Consistency::Linearizable, revision: Revision(0) };
     marks.into_iter().fold(nothing, |sum, mark| ReadMark {
         consistency: sum.consistency.max(mark.consistency),
-        revision: LogIndex(sum.revision.0.saturating_add(mark.revision.0)),
+        revision: Revision(sum.revision.0.saturating_add(mark.revision.0)),
     })
 }
 

@@ -9,7 +9,7 @@ use palisade_client_core::{
     WatchError, WatchEvent, WatchFrom, WatchId, WatchNews, Watches,
 };
 use palisade_types::{
-    Class, ClusterId, ClusterIdentity, Key, LogIndex, NodeId, Refusal, Reply, Selector, SessionId,
+    Class, ClusterId, ClusterIdentity, Key, NodeId, Refusal, Reply, Revision, Selector, SessionId,
     SessionToken, ShardId, Time, shard_of,
 };
 use palisade_wire::{
@@ -118,14 +118,14 @@ impl<C: Driven> Host<C> {
             let request = Request::decode(&frame).unwrap();
             self.asked.push((shard, request.clone()));
             let (shard, cluster) = (ShardId(shard), ClusterIdentity(self.cluster));
-            let session = SessionId { shard, opened: LogIndex(1) };
+            let session = SessionId { shard, opened: Revision(1) };
             let reply = match request {
                 Request::OpenSession { ttl_ms, .. } => {
                     Reply::Opened { session, ttl_ms, gone_within_ms: 1, short_ttl: false }
                 }
                 Request::Renew { .. } => Reply::Renewed { refused: Vec::new() },
                 Request::Watch { watch, .. } => {
-                    Reply::Watching { watch, cluster, shard, revision: LogIndex(1) }
+                    Reply::Watching { watch, cluster, shard, revision: Revision(1) }
                 }
                 _ => Reply::Refused(Refusal::BadRequest { reason: "answered".into() }),
             };

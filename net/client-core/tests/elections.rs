@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, LinkError, Query, ReadFrom};
-use palisade_types::{LogIndex, Name, NodeId, OperatorAct, Refusal, Term, Time};
+use palisade_types::{Name, NodeId, OperatorAct, Refusal, Revision, Term, Time};
 use palisade_wire::{Errand, Push, RefusedReason, Request, Wait};
 
 use crate::kit::{World, endpoint, leader_dies, refused, renewed, session_id};
@@ -42,7 +42,7 @@ fn a_client_says_what_it_comes_for() {
     let reads = [
         Query::Members,
         Query::ListSessions { after: None, rows: 1 },
-        Query::ListOperatorActs { after: LogIndex(0), rows: 1 },
+        Query::ListOperatorActs { after: Revision(0), rows: 1 },
         Query::PlanBackup,
     ];
     let reads = reads.map(|query| CallRequest::Read { query, from: ReadFrom::Leader });

@@ -6,7 +6,9 @@ use palisade_client_core::{
     CallRequest, Core, CoreConfig, Event, Input, LinkError, NoEndpoints, Query, ReadFrom,
 };
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
-use palisade_types::{ClusterId, ClusterVersion, Explain, LogIndex, NodeId, Refusal, Reply, Term, Time};
+use palisade_types::{
+    ClusterId, ClusterVersion, Explain, LogIndex, NodeId, Refusal, Reply, Revision, Term, Time,
+};
 use palisade_wire::{HelloRefused, RefusedReason, Request, Wait};
 
 use crate::kit::{CLUSTER, World, endpoint, key, refused};
@@ -14,7 +16,7 @@ use crate::kit::{CLUSTER, World, endpoint, key, refused};
 const TTL: u64 = 30_000;
 
 fn locks() -> Reply {
-    let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(4) };
+    let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(4) };
     Reply::Locks { read, rows: vec![], more: false }
 }
 

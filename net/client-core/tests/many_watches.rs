@@ -9,7 +9,7 @@ use palisade_client_core::{
     WatchesAction,
 };
 use palisade_types::{
-    ClusterId, ClusterIdentity, Cursor, LimitKind, LogIndex, NodeId, Refusal, Reply, Selector, ShardId, Term,
+    ClusterId, ClusterIdentity, Cursor, LimitKind, NodeId, Refusal, Reply, Revision, Selector, ShardId, Term,
     Time,
 };
 use palisade_wire::{Frames, Kind, Member, Push, Request, ServerHello, WatchEnd, encode_reply};
@@ -22,7 +22,7 @@ fn endpoint(node: u32) -> String {
 }
 
 fn cursor(revision: u64) -> Cursor {
-    Cursor::new(ClusterIdentity(1), SHARD, LogIndex(revision))
+    Cursor::new(ClusterIdentity(1), SHARD, Revision(revision))
 }
 
 fn progress(revision: u64) -> WatchNews {
@@ -134,7 +134,7 @@ impl World {
             }
             other => panic!("{other:?}"),
         };
-        let revision = cursor.map_or(LogIndex(floor), |cursor| cursor.revisions[0].1);
+        let revision = cursor.map_or(Revision(floor), |cursor| cursor.revisions[0].1);
         Reply::Refused(if let Some(refusal) = self.refusals.pop_front() {
             refusal
         } else if standing.len() >= self.per_connection {
@@ -142,7 +142,7 @@ impl World {
         } else if of_node >= self.per_node {
             LimitKind::WatchesPerNode.exceeded(self.per_node as u64)
         } else if !present && revision.0 < floor {
-            Refusal::Compacted { oldest: LogIndex(floor) }
+            Refusal::Compacted { oldest: Revision(floor) }
         } else {
             assert!(standing.insert(watch), "the number {watch} is in use");
             return Reply::Watching { watch, cluster: ClusterIdentity(self.cluster), shard: SHARD, revision };
@@ -200,7 +200,7 @@ fn each_resumes_by_its_own_cursor_when_its_node_is_lost_or_silent() {
         let mut world = World::new();
         world.add(1..=2);
         let link = world.link_of(1);
-        world.push(link, &Push::Progress { watch: 2, upto: LogIndex(9) });
+        world.push(link, &Push::Progress { watch: 2, upto: Revision(9) });
         world.news.clear();
         if !is_silent {
             world.cut(link);
@@ -249,7 +249,7 @@ fn a_refusal_ends_one_watch_and_a_rate_only_delays_one_that_has_stood() {
     assert_eq!(world.news[&3], [WatchNews::Failed(WatchError::Refused(bad))]);
     let link = world.link_of(1);
     world.links.get_mut(&link).unwrap().1.clear();
-    world.push(link, &Push::WatchEnded { watch: 1, why: WatchEnd::Resync, oldest: LogIndex(0) });
+    world.push(link, &Push::WatchEnded { watch: 1, why: WatchEnd::Resync, oldest: Revision(0) });
     world.pass(1);
     assert_eq!(world.news[&1], [progress(1), WatchNews::Broken]);
     world.pass(1);

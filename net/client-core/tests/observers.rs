@@ -2,12 +2,12 @@
 
 use palisade_client_core::{Listing, NotAnElection, Observed, Observer, WatchItem};
 use palisade_types::{
-    Cause, ClusterIdentity, Cursor, Epoch, Event, Happened, Key, LogIndex, Name, SessionId, ShardId,
+    Cause, ClusterIdentity, Cursor, Epoch, Event, Happened, Key, Name, Revision, SessionId, ShardId,
     TransitionKind, Value,
 };
 
 fn cursor(revision: u64) -> Cursor {
-    Cursor::new(ClusterIdentity(7), ShardId(0), LogIndex(revision))
+    Cursor::new(ClusterIdentity(7), ShardId(0), Revision(revision))
 }
 
 fn value(text: &str) -> Value {
@@ -16,8 +16,8 @@ fn value(text: &str) -> Value {
 
 fn event(revision: u64, session: u64, what: Happened) -> Event {
     let (key, session) =
-        (Some(Key::new("e").unwrap()), SessionId { shard: ShardId(0), opened: LogIndex(session) });
-    Event { revision: LogIndex(revision), key, session, owner: Some(Name::new("o").unwrap()), what }
+        (Some(Key::new("e").unwrap()), SessionId { shard: ShardId(0), opened: Revision(session) });
+    Event { revision: Revision(revision), key, session, owner: Some(Name::new("o").unwrap()), what }
 }
 
 fn elected(revision: u64, epoch: u64, said: &str) -> Event {
@@ -163,7 +163,7 @@ fn a_gap_is_said_even_if_nothing_seems_to_have_changed_or_the_listing_is_interru
         ],
     );
     check(&told, &[(1, Some("a"))]);
-    assert_eq!((told[0].present, told[0].revision), (Some(Listing::Lagged), LogIndex(95)));
+    assert_eq!((told[0].present, told[0].revision), (Some(Listing::Lagged), Revision(95)));
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn what_changes_while_the_present_state_is_told_is_part_of_it() {
 #[test]
 fn a_lock_of_that_name_is_an_error_and_an_ephemeral_key_is_nothing() {
     let stands =
-        Happened::Stands { created: LogIndex(1), modified: LogIndex(2), ending: false, value: value("x") };
+        Happened::Stands { created: Revision(1), modified: Revision(2), ending: false, value: value("x") };
     let mut o = Observer::new();
     let told = take(
         &mut o,
@@ -196,7 +196,7 @@ fn a_lock_of_that_name_is_an_error_and_an_ephemeral_key_is_nothing() {
             free(10, 3),
             WatchItem::Row(event(10, 4, stands)),
             WatchItem::Listed { cursor: cursor(10) },
-            change(event(11, 4, Happened::Put { created: LogIndex(1), value: value("y") }), 11),
+            change(event(11, 4, Happened::Put { created: Revision(1), value: value("y") }), 11),
             change(event(12, 4, Happened::Deleted), 12),
         ],
     );

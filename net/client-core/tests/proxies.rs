@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, Input, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{LogIndex, NodeId, Refusal, Reply, Term};
+use palisade_types::{NodeId, Refusal, Reply, Revision, Term};
 use palisade_wire::{HelloRefused, Push, RefusedReason, Request};
 
 use crate::kit::{World, endpoint, renewed, session_id};
@@ -57,7 +57,7 @@ fn find(w: &mut World, leader: u32, inner: Inner, mut reached: impl FnMut(u32) -
                 if node == leader {
                     let took = w.now.since(start);
                     let (id, _) = w.request();
-                    let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(4) };
+                    let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(4) };
                     w.reply(id, Reply::Locks { read, rows: vec![], more: false });
                     w.core.call(w.now, self::read());
                     w.input(Input::Tick);

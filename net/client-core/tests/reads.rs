@@ -3,7 +3,7 @@
 
 use palisade_client_core::{CallId, CallRequest, Event, LinkError, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{LogIndex, NodeId, Refusal, Reply};
+use palisade_types::{NodeId, Refusal, Reply, Revision};
 use palisade_wire::Request;
 
 use crate::kit::{World, key, refused, session_id};
@@ -29,7 +29,7 @@ fn asked(consistency: Consistency) -> Request {
 }
 
 fn locks(consistency: Consistency) -> Reply {
-    let read = ReadMark { consistency, revision: LogIndex(4) };
+    let read = ReadMark { consistency, revision: Revision(4) };
     Reply::Locks { read, rows: vec![], more: false }
 }
 

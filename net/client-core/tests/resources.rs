@@ -1,7 +1,7 @@
 //! Claims to resources: a pair that its acquire does not register is put on record once, and no acquire waits for it.
 
 use palisade_client_core::{AcquireSpec, ClaimId, Conflict, Event, SessionHandle};
-use palisade_types::{Class, Key, LogIndex, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, Ticket};
+use palisade_types::{Class, Key, Outcome, PoolSize, Refusal, Reply, RequestId, Revision, SessionId, Ticket};
 use palisade_wire::{ClaimConflict, Push, Request};
 
 use crate::kit::{World, fence, key, refused};
@@ -23,7 +23,7 @@ fn posted(w: &mut World, on: &str) -> RequestId {
 }
 
 fn answer(other: Option<Key>) -> Reply {
-    Reply::ResourceClaimed { revision: LogIndex(9), keys: 1 + u32::from(other.is_some()), other }
+    Reply::ResourceClaimed { revision: Revision(9), keys: 1 + u32::from(other.is_some()), other }
 }
 
 fn conflict() -> Conflict {

@@ -7,11 +7,11 @@ use palisade_types::limits::PAGE_VALUE_BYTES_MAX;
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::search::{Match, Matches, Search};
 use palisade_types::{
-    Actor, Caller, Class, Epoch, LockRow, LogIndex, Name, Note, NoteRow, PoolRow, PoolSize, Refusal, Reply,
-    ResourceRow, Rng, RunState, SessionId, SessionRow, ShardId, SlotRun, Value, ValueRow, shard_of,
+    Actor, Caller, Class, Epoch, LockRow, Name, Note, NoteRow, PoolRow, PoolSize, Refusal, Reply,
+    ResourceRow, Revision, Rng, RunState, SessionId, SessionRow, ShardId, SlotRun, Value, ValueRow, shard_of,
 };
 
-const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(10) };
+const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: Revision(10) };
 const LISTS: u64 = 8;
 
 fn name(text: &str) -> Name {
@@ -32,7 +32,7 @@ fn note(key: Name, bytes: usize) -> NoteRow {
 
 /// Keys stand for sessions too: the id of a key is its shard and its number.
 fn session_of(key: &str, shards: u32) -> SessionId {
-    SessionId { shard: shard_of(key, shards), opened: LogIndex(key.parse().unwrap()) }
+    SessionId { shard: shard_of(key, shards), opened: Revision(key.parse().unwrap()) }
 }
 
 fn query(list: u64, after: Option<&Name>, rows: u32, shards: u32) -> Query {
@@ -51,7 +51,7 @@ fn query(list: u64, after: Option<&Name>, rows: u32, shards: u32) -> Query {
 
 fn page(list: u64, keys: &[Name], more: bool, read: ReadMark, shards: u32) -> Reply {
     let keys = keys.iter().cloned();
-    let (state, epoch, at) = (RunState::Done, Epoch(1), LogIndex(1));
+    let (state, epoch, at) = (RunState::Done, Epoch(1), Revision(1));
     let run = |key| SlotRun { key, slot: name("s"), state, tries: 1, epoch, owner: None, ago_ms: 0 };
     let result = |key| JobResult::new(run(key), None, 0);
     let session = |key: Name| SessionRow {
@@ -100,7 +100,7 @@ fn paging_through_the_merge_gives_the_sorted_union_however_short_the_pages_of_sh
         if list == 0 {
             all.sort_by_key(|key| session_of(key, shards));
         }
-        let sum = ReadMark { revision: LogIndex(10 * u64::from(shards)), ..READ };
+        let sum = ReadMark { revision: Revision(10 * u64::from(shards)), ..READ };
         let mut seen = 0;
         for round in 0.. {
             assert!(round < 1_000, "seed {seed} does not get on");
@@ -131,12 +131,12 @@ fn paging_through_the_merge_gives_the_sorted_union_however_short_the_pages_of_sh
 fn a_key_a_whole_tag_and_a_session_need_one_shard_and_a_log_must_be_named() {
     let values = |prefix| Query::ListValues { prefix: Some(name(prefix)), after: None, rows: 1 };
     let of =
-        |shard| Query::DescribeSession { session: SessionId { shard: ShardId(shard), opened: LogIndex(1) } };
+        |shard| Query::DescribeSession { session: SessionId { shard: ShardId(shard), opened: Revision(1) } };
     assert_eq!(asked(&Query::Get { key: name("123456789") }, 4), [2]);
     assert_eq!(asked(&values("a/{123456789}"), 4), [2]);
     assert_eq!(asked(&values("a/{123456789"), 4), [0, 1, 2, 3]);
     assert_eq!((asked(&of(3), 4), asked(&of(4), 4)), (vec![3], vec![0]));
-    let acts = Query::ListOperatorActs { after: LogIndex(0), rows: 1 };
+    let acts = Query::ListOperatorActs { after: Revision(0), rows: 1 };
     assert_eq!((asked(&acts, 1), split(&acts, 2)), (vec![0], None));
 }
 
@@ -144,7 +144,7 @@ fn a_key_a_whole_tag_and_a_session_need_one_shard_and_a_log_must_be_named() {
 fn a_merged_page_is_as_weak_as_the_weakest_and_one_refusal_refuses_all() {
     let (query, by_lease) = (query(1, None, 5, 2), ReadMark { consistency: Consistency::Lease, ..READ });
     let [strong, weak] = [READ, by_lease].map(|read| page(1, &[], false, read, 2));
-    let sum = ReadMark { revision: LogIndex(20), ..by_lease };
+    let sum = ReadMark { revision: Revision(20), ..by_lease };
     assert_eq!(merge(&query, vec![weak, strong.clone()]), page(1, &[], false, sum, 2));
     let refused = Reply::Refused(Refusal::InUse);
     assert_eq!(merge(&query, vec![strong, refused.clone()]), refused);
@@ -165,7 +165,7 @@ fn a_search_continues_where_the_slowest_shard_has_stopped_or_where_the_page_is_f
         let rows = keys.iter().map(|key| Match::Lock(lock(name(key)), None)).collect();
         let matches =
             Matches { rows, next: next.map(name), crowded: crowded.iter().copied().map(name).collect() };
-        Reply::Matches { read: ReadMark { revision: LogIndex(revision), ..READ }, matches: matches.into() }
+        Reply::Matches { read: ReadMark { revision: Revision(revision), ..READ }, matches: matches.into() }
     };
     let search =
         |rows| Query::Search(Search { values: false, text: None, prefix: None, after: None, rows }.into());
@@ -181,7 +181,7 @@ fn a_search_continues_where_the_slowest_shard_has_stopped_or_where_the_page_is_f
 fn the_longest_waits_of_all_shards_come_first_also_if_one_has_given_up_its_search() {
     let found = |rows: &[(&str, u64)], more, revision| {
         let row = |&(key, ms)| FoundLock { lock: lock(name(key)), waited_ms: Some(ms) };
-        let read = ReadMark { revision: LogIndex(revision), ..READ };
+        let read = ReadMark { revision: Revision(revision), ..READ };
         Reply::FoundLocks { read, rows: rows.iter().map(row).collect(), more }
     };
     let replies =
@@ -194,7 +194,7 @@ fn the_longest_waits_of_all_shards_come_first_also_if_one_has_given_up_its_searc
 #[test]
 fn each_shard_is_asked_for_the_actors_of_its_own_sessions() {
     let sessions =
-        [(2, 1), (0, 7), (2, 5)].map(|(shard, at)| SessionId { shard: ShardId(shard), opened: LogIndex(at) });
+        [(2, 1), (0, 7), (2, 5)].map(|(shard, at)| SessionId { shard: ShardId(shard), opened: Revision(at) });
     let query = Query::SessionActors { sessions: sessions.into() };
     let row = |session: SessionId| (session, Actor::of(&Caller::anonymous()));
     let answer = |(shard, query)| {
@@ -205,7 +205,7 @@ fn each_shard_is_asked_for_the_actors_of_its_own_sessions() {
     let merged = merge(&query, split(&query, 4).unwrap().into_iter().map(answer).collect());
     assert_eq!(
         merged,
-        Reply::Actors { read: ReadMark { revision: LogIndex(20), ..READ }, rows: sessions.map(row).into() }
+        Reply::Actors { read: ReadMark { revision: Revision(20), ..READ }, rows: sessions.map(row).into() }
     );
 }
 

@@ -2,7 +2,7 @@
 
 use palisade_client_core::waits::{DEADLOCK_AFTER_MS, Deadlock, WaitGraph, explanation};
 use palisade_types::waits::{ClaimState, GrantId, HOLDING_MAX, Held, HeldGrants, SessionGroup, WaitRow};
-use palisade_types::{Epoch, Key, LogIndex, Mode, Name, Rng, SessionId, ShardId, Standing};
+use palisade_types::{Epoch, Key, Mode, Name, Revision, Rng, SessionId, ShardId, Standing};
 
 const OLD: u64 = 60_000;
 
@@ -12,7 +12,7 @@ fn key(text: &str) -> Key {
 
 fn row(session: u64, text: &str, for_ms: u64, state: ClaimState) -> WaitRow {
     let (group, session) =
-        (SessionGroup(session), SessionId { shard: ShardId(0), opened: LogIndex(session) });
+        (SessionGroup(session), SessionId { shard: ShardId(0), opened: Revision(session) });
     WaitRow { key: key(text), session, group, owner: None, for_ms, state }
 }
 

@@ -9,8 +9,8 @@ use palisade_client_core::{
     WatchItem,
 };
 use palisade_types::{
-    AnyEvent, ClusterId, ClusterIdentity, Cursor, Epoch, Event, Events, Happened, Key, LogIndex, NodeId,
-    Note, NoteEvent, Refusal, Reply, RequestId, Selector, SessionId, ShardId, Term, Time, TransitionKind,
+    AnyEvent, ClusterId, ClusterIdentity, Cursor, Epoch, Event, Events, Happened, Key, NodeId, Note,
+    NoteEvent, Refusal, Reply, RequestId, Revision, Selector, SessionId, ShardId, Term, Time, TransitionKind,
 };
 use palisade_wire::{
     Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, WatchEnd, encode_reply,
@@ -37,12 +37,12 @@ fn endpoint(node: u32) -> String {
 }
 
 fn cursor(revision: u64) -> Cursor {
-    Cursor::new(IDENTITY, SHARD, LogIndex(revision))
+    Cursor::new(IDENTITY, SHARD, Revision(revision))
 }
 
 fn event(revision: u64, what: Happened) -> Event {
     let (key, session) = (Some(Key::new("k").unwrap()), SessionId::default());
-    Event { revision: LogIndex(revision), key, session, owner: None, what }
+    Event { revision: Revision(revision), key, session, owner: None, what }
 }
 
 fn granted(revision: u64) -> Event {
@@ -187,7 +187,7 @@ impl World {
 
     fn accept(&mut self, revision: u64) -> u64 {
         let watch = self.number();
-        let reply = Reply::Watching { watch, cluster: IDENTITY, shard: SHARD, revision: LogIndex(revision) };
+        let reply = Reply::Watching { watch, cluster: IDENTITY, shard: SHARD, revision: Revision(revision) };
         self.answer(&reply);
         // That it stands is said, unless the present state follows.
         if let Some(WatchItem::Progress { .. }) = self.items.last() {
@@ -203,14 +203,14 @@ impl World {
             present: has("present"),
             coalesced: has("coalesced"),
             continued: has("continued"),
-            upto: LogIndex(upto),
+            upto: Revision(upto),
             events: events.iter().cloned().collect(),
         };
         self.bytes(|out| push.encode(out));
     }
 
     fn progress(&mut self, watch: u64, upto: u64) {
-        self.bytes(|out| Push::Progress { watch, upto: LogIndex(upto) }.encode(out));
+        self.bytes(|out| Push::Progress { watch, upto: Revision(upto) }.encode(out));
     }
 
     fn drop_link(&mut self) {
@@ -344,14 +344,14 @@ fn a_history_that_is_gone_is_looked_for_at_every_node_and_then_said() {
     for _ in 0..2 {
         assert_eq!(asks(&w.connect()), (false, Some(cursor(10))));
         nodes.push(w.link.unwrap().1);
-        w.answer(&Reply::Refused(Refusal::Compacted { oldest: LogIndex(50) }));
+        w.answer(&Reply::Refused(Refusal::Compacted { oldest: Revision(50) }));
         assert_eq!(w.downs.last(), Some(&LinkError::Compacted));
     }
     w.connect();
     nodes.push(w.link.unwrap().1);
     nodes.sort();
     assert_eq!(nodes, [NodeId(1), NodeId(2), NodeId(3)]);
-    w.answer(&Reply::Refused(Refusal::Compacted { oldest: LogIndex(50) }));
+    w.answer(&Reply::Refused(Refusal::Compacted { oldest: Revision(50) }));
     assert_eq!(w.take(), []);
     let (_, request) = w.asked.back().unwrap();
     assert_eq!(asks(request), (true, Some(cursor(10))), "a state that is not older than what is known");
@@ -371,7 +371,7 @@ fn a_history_that_is_gone_is_looked_for_at_every_node_and_then_said() {
 fn one_node_that_still_knows_is_enough() {
     let mut w = World::new(WatchFrom::Cursor(cursor(10)));
     w.connect();
-    w.answer(&Reply::Refused(Refusal::Compacted { oldest: LogIndex(50) }));
+    w.answer(&Reply::Refused(Refusal::Compacted { oldest: Revision(50) }));
     let (watch, _) = w.stand(10);
     w.tell(watch, "", 11, &[granted(11)]);
     assert_eq!(w.take(), [change(granted(11), 11)], "and there is no gap to speak of");
@@ -384,7 +384,7 @@ fn who_is_too_slow_is_told_so_and_begins_anew() {
     let coalesced = |event, upto| WatchItem::Change { event, coalesced: true, cursor: Some(cursor(upto)) };
     w.tell(watch, "coalesced", 40, &[granted(35), granted(39)]);
     assert_eq!(w.take(), [coalesced(granted(35), 10), coalesced(granted(39), 39)], "all of it or nothing");
-    w.bytes(|out| Push::WatchEnded { watch, why: WatchEnd::Resync, oldest: LogIndex(90) }.encode(out));
+    w.bytes(|out| Push::WatchEnded { watch, why: WatchEnd::Resync, oldest: Revision(90) }.encode(out));
     w.tell(watch, "", 91, &[granted(91)]);
     let next = w.accept(100);
     w.tell(next, "present", 100, &[]);
@@ -461,7 +461,7 @@ fn a_note_is_told_once_when_the_connection_breaks_before_the_release_of_its_revi
     let mut w = World::new(WatchFrom::Now);
     for told in [1, 2] {
         let (watch, _) = w.stand(9 + told);
-        let (upto, events) = (LogIndex(10 + told), Events::of(both[..told as usize].to_vec()));
+        let (upto, events) = (Revision(10 + told), Events::of(both[..told as usize].to_vec()));
         let push =
             Push::Events { watch, present: false, coalesced: false, continued: told == 1, upto, events };
         w.bytes(|out| push.encode(out));

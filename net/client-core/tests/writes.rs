@@ -6,7 +6,7 @@ use palisade_client_core::{
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::write::{Change, Write};
 use palisade_types::{
-    Cause, Key, LogIndex, Mutant, Mutants, NodeId, Outcome, Refusal, Reply, RequestId, SessionId, Ticket,
+    Cause, Key, Mutant, Mutants, NodeId, Outcome, Refusal, Reply, RequestId, Revision, SessionId, Ticket,
 };
 use palisade_wire::{Push, Request};
 
@@ -31,7 +31,7 @@ fn put_request(w: &mut World) -> (RequestId, Ticket, Vec<u8>) {
 }
 
 fn done(session: SessionId, ticket: Ticket) -> Reply {
-    Reply::PutDone { session, ticket, revision: LogIndex(9) }
+    Reply::PutDone { session, ticket, revision: Revision(9) }
 }
 
 fn finished(ticket: Ticket, outcome: Outcome) -> Reply {
@@ -190,7 +190,7 @@ fn a_session_that_ends_takes_its_puts_with_it() {
 fn reads_of_ephemeral_keys_are_calls_like_others() {
     let mut w = World::new();
     w.open(TTL);
-    let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(9) };
+    let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(9) };
     let call = w.core.call(w.now, leader_read(Query::Get { key: key() }));
     let (id, request) = w.request();
     assert_eq!(request, asked(Query::Get { key: key() }));
@@ -300,7 +300,7 @@ fn after_a_lost_answer_a_write_is_reported_as_refused_only_when_its_ticket_is_fi
             let (Sent { mut w, session, write, request, .. }, ticket) = (retried(Mutants::NONE), TICKET);
             let release = answer(&mut w, Reply::Finished { session, ticket, outcome });
             assert_eq!((release, w.take_events()), (Request::Release { session, ticket }, vec![]));
-            let revision = LogIndex(9);
+            let revision = Revision(9);
             let (reply, event) = match (outcome, kind) {
                 (Outcome::Done, 0) => (
                     Reply::Written { session, ticket, revision },

@@ -160,9 +160,9 @@ pub use palisade_types::{
     FenceError, Floor, Happened, HolderInfo, Incarnation, Key, LimitChanges, LimitKind, LimitRow,
     LimitsReport, LockRow, LogIndex, MemberRecord, MembersError, Mode, Name, NameError, NodeId, Note,
     NoteEvent, NoteRow, OperatorAct, OperatorRow, OutOfBounds, OutOfService, Outcome, PoolRow, Refusal,
-    Refused, ResourceRow, RunState, Selector, SessionId, SessionRow, ShardId, Signature, SignedFence,
-    SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value, ValueRow, WaiterInfo,
-    shard_of,
+    Refused, ResourceRow, Revision, RunState, Selector, SessionId, SessionRow, ShardId, Signature,
+    SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value, ValueRow,
+    WaiterInfo, shard_of,
 };
 pub use queries::history::History;
 pub use queries::listing::KeyList;

@@ -2,7 +2,7 @@
 
 use palisade_client::{Client, Consistency, ReadMark};
 use palisade_types::{
-    BackupPlan, ClusterId, ClusterLimits, Edge, LogIndex, Name, NodeId, Refusal, Reply, ShardId,
+    BackupPlan, ClusterId, ClusterLimits, Edge, LogIndex, Name, NodeId, Refusal, Reply, Revision, ShardId,
 };
 use palisade_wire::{Frames, Kind, Query, Request, ServerHello, encode_reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::kit::{config, hello};
 
-const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(1) };
+const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: Revision(1) };
 
 type Asked = (u32, Query, oneshot::Sender<Reply>);
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use palisade_client::blocking::Client;
 use palisade_client::{
-    AcquireError, CallError, Cause, ConnectError, Cursor, Happened, Listing, LogIndex, LostReason,
-    ObserveError, Refusal, Selector, ShutDownError, WatchError, WatchItem,
+    AcquireError, CallError, Cause, ConnectError, Cursor, Happened, Listing, LostReason, ObserveError,
+    Refusal, Revision, Selector, ShutDownError, WatchError, WatchItem,
 };
 use palisade_types::{ClusterIdentity, ShardId};
 use palisade_wire::{Push, Request};
@@ -155,7 +155,7 @@ fn a_session_is_shut_down_when_the_thread_that_holds_a_guard_has_stopped() {
 }
 
 fn cursor(cluster: ClusterIdentity, revision: u64) -> Cursor {
-    Cursor::new(cluster, ShardId(0), LogIndex(revision))
+    Cursor::new(cluster, ShardId(0), Revision(revision))
 }
 
 #[test]

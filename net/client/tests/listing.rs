@@ -1,17 +1,17 @@
 //! Lists of keys whose pages have different revisions.
 
-use palisade_client::{LogIndex, ValueRow};
+use palisade_client::{Revision, ValueRow};
 
 use crate::kit::{Server, value_row};
 
 #[tokio::test]
 async fn a_list_that_changes_between_pages_is_the_state_at_the_end_of_a_watchs_listing() {
     let server = Server::start().await;
-    let (client, moved) = (server.client(), ValueRow { modified: LogIndex(14), ..value_row("svc/0") });
+    let (client, moved) = (server.client(), ValueRow { modified: Revision(14), ..value_row("svc/0") });
     assert_eq!(client.list("changing").await.unwrap(), [moved, value_row("svc/2"), value_row("svc/3")]);
     let list = client.list_range("changing", Some("svc/0"), 3, 2).await.unwrap();
     assert_eq!(list.page.rows, ["svc/2", "svc/3"].map(value_row));
-    assert!(list.is_one_moment && !list.page.more && list.page.read.revision == LogIndex(14));
+    assert!(list.is_one_moment && !list.page.more && list.page.read.revision == Revision(14));
     let cut = client.list_range("changing", None, 1, 2).await.unwrap().page;
     assert_eq!((cut.rows, cut.more), (vec![value_row("svc/1")], true));
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use palisade_client::{AcquireError, CallError, Cause, Client, LogIndex, LostReason};
+use palisade_client::{AcquireError, CallError, Cause, Client, LostReason, Revision};
 use palisade_types::{OperatorAct, Outcome, Refusal, Ticket};
 use palisade_wire::{HelloRefused, Push, RefusedReason, Request};
 use tokio::io::AsyncWriteExt;
@@ -76,8 +76,8 @@ async fn a_report_that_fails_halfway_says_as_of_when_and_how_far_it_came() {
     assert!(matches!(failed.error, CallError::Refused(Refusal::BadRequest { .. })));
     let is_report = |r: &Request| matches!(r, Request::Operate { act: OperatorAct::ReportDead { session }, .. } if session.opened == STUBBORN);
     server.sees(is_report).await;
-    let done = operator.report_owner_dead("worker", None, LogIndex(12), "gone").await.unwrap();
-    assert_eq!((done.as_of, done.ended), (LogIndex(12), vec![worker(11), worker(12)]));
+    let done = operator.report_owner_dead("worker", None, Revision(12), "gone").await.unwrap();
+    assert_eq!((done.as_of, done.ended), (Revision(12), vec![worker(11), worker(12)]));
 }
 
 #[tokio::test]

@@ -187,7 +187,7 @@ async fn an_end_of_the_session_ends_the_wait_for_guards() {
     let closing = session.clone();
     let shutting_down = tokio::spawn(async move { closing.shut_down(PATIENCE).await });
     guard.lost().await;
-    let cause = palisade_client::Cause::Evicted { action: palisade_client::LogIndex(9) };
+    let cause = palisade_client::Cause::Evicted { action: palisade_client::Revision(9) };
     server.order(crate::kit::Order::Push(palisade_wire::Push::SessionEnded { session: SESSION, cause }));
     let lost = CallError::SessionLost(LostReason::Ended(cause));
     assert_eq!(shutting_down.await.unwrap(), Err(ShutDownError::Call(lost)));

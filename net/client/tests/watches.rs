@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use palisade_client::{
-    Client, ClusterIdentity, Cursor, Event, Happened, LogIndex, ObserveError, Selector, ShardId, WatchError,
+    Client, ClusterIdentity, Cursor, Event, Happened, ObserveError, Revision, Selector, ShardId, WatchError,
     WatchItem,
 };
 use palisade_wire::{Push, Request};
@@ -21,7 +21,7 @@ async fn a_stream_ends_after_its_error_and_leaves_the_other_streams_alone() {
     let client = server.client();
     let observer = client.observe("election").unwrap().start();
     assert!(format!("{observer:?}").contains("election"));
-    let foreign = Cursor::new(ClusterIdentity(99), ShardId(0), LogIndex(3));
+    let foreign = Cursor::new(ClusterIdentity(99), ShardId(0), Revision(3));
     let failing = || client.watch(Selector::Keys).after(foreign.clone()).start();
     assert_eq!(failing().await.unwrap_err(), WatchError::ClusterReset);
     assert_eq!(failing().collect::<Vec<_>>().await, [Err(WatchError::ClusterReset)]);
@@ -50,7 +50,7 @@ async fn a_full_watch_unsubscribes_and_resumes_after_the_last_change_that_was_re
     let start = async || client.watch(Selector::Keys).from_now().start().await.unwrap();
     let (mut slow, _other) = (start().await, start().await);
     let Request::Watch { watch, .. } = server.sees(is_watch).await else { unreachable!() };
-    for upto in (13..200).map(LogIndex) {
+    for upto in (13..200).map(Revision) {
         let what = Happened::Put { created: upto, value: [0; 16_000].into() };
         let key = palisade_types::Name::new("k").ok();
         let events =
@@ -66,7 +66,7 @@ async fn a_full_watch_unsubscribes_and_resumes_after_the_last_change_that_was_re
     }
     server.sees(|request| *request == Request::Unwatch { watch }).await;
     assert!(matches!(slow.next().await, Ok(WatchItem::Progress { .. })));
-    let mut last = LogIndex(0);
+    let mut last = Revision(0);
     while let WatchItem::Change { event, .. } = slow.next().await.unwrap() {
         last = event.revision;
     }

@@ -10,7 +10,7 @@ use palisade_listener::Peer;
 use palisade_types::hash::hash128;
 use palisade_types::reply::Consistency;
 use palisade_types::usage::{Amounts, Quota};
-use palisade_types::{LogIndex, Reply, ShardId};
+use palisade_types::{Reply, Revision, ShardId};
 use palisade_wire::{Query, Request};
 use tokio::time::Instant;
 
@@ -87,7 +87,7 @@ impl Asker {
             return Ok(());
         };
         let account = self.named(report.caller.name());
-        if report.revision == LogIndex(0) {
+        if report.revision == Revision(0) {
             account.set_quotas(Amounts::default());
             return Ok(());
         }

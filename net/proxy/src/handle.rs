@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use palisade_types::{Diagnostic, Explain, LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId};
+use palisade_types::{Diagnostic, Explain, Revision, SHARDS_MAX, SessionId, SessionToken, ShardId};
 
 pub(crate) fn digits<T: std::str::FromStr>(text: &str, max: usize) -> Option<T> {
     (text.len() <= max && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
@@ -11,7 +11,7 @@ pub(crate) fn digits<T: std::str::FromStr>(text: &str, max: usize) -> Option<T> 
 pub(crate) fn session_id(text: &str) -> Option<SessionId> {
     let (shard, opened) = text.split_once('-')?;
     let (shard, opened) = (digits(shard, 9)?, digits(opened, 19)?);
-    Some(SessionId { shard: ShardId(shard), opened: LogIndex(opened) })
+    Some(SessionId { shard: ShardId(shard), opened: Revision(opened) })
 }
 
 pub(crate) fn token(text: &str) -> Option<SessionToken> {
@@ -36,13 +36,13 @@ pub(crate) const PART_BYTES_MAX: usize = 20;
 
 /// The token, the first part, and of a whole session when those in the shards from 1 on were opened: `0-17-9-12.TOKEN`.
 #[derive(Clone)]
-pub(crate) struct Session(pub(crate) (SessionToken, SessionId, Vec<LogIndex>));
+pub(crate) struct Session(pub(crate) (SessionToken, SessionId, Vec<Revision>));
 
-pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogIndex>), Diagnostic> {
+pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<Revision>), Diagnostic> {
     let read = || {
         let (ids, secret) = text.split_once('.')?;
         let (first, rest) = ids.split_at(ids.match_indices('-').nth(1).map_or(ids.len(), |(at, _)| at));
-        let further = rest.split('-').skip(1).map(|opened| digits(opened, 19).map(LogIndex));
+        let further = rest.split('-').skip(1).map(|opened| digits(opened, 19).map(Revision));
         let further: Vec<_> = further.collect::<Option<_>>()?;
         let fits = further.is_empty() || (first.starts_with("0-") && further.len() < SHARDS_MAX as usize);
         fits.then_some((token(secret)?, session_id(first)?, further))

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::layout::{Custom, Field, Variants};
 use palisade_types::{
-    Cause, DecodeError, Events, Fence, Key, LogIndex, Name, NodeId, NotedGrant, Outcome, RequestId,
+    Cause, DecodeError, Events, Fence, Key, Name, NodeId, NotedGrant, Outcome, RequestId, Revision,
     SessionId, Signature, SlotRun, Term, Ticket, Writer, layout, variants,
 };
 
@@ -120,18 +120,18 @@ pub enum Push {
         continued: bool,
         /// All that is selected has been told up to this revision, this push included. While the
         /// present state is being told, that is no resume point yet.
-        upto: LogIndex,
+        upto: Revision,
         /// Them, in the order of their revisions.
         events: Events,
     },
     /// All that a watch selects has been told up to a revision.
-    Progress { watch: u64, upto: LogIndex },
+    Progress { watch: u64, upto: Revision },
     /// A watch has ended. It can be asked for anew.
     WatchEnded {
         watch: u64,
         why: WatchEnd,
         /// What happened after this revision is kept.
-        oldest: LogIndex,
+        oldest: Revision,
     },
 }
 

@@ -8,7 +8,7 @@ use palisade_types::findings::LockState;
 use palisade_types::history::HistoryQuery;
 use palisade_types::search::Search;
 use palisade_types::usage::Account;
-use palisade_types::{Epoch, Key, LogIndex, Name, SessionId, SessionToken, SnapshotId};
+use palisade_types::{Epoch, Key, LogIndex, Name, Revision, SessionId, SessionToken, SnapshotId};
 
 /// A read of the applied state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,14 +34,14 @@ pub enum Query {
     /// A page of what operators did, oldest first.
     ListOperatorActs {
         /// The revision of the last row of the page before; 0 begins at the oldest kept.
-        after: LogIndex,
+        after: Revision,
         /// The most rows wanted.
         rows: u32,
     },
     /// As [`Query::ListOperatorActs`], with pauses and drains among the rows.
-    ListActions { after: LogIndex, rows: u32 },
+    ListActions { after: Revision, rows: u32 },
     /// As [`Query::ListActions`], with the changes of the access policy and of the limits among the rows.
-    ListAllActions { after: LogIndex, rows: u32 },
+    ListAllActions { after: Revision, rows: u32 },
     /// An ephemeral key and its value.
     Get { key: Key },
     /// A page of ephemeral keys with their values.
@@ -181,7 +181,7 @@ pub enum Query {
     /// A page of all that has changed. It is refused as `Compacted` if the node has forgotten any of that.
     Audit {
         /// Behind this revision.
-        after: LogIndex,
+        after: Revision,
         /// Without the first so many rows. A page may end within a revision.
         skip: u32,
         /// The most rows wanted.

@@ -10,7 +10,7 @@ use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
 use palisade_types::write::Write;
 use palisade_types::{
-    Class, Cursor, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, PoolSize, Selector,
+    Class, Cursor, Key, LimitChanges, Mode, Name, NodeId, OnDeath, OperatorAct, PoolSize, Revision, Selector,
     ServiceOrder, SessionId, SessionToken, Ticket, Value,
 };
 
@@ -225,7 +225,7 @@ pub enum Request {
         /// The new one.
         document: Arc<Document>,
         /// Only if the one in force has this revision; 0 if there must be none.
-        if_revision: Option<LogIndex>,
+        if_revision: Option<Revision>,
     },
     /// Ends a watch.
     Unwatch {
@@ -237,7 +237,7 @@ pub enum Request {
         /// The new values.
         changes: LimitChanges,
         /// Only if their last change has this revision; 0 if there must have been none.
-        if_revision: LogIndex,
+        if_revision: Revision,
     },
     /// A request that shows its session's token, so it needs no attachment and makes none. It is answered as the request
     /// inside is. The end of a queued claim is pushed to the connection that last asked for that claim.

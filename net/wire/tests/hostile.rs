@@ -8,8 +8,8 @@ use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::reply::{Consistency, HostStatus, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{
-    BadRequestKind, Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, LogIndex, Mode,
-    Name, NameError, NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Standing, Term,
+    BadRequestKind, Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, Mode, Name,
+    NameError, NodeId, Refusal, Reply, RequestId, Revision, SessionId, SessionToken, ShardId, Standing, Term,
     Ticket, Value,
 };
 use palisade_wire::{
@@ -368,7 +368,7 @@ fn a_page_that_does_not_fit_a_frame_ends_early_and_says_so() {
         holder: Some(holder),
         waiting: 0,
     };
-    let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(1) };
+    let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(1) };
     let mut out = Vec::new();
     encode_reply(&Reply::Locks { read, rows: vec![row.clone(); 1000], more: false }, RequestId(1), &mut out);
     assert!(out.len() <= 1 << 20);

@@ -262,7 +262,7 @@ pub(crate) fn code(error: &CallError) -> u8 {
 
 #[cfg(test)]
 mod tests {
-    use palisade_client::{Cause, Class, Epoch, LogIndex, LostReason, MembersError, Outcome, SessionId};
+    use palisade_client::{Cause, Class, Epoch, LostReason, MembersError, Outcome, Revision, SessionId};
     use palisade_types::{NodeId, Ticket};
 
     use super::*;
@@ -298,7 +298,7 @@ mod tests {
         let last = "".into();
         assert_eq!(code(&CallError::Unavailable { waited: Duration::ZERO, last }), exit::UNAVAILABLE);
         assert_eq!(code(&CallError::Stopped), exit::SOFTWARE);
-        assert_eq!(code(&CallError::Beyond { asked: LogIndex(2), end: LogIndex(1) }), exit::USAGE);
+        assert_eq!(code(&CallError::Beyond { asked: Revision(2), end: Revision(1) }), exit::USAGE);
         // Before anything was given, so nothing was lost, and the command has not run.
         assert_eq!(code(&CallError::SessionLost(LostReason::DeadlinePassed)), exit::UNAVAILABLE);
     }

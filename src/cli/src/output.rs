@@ -15,8 +15,8 @@ use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
 use palisade_client::{
-    Action, ActionRow, Cause, Consistency, Description, HolderInfo, LockRow, LogIndex, Mode, OperatorAct,
-    ReadMark, ResourceRow, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
+    Action, ActionRow, Cause, Consistency, Description, HolderInfo, LockRow, Mode, OperatorAct, ReadMark,
+    ResourceRow, Revision, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
 };
 use palisade_os::stdio::{self, Stdout};
 use palisade_types::Explain;
@@ -227,7 +227,7 @@ pub(crate) fn cause_of(kind: TransitionKind) -> Option<Cause> {
 }
 
 /// The operator action that caused the transition at this revision.
-pub(crate) fn action_behind(kind: TransitionKind, revision: LogIndex) -> Option<u64> {
+pub(crate) fn action_behind(kind: TransitionKind, revision: Revision) -> Option<u64> {
     match cause_of(kind) {
         Some(Cause::ReportedDead { action } | Cause::Evicted { action }) => Some(action.0),
         _ => (kind == TransitionKind::Forced).then_some(revision.0),
@@ -596,7 +596,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn session() -> SessionId {
-        SessionId { shard: ShardId(0), opened: LogIndex(17) }
+        SessionId { shard: ShardId(0), opened: Revision(17) }
     }
 
     #[test]
@@ -613,14 +613,14 @@ mod tests {
             waiting: 0,
             waiters: Vec::new(),
             transitions: vec![Transition {
-                revision: LogIndex(40),
+                revision: Revision(40),
                 kind: ended,
                 session: session(),
                 epoch: Epoch(3),
                 ago_ms: 1_500,
             }],
         };
-        let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(41) };
+        let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(41) };
         let json_at = |read| json!(DescriptionJson::new(&d, &Stored::default(), &Names::new(), read));
         let json = json_at(read);
         assert_eq!(json["transitions"][0]["cause"], "expired");
@@ -643,8 +643,8 @@ mod tests {
             value: (*"höst:80\n").as_bytes().into(),
             session: session(),
             owner: None,
-            created: LogIndex(3),
-            modified: LogIndex(4),
+            created: Revision(3),
+            modified: Revision(4),
             ending: true,
         };
         assert_eq!(json!(ValueJson::new(&row))["value"], "höst:80\n");
@@ -659,7 +659,7 @@ mod tests {
     #[test]
     fn the_line_of_an_act_reads_one_way_whatever_the_names() {
         let row = |by: &str, key: &str, reason: &str| ActionRow {
-            revision: LogIndex(9),
+            revision: Revision(9),
             action: Action::Act(OperatorAct::Retire { key: Name::new(key).unwrap(), epoch: Epoch(3) }),
             by: Name::new(by).unwrap(),
             reason: Name::new(reason).unwrap(),

@@ -229,6 +229,11 @@ commands! {
         /// Since 1970.
         ms: u64,
     },
+    /// Raises the revision, and the epochs of later grants, to a date.
+    Leap {
+        /// The latest date that a majority of the voters' clocks has reached, since 1970.
+        date_ms: u64,
+    },
     /// A command that names its caller.
     Named {
         /// See [`crate::Named`]. A [`CommandRef`] has not checked these bytes yet.
@@ -264,5 +269,10 @@ impl Command {
     /// The version that a command raises the cluster to, if it is one that does, whatever build knows it.
     pub fn raises_to(bytes: &[u8]) -> Option<ClusterVersion> {
         bytes::raises_to(bytes)
+    }
+
+    /// Whether these are the bytes of a leap.
+    pub fn is_leap(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&bytes::LEAP)
     }
 }

@@ -2,11 +2,12 @@
 //! hash maps and the places of the records.
 
 use palisade_types::hash::Xxh3;
-use palisade_types::{Cause, Class, ClusterVersion, Key, LogIndex, Name, OperatorAct, TransitionKind};
+use palisade_types::{Cause, Class, ClusterVersion, Key, Name, OperatorAct, Revision, TransitionKind};
 
 use crate::machine::Machine;
 use crate::queries::describe::Happened;
 use crate::records::claims::{List, State};
+use crate::records::leaps::Leaps;
 use crate::records::lookup::View;
 use crate::records::packed::By;
 use crate::records::session::Session;
@@ -114,12 +115,17 @@ impl Machine {
         d.u64(u64::from(self.version.0));
         d.u64(self.locks.epoch_floor.0);
         d.u64(self.state_bytes());
+        if self.version >= ClusterVersion::LEAPS {
+            let Leaps { offset, floor, revision_lead, epoch_lead, birth, shown } = self.leaps;
+            let [birth, shown] = [birth, shown].map(|it| it.map_or(u64::MAX, |it| it.0));
+            [offset, floor.0, revision_lead, epoch_lead, birth, shown].into_iter().for_each(|n| d.u64(n));
+        }
         if let Some((at, members)) = &self.members {
             d.u64(at.0);
             d.bytes(&members.to_bytes());
         }
         d.u64(self.sessions.live() as u64);
-        for session in self.sessions.after(LogIndex(0)) {
+        for session in self.sessions.after(Revision(0)) {
             self.digest_session(&mut d, session);
         }
         d.u64(self.locks.len() as u64);
@@ -137,7 +143,7 @@ impl Machine {
         for &slot in &self.due {
             d.name(Some(&self.locks.records[slot].key));
         }
-        for session in self.sessions.quarantined_after(LogIndex(0)) {
+        for session in self.sessions.quarantined_after(Revision(0)) {
             d.u64(session.opened.0);
         }
         d.u64(self.values.len() as u64);
@@ -222,7 +228,7 @@ impl Machine {
 
     /// The same while the limits are those of the charter, and no claim is lost.
     fn digest_limits_and_lost(&self, d: &mut Digest) {
-        if self.limits_past.changed > LogIndex(0) {
+        if self.limits_past.changed > Revision(0) {
             d.u64(self.limits_past.changed.0);
             d.bytes(&self.limits_record().values);
         }

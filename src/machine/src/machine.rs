@@ -8,8 +8,8 @@ use foldhash::fast::FixedState;
 use palisade_types::limits::{LASTING_KEYS_DEFAULT, VALUE_COST};
 use palisade_types::{
     Cause, Class, ClusterLimits, ClusterVersion, DecodeError, Epoch, Event, Fence, LogIndex, Members, Mode,
-    Mutants, Name, NoteEvent, OnDeath, Refusal, Reply, SessionId, SessionToken, ShardId, SlotRun, Ticket,
-    Value,
+    Mutants, Name, NoteEvent, OnDeath, Refusal, Reply, Revision, SessionId, SessionToken, ShardId, SlotRun,
+    Ticket, Value,
 };
 
 use crate::command::CommandRef;
@@ -30,6 +30,7 @@ use crate::records::expectations::Expectations;
 use crate::records::history::Death;
 use crate::records::holders::Holders;
 use crate::records::jobs::Jobs;
+use crate::records::leaps::Leaps;
 use crate::records::limits::LimitsPast;
 use crate::records::locks::Locks;
 use crate::records::lost::Lost;
@@ -48,7 +49,6 @@ use crate::snapshot::Freeze;
 /// Where in the log a command stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Its index: the revision.
     pub index: LogIndex,
     /// The cluster's clock of its block, in milliseconds. For information only.
     pub clock_ms: u64,
@@ -195,12 +195,6 @@ pub struct LastingCounts {
     pub bytes: u64,
 }
 
-impl Applied {
-    pub(crate) fn when(self) -> When {
-        When { revision: self.index, clock_ms: self.clock_ms }
-    }
-}
-
 /// The state of one shard.
 pub struct Machine {
     /// Those in force.
@@ -210,8 +204,9 @@ pub struct Machine {
     pub(crate) lasting_keys_max: u64,
     pub(crate) shard: ShardId,
     pub(crate) mutants: Mutants,
-    /// The index of the last command applied.
-    pub(crate) applied: LogIndex,
+    /// The revision of the last command applied.
+    pub(crate) applied: Revision,
+    pub(crate) leaps: Leaps,
     /// Which commands and semantics are in use.
     pub(crate) version: ClusterVersion,
     /// See [`Machine::provisional_since`].
@@ -258,7 +253,7 @@ pub struct Machine {
     pub(crate) releases: Vec<crate::records::history::Release>,
     pub(crate) stopwatch: crate::timings::Stopwatch,
     /// How the sessions ended that still hold keys, for the history.
-    pub(crate) deaths: BTreeMap<LogIndex, Death>,
+    pub(crate) deaths: BTreeMap<Revision, Death>,
     /// The last change of a note. It is news only at its own revision, so no other command has to clear it.
     pub(crate) noted: Option<Box<NoteEvent>>,
     /// While a snapshot is taken.
@@ -273,11 +268,12 @@ impl Machine {
         let hasher = FixedState::with_seed(hash_seed);
         Machine {
             limits,
-            limits_past: LimitsPast { formatted: limits, highest: limits, changed: LogIndex(0) },
+            limits_past: LimitsPast { formatted: limits, highest: limits, changed: Revision(0) },
             lasting_keys_max: LASTING_KEYS_DEFAULT,
             shard,
             mutants,
-            applied: LogIndex(0),
+            applied: Revision(0),
+            leaps: Leaps::default(),
             version: ClusterVersion::FIRST,
             provisional_since: None,
             sessions: Sessions::new(hasher),
@@ -326,26 +322,29 @@ impl Machine {
     /// When the index is not above all indexes before it.
     pub fn apply(
         &mut self,
-        at: Applied,
+        Applied { index, clock_ms }: Applied,
         command: &[u8],
         effects: &mut Vec<Effect>,
     ) -> Result<(), ApplyError> {
-        assert!(at.index > self.applied, "commands are applied once, in order");
-        self.applied = at.index;
-        let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
+        assert!(index > self.index(), "commands are applied once, in order");
+        let at = When { revision: Revision(index.0 + self.leaps.offset), clock_ms: self.stamp(clock_ms) };
+        let before = core::mem::replace(&mut self.applied, at.revision);
         self.stopwatch.now = at.clock_ms;
         self.shared_grants = 0;
         self.clear_news();
         if command.is_empty() {
-            self.begin_leadership(at.index, effects);
+            if self.version >= ClusterVersion::LEAPS {
+                self.leaps.shown.get_or_insert(before);
+            }
+            self.begin_leadership(at.revision, effects);
             return Ok(());
         }
-        let refuse = |error| ApplyError::Malformed { index: at.index, error };
         if let Some(members) = Members::of_command(command) {
-            self.members = Some((at.index, members.map_err(refuse)?));
+            self.members = Some((index, members.map_err(|error| ApplyError::Malformed { index, error })?));
             return Ok(());
         }
-        self.carry_out(at, command, effects)?;
+        self.leaps.shown = None;
+        self.carry_out(index, at, command, effects)?;
         if self.has_budgets() {
             self.give_way(command.len());
         }
@@ -355,11 +354,12 @@ impl Machine {
     #[inline(always)]
     fn carry_out(
         &mut self,
-        at: Applied,
+        index: LogIndex,
+        at: When,
         command: &[u8],
         effects: &mut Vec<Effect>,
     ) -> Result<(), ApplyError> {
-        let refuse = |error| ApplyError::Malformed { index: at.index, error };
+        let refuse = |error| ApplyError::Malformed { index, error };
         match CommandRef::decode(command).map_err(refuse)? {
             CommandRef::EndSession { session, cause, release_now, outage } => {
                 self.end_session(at, session, cause, outage, release_now, effects);
@@ -449,11 +449,12 @@ impl Machine {
                 Named::decode(bytes).and_then(|named| self.apply_named(at, named, effects)).map_err(refuse)?
             }
             CommandRef::RaiseVersion { version } if version > ClusterVersion::NEWEST => {
-                return Err(ApplyError::Newer { index: at.index, version });
+                return Err(ApplyError::Newer { index, version });
             }
             CommandRef::RaiseVersion { version } => self.raise_version(version),
             CommandRef::PinResource { resource, key, pinned } => self.pin_resource(resource, key, pinned),
             CommandRef::Date { ms } => self.calendar.set(at.clock_ms, ms),
+            CommandRef::Leap { date_ms } => self.leap(date_ms),
             CommandRef::Heard { sessions } => self.hear(sessions),
             CommandRef::Leaderships { began } => self.learn_leaderships(began, effects),
         }
@@ -492,11 +493,11 @@ impl Machine {
 
     /// The live sessions, in the order of their ids.
     pub fn sessions_iter(&self) -> impl Iterator<Item = SessionView<'_>> {
-        self.sessions_after(LogIndex(0))
+        self.sessions_after(Revision(0))
     }
 
     /// Those opened behind this revision, in order.
-    pub fn sessions_after(&self, after: LogIndex) -> impl Iterator<Item = SessionView<'_>> {
+    pub fn sessions_after(&self, after: Revision) -> impl Iterator<Item = SessionView<'_>> {
         self.sessions.after(after).map(|session| self.view(session))
     }
 
@@ -580,8 +581,16 @@ impl Machine {
     }
 
     /// The index of the last command applied.
-    pub fn applied(&self) -> LogIndex {
-        self.applied
+    pub fn index(&self) -> LogIndex {
+        LogIndex(self.applied.0 - self.leaps.offset)
+    }
+
+    /// The revision of this state, as clients see it.
+    ///
+    /// The entry that begins a leadership comes before the leap, so a history that was rolled back may have used its
+    /// number. That number is never shown, and a client that names it is known to have seen such a history.
+    pub fn revision(&self) -> Revision {
+        self.leaps.shown.unwrap_or(self.applied)
     }
 
     /// Which shard's state this is.
@@ -614,7 +623,7 @@ impl Machine {
         Reply::Refused(self.gone(session))
     }
 
-    pub(crate) fn id(&self, opened: LogIndex) -> SessionId {
+    pub(crate) fn id(&self, opened: Revision) -> SessionId {
         SessionId { shard: self.shard, opened }
     }
 

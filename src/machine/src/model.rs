@@ -12,10 +12,12 @@ use palisade_types::actions::{Action, ActionRow, Setting};
 use palisade_types::{
     Caller, Cause, Class, ClusterLimits, ClusterVersion, Description, Epoch, Event, Fence, Happened,
     HolderInfo, Key, LockRow, LogIndex, Members, Mode, Name, Note, NoteEvent, OnDeath, OperatorAct,
-    OperatorRow, OutOfService, Outcome, Refusal, Reply, ResourceRow, SessionId, SessionRow, SessionToken,
-    ShardId, SlotRun, Standing, Ticket, Transition, TransitionKind, Value, ValueRow, WaiterInfo,
+    OperatorRow, OutOfService, Outcome, Refusal, Reply, ResourceRow, Revision, SessionId, SessionRow,
+    SessionToken, ShardId, SlotRun, Standing, Ticket, Transition, TransitionKind, Value, ValueRow,
+    WaiterInfo,
 };
 
+use crate::records::past::When;
 use crate::{Applied, ApplyError, Command, Deed, Effect, InForce, Named};
 use account::len;
 pub use rights::allows;
@@ -28,6 +30,7 @@ mod calendar;
 mod convert;
 mod ending;
 mod grants;
+mod leaps;
 mod limits;
 mod news;
 mod no_claim;
@@ -86,7 +89,7 @@ struct Claim {
     /// It is for a place: the size that it would give a new pool.
     pool: Option<u16>,
     /// When it was queued or granted.
-    since: (LogIndex, u64),
+    since: (Revision, u64),
     /// Once granted.
     epoch: u64,
     barrier: u64,
@@ -123,7 +126,7 @@ struct Lock {
     /// Of a pool.
     size: Option<u16>,
     /// Its drained places, or its pause, each with its revision; the clock in place of the time since.
-    out: BTreeMap<Option<u16>, (LogIndex, OutOfService)>,
+    out: BTreeMap<Option<u16>, (Revision, OutOfService)>,
 }
 
 impl Lock {
@@ -154,8 +157,8 @@ impl Lock {
 struct Tenure {
     session: SessionId,
     epoch: u64,
-    granted: (LogIndex, u64),
-    ended: (LogIndex, u64),
+    granted: (Revision, u64),
+    ended: (Revision, u64),
     how: TransitionKind,
 }
 
@@ -171,7 +174,7 @@ struct Left {
 #[derive(Clone, Debug)]
 pub struct Model {
     limits: ClusterLimits,
-    limits_changed: LogIndex,
+    limits_changed: Revision,
     lasting_keys: u64,
     shard: ShardId,
     version: ClusterVersion,
@@ -197,6 +200,10 @@ pub struct Model {
     /// Ended sessions with keys in quarantine, in the order of their ids, and their first cause.
     quarantined: Vec<Session>,
     epoch_floor: u64,
+    leap_floor: u64,
+    /// The revisions that leaps have left out.
+    skipped: u64,
+    shown: Revision,
     /// Oldest first; the clock in place of the time since.
     operators: Vec<OperatorRow>,
     /// The same for pauses and drains.
@@ -204,11 +211,11 @@ pub struct Model {
     /// All changes of the access policy and the limits, dated in the same way.
     changes: Vec<ActionRow>,
     /// When something last returned to service.
-    returned: LogIndex,
+    returned: Revision,
     values: values::Values,
     successes: Vec<writes::Success>,
     /// The index of the last command, and what it changed.
-    now: LogIndex,
+    now: Revision,
     news: Vec<Event>,
     noted: Option<NoteEvent>,
     /// Which key claims which resource, the claim that was not made again for longest ahead.
@@ -229,7 +236,7 @@ impl Model {
     pub fn new(limits: ClusterLimits, shard: ShardId) -> Model {
         Model {
             limits,
-            limits_changed: LogIndex(0),
+            limits_changed: Revision(0),
             lasting_keys: 100_000,
             shard,
             version: ClusterVersion(1),
@@ -246,13 +253,16 @@ impl Model {
             shared_grants: 0,
             quarantined: Vec::new(),
             epoch_floor: 0,
+            leap_floor: 0,
+            skipped: 0,
+            shown: Revision(0),
             operators: Vec::new(),
             service_acts: Vec::new(),
             changes: Vec::new(),
-            returned: LogIndex(0),
+            returned: Revision(0),
             values: values::Values::default(),
             successes: Vec::new(),
-            now: LogIndex(0),
+            now: Revision(0),
             news: Vec::new(),
             noted: None,
             resources: Vec::new(),
@@ -276,12 +286,25 @@ impl Model {
     /// When the bytes are no command.
     pub fn apply(
         &mut self,
-        at: Applied,
+        Applied { index, clock_ms }: Applied,
         command: &[u8],
         effects: &mut Vec<Effect>,
     ) -> Result<(), ApplyError> {
-        self.now = at.index;
-        let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
+        let was_shown = self.shown == self.now;
+        self.now = Revision(index.0 + self.skipped);
+        self.apply_at(When { revision: self.now, clock_ms: self.stamp(clock_ms) }, command, effects)?;
+        let is_hidden = command.is_empty() || !was_shown && Members::of_command(command).is_some();
+        if self.version.0 < 12 || !is_hidden {
+            self.shown = self.now;
+        }
+        Ok(())
+    }
+
+    fn index(&self) -> LogIndex {
+        LogIndex(self.now.0 - self.skipped)
+    }
+
+    fn apply_at(&mut self, at: When, command: &[u8], effects: &mut Vec<Effect>) -> Result<(), ApplyError> {
         self.news.clear();
         self.noted = None;
         if command.is_empty() {
@@ -294,7 +317,7 @@ impl Model {
         }
         self.shared_grants = 0;
         let decoded =
-            Command::decode(command).map_err(|error| ApplyError::Malformed { index: at.index, error })?;
+            Command::decode(command).map_err(|error| ApplyError::Malformed { index: self.index(), error })?;
         self.carry_out(at, &self.nobody.clone(), decoded, effects)?;
         if self.version.0 >= 8 {
             self.give_way(command);
@@ -304,7 +327,7 @@ impl Model {
 
     fn carry_out(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         command: Command,
         effects: &mut Vec<Effect>,
@@ -316,7 +339,7 @@ impl Model {
             }
             Command::Named { bytes } => self.named(at, &bytes, effects)?,
             Command::OpenSession { token, ttl_ms, owner, incarnation } => {
-                let id = SessionId { shard: self.shard, opened: at.index };
+                let id = SessionId { shard: self.shard, opened: at.revision };
                 let ttl_ms = if ttl_ms == 0 { 30_000 } else { ttl_ms };
                 let (finished, order) = (BTreeMap::new(), Vec::new());
                 self.open(
@@ -353,7 +376,7 @@ impl Model {
                 effects.push(Effect::Reply(self.proclaim(session, ticket, leads, value)));
             }
             Command::Operator { by, reason, act, release_now } => {
-                let row = OperatorRow { revision: at.index, act, by, reason, ago_ms: at.clock_ms };
+                let row = OperatorRow { revision: at.revision, act, by, reason, ago_ms: at.clock_ms };
                 self.order(at, row, release_now, effects);
             }
             Command::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
@@ -393,14 +416,15 @@ impl Model {
                 effects.push(Effect::Reply(self.write(session, ticket, write)));
             }
             Command::ClaimResource { resource, key } => {
-                effects.push(Effect::Reply(self.claim_resource(at.index, caller, &resource, &key)));
+                effects.push(Effect::Reply(self.claim_resource(at.revision, caller, &resource, &key)));
             }
             Command::RaiseVersion { version } => {
                 if version > ClusterVersion::NEWEST {
-                    return Err(ApplyError::Newer { index: at.index, version });
+                    return Err(ApplyError::Newer { index: self.index(), version });
                 }
                 self.version = self.version.max(version);
             }
+            Command::Leap { date_ms } => self.leap(date_ms),
             Command::Heard { sessions } => self.hear(&sessions),
             Command::Leaderships { began } => self.learn_leaderships(&began, effects),
         }

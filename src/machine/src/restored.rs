@@ -18,6 +18,7 @@ use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Machine};
 use crate::records::acts::Record;
 use crate::records::claims::State;
+use crate::records::past::When;
 use crate::records::roll::Roll;
 
 /// Why a state cannot be that of a new cluster.
@@ -101,7 +102,11 @@ impl Machine {
         reason: Name,
         share: Option<Share>,
     ) -> Result<Restored, FloorError> {
-        assert!(at.index > self.applied && !self.is_frozen(), "a restore comes behind everything else");
+        let at = When {
+            revision: palisade_types::Revision(at.index.0 + self.leaps.offset),
+            clock_ms: at.clock_ms,
+        };
+        assert!(at.revision > self.applied && !self.is_frozen(), "a restore comes behind everything else");
         // Before anything is dropped: a key of the share may have no record, and live on only in the old floor.
         let floor = match share.filter(|_| self.mutants.has(Mutant::FloorAfterDrop)) {
             None => self.highest_epoch().max(floor),
@@ -113,8 +118,8 @@ impl Machine {
         if floor > RESTORE_FLOOR_MAX {
             return Err(FloorError::TooHigh(floor));
         }
-        self.applied = at.index;
-        let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
+        self.applied = at.revision;
+        let at = When { clock_ms: self.stamp(at.clock_ms), ..at };
         // They are those of the old cluster.
         (self.members, self.provisional_since) = (None, None);
         self.roll = Roll::default();
@@ -135,7 +140,7 @@ impl Machine {
             self.raise_epochs(floor);
         }
         let act = OperatorAct::Restore { floor };
-        self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
+        self.acts.push(Record { revision: at.revision, clock_ms: at.clock_ms, act, by, reason });
         self.clear_news();
         Ok(Restored { floor, sessions, released: held - quarantined, quarantined, waits, values })
     }
@@ -185,7 +190,7 @@ impl Machine {
 
     /// Drops what other shards keep. Only keys in quarantine are held by now. A session that has such keys in several
     /// shares is in each, with one token: a report of its death finds all, as it finds the parts of any session.
-    fn keep_only(&mut self, at: Applied, share: Share) {
+    fn keep_only(&mut self, at: When, share: Share) {
         self.retain_resources(|name| share.has(name));
         let claims = self.claims.records.iter();
         let others = claims.filter(|(_, claim)| !share.has(&self.locks.records[claim.lock].key));
@@ -226,7 +231,7 @@ impl Machine {
     pub fn highest_epoch(&self) -> Epoch {
         let of_records = self.locks.records.iter().map(|(_, lock)| lock.epoch);
         let packed = self.locks.packed.iter().map(|at| self.locks.packed.get(at).0.epoch);
-        of_records.chain(packed).fold(self.locks.epoch_floor, Epoch::max)
+        of_records.chain(packed).fold(self.locks.epoch_floor.max(self.leaps.floor), Epoch::max)
     }
 
     fn held_keys(&self) -> u64 {
@@ -234,7 +239,7 @@ impl Machine {
     }
 
     /// Before any session ends: a key that is released must find nobody to be granted to.
-    fn drop_queues(&mut self, at: Applied) -> u64 {
+    fn drop_queues(&mut self, at: When) -> u64 {
         let slots = self.live_slots();
         let left: Vec<Slot> = slots.into_iter().flat_map(|slot| self.withdraw_waits(slot)).collect();
         let mut effects = Vec::new();
@@ -246,8 +251,8 @@ impl Machine {
     }
 
     /// As an operator would evict them: keys in quarantine stay closed.
-    fn end_all(&mut self, at: Applied) {
-        let cause = Cause::Evicted { action: at.index };
+    fn end_all(&mut self, at: When) {
+        let cause = Cause::Evicted { action: at.revision };
         let mut effects = Vec::new();
         for slot in self.live_slots() {
             self.end_live(at, slot, cause, RELEASES_PER_ENTRY, &mut effects);
@@ -257,7 +262,7 @@ impl Machine {
         self.sweep_all(at);
     }
 
-    fn sweep_all(&mut self, at: Applied) {
+    fn sweep_all(&mut self, at: When) {
         let mut effects = Vec::new();
         while self.has_backlog() {
             self.sweep(at, RELEASES_PER_ENTRY, &mut effects);
@@ -267,7 +272,7 @@ impl Machine {
     }
 
     fn live_slots(&self) -> Vec<Slot> {
-        let ids = self.sessions.after(palisade_types::LogIndex(0)).map(|session| session.opened);
+        let ids = self.sessions.after(palisade_types::Revision(0)).map(|session| session.opened);
         ids.filter_map(|opened| self.sessions.find(opened)).collect()
     }
 
@@ -280,7 +285,7 @@ impl Machine {
     }
 
     /// The bug to be found.
-    fn open_quarantine(&mut self, at: Applied) {
+    fn open_quarantine(&mut self, at: When) {
         let is_closed = |session: Slot, machine: &Machine| {
             let mut claims = machine.claims.records.iter();
             claims.any(|(_, claim)| claim.session == session && claim.state == State::Quarantined)
@@ -288,7 +293,7 @@ impl Machine {
         let slots: Vec<Slot> = self.sessions.records.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
             if is_closed(slot, self) {
-                let cause = Cause::Evicted { action: at.index };
+                let cause = Cause::Evicted { action: at.revision };
                 self.release_quarantined(at, slot, cause, RELEASES_PER_ENTRY, &mut Vec::new());
             }
         }

@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 
 use palisade_types::{
     Actor, Cause, Class, ClusterLimits, ClusterVersion, Description, Fence, Happened, Key, LogIndex, Mode,
-    Mutants, Name, OnDeath, Outcome, Refusal, Reply, SessionId, SessionToken, ShardId, Standing, Ticket,
+    Mutants, Name, OnDeath, Outcome, Refusal, Reply, Revision, SessionId, SessionToken, ShardId, Standing,
+    Ticket,
 };
 
 use crate::model::Model;
@@ -218,8 +219,8 @@ impl World {
         }
         assert_eq!(self.machine.backlog_len(), self.model.backlog_len());
         for (after, rows) in [(0, 2), (self.index / 2, 5_000)] {
-            let page = self.machine.list_operator_acts(LogIndex(after), rows, self.now());
-            assert_eq!(page, self.model.list_operator_acts(LogIndex(after), rows, self.now()));
+            let page = self.machine.list_operator_acts(Revision(after), rows, self.now());
+            assert_eq!(page, self.model.list_operator_acts(Revision(after), rows, self.now()));
         }
         for rows in [0, 1, 3, 5_000] {
             let (mut after, mut last) = (None, None);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use palisade_os::clock;
 use palisade_types::{
-    ClusterId, ConnId, Epoch, Fence, Key, LogIndex, NodeId, Outcome, Refusal, Reply, SessionId, ShardId,
+    ClusterId, ConnId, Epoch, Fence, Key, NodeId, Outcome, Refusal, Reply, Revision, SessionId, ShardId,
     Term, Ticket,
 };
 use palisade_wire::{FRAME_BYTES_MAX, Frames, Member, Request, ServerHello, VERSION_MAX, negotiate};
@@ -109,7 +109,7 @@ impl Echo {
         match request {
             Request::OpenSession { ttl_ms, .. } => {
                 self.sessions += 1;
-                let session = SessionId { shard: ShardId(0), opened: LogIndex(self.sessions) };
+                let session = SessionId { shard: ShardId(0), opened: Revision(self.sessions) };
                 Reply::Opened { session, ttl_ms, gone_within_ms: u64::from(ttl_ms), short_ttl: false }
             }
             Request::Attach { session, .. } => Reply::Attached { session, ttl_ms: 30_000 },

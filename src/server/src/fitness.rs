@@ -43,9 +43,10 @@ impl FitnessMonitor {
         cluster: &mut Cluster,
         group: &mut Group,
     ) {
+        // In every turn, and after its requests have arrived: if the clock has jumped, a leap must precede them.
+        group.handle(now, Input::Date { ms: clock::wall_ms() });
         if now >= self.next_dates {
             self.next_dates = now + DATES_EVERY;
-            group.handle(now, Input::Date { ms: clock::wall_ms() });
             if let Some(set) = sockets.guard().certificates() {
                 let today = unix_now();
                 self.facts.push(Fact::Dates { today, certificate: set.own().validity().clone() });

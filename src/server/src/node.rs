@@ -526,7 +526,7 @@ impl Node {
 
     /// Sends this node's problems to all members. A leader also sends its overview.
     fn share_health(&mut self, now: Time) {
-        if now < self.next_report {
+        if now < self.next_report && !self.group.shard().is_some_and(Shard::is_report_due) {
             return;
         }
         self.next_report = now + REPORT_SOON;

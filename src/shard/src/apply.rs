@@ -3,11 +3,14 @@
 
 use alloc::string::ToString;
 
-use palisade_machine::{Applied, ApplyError, Effect};
+use palisade_machine::{Applied, ApplyError, Command, Effect};
 use palisade_types::{Block, Cause, Edge, LogIndex, Mutants, Reply, Time};
 
 use crate::action::{Actions, Note, Stop};
 use crate::shard::Shard;
+
+/// The block of a leap has no more commands.
+const LEAP_BLOCK_MAX: usize = 3;
 
 impl Shard {
     /// Applies one committed block and answers whoever waits for its commands.
@@ -20,9 +23,13 @@ impl Shard {
         );
         self.replica.clock.observe(now, block.clock_ms());
         self.collector.iter_mut().for_each(|collector| collector.begin_block(&self.replica));
+        let first = self.replica.machine.revision().next();
         self.apply_commands(now, block, out);
         let date = self.replica.machine.date(block.clock_ms());
-        self.watches.date(block.first(), date);
+        self.watches.date(first, date);
+        if block.commands().take(LEAP_BLOCK_MAX).any(Command::is_leap) {
+            self.watches.skip(first..self.replica.machine.revision());
+        }
         if let Some(members) = block.members() {
             out.notes.push(Note::Members(members));
             if let Some(lead) = &mut self.lead {
@@ -44,7 +51,7 @@ impl Shard {
             collector.end_block(&self.replica, block.clock_ms(), out);
         }
         if let Some(lead) = &mut self.lead {
-            lead.on_block_applied(&self.replica, now, out);
+            lead.on_block_applied(&mut self.replica, now, out);
         }
         self.replica.written_ms = date;
         if Mutants::ENABLED && self.replica.config.harm_at.take_if(|at| block.last() >= *at).is_some() {

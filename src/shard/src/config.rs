@@ -24,6 +24,8 @@ pub struct ShardConfig {
     /// The version that every member is taken to support, and to which a leader raises the cluster before it serves.
     /// Only tests lower it, so that they can try a rolling upgrade to the newest version.
     pub serves_from: ClusterVersion,
+    /// The version that a new cluster begins with. Only tests of stored data lower it.
+    pub begins_at: ClusterVersion,
     /// The seed of the hash of in-memory tables; order never depends on it.
     pub hash_seed: u64,
     /// The boot counter, for the status.
@@ -134,6 +136,7 @@ impl ShardConfig {
             limits,
             supports: ClusterVersion::NEWEST,
             serves_from: ClusterVersion::OLDEST_SERVED,
+            begins_at: ClusterVersion::LEAPS,
             hash_seed: 0,
             boot: 0,
             log_bytes_max: 8 << 30,

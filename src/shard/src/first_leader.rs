@@ -63,7 +63,7 @@ impl FirstLeader {
     pub fn new(own: NodeId, voters: &[NodeId], state: &Machine) -> Option<FirstLeader> {
         let as_of_ms = state.provisional_since().filter(|_| voters.iter().min() == Some(&own))?;
         let others = voters.iter().filter(|node| **node != own).map(|node| (*node, Other::default()));
-        Some(FirstLeader { own: (as_of_ms, state.applied()), others: others.collect() })
+        Some(FirstLeader { own: (as_of_ms, state.index()), others: others.collect() })
     }
 
     /// A member was admitted, whose log ends at this index.
@@ -107,7 +107,7 @@ impl FirstLeader {
 /// When that leaves too few epochs.
 pub fn settle(mut state: Machine, provisional: SnapshotId, rise: u64) -> Result<Settled, FloorError> {
     let floor = state.settle_floors(rise)?;
-    let (edge, chunks) = (Edge { index: state.applied(), ..provisional.edge() }, chunks_of(&mut state));
+    let (edge, chunks) = (Edge { index: state.index(), ..provisional.edge() }, chunks_of(&mut state));
     Ok(Settled { floor, id: snapshot_of(edge, chunks.iter().map(Vec::as_slice)), chunks })
 }
 

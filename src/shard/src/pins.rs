@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_types::shards::shard_of;
-use palisade_types::{Key, LogIndex, Name, ShardId, Time};
+use palisade_types::{Key, LogIndex, Name, Revision, ShardId, Time};
 
 use crate::action::Actions;
 use crate::shard::Shard;
@@ -49,8 +49,10 @@ pub(crate) struct PinWalks {
     due: Time,
     next_claim: u32,
     next_pin: u64,
-    /// The commit index at the last step. Later grants are skipped, because their clients are still registering them.
+    /// The commit index at the last step.
     commit: LogIndex,
+    /// The revision at the last step. Later grants are skipped, because their clients are still registering them.
+    revision: Revision,
     /// Whether the state was up to date at the last step. An old state could bring back the claim of a retired key.
     is_current: bool,
 }
@@ -65,12 +67,13 @@ impl Shard {
         walks.due = now + STEP_EVERY;
         let (machine, raft) = (&replica.machine, &replica.raft);
         let commit = core::mem::replace(&mut walks.commit, raft.commit().max(raft.leader_commit()));
+        let revision = core::mem::replace(&mut walks.revision, machine.revision());
         walks.is_current =
             raft.leader().is_some() && replica.applied_term == raft.term() && replica.applied >= commit;
         if !walks.is_current || (self.lead.is_none() && replica.config.wal.shards == 1) {
             return;
         }
-        let held = machine.held_resources(&mut walks.next_claim, CLAIMS_PER_STEP, commit);
+        let held = machine.held_resources(&mut walks.next_claim, CLAIMS_PER_STEP, revision);
         if self.lead.is_some() {
             let pinned = machine.pinned_resources(&mut walks.next_pin, PINS_PER_STEP);
             self.send_pairs(Subject::Pinned, pinned, out);

@@ -139,7 +139,7 @@ impl Shard {
                 let visibility =
                     Visibility::of(&mut self.replica.clients, conn, self.replica.machine.access(), &selector);
                 let wish = Wish { watch, selector: selector.clone(), present, cursor, visibility };
-                let reply = self.watches.watch(now, self.replica.applied, conn, wish);
+                let reply = self.watches.watch(now, self.replica.machine.revision(), conn, wish);
                 if let Reply::Watching { .. } = reply {
                     self.replica.charge_watch(conn, &selector, 1);
                 }

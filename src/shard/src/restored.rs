@@ -376,7 +376,7 @@ fn replay(
 fn finished(restore: Restore, header: &BackupHeader) -> Result<Machine, RestoreError> {
     let machine = restore.finish()?;
     match header.snapshot {
-        Some(id) if id.last == machine.applied() => Ok(machine),
+        Some(id) if id.last == machine.index() => Ok(machine),
         _ => Err(RestoreError::Unfit(
             "the index of the snapshot in the backup does not match the backup's header".into(),
         )),

@@ -71,7 +71,7 @@ impl Shard {
         let mut watches = Watches::new(config.watch, config.shard, config.hash_seed, config.mutants);
         let replica = Replica::new(config, recovered, state, seed, now)?;
         if replica.applied > LogIndex(0) {
-            watches.begin_behind(replica.applied);
+            watches.begin_behind(replica.machine.revision());
         }
         Ok(Shard {
             persisted: replica.wal.durable(),
@@ -179,6 +179,9 @@ impl Shard {
         self.note_hand_over(out);
         self.replica.look_for_room(now, out);
         self.replica.look_at_fitness(now);
+        if let Some(lead) = &mut self.lead {
+            lead.begin_serving(&mut self.replica, now, out);
+        }
         self.retry_early(now, out);
         let awaits_block = self.replica.shorten_log(now) | self.replica.replace_unreadable(now);
         if let Some(lead) = &mut self.lead {
@@ -263,7 +266,7 @@ impl Shard {
         );
         assert_eq!(
             self.replica.applied,
-            self.replica.machine.applied(),
+            self.replica.machine.index(),
             "the state is that of what was applied"
         );
         if let Some(lead) = &self.lead {

@@ -85,6 +85,11 @@ impl Shard {
         self.replica.applied
     }
 
+    /// Whether a peer may be waiting for this node's [report](Shard::report_health), which then must not wait for its time.
+    pub fn is_report_due(&self) -> bool {
+        self.replica.reports.gaps.is_report_due
+    }
+
     /// The chain hash of the last block applied.
     pub fn applied_chain(&self) -> u128 {
         self.replica.applied_chain
@@ -111,7 +116,7 @@ impl Shard {
         let machine = &self.replica.machine;
         let (rows, next) =
             machine.list_waits(None, |_| true, from, machine.stamp(self.replica.clock.now_ms(now)));
-        let read = ReadMark { consistency: Consistency::Stale, revision: machine.applied() };
+        let read = ReadMark { consistency: Consistency::Stale, revision: machine.revision() };
         Reply::Waits { read, rows, next, is_partial: false }
     }
 
@@ -120,7 +125,7 @@ impl Shard {
         let machine = &self.replica.machine;
         let now = machine.stamp(self.replica.clock.now_ms(now));
         let (rows, more) = machine.list_job_records(true, "", after, u32::MAX, now);
-        let read = ReadMark { consistency: Consistency::Stale, revision: machine.applied() };
+        let read = ReadMark { consistency: Consistency::Stale, revision: machine.revision() };
         Reply::JobRecords { read, rows, more }
     }
 

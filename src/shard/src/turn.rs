@@ -40,7 +40,7 @@ impl Shard {
         if self.replica.is_left_behind() {
             self.watches.shed(&mut out.shed);
         } else if !self.replica.has_old_rights() {
-            let (applied, in_touch) = (self.replica.applied, self.leader().is_some());
+            let (applied, in_touch) = (self.replica.machine.revision(), self.leader().is_some());
             let (machine, clients) = (&self.replica.machine, &mut self.replica.clients);
             self.watches.feed(Turn { now, applied, machine, clients, in_touch, pushes: &mut out.pushes });
         }
@@ -143,7 +143,7 @@ impl Shard {
         if let Some(id) = ready.install {
             self.depose(None, out);
             self.replica.install_snapshot(now, id, out);
-            self.watches.begin_behind(id.last);
+            self.watches.begin_behind(self.replica.machine.revision());
             self.collector.iter_mut().for_each(|collector| collector.skip(&self.replica, out));
         }
         for block in &ready.committed {

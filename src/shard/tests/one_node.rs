@@ -6,8 +6,9 @@ use std::time::Duration;
 use palisade_shard::{Actions, CoreId, DrainId, Input, Shard, ShardConfig};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Cause, Class, ClusterId, ClusterLimits, ConnId, Epoch, Incarnation, Key, LogIndex, Mode, Name, NodeId,
-    OnDeath, OperatorAct, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Ticket, Time,
+    Cause, Class, ClusterId, ClusterLimits, ConnId, Epoch, Incarnation, Key, Mode, Name, NodeId, OnDeath,
+    OperatorAct, Outcome, Refusal, Reply, RequestId, Revision, SessionId, SessionToken, ShardId, Ticket,
+    Time,
 };
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
 use palisade_wire::{Push, Query, Request, Wait};
@@ -335,7 +336,7 @@ fn a_session_reported_dead_is_renewed_no_more_and_nobody_elses_is_touched() {
     assert_eq!(renewed, Reply::Renewed { refused: vec![Refusal::SessionEnded { session: dead, cause }] });
     assert_eq!(node.epoch(other, 1, "k"), 2);
     assert_eq!(node.ask_on(ConnId(9), report), done, "a repeat is answered as the first");
-    let acts = node.read(Query::ListOperatorActs { after: LogIndex(0), rows: 10 });
+    let acts = node.read(Query::ListOperatorActs { after: Revision(0), rows: 10 });
     assert!(matches!(acts, Reply::OperatorActs { rows, .. } if rows.len() == 1));
 }
 
@@ -435,7 +436,7 @@ fn a_full_log_refuses_what_grows_and_lets_pass_what_frees() {
     ));
     // What an operator does passes if it frees something, and only then.
     let key = |text| Key::new(text).expect("a valid test value");
-    let stranger = SessionId { shard: SHARD, opened: LogIndex(1_000_000) };
+    let stranger = SessionId { shard: SHARD, opened: Revision(1_000_000) };
     let last = Epoch(ticket - 1);
     for act in [
         OperatorAct::ReportDead { session: stranger },
@@ -580,7 +581,7 @@ fn reports_that_release_nothing_leave_the_budget_to_those_that_do() {
     }
     // At one instant, so that time does not fill the budget again.
     let idle: Vec<SessionId> = (0..30).map(|n| node.open(100 + n, 0)).collect();
-    let strangers = (0..30).map(|n| SessionId { shard: SHARD, opened: LogIndex(1_000_000 + n) });
+    let strangers = (0..30).map(|n| SessionId { shard: SHARD, opened: Revision(1_000_000 + n) });
     for session in strangers.chain(idle) {
         let request = operate(OperatorAct::Evict { session });
         node.next_id += 1;

@@ -8,8 +8,8 @@ use palisade_raft::Message;
 use palisade_shard::{Actions, CoreId, Input, Shard, ShardConfig, StateReport, Stop};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{
-    Class, ClusterId, ClusterLimits, ConnId, Incarnation, Key, LogIndex, Mode, Name, NodeId, OnDeath,
-    OperatorAct, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Term, Ticket, Time,
+    Class, ClusterId, ClusterLimits, ConnId, Incarnation, Key, Mode, Name, NodeId, OnDeath, OperatorAct,
+    Refusal, Reply, RequestId, Revision, SessionId, SessionToken, ShardId, Term, Ticket, Time,
 };
 use palisade_wal::{
     DiskOp, Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard,
@@ -418,7 +418,7 @@ fn a_read_that_waits_when_the_leader_changes_is_asked_of_the_new_one() {
     let other = 3 - old - new;
     let (mark, epoch) = described(&c.ask(other, read(Consistency::Linearizable)));
     assert_eq!((mark.consistency, epoch), (Consistency::Linearizable, 1));
-    assert!(mark.revision > LogIndex(0));
+    assert!(mark.revision > Revision(0));
     // The deposed leader, alone, does not know it; it answers nobody.
     let id = c.send(old, read(Consistency::Linearizable));
     c.pass(Duration::from_millis(500));

@@ -16,7 +16,7 @@ const PREFIX: usize = 12;
 pub(crate) fn files() -> Vec<Vec<u8>> {
     let file = |(commands, blocks): (usize, usize)| {
         let mut machine = state::after(ShardId(0), commands);
-        let edge = Edge { index: machine.applied(), term: Term(commands.min(1) as u64), ..Edge::default() };
+        let edge = Edge { index: machine.index(), term: Term(commands.min(1) as u64), ..Edge::default() };
         let blocks = &state::blocks(&machine)[..blocks];
         let chunks = if commands == 0 { vec![] } else { state::chunks(&mut machine) };
         let end = blocks.last().map_or(edge, |block| block.edge());

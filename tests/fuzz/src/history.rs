@@ -4,17 +4,17 @@ use palisade_shard::history::file::{Header, Piece, Span, put_row, rows_after, te
 use palisade_shard::history::{Giver, Lack, Message, Question, Sieve, Stream};
 use palisade_types::history::{HistoryPage, HistoryPosition, HistoryQuery, Tenure, TenureEnd, TenureRef};
 use palisade_types::{
-    Cause, ClusterIdentity, Epoch, LogIndex, Mode, NodeId, Reader, SessionId, ShardId, TransitionKind, Writer,
+    Cause, ClusterIdentity, Epoch, Mode, NodeId, Reader, Revision, SessionId, ShardId, TransitionKind, Writer,
 };
 
 use crate::name;
 
-const LACK: Lack = Lack { stream: Stream::ALL, after: LogIndex(2), upto: LogIndex(7) };
+const LACK: Lack = Lack { stream: Stream::ALL, after: Revision(2), upto: Revision(7) };
 
 fn piece_of(rows: &[u8]) -> Piece {
     Piece::new(
         Stream::ALL,
-        Span { upto: LogIndex(9), earliest_ms: 0, ..Span::empty(LogIndex(0)) },
+        Span { upto: Revision(9), earliest_ms: 0, ..Span::empty(Revision(0)) },
         rows.to_vec(),
     )
 }
@@ -26,7 +26,7 @@ fn file_of(piece: &Piece) -> (Header, Vec<u8>) {
 }
 
 fn rows() -> Vec<u8> {
-    let (mut rows, key, revision) = (Vec::new(), name("gpus#1"), LogIndex(5));
+    let (mut rows, key, revision) = (Vec::new(), name("gpus#1"), Revision(5));
     for how in [TransitionKind::Released, TransitionKind::SessionEnded(Cause::Evicted { action: revision })] {
         let tenure = TenureRef {
             key: &key,
@@ -64,7 +64,7 @@ pub(crate) fn read(input: &[u8]) -> bool {
 }
 
 fn rows_survive(rows: &[u8]) -> bool {
-    assert!(rows.ends_with(rows_after(rows, LogIndex(5))));
+    assert!(rows.ends_with(rows_after(rows, Revision(5))));
     let mut count = 0;
     for (head, bytes) in tenures(rows) {
         head.is_of("gpus");
@@ -81,7 +81,7 @@ fn rows_survive(rows: &[u8]) -> bool {
 fn question() -> Question {
     let query =
         HistoryQuery { key: name("gpus"), since_ms: 0, until_ms: 9, below: HistoryPosition::START, rows: 5 };
-    Question { query, end: LogIndex(12), end_ms: 12 }
+    Question { query, end: Revision(12), end_ms: 12 }
 }
 
 fn answer(question: &Question, piece: &Piece) -> HistoryPage {
@@ -104,7 +104,7 @@ pub(crate) fn messages() -> Vec<Vec<u8>> {
         Message::Page(1, answer(&question(), &piece_of(&rows()))),
         Message::Lacks { since_ms: 0, lacks: vec![LACK] },
         Message::Piece(Box::new(piece_of(&rows()))),
-        Message::Nothing { upto: LogIndex(9) },
+        Message::Nothing { upto: Revision(9) },
     ];
     all.map(|message| message.encode(ShardId(0))).into()
 }
@@ -121,7 +121,7 @@ pub(crate) fn message(input: &[u8]) -> bool {
         Message::Piece(piece) => {
             answer(&question(), &piece);
             give(&[LACK], &piece);
-            Sieve::new(LogIndex(0), 0).sift(piece.span, &piece.rows);
+            Sieve::new(Revision(0), 0).sift(piece.span, &piece.rows);
         }
         Message::Nothing { .. } => {}
     }

@@ -10,7 +10,7 @@ use palisade_types::waits::{GrantId, HeldGrants};
 use palisade_types::write::{Change, Guard, Write};
 use palisade_types::{
     Block, BlockBuilder, Caller, Cause, Class, ClusterLimit, ClusterLimits, ClusterVersion, Epoch,
-    Incarnation, LimitChanges, LogIndex, Members, Mode, Mutants, NodeId, OnDeath, OperatorAct, PoolSize,
+    Incarnation, LimitChanges, Members, Mode, Mutants, NodeId, OnDeath, OperatorAct, PoolSize, Revision,
     ServiceOrder, SessionId, SessionToken, ShardId, Term, Ticket, Value,
 };
 
@@ -76,7 +76,7 @@ fn assert_sound(machine: &mut Machine) {
 }
 
 fn apply(machine: &mut Machine, command: &[u8]) -> bool {
-    let index = machine.applied().next();
+    let index = machine.revision().next();
     machine.apply(Applied { index, clock_ms: 10_000 }, command, &mut Vec::new()).is_ok()
 }
 
@@ -104,7 +104,7 @@ fn write(session: SessionId, ticket: u64, guards: &[Guard<'_>]) -> Command {
 /// Every kind of command, for two sessions that the first two commands open.
 fn history(machine: &Machine) -> Vec<Vec<u8>> {
     let [a, b] =
-        [1, 2].map(|n| SessionId { shard: machine.shard(), opened: LogIndex(machine.applied().0 + n) });
+        [1, 2].map(|n| SessionId { shard: machine.shard(), opened: Revision(machine.revision().0 + n) });
     let open = |n| Command::OpenSession {
         token: SessionToken(n),
         ttl_ms: 0,
@@ -151,9 +151,9 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         Command::FinishRun { session: a, ticket: t(8), holds: t(3), status: 1, stopped: true },
         Command::Put { session: a, ticket: t(9), key: name("v"), value: value() },
         Command::Delete { session: a, ticket: t(10), key: name("v") },
-        write(b, 5, &[Guard::Revision { key: "l", modified: LogIndex(0) }]),
+        write(b, 5, &[Guard::Revision { key: "l", modified: Revision(0) }]),
         write(b, 6, &[Guard::Held { key: "e", epoch: Epoch(1) }]),
-        write(b, 5, &[Guard::Revision { key: "l", modified: LogIndex(0) }]),
+        write(b, 5, &[Guard::Revision { key: "l", modified: Revision(0) }]),
         Command::Cancel { session: b, ticket: t(2), timeout: false },
         Command::Release { session: b, ticket: t(4) },
         Command::ReleaseOverheld { session: b, ticket: t(4) },
@@ -176,7 +176,7 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
     let changes = LimitChanges::new([(ClusterLimit::Sessions, 9), (ClusterLimit::LastingKeys, 2)])
         .expect("within bounds");
     let service = |key, place, in_service| {
-        let (key, as_of, by, reason) = (name(key), LogIndex(u64::MAX), by.clone(), reason.clone());
+        let (key, as_of, by, reason) = (name(key), Revision(u64::MAX), by.clone(), reason.clone());
         Deed::SetService(ServiceOrder { key, place, in_service, as_of, by, reason })
     };
     let deeds = [
@@ -187,7 +187,7 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         service("p", Some(1), false),
         service("p", Some(0), true),
         service("j", None, false),
-        Deed::SetLimits { changes, if_revision: LogIndex(0) },
+        Deed::SetLimits { changes, if_revision: Revision(0) },
         Deed::SetAccess { document: Document::new(rules, vec![]).expect("valid").into(), if_revision: None },
     ];
     commands.extend(
@@ -220,7 +220,7 @@ pub(crate) fn blocks(machine: &Machine) -> Vec<Block> {
         builders.push(builder);
     }
     builders.push(BlockBuilder::of_members(&members()));
-    let (mut first, mut prev_chain) = (machine.applied().next(), 0);
+    let (mut first, mut prev_chain) = (machine.revision().next(), 0);
     let seal = |builder: BlockBuilder| {
         let block =
             builder.seal(Seal { shard: machine.shard(), term: Term(1), first, clock_ms: 10_000, prev_chain });
@@ -288,7 +288,7 @@ mod tests {
         assert!(machine.get(&name("l")).is_some_and(|row| row.is_lasting()));
         let session = machine.session_by_token(SessionToken(72)).unwrap().session;
         let retry = encode(&write(session, 6, &[Guard::Held { key: "e", epoch: Epoch(1) }]));
-        let (at, mut effects) = (Applied { index: machine.applied().next(), clock_ms: 10_000 }, Vec::new());
+        let (at, mut effects) = (Applied { index: machine.index().next(), clock_ms: 10_000 }, Vec::new());
         machine.apply(at, &retry, &mut effects).unwrap();
         assert!(
             matches!(effects[..], [Effect::Reply(Reply::Written { revision, .. })] if revision < at.index)

@@ -3,7 +3,7 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use palisade_types::{ClusterIdentity, Cursor, Fence, LogIndex, SHARDS_MAX, SessionId, ShardId, SignedFence};
+use palisade_types::{ClusterIdentity, Cursor, Fence, Revision, SHARDS_MAX, SessionId, ShardId, SignedFence};
 
 use crate::audit_cursor::AuditCursor;
 use crate::handle::{self, PART_BYTES_MAX, Session};
@@ -13,7 +13,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = vec![cluster.to_string(), format!("{:032x}-{cluster}", 7), "3-17".into()];
     seeds.extend(["jobs/größe@7/5".into(), "a%20b%407%2F5".into(), format!("{} k@7/7", "a1".repeat(64))]);
     for shards in [1, 3, SHARDS_MAX] {
-        let revisions = (0..shards).map(|shard| (ShardId(shard), LogIndex(12))).collect();
+        let revisions = (0..shards).map(|shard| (ShardId(shard), Revision(12))).collect();
         seeds.push(Cursor { cluster, revisions }.to_string());
         seeds.push(format!("{cluster}{}", "-12-3".repeat(shards as usize)));
         seeds.push(format!("0{}.{:032x}", "-17".repeat(shards as usize), 0xabc));

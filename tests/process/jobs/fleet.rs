@@ -101,7 +101,7 @@ pub(super) fn play(
             Event::GiveUp(_) => {}
             Event::Service(in_service) => {
                 let (key, as_of, by, reason) =
-                    (name("job"), fleet.machine.applied(), name("ann"), name("why"));
+                    (name("job"), fleet.machine.revision(), name("ann"), name("why"));
                 fleet.deed(Deed::SetService(ServiceOrder {
                     key,
                     place: None,
@@ -134,7 +134,7 @@ impl Fleet<'_> {
     fn apply(&mut self, command: &Command) {
         let (mut bytes, mut effects) = (Vec::new(), Vec::new());
         command.encode(&mut bytes);
-        let at = Applied { index: self.machine.applied().next(), clock_ms: self.now as u64 * 1_000 };
+        let at = Applied { index: self.machine.index().next(), clock_ms: self.now as u64 * 1_000 };
         self.machine.apply(at, &bytes, &mut effects).expect("a valid command");
         for effect in effects {
             if let Effect::Granted { session, .. } | Effect::Reply(Reply::Granted { session, .. }) = effect {
@@ -168,7 +168,7 @@ impl Fleet<'_> {
         });
         let token = SessionToken(n as u128 + 1);
         self.apply(&Command::OpenSession { token, ttl_ms: 0, owner: None, incarnation: None });
-        let session = SessionId { shard: ShardId(0), opened: self.machine.applied() };
+        let session = SessionId { shard: ShardId(0), opened: self.machine.revision() };
         self.open.insert(session, (start, slot.clone(), false));
         let (ticket, key, slot, tries) =
             (Ticket(1), name("job"), name(&slot), 2.try_into().expect("not zero"));

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use palisade_client::{Client, ClientConfig, Consistency, LogIndex, Session, ShardId};
+use palisade_client::{Client, ClientConfig, Consistency, Revision, Session, ShardId};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -159,7 +159,7 @@ fn programs_without_an_executor_have_readers_of_every_strength() {
     }
     let first = client.shard(ShardId(0));
     for reader in [first.read(), first.read_anywhere()] {
-        assert_eq!(reader.operator_acts(LogIndex(0), 10).expect("a page").rows.len(), 0);
+        assert_eq!(reader.operator_acts(Revision(0), 10).expect("a page").rows.len(), 0);
     }
     let by_lease = client.read_by_lease().get("svc/a").expect("a read");
     assert_eq!(by_lease.read.consistency, linearizable, "these nodes allow no other");
@@ -195,6 +195,6 @@ fn a_leader_that_was_stopped_shows_nothing_old_by_its_lease() {
         cluster.signal_node(led, Signal::CONT);
         let seen = asked.await.expect("a read");
         assert_eq!(seen.value.epoch.0, 2, "{:?}", seen.read);
-        assert!(seen.read.revision > LogIndex(0));
+        assert!(seen.read.revision > Revision(0));
     });
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use palisade_client::{LogIndex, WriteError, blocking};
+use palisade_client::{Revision, WriteError, blocking};
 use serde_json::{Value, json};
 
 use crate::cluster::kill::everybody_caught_up;
@@ -68,7 +68,7 @@ fn a_replaced_holder_changes_nothing_and_no_revision_comes_again_after_a_restore
     let fence = guard.fence().clone();
     let kept = guard.write().set("{job}/at", "1").commit().expect("a write");
     cluster.prints(&format!("palisade force-release '{{job}}' --epoch {} --reason test", fence.epoch()));
-    for write in [guard.write(), session.write().if_revision("{job}/at", LogIndex(0)).if_held(&fence)] {
+    for write in [guard.write(), session.write().if_revision("{job}/at", Revision(0)).if_held(&fence)] {
         assert_eq!(write.set("{job}/at", "2").commit(), Err(WriteError::NotHeld(fence.clone())));
     }
 

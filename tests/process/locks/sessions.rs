@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use palisade_client::{Class, Client, ClientConfig, LogIndex, Mode, Refusal, SessionId};
+use palisade_client::{Class, Client, ClientConfig, Mode, Refusal, Revision, SessionId};
 use palisade_types::{Key, OnDeath, Reply, RequestId, SessionToken, ShardId, Ticket};
 use palisade_wire::{ClientHello, Frames, Kind, Request, Wait, decode_reply};
 
@@ -124,7 +124,7 @@ fn without_a_session_nothing_is_acquired_and_none_is_made_for_it() {
     let cluster = Raw::cluster();
     let mut raw = Raw::connect(&cluster);
     for opened in [0, 1, u64::MAX] {
-        let nobody = SessionId { shard: ShardId(0), opened: LogIndex(opened) };
+        let nobody = SessionId { shard: ShardId(0), opened: Revision(opened) };
         assert_eq!(raw.ask(&acquire(nobody, 1)), Reply::Refused(Refusal::NotAttached { session: nobody }));
         // Whoever has its id does not have the session.
         let attach = raw.ask(&Request::Attach { token: SessionToken(5), session: nobody });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use palisade_client::blocking::{Client, Guard, Session};
 use palisade_client::{
-    CallError, ClientConfig, ClusterLimit, ClusterVersion, Document, LimitChanges, LogIndex, Rule, SessionId,
+    CallError, ClientConfig, ClusterLimit, ClusterVersion, Document, LimitChanges, Revision, Rule, SessionId,
     ShardId, Verb, shard_of,
 };
 use serde_json::{Value, json};
@@ -186,7 +186,7 @@ fn operators_reach_all_parts_of_a_session_and_all_claims_of_a_key() {
         for refused in [
             operator.transfer(None, "r").await.map(drop),
             operator.change_voters(None, Some(palisade_client::NodeId(3)), "r").await.map(drop),
-            client.operator_acts(LogIndex(0), 1).await.map(drop),
+            client.operator_acts(Revision(0), 1).await.map(drop),
         ] {
             assert!(
                 refused.is_err_and(|error| error.is_final() && error.to_string().contains("Client::shard"))
@@ -253,8 +253,8 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
     };
     let status = || fails(&cluster, "palisade status", 0);
     let third = client.shard(ShardId(3));
-    third.set_limits(LimitChanges::new([(ClusterLimit::Sessions, 77)]).unwrap(), LogIndex(0)).unwrap();
-    third.apply_access(document(&[Verb::Read]), LogIndex(0)).unwrap();
+    third.set_limits(LimitChanges::new([(ClusterLimit::Sessions, 77)]).unwrap(), Revision(0)).unwrap();
+    third.apply_access(document(&[Verb::Read]), Revision(0)).unwrap();
     has(&status(), "in shards 0,1,2, and 77 in shard 3");
     has(&status(), "the access policy of shard 3 differs from the policy of shards 0,1,2");
     has(&fails(&cluster, "palisade limits", 0), "77 in shard 3");
@@ -266,12 +266,12 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
     let limits = cluster.object("limits");
     let value = |shard: usize, limit| limits["shards"][shard]["limits"][limit]["value"].clone();
     assert!((0..4).all(|shard| value(shard, "claims") == 5000 && value(shard, "sessions") != 77), "{limits}");
-    let revision = client.apply_access(document(&[Verb::Read, Verb::Lock]), LogIndex(0)).unwrap();
-    let stale = client.apply_access(document(&[Verb::Put]), LogIndex(0));
+    let revision = client.apply_access(document(&[Verb::Read, Verb::Lock]), Revision(0)).unwrap();
+    let stale = client.apply_access(document(&[Verb::Put]), Revision(0));
     assert!(matches!(stale, Err(CallError::Refused(_))) && !status().contains("warning"));
     third.apply_access(document(&[Verb::Read]), third.whoami().unwrap().value.revision).unwrap();
     has(&fails(&cluster, "palisade access show", 0), "shard 3 differs");
-    assert_eq!(client.apply_access(document(&[Verb::Read, Verb::Lock]), LogIndex(0)), Ok(revision));
+    assert_eq!(client.apply_access(document(&[Verb::Read, Verb::Lock]), Revision(0)), Ok(revision));
     assert!(!status().contains("warning"), "a repetition mends it");
     until("the nodes agree", || (!cluster.ask(1, "/status").contains("shards_differ")).then_some(()));
 

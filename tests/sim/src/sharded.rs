@@ -91,7 +91,7 @@ impl Sharded {
             anew,
             resets,
             simulated: world.now.since(Time::ZERO),
-            committed: world.groups.iter().map(|group| group.machine().applied().0).sum(),
+            committed: world.groups.iter().map(|group| group.machine().revision().0).sum(),
             grants: world.report.grants + world.locks.granted,
             expired: world.report.expired + world.sessions.expired,
             ..world.report

@@ -22,7 +22,7 @@ pub use tokens::{StoredToken, StoredTokens};
 use self::prefix_limit::LimitedPrefix;
 use crate::api::caller::Caller;
 use crate::base::diagnostic::Diagnostic;
-use crate::base::ids::LogIndex;
+use crate::base::ids::Revision;
 use crate::capacity::usage::{Amounts, Quota};
 use crate::changes::audit::Actor;
 use crate::cluster::version::ClusterVersion;
@@ -348,14 +348,14 @@ pub struct AccessReport {
     /// The client's identity, as this node sees it.
     pub caller: Caller,
     /// The revision at which the current access policy was applied, or 0 if there is no policy.
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// The access policy and the client that applied it. Present only if the request asked for the policy.
     pub document: Option<(Arc<Document>, Actor)>,
 }
 
 impl AccessReport {
     /// Creates a report that does not include the access policy.
-    pub fn new(caller: Caller, revision: LogIndex) -> AccessReport {
+    pub fn new(caller: Caller, revision: Revision) -> AccessReport {
         AccessReport { caller, revision, document: None }
     }
 }

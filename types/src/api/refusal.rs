@@ -8,7 +8,7 @@ use core::fmt;
 use crate::api::bad_request::BadRequestKind;
 use crate::api::reply::{Class, Outcome};
 use crate::base::diagnostic::{Diagnostic, Explain};
-use crate::base::ids::{Epoch, LogIndex, NodeId, SessionId, Term, Ticket};
+use crate::base::ids::{Epoch, NodeId, Revision, SessionId, Term, Ticket};
 use crate::base::name::Name;
 use crate::capacity::limit_kind::LimitKind;
 use crate::cluster::members::MembersError;
@@ -130,7 +130,7 @@ pub enum Refusal {
     /// current state.
     Compacted {
         /// The node still has the changes after this revision.
-        oldest: LogIndex,
+        oldest: Revision,
     },
     /// The request depends on a cursor, session, epoch or earlier read from another cluster, or from this cluster
     /// before it was restored from a backup. All such state is invalid now.

@@ -15,7 +15,7 @@ pub use crate::api::rows::{
     ValueRow, WaiterInfo,
 };
 use crate::api::write::FailedGuard;
-use crate::base::ids::{LogIndex, NodeId, SessionId, ShardId, Term, Ticket};
+use crate::base::ids::{NodeId, Revision, SessionId, ShardId, Term, Ticket};
 use crate::base::name::Key;
 use crate::capacity::cluster_limit::LimitsReport;
 use crate::changes::audit::{Actor, AuditRow};
@@ -158,7 +158,7 @@ pub struct ReadMark {
     /// The consistency level of the answer.
     pub consistency: Consistency,
     /// The revision of the state that the answer describes.
-    pub revision: LogIndex,
+    pub revision: Revision,
 }
 
 /// The consistency level that a read requests, and that its answer guarantees.
@@ -288,7 +288,7 @@ pub enum Reply {
     /// An operator's action is done, by this request or an earlier one.
     OperatorDone {
         /// The revision of the action.
-        action: LogIndex,
+        action: Revision,
     },
     /// A page of the operators' last actions, oldest first.
     OperatorActs {
@@ -306,7 +306,7 @@ pub enum Reply {
         /// The ticket of the put.
         ticket: Ticket,
         /// When: the revision.
-        revision: LogIndex,
+        revision: Revision,
     },
     /// The ephemeral key is gone.
     Deleted {
@@ -317,7 +317,7 @@ pub enum Reply {
         existed: bool,
     },
     /// All changes of a write were made at this revision, by this request or an earlier one.
-    Written { session: SessionId, ticket: Ticket, revision: LogIndex },
+    Written { session: SessionId, ticket: Ticket, revision: Revision },
     /// A write has changed nothing, because a guard was false. Its ticket is finished.
     GuardFailed { session: SessionId, ticket: Ticket, failed: FailedGuard },
     /// The answer to a get.
@@ -338,7 +338,7 @@ pub enum Reply {
     /// The key's claim to the resource is on record.
     ResourceClaimed {
         /// The state that the rest describes.
-        revision: LogIndex,
+        revision: Revision,
         /// How many keys claim the resource, this one included.
         keys: u32,
         /// Another of them, the first in order: there should be none.
@@ -389,7 +389,7 @@ pub enum Reply {
         cluster: ClusterIdentity,
         shard: ShardId,
         /// Nothing is pushed that is not behind this revision.
-        revision: LogIndex,
+        revision: Revision,
     },
     /// The watch has ended, or there was none.
     Unwatched {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::api::reply::{Class, Mode, Standing};
-use crate::base::ids::{Epoch, LogIndex, NodeId, SessionId};
+use crate::base::ids::{Epoch, NodeId, Revision, SessionId};
 use crate::base::name::{Key, Name};
 use crate::base::value::Value;
 use crate::cluster::members::{Charter, MemberRecord};
@@ -45,7 +45,7 @@ pub struct WaiterInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transition {
     /// The revision of the transition.
-    pub revision: LogIndex,
+    pub revision: Revision,
     pub kind: TransitionKind,
     pub session: SessionId,
     /// The epoch of the grant that started or ended.
@@ -105,9 +105,9 @@ pub struct ValueRow {
     /// The owner tag of the session that wrote the key last.
     pub owner: Option<Name>,
     /// The revision at which the key was created.
-    pub created: LogIndex,
+    pub created: Revision,
     /// The revision at which the key was last written.
-    pub modified: LogIndex,
+    pub modified: Revision,
     /// Whether the key's session has ended, so that the key is about to be removed.
     pub ending: bool,
 }

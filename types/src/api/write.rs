@@ -12,7 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::{Epoch, LogIndex};
+use crate::base::ids::{Epoch, Revision};
 use crate::base::name::{self, NameError};
 use crate::capacity::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX, WRITE_CHANGES_MAX, WRITE_GUARDS_MAX};
 use crate::cluster::shards::shard_of;
@@ -22,7 +22,7 @@ use crate::explain;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guard<'a> {
     /// The key was last changed at this revision. Revision 0 means that the key is absent.
-    Revision { key: &'a str, modified: LogIndex },
+    Revision { key: &'a str, modified: Revision },
     /// A live session holds this lock under the grant with this epoch.
     Held { key: &'a str, epoch: Epoch },
 }
@@ -46,7 +46,7 @@ impl<'a> Guard<'a> {
 
     fn decode(r: &mut Reader<'a>) -> Result<Guard<'a>, DecodeError> {
         match (r.u8()?, r.name_str()?, r.u64()?) {
-            (1, key, revision) => Ok(Guard::Revision { key, modified: LogIndex(revision) }),
+            (1, key, revision) => Ok(Guard::Revision { key, modified: Revision(revision) }),
             (2, key, epoch) => Ok(Guard::Held { key, epoch: Epoch(epoch) }),
             (other, ..) => Err(DecodeError::Unknown { what: "guard", value: other.into() }),
         }
@@ -258,7 +258,7 @@ pub struct FailedGuard {
     /// Its position among the guards, from 0.
     pub guard: u8,
     /// For a guard on a revision, the key's present revision. It is 0 for an absent key, and for a guard on a lock.
-    pub modified: LogIndex,
+    pub modified: Revision,
 }
 
 #[cfg(test)]
@@ -279,7 +279,7 @@ mod tests {
     #[test]
     fn a_write_gives_back_its_guards_and_changes_and_no_part_of_its_bytes_is_one() {
         let guards =
-            [Guard::Held { key: "l", epoch: Epoch(7) }, Guard::Revision { key: "é", modified: LogIndex(9) }];
+            [Guard::Held { key: "l", epoch: Epoch(7) }, Guard::Revision { key: "é", modified: Revision(9) }];
         let changes = [
             Change::Lasting { key: "a", value: b"" },
             Change::Ephemeral { key: "b", value: b"\xff" },
@@ -299,7 +299,7 @@ mod tests {
             ((0..9).map(|n| format!("{n}")).collect(), [0; VALUE_BYTES_MAX + 1]);
         let deletes: Vec<_> = keys.iter().map(|key| Change::Delete { key }).collect();
         let set = |key, length: usize| Change::Lasting { key, value: &long[..length] };
-        let guards = [Guard::Revision { key: "g", modified: LogIndex(0) }; 9];
+        let guards = [Guard::Revision { key: "g", modified: Revision(0) }; 9];
         let rest = WRITE_BYTES_MAX - VALUE_BYTES_MAX - 3;
         assert!(Write::new(&guards[..8], &deletes[..8]).is_ok());
         assert!(Write::new(&guards[..1], &[set("a", VALUE_BYTES_MAX), set("b", rest)]).is_ok());

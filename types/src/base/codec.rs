@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use crate::base::ids::{LogIndex, NodeId, SessionId, ShardId};
+use crate::base::ids::{NodeId, Revision, SessionId, ShardId};
 use crate::base::name::{Name, NameError};
 
 /// Bytes that do not decode.
@@ -266,7 +266,7 @@ impl<'a> Reader<'a> {
     /// See [`Reader::take`].
     #[inline]
     pub fn session(&mut self) -> Result<SessionId, DecodeError> {
-        Ok(SessionId { shard: ShardId(self.u32()?), opened: LogIndex(self.u64()?) })
+        Ok(SessionId { shard: ShardId(self.u32()?), opened: Revision(self.u64()?) })
     }
 
     /// A byte string of at most `max` bytes.

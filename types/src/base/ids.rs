@@ -38,9 +38,13 @@ number! {
     Term(u64)
 }
 number! {
-    /// The position of a command in its shard's log. The API calls this number the *revision*. Indexes start at 1 and
-    /// have no gaps, and 0 means "before the log".
+    /// The position of a command in its shard's log. Indexes start at 1 and have no gaps, and 0 means "before the log".
     LogIndex(u64)
+}
+number! {
+    /// The number of a change in a shard. Revisions rise with each command and leap ahead with the date, so the
+    /// difference of two revisions counts nothing. 0 means "before all changes".
+    Revision(u64)
 }
 number! {
     /// The number of a claim within its session, from 1.
@@ -68,6 +72,18 @@ impl LogIndex {
     /// The previous index. Returns 0 for 0.
     pub fn prev(self) -> LogIndex {
         LogIndex(self.0.saturating_sub(1))
+    }
+}
+
+impl Revision {
+    /// The lowest revision above this one.
+    pub fn next(self) -> Revision {
+        Revision(self.0 + 1)
+    }
+
+    /// The highest revision below this one. Returns 0 for 0.
+    pub fn prev(self) -> Revision {
+        Revision(self.0.saturating_sub(1))
     }
 }
 
@@ -131,7 +147,7 @@ pub struct SessionId {
     /// The session's shard.
     pub shard: ShardId,
     /// The revision at which the session was opened.
-    pub opened: LogIndex,
+    pub opened: Revision,
 }
 
 impl fmt::Display for SessionId {
@@ -163,7 +179,7 @@ impl FromStr for SessionId {
         let (shard, opened) = text.split_once('-').ok_or(SessionIdError)?;
         Ok(SessionId {
             shard: ShardId(digits(shard).ok_or(SessionIdError)?),
-            opened: LogIndex(digits(opened).ok_or(SessionIdError)?),
+            opened: Revision(digits(opened).ok_or(SessionIdError)?),
         })
     }
 }
@@ -175,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_session_id_is_digits_a_dash_and_digits() {
-        let id = SessionId { shard: ShardId(3), opened: LogIndex(17) };
+        let id = SessionId { shard: ShardId(3), opened: Revision(17) };
         assert_eq!(id.to_string().parse(), Ok(id));
         for bad in ["0-+1", "+0-1", "0--1", "-0-1", "0-", "-1", "0", "", "0- 1", "0-1 ", "0x1-1", "0-\u{661}"]
         {

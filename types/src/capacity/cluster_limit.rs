@@ -6,7 +6,7 @@ use core::fmt;
 use core::ops::RangeInclusive;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::LogIndex;
+use crate::base::ids::Revision;
 use crate::capacity::limits::{ClusterLimits, LASTING_KEYS_DEFAULT, LOST_KEPT};
 use crate::cluster::version::ClusterVersion;
 use crate::explain;
@@ -221,7 +221,7 @@ pub struct LimitRow {
 #[non_exhaustive]
 pub struct LimitsReport {
     /// The revision of the last change to the limits, or 0 if they have not changed since the cluster was formatted.
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// One row for each limit, in the order of [`ClusterLimit::ALL`].
     pub rows: Vec<LimitRow>,
 }
@@ -229,7 +229,7 @@ pub struct LimitsReport {
 impl LimitsReport {
     /// Creates a report for `limits`, which were last changed at `revision`.
     pub fn new(
-        revision: LogIndex,
+        revision: Revision,
         limits: &ClusterLimits,
         used: impl Fn(ClusterLimit) -> Option<u64>,
     ) -> LimitsReport {
@@ -259,7 +259,7 @@ impl LimitsReport {
     /// # Errors
     /// Fails if the bytes end early, or contain more limits than this build knows.
     pub fn decode(r: &mut Reader<'_>) -> Result<LimitsReport, DecodeError> {
-        let (revision, count) = (LogIndex(r.u64()?), r.u8()?);
+        let (revision, count) = (Revision(r.u64()?), r.u8()?);
         let too_many = DecodeError::TooLong { what: "the list of limits", max: ClusterLimit::ALL.len() };
         let limits = ClusterLimit::ALL.get(..usize::from(count)).ok_or(too_many)?;
         let row = |&limit| Ok(LimitRow { limit, value: r.u64()?, used: r.optional(Reader::u64)? });

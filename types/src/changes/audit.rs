@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::api::caller::Caller;
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::{Epoch, LogIndex, SessionId, ShardId};
+use crate::base::ids::{Epoch, Revision, SessionId, ShardId};
 use crate::base::name::{Key, NAME_BYTES_MAX, Name, NameError};
 use crate::changes::event::AnyEvent;
 use crate::changes::happened::Happened;
@@ -56,7 +56,7 @@ layout! {
 #[non_exhaustive]
 pub struct AuditRow {
     /// The revision of the change. Several entries can share a revision.
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// The kind of change in one word, such as `granted` or `access-applied`.
     pub what: String,
     /// The authenticated name of the operator or session. `None` if the log records no name.
@@ -78,7 +78,7 @@ pub struct AuditRow {
 
 impl AuditRow {
     /// Creates an entry for an action of `caller`.
-    pub fn new(revision: LogIndex, what: &str, caller: &Caller) -> AuditRow {
+    pub fn new(revision: Revision, what: &str, caller: &Caller) -> AuditRow {
         AuditRow { revision, what: what.into(), by: Some(Actor::of(caller)), ..AuditRow::default() }
     }
 
@@ -134,7 +134,7 @@ impl AuditRow {
     /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<AuditRow, DecodeError> {
         Ok(AuditRow {
-            revision: LogIndex(r.u64()?),
+            revision: Revision(r.u64()?),
             what: r.name_str()?.into(),
             by: r.optional(Actor::decode)?,
             owner: None,

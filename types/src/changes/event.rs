@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::{Epoch, LogIndex, SessionId};
+use crate::base::ids::{Epoch, Revision, SessionId};
 use crate::base::name::{Key, Name};
 use crate::changes::audit::{Actor, AuditRow};
 use crate::changes::happened::{self, Happened};
@@ -22,7 +22,7 @@ pub(crate) const FIXED_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The revision of the change. For a row of the current state, this is the revision of that state.
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// The affected key. `None` for an event about a session.
     pub key: Option<Key>,
     /// The session that made the change or holds the key.
@@ -72,7 +72,7 @@ impl Event {
     /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Event, DecodeError> {
         let kind = r.u8()?;
-        let (revision, session) = (LogIndex(r.u64()?), r.session()?);
+        let (revision, session) = (Revision(r.u64()?), r.session()?);
         let (key, owner) = (r.opt_name()?, r.opt_name()?);
         let what = Happened::decode(kind, r)?;
         Ok(Event { revision, key, session, owner, what })
@@ -161,7 +161,7 @@ impl AnyEvent {
     }
 
     /// The revision of the change, or of the present state.
-    pub fn revision(&self) -> LogIndex {
+    pub fn revision(&self) -> Revision {
         match self {
             AnyEvent::Plain(event) => event.revision,
             AnyEvent::Note(event) => event.revision,

@@ -7,7 +7,7 @@
 use core::fmt;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::{Epoch, LogIndex};
+use crate::base::ids::{Epoch, Revision};
 use crate::base::layout::Variants;
 use crate::base::value::Value;
 use crate::locks::cause::{Cause, TransitionKind};
@@ -125,9 +125,9 @@ pub enum Happened {
     /// Current state: the ephemeral or lasting key exists. [`crate::Event::is_lasting`] tells you which kind it is.
     Stands {
         /// The revision at which the key was created.
-        created: LogIndex,
+        created: Revision,
         /// The revision at which the key was last written.
-        modified: LogIndex,
+        modified: Revision,
         /// The session has ended, and the key is about to be removed.
         ending: bool,
         value: Value,
@@ -135,7 +135,7 @@ pub enum Happened {
     /// The key was given a value.
     Put {
         /// The revision at which the key was created. For a new key, this equals the event's revision.
-        created: LogIndex,
+        created: Revision,
         value: Value,
     },
     /// The key was deleted.

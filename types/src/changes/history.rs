@@ -7,7 +7,7 @@ use core::str::FromStr;
 
 use crate::api::reply::{Mode, Transition};
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::{Epoch, LogIndex, NodeId, SessionId, digits};
+use crate::base::ids::{Epoch, NodeId, Revision, SessionId, digits};
 use crate::base::name::{Key, Name};
 use crate::changes::audit::Actor;
 pub use crate::changes::history_status::{HistoryStatus, HistoryStop};
@@ -52,7 +52,7 @@ pub struct Tenure {
 /// When and how a grant ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenureEnd {
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// The time at which the grant ended, in milliseconds since 1970.
     pub at_ms: u64,
     /// How the grant ended. Never [`TransitionKind::Granted`].
@@ -85,7 +85,7 @@ impl<'a> TenureHead<'a> {
     /// When the bytes do not begin with these fields.
     #[inline]
     pub fn decode(r: &mut Reader<'a>) -> Result<TenureHead<'a>, DecodeError> {
-        let position = HistoryPosition { revision: LogIndex(r.u64()?), epoch: Epoch(r.u64()?) };
+        let position = HistoryPosition { revision: Revision(r.u64()?), epoch: Epoch(r.u64()?) };
         let (from_ms, until_ms, flags, len) = (r.u64()?, r.u64()?, r.u8()?, r.u16()?);
         if flags & !flag::ALL != 0 {
             return Err(DecodeError::Unknown { what: "flags of a tenure", value: flags.into() });
@@ -279,19 +279,19 @@ impl Tenure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HistoryPosition {
     /// The revision of the tenure's end, or [`HistoryPosition::HELD`].
-    pub revision: LogIndex,
+    pub revision: Revision,
     pub epoch: Epoch,
 }
 
 impl HistoryPosition {
     /// Stands for the end of a grant that is still held.
-    pub const HELD: LogIndex = LogIndex(u64::MAX);
+    pub const HELD: Revision = Revision(u64::MAX);
     /// Above all tenures.
     pub const START: HistoryPosition = HistoryPosition { revision: Self::HELD, epoch: Epoch(u64::MAX) };
 
     /// Just above the tenures that ended up to a revision.
-    pub fn above(revision: LogIndex) -> HistoryPosition {
-        HistoryPosition { revision: LogIndex(revision.0.saturating_add(1)), epoch: Epoch(0) }
+    pub fn above(revision: Revision) -> HistoryPosition {
+        HistoryPosition { revision: Revision(revision.0.saturating_add(1)), epoch: Epoch(0) }
     }
 }
 
@@ -306,7 +306,7 @@ impl FromStr for HistoryPosition {
 
     fn from_str(text: &str) -> Result<HistoryPosition, &'static str> {
         let read = |(revision, epoch)| {
-            Some(HistoryPosition { revision: LogIndex(digits(revision)?), epoch: Epoch(digits(epoch)?) })
+            Some(HistoryPosition { revision: Revision(digits(revision)?), epoch: Epoch(digits(epoch)?) })
         };
         text.split_once('-').and_then(read).ok_or("expected the `next` value from the previous page")
     }

@@ -6,7 +6,7 @@ use core::str::FromStr;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::hash::hash128;
-use crate::base::ids::{ClusterId, Incarnation, LogIndex, ShardId};
+use crate::base::ids::{ClusterId, Incarnation, Revision, ShardId};
 use crate::base::name::{Key, Name, NameError};
 use crate::explain;
 use crate::layout;
@@ -126,17 +126,17 @@ pub struct Cursor {
     /// The cluster that the revisions belong to.
     pub cluster: ClusterIdentity,
     /// One revision for each shard, sorted by shard.
-    pub revisions: Vec<(ShardId, LogIndex)>,
+    pub revisions: Vec<(ShardId, Revision)>,
 }
 
 impl Cursor {
     /// Creates a cursor for a single shard.
-    pub fn new(cluster: ClusterIdentity, shard: ShardId, revision: LogIndex) -> Cursor {
+    pub fn new(cluster: ClusterIdentity, shard: ShardId, revision: Revision) -> Cursor {
         Cursor { cluster, revisions: alloc::vec![(shard, revision)] }
     }
 
     /// The cursor's revision for `shard`.
-    pub fn revision(&self, shard: ShardId) -> Option<LogIndex> {
+    pub fn revision(&self, shard: ShardId) -> Option<Revision> {
         self.revisions.iter().find(|(of, _)| *of == shard).map(|(_, revision)| *revision)
     }
 
@@ -167,7 +167,7 @@ impl Cursor {
         }
         let mut revisions = Vec::new();
         for _ in 0..count {
-            revisions.push((ShardId(r.u32()?), LogIndex(r.u64()?)));
+            revisions.push((ShardId(r.u32()?), Revision(r.u64()?)));
         }
         Ok(Cursor { cluster, revisions })
     }
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_cursor_survives_its_text_and_nothing_else_is_one() {
-        let cursor = Cursor::new(ClusterIdentity(0xfeed_0000_0000_beef), ShardId(0), LogIndex(1 << 40));
+        let cursor = Cursor::new(ClusterIdentity(0xfeed_0000_0000_beef), ShardId(0), Revision(1 << 40));
         let text = cursor.to_string();
         assert_eq!(text.parse(), Ok(cursor));
         for bad in ["", "0", "zz", "-1", "é1", &text[2..], &text[..text.len() - 2]] {
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_cursor_names_a_bounded_number_of_shards() {
-        let revisions = |n: usize| (0..n as u32).map(|shard| (ShardId(shard), LogIndex(7))).collect();
+        let revisions = |n: usize| (0..n as u32).map(|shard| (ShardId(shard), Revision(7))).collect();
         let most = Cursor { cluster: ClusterIdentity(3), revisions: revisions(CURSOR_SHARDS_MAX) };
         let mut bytes = Vec::new();
         most.encode(&mut Writer(&mut bytes));

@@ -1,7 +1,7 @@
 //! All that is on record of what operators did: their acts on sessions, keys and members, pauses and drains, and
 //! changes of the access policy and the limits.
 
-use crate::base::ids::LogIndex;
+use crate::base::ids::Revision;
 use crate::base::name::{Key, Name};
 use crate::cluster::operator::{OperatorAct, OperatorRow};
 use crate::layout;
@@ -81,7 +81,7 @@ impl Action {
 /// A recorded [`Action`], with its author and reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActionRow {
-    pub revision: LogIndex,
+    pub revision: Revision,
     pub action: Action,
     /// The operator's name.
     pub by: Name,

@@ -3,7 +3,7 @@
 use core::fmt;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::{Epoch, Incarnation, LogIndex, NodeId, SessionId, Term};
+use crate::base::ids::{Epoch, Incarnation, NodeId, Revision, SessionId, Term};
 use crate::base::name::{Key, NAME_BYTES_MAX, Name, NameError};
 
 const REPORT_DEAD: u8 = 1;
@@ -299,7 +299,7 @@ impl<'a> ActRef<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorRow {
     /// The revision of the action. Causes and transitions refer to the action by this revision.
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// The action.
     pub act: OperatorAct,
     /// The operator's name, as the operator gave it.

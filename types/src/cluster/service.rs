@@ -3,7 +3,7 @@
 use crate::api::bad_request::BadRequestKind;
 use crate::api::refusal::Refusal;
 use crate::base::codec::{DecodeError, Reader};
-use crate::base::ids::LogIndex;
+use crate::base::ids::Revision;
 use crate::base::layout::{Custom, Field};
 use crate::base::name::{Key, Name};
 use crate::layout;
@@ -37,7 +37,7 @@ pub struct ServiceOrder {
     pub in_service: bool,
     /// A revision of the key's shard from before the order was first sent. It keeps a delayed retry from undoing a
     /// later order.
-    pub as_of: LogIndex,
+    pub as_of: Revision,
     pub by: Name,
     pub reason: Name,
 }

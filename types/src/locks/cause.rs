@@ -3,7 +3,7 @@
 use core::fmt;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::LogIndex;
+use crate::base::ids::Revision;
 use crate::base::layout::Field;
 use crate::base::time::Span;
 use crate::layout;
@@ -21,12 +21,12 @@ pub enum Cause {
     /// An operator reported the session's owner dead.
     ReportedDead {
         /// The revision of the operator action. The record at that revision names the operator and the reason.
-        action: LogIndex,
+        action: Revision,
     },
     /// An operator evicted the session.
     Evicted {
         /// The revision of the operator action. The record at that revision names the operator and the reason.
-        action: LogIndex,
+        action: Revision,
     },
     /// The cluster does not know the session ID. The session never existed, or ended too long ago.
     Forgotten,

@@ -1,7 +1,7 @@
 //! Notes: the bytes that a key's exclusive holder leaves for later holders (`docs/use/once.md`).
 
 use crate::base::codec::{DecodeError, Reader, Writer};
-use crate::base::ids::{Epoch, LogIndex, SessionId, Ticket};
+use crate::base::ids::{Epoch, Revision, SessionId, Ticket};
 use crate::base::layout::Blob;
 use crate::base::name::{Key, Name};
 use crate::base::value::Value;
@@ -45,7 +45,7 @@ pub struct NotedGrant {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoteEvent {
     /// The revision of the change, or of the current state.
-    pub revision: LogIndex,
+    pub revision: Revision,
     pub key: Key,
     /// The session that wrote the note. The ID is 0-0 in a row of the current state, and when an operator retired the
     /// key.
@@ -92,7 +92,7 @@ impl NoteEvent {
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<NoteEvent, DecodeError> {
         Ok(NoteEvent {
             is_present: r.u8()? == NOTE_STANDS,
-            revision: LogIndex(r.u64()?),
+            revision: Revision(r.u64()?),
             session: r.session()?,
             key: r.name()?,
             owner: r.opt_name()?,

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use palisade_client::{LogIndex, Session};
+use palisade_client::{Revision, Session};
 use tokio::task::JoinSet;
 
 use super::{Options, Run};
@@ -109,7 +109,7 @@ impl Task {
                 break;
             }
             let write =
-                session.write().set(key.as_str(), WRITTEN_VALUE).if_revision(key.as_str(), LogIndex(*last));
+                session.write().set(key.as_str(), WRITTEN_VALUE).if_revision(key.as_str(), Revision(*last));
             let revision = write.commit().await.map_err(failed)?.0;
             record(&meter, asked, self.clock.now());
             if revision <= *last {

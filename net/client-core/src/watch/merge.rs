@@ -11,7 +11,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use palisade_types::shards::{all_shards, shard_of, shard_of_prefix};
-use palisade_types::{ClusterIdentity, Cursor, LogIndex, Mutant, Mutants, Selector, ShardId};
+use palisade_types::{ClusterIdentity, Cursor, Mutant, Mutants, Revision, Selector, ShardId};
 
 use super::stream::Stream;
 use super::types::{Listing, NoteItem, WatchFrom, WatchItem, WatchNews};
@@ -44,7 +44,7 @@ struct Source {
     shard: ShardId,
     stage: Stage,
     /// The application has been told all up to here.
-    upto: Option<LogIndex>,
+    upto: Option<Revision>,
     /// It has begun this round, or begun it again.
     goes_first: bool,
     /// A node has accepted it.

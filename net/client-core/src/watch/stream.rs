@@ -8,14 +8,14 @@ use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use palisade_types::{
-    Actor, AnyEvent, ClusterIdentity, Cursor, Events, LogIndex, Mutant, Mutants, NodeId, Selector, ShardId,
+    Actor, AnyEvent, ClusterIdentity, Cursor, Events, Mutant, Mutants, NodeId, Revision, Selector, ShardId,
 };
 use palisade_wire::{Push, Request, WatchEnd};
 
 use super::types::{Listing, NoteItem, WatchError, WatchFrom, WatchItem, WatchNews};
 use crate::io::LinkError;
 
-pub(super) type Position = (ClusterIdentity, ShardId, LogIndex);
+pub(super) type Position = (ClusterIdentity, ShardId, Revision);
 
 /// Takes an item or a note, with the owner of its session.
 type Tell<'a> = &'a mut dyn FnMut(WatchNews, Option<Actor>);
@@ -167,7 +167,7 @@ impl Stream {
     }
 
     /// All is known up to a revision.
-    fn move_to(&mut self, upto: LogIndex) -> Result<(), LinkError> {
+    fn move_to(&mut self, upto: Revision) -> Result<(), LinkError> {
         let Some((_, _, revision)) = &mut self.known else { return Ok(()) };
         if upto < *revision {
             return Err(LinkError::Protocol("a watch revision that went backward".to_string()));
@@ -179,7 +179,7 @@ impl Stream {
     fn rows(
         &mut self,
         continued: bool,
-        upto: LogIndex,
+        upto: Revision,
         events: &Events,
         tell: Tell<'_>,
     ) -> Result<(), LinkError> {
@@ -213,7 +213,7 @@ impl Stream {
     }
 
     /// All has arrived up to a revision. Tells the held changes up to the last one that leaves a whole state.
-    fn tell_whole(&mut self, upto: LogIndex, tell: Tell<'_>) -> Result<(), LinkError> {
+    fn tell_whole(&mut self, upto: Revision, tell: Tell<'_>) -> Result<(), LinkError> {
         let Some((cluster, shard, known)) = &mut self.known else { return Ok(()) };
         let revision_at = |at: usize| self.held.get(at).map(|held| held.event.revision());
         let is_whole = |&at: &usize| {

@@ -8,7 +8,7 @@ use palisade_client_core::upstream::{self, Upstream};
 use palisade_client_core::{
     Action, Core, CoreConfig, Input, LinkId, SideLinks, Watch, WatchAction, Watches, WatchesAction,
 };
-use palisade_types::{ClusterIdentity, LogIndex, NodeId, Refusal, Reply, RequestId, ShardId, Term, Time};
+use palisade_types::{ClusterIdentity, NodeId, Refusal, Reply, RequestId, Revision, ShardId, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frames, HelloRefused, Kind, LogPosition, Member, Push, RefusedReason, Request,
     ServerHello, encode_reply,
@@ -238,7 +238,7 @@ impl<C: Client> Cluster<C> {
                 watch,
                 cluster: ClusterIdentity(1),
                 shard: ShardId(0),
-                revision: LogIndex(1),
+                revision: Revision(1),
             },
             _ if leader != Some(conn.node) => not_leader,
             _ if state == State::Syncing => return,

@@ -11,8 +11,8 @@ use palisade_client_core::{
     AcquireSpec, Action, ClaimId, Core, CoreConfig, Event, Input, LinkId, SessionHandle, SessionSpec,
 };
 use palisade_types::{
-    Class, ClusterId, Epoch, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, NodeId, OnDeath, Refusal,
-    Reply, RequestId, SessionId, SessionToken, ShardId, Standing, Term, Ticket, Time,
+    Class, ClusterId, Epoch, Fence, HolderInfo, Key, LimitKind, Mode, NodeId, OnDeath, Refusal, Reply,
+    RequestId, Revision, SessionId, SessionToken, ShardId, Standing, Term, Ticket, Time,
 };
 use palisade_wire::{
     ClientHello, Errand, Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, Wait,
@@ -45,7 +45,7 @@ pub(crate) fn endpoint(node: u32) -> String {
 }
 
 pub(crate) fn session_id(opened: u64) -> SessionId {
-    SessionId { shard: ShardId(0), opened: LogIndex(opened) }
+    SessionId { shard: ShardId(0), opened: Revision(opened) }
 }
 
 pub(crate) fn key(text: &str) -> Key {

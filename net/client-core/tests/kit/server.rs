@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use palisade_types::{
-    Cause, Epoch, Fence, HolderInfo, Key, LogIndex, Mode, Outcome, Refusal, Reply, SessionId, SessionToken,
+    Cause, Epoch, Fence, HolderInfo, Key, Mode, Outcome, Refusal, Reply, Revision, SessionId, SessionToken,
     Standing, Ticket, Time,
 };
 use palisade_wire::{Push, Request, Wait};
@@ -112,7 +112,7 @@ impl Server {
                 self.answer((session, ticket))
             }
             Request::ClaimResource { .. } => {
-                Reply::ResourceClaimed { revision: LogIndex(1), keys: 1, other: None }
+                Reply::ResourceClaimed { revision: Revision(1), keys: 1, other: None }
             }
             Request::Read { .. } | Request::Operate { .. } | Request::Status => {
                 unreachable!("nobody calls here")

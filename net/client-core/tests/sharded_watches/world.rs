@@ -8,8 +8,8 @@ use palisade_client_core::{
     WatchNews, Watches, WatchesAction,
 };
 use palisade_types::{
-    ClusterId, ClusterIdentity, Cursor, Event, Events, Happened, Key, LogIndex, Mutants, NodeId, Refusal,
-    Reply, Selector, SessionId, ShardId, Term, Time, shard_of,
+    ClusterId, ClusterIdentity, Cursor, Event, Events, Happened, Key, Mutants, NodeId, Refusal, Reply,
+    Revision, Selector, SessionId, ShardId, Term, Time, shard_of,
 };
 use palisade_wire::{Frames, Kind, Member, Push, Request, ServerHello, WatchEnd, encode_reply};
 
@@ -97,7 +97,7 @@ fn config() -> CoreConfig {
 }
 
 fn event(revision: u64, key: &str, what: Happened) -> Event {
-    let (revision, key) = (LogIndex(revision), Some(Key::new(key).unwrap()));
+    let (revision, key) = (Revision(revision), Some(Key::new(key).unwrap()));
     Event { revision, key, session: SessionId::default(), owner: None, what }
 }
 
@@ -160,7 +160,7 @@ impl World {
     }
 
     pub(crate) fn head(&self) -> Cursor {
-        let revisions = (0..).map(ShardId).zip(self.shards.iter().map(|shard| LogIndex(shard.head())));
+        let revisions = (0..).map(ShardId).zip(self.shards.iter().map(|shard| Revision(shard.head())));
         Cursor { cluster: ClusterIdentity(self.cluster), revisions: revisions.collect() }
     }
 
@@ -396,10 +396,10 @@ fn answer(cluster: ClusterIdentity, shard: &mut Shard, link: &mut Link, request:
         Some((other, _)) if other != cluster => return Reply::Refused(Refusal::ClusterReset),
         Some((_, None)) => return Reply::Refused(Refusal::BadRequest { reason: "no revision".into() }),
         Some((_, Some(revision))) if !present && revision.0 < shard.floor => {
-            return Reply::Refused(Refusal::Compacted { oldest: LogIndex(shard.floor) });
+            return Reply::Refused(Refusal::Compacted { oldest: Revision(shard.floor) });
         }
         Some((_, Some(revision))) => revision,
-        None => LogIndex(shard.head()),
+        None => Revision(shard.head()),
     };
     shard.listings += usize::from(present);
     let upto = if present { shard.head() } else { revision.0 };
@@ -412,28 +412,28 @@ fn answer(cluster: ClusterIdentity, shard: &mut Shard, link: &mut Link, request:
 
 fn next_push(served: &mut Served, shard: &Shard, selector: &Selector) -> Push {
     let (watch, present, created, value) =
-        (served.number, served.rows.is_some(), LogIndex(1), b"v"[..].into());
+        (served.number, served.rows.is_some(), Revision(1), b"v"[..].into());
     let told = if let Some(rows) = &mut served.rows {
         let row = rows.pop_first().map(|(key, at)| {
             event(
                 served.upto,
                 &key,
-                Happened::Stands { created, modified: LogIndex(at), value, ending: false },
+                Happened::Stands { created, modified: Revision(at), value, ending: false },
             )
         });
         served.rows.take_if(|rows| rows.is_empty());
         row
     } else if served.upto < shard.floor {
-        return Push::WatchEnded { watch, why: WatchEnd::Resync, oldest: LogIndex(shard.floor) };
+        return Push::WatchEnded { watch, why: WatchEnd::Resync, oldest: Revision(shard.floor) };
     } else {
         let mut behind = shard.log.iter().zip(1..).skip(served.upto as usize);
         let Some(((key, is_put), revision)) = behind.find(|((key, _), _)| selects(selector, key)) else {
             served.upto = shard.head();
-            return Push::Progress { watch, upto: LogIndex(served.upto) };
+            return Push::Progress { watch, upto: Revision(served.upto) };
         };
         served.upto = revision;
         Some(event(revision, key, if *is_put { Happened::Put { created, value } } else { Happened::Deleted }))
     };
-    let (upto, events) = (LogIndex(served.upto), Events::of(told.map(palisade_types::AnyEvent::Plain)));
+    let (upto, events) = (Revision(served.upto), Events::of(told.map(palisade_types::AnyEvent::Plain)));
     Push::Events { watch, present, coalesced: false, continued: served.rows.is_some(), upto, events }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use palisade_client_core::CallRequest;
-use palisade_types::LogIndex;
+use palisade_types::Revision;
 use palisade_types::access::{AccessReport, Document};
 
 use crate::cluster::client::Client;
@@ -43,8 +43,8 @@ impl Client {
     pub async fn apply_access(
         &self,
         document: Document,
-        if_revision: LogIndex,
-    ) -> Result<LogIndex, CallError> {
+        if_revision: Revision,
+    ) -> Result<Revision, CallError> {
         self.apply_access_with_tokens(document.without_tokens(), if_revision).await
     }
 
@@ -59,8 +59,8 @@ impl Client {
     pub async fn apply_access_with_tokens(
         &self,
         document: Document,
-        if_revision: LogIndex,
-    ) -> Result<LogIndex, CallError> {
+        if_revision: Revision,
+    ) -> Result<Revision, CallError> {
         let document = Arc::new(document);
         let applied = (self.set_access(document.clone(), if_revision).await?, document);
         self.spread(|first, other| copy(first, other, applied.clone())).await?;
@@ -70,8 +70,8 @@ impl Client {
     async fn set_access(
         &self,
         document: Arc<Document>,
-        if_revision: LogIndex,
-    ) -> Result<LogIndex, CallError> {
+        if_revision: Revision,
+    ) -> Result<Revision, CallError> {
         self.operate(CallRequest::SetAccess { document, if_revision: Some(if_revision) }).await
     }
 }
@@ -80,7 +80,7 @@ impl Client {
 async fn copy(
     first: Client,
     other: Client,
-    mut newest: (LogIndex, Arc<Document>),
+    mut newest: (Revision, Arc<Document>),
 ) -> Result<bool, CallError> {
     let present = other.whoami().await?.value.revision;
     // The stored document has the tokens too. With its own, the caller may have given up the right to read it.

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use palisade_types::shards::all_shards;
-use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, ShardId, explain};
+use palisade_types::{AuditRow, ClusterIdentity, Refusal, Revision, ShardId, explain};
 use tokio::task::JoinSet;
 
 use crate::cluster::client::Client;
@@ -27,9 +27,9 @@ pub enum AuditError {
     /// Some rows are no longer available. The revisions refer to the first shard in [`Audit::shards_with_gap`].
     Gap {
         /// The stream is complete up to this revision.
-        after: LogIndex,
+        after: Revision,
         /// At least one node has all rows after this revision.
-        oldest: LogIndex,
+        oldest: Revision,
         /// A cursor that skips the gap in every affected shard. Start a new stream from it to continue.
         resume: AuditCursor,
     },
@@ -106,11 +106,11 @@ struct Lane {
     position: Option<Mark>,
     rows: VecDeque<(AuditRow, Mark)>,
     /// The revision at which this pass began. Without it, a pass over a busy cluster might never end.
-    goal: Option<LogIndex>,
+    goal: Option<Revision>,
     /// Why it is left out of this pass.
     trouble: Option<CallError>,
     /// Its last fetch has found only the rows behind this revision.
-    gap: Option<LogIndex>,
+    gap: Option<Revision>,
 }
 
 impl Lane {

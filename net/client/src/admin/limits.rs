@@ -1,7 +1,7 @@
 //! Updates to the cluster's limits.
 
 use palisade_client_core::CallRequest;
-use palisade_types::{LimitChanges, LogIndex};
+use palisade_types::{LimitChanges, Revision};
 
 use crate::cluster::client::Client;
 use crate::errors::error::{CallError, bad};
@@ -35,8 +35,8 @@ impl Client {
     pub async fn set_limits(
         &self,
         changes: LimitChanges,
-        if_revision: LogIndex,
-    ) -> Result<LogIndex, CallError> {
+        if_revision: Revision,
+    ) -> Result<Revision, CallError> {
         let revision = self.operate(CallRequest::SetLimits { changes, if_revision }).await?;
         self.spread(copy).await?;
         Ok(revision)

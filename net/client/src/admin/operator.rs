@@ -6,7 +6,7 @@ mod service;
 
 use palisade_client_core::CallRequest;
 use palisade_types::{
-    Epoch, Incarnation, LogIndex, Name, NodeId, OperatorAct, Refusal, SessionId, ShardId, Term, shard_of,
+    Epoch, Incarnation, Name, NodeId, OperatorAct, Refusal, Revision, SessionId, ShardId, Term, shard_of,
 };
 
 pub use self::owners::OwnerReport;
@@ -54,7 +54,7 @@ pub struct HandedOver {
     pub term: Term,
     /// The revision of the recorded action, or `None` if no transfer was needed. Use it to find the transfer in
     /// `palisade acts`.
-    pub action: Option<LogIndex>,
+    pub action: Option<Revision>,
 }
 
 impl Client {
@@ -78,7 +78,7 @@ impl Client {
     /// # Errors
     /// Returns [`CallError::Refused`] with `BadRequest` if the key is not a pool or its size is not `from`. Also fails
     /// for the same reasons as [`Client::note`].
-    pub async fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<LogIndex, CallError> {
+    pub async fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<Revision, CallError> {
         let request = CallRequest::ResizePool { key: name("key", key)?, from: size(from)?, to: size(to)? };
         self.operate(request).await
     }
@@ -107,7 +107,7 @@ impl Operator {
     /// Returns [`CallError::Refused`] with `SessionEnded` if the session has already ended for another reason, or with
     /// `QuotaExceeded` if the log is full and the session is not alive. Also fails for the same reasons as
     /// [`Client::describe`].
-    pub async fn report_dead(&self, session: SessionId, evidence: &str) -> Result<LogIndex, CallError> {
+    pub async fn report_dead(&self, session: SessionId, evidence: &str) -> Result<Revision, CallError> {
         self.end(session, |session| OperatorAct::ReportDead { session }, evidence).await
     }
 
@@ -119,7 +119,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails for the same reasons as [`Operator::report_dead`].
-    pub async fn evict(&self, session: SessionId, reason: &str) -> Result<LogIndex, CallError> {
+    pub async fn evict(&self, session: SessionId, reason: &str) -> Result<Revision, CallError> {
         self.end(session, |session| OperatorAct::Evict { session }, reason).await
     }
 
@@ -132,7 +132,7 @@ impl Operator {
     /// # Errors
     /// Returns [`CallError::Refused`] with `NotHeld` if that grant does not hold the key. Also fails for the same
     /// reasons as [`Client::describe`].
-    pub async fn force_release(&self, key: &str, epoch: Epoch, reason: &str) -> Result<LogIndex, CallError> {
+    pub async fn force_release(&self, key: &str, epoch: Epoch, reason: &str) -> Result<Revision, CallError> {
         self.act(OperatorAct::ForceRelease { key: name("key", key)?, epoch }, reason).await
     }
 
@@ -146,7 +146,7 @@ impl Operator {
     /// Returns [`CallError::Refused`] with `InUse` if the key has holders or waiters. Returns it with `NotAtEpoch` if
     /// the key has a newer record or no record, unless this same action deleted the record. Also fails for the same
     /// reasons as [`Client::describe`].
-    pub async fn retire(&self, key: &str, epoch: Epoch, reason: &str) -> Result<LogIndex, CallError> {
+    pub async fn retire(&self, key: &str, epoch: Epoch, reason: &str) -> Result<Revision, CallError> {
         let key = name("key", key)?;
         name("reason", reason)?;
         let retire = |epoch| OperatorAct::Retire { key: key.clone(), epoch };
@@ -249,7 +249,7 @@ impl Operator {
         incarnation: Incarnation,
         address: &str,
         reason: &str,
-    ) -> Result<LogIndex, CallError> {
+    ) -> Result<Revision, CallError> {
         let address = name("address", address)?;
         self.client.must_mean_one_log().await?;
         self.act(OperatorAct::AddMember { node, incarnation, address }, reason).await
@@ -269,7 +269,7 @@ impl Operator {
         come: Option<NodeId>,
         go: Option<NodeId>,
         reason: &str,
-    ) -> Result<LogIndex, CallError> {
+    ) -> Result<Revision, CallError> {
         self.client.must_mean_one_log().await?;
         self.act(OperatorAct::ChangeVoters { come, go }, reason).await
     }
@@ -278,7 +278,7 @@ impl Operator {
         Operator { client: self.client.shard(shard), ..self.clone() }
     }
 
-    async fn act(&self, act: OperatorAct, reason: &str) -> Result<LogIndex, CallError> {
+    async fn act(&self, act: OperatorAct, reason: &str) -> Result<Revision, CallError> {
         let (by, reason) = (self.by.clone(), name("reason", reason)?);
         let request = match self.is_forced {
             true => CallRequest::OperateForced { by, reason, act },

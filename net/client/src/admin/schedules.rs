@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_types::schedules::JobChange;
-use palisade_types::{Explain, LogIndex};
+use palisade_types::{Explain, Revision};
 
 use super::operator::Operator;
 use crate::errors::error::{CallError, bad};
@@ -24,7 +24,7 @@ impl Operator {
         job: &str,
         schedule: &Schedule,
         grace: Option<Duration>,
-    ) -> Result<LogIndex, CallError> {
+    ) -> Result<Revision, CallError> {
         schedule.slot().map_err(bad)?;
         let schedule = schedule.stored(grace).ok_or_else(|| bad("the schedule is too long"))?;
         if schedule.zone.is_none() {
@@ -37,7 +37,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails for the same reasons as [`Operator::expect`].
-    pub async fn expect_nothing(&self, job: &str) -> Result<LogIndex, CallError> {
+    pub async fn expect_nothing(&self, job: &str) -> Result<Revision, CallError> {
         self.client.update_job(job, JobChange::Declare { schedule: None }).await
     }
 
@@ -46,7 +46,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails for the same reasons as [`Operator::expect`].
-    pub async fn expect_own_schedule(&self, job: &str) -> Result<LogIndex, CallError> {
+    pub async fn expect_own_schedule(&self, job: &str) -> Result<Revision, CallError> {
         self.client.update_job(job, JobChange::Undeclare).await
     }
 }

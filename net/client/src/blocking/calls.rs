@@ -2,7 +2,7 @@
 
 use super::{Client, Thread};
 use crate::queries::readers::with_reads;
-use crate::{Credentials, Document, LimitChanges, LogIndex, NodeStatus, Usage, ValueRow};
+use crate::{Credentials, Document, LimitChanges, NodeStatus, Revision, Usage, ValueRow};
 
 macro_rules! forward {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
@@ -56,9 +56,9 @@ impl Client {
         fn is_locked(key: &str) -> bool;
         fn list(prefix: &str) -> Vec<ValueRow>;
         fn use_credentials(credentials: Credentials) -> ();
-        fn apply_access(document: Document, if_revision: LogIndex) -> LogIndex;
-        fn set_limits(changes: LimitChanges, if_revision: LogIndex) -> LogIndex;
-        fn resize_pool(key: &str, from: u16, to: u16) -> LogIndex;
+        fn apply_access(document: Document, if_revision: Revision) -> Revision;
+        fn set_limits(changes: LimitChanges, if_revision: Revision) -> Revision;
+        fn resize_pool(key: &str, from: u16, to: u16) -> Revision;
     }
 
     /// Returns a reader that makes linearizable reads from the leader. See [`crate::Client::read`].

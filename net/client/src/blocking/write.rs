@@ -1,7 +1,7 @@
 //! Blocking versions of guarded writes.
 
 use super::{Guard, Leadership, Session, Thread};
-use crate::{Fence, LogIndex, WriteError};
+use crate::{Fence, Revision, WriteError};
 
 /// An atomic write that changes up to 8 keys. See [`crate::WriteRequest`].
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ impl WriteRequest {
         fn set(key: impl Into<String>, value: impl AsRef<[u8]>);
         fn ephemeral(key: impl Into<String>, value: impl AsRef<[u8]>);
         fn delete(key: impl Into<String>);
-        fn if_revision(key: impl Into<String>, modified: LogIndex);
+        fn if_revision(key: impl Into<String>, modified: Revision);
         fn if_held(fence: &Fence);
     }
 
@@ -33,7 +33,7 @@ impl WriteRequest {
     ///
     /// # Errors
     /// Fails for the same reasons as [`crate::WriteRequest::commit`].
-    pub fn commit(self) -> Result<LogIndex, WriteError> {
+    pub fn commit(self) -> Result<Revision, WriteError> {
         self.thread.block_on(self.inner.commit())
     }
 

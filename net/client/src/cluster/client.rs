@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::reply::NodeStatus;
-use palisade_types::{LogIndex, Refusal, Reply, Selector, ShardId};
+use palisade_types::{Refusal, Reply, Revision, Selector, ShardId};
 use tokio::sync::oneshot;
 
 use crate::errors::error::{CallError, ConnectError, bad};
@@ -235,7 +235,7 @@ impl Client {
     }
 
     /// The same for an operator's action. Returns the revision of its record.
-    pub(crate) async fn operate(&self, request: CallRequest) -> Result<LogIndex, CallError> {
+    pub(crate) async fn operate(&self, request: CallRequest) -> Result<Revision, CallError> {
         match self.call(request).await? {
             Reply::OperatorDone { action } => Ok(action),
             other => Err(unexpected(&other)),

@@ -8,7 +8,7 @@ use palisade_types::error_text::unavailable::{ANSWERS_IN_HTTP, IS_FULL, has_labe
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::time::Span;
 use palisade_types::{
-    Cause, Diagnostic, Explain, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal,
+    Cause, Diagnostic, Explain, HolderInfo, LimitKind, Mode, Name, NameError, Outcome, Refusal, Revision,
     SessionId, Standing, Value, explain,
 };
 
@@ -151,9 +151,9 @@ pub enum CallError {
     /// error is final.
     Beyond {
         /// The revision that was given.
-        asked: LogIndex,
+        asked: Revision,
         /// The latest revision in the log.
-        end: LogIndex,
+        end: Revision,
     },
     /// The client's background task is not running, for example in a forked child. This error is final.
     Stopped,
@@ -338,7 +338,7 @@ impl TooLate {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ReportError {
     /// The cutoff: the report covers only sessions opened up to this revision. Pass the same value when you retry.
-    pub as_of: LogIndex,
+    pub as_of: Revision,
     /// The sessions that the report is known to have ended. The report may have ended others for which the reply was
     /// lost. A retry skips those sessions.
     pub ended: Vec<SessionId>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use palisade_client_core::CallRequest;
-use palisade_types::LogIndex;
+use palisade_types::Revision;
 use palisade_types::schedules::{JobChange, JobUpdate};
 
 use super::schedule::Schedule;
@@ -35,7 +35,7 @@ pub(crate) fn announce(shared: &Arc<Shared>, key: &str, schedule: &Schedule) {
 impl Client {
     /// For `palisade once`.
     #[doc(hidden)]
-    pub async fn update_job(&self, key: &str, change: JobChange) -> Result<LogIndex, CallError> {
+    pub async fn update_job(&self, key: &str, change: JobChange) -> Result<Revision, CallError> {
         self.operate(request(key, change)?).await
     }
 }

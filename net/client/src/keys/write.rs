@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_types::write::{self, Change, InvalidWrite, Write};
-use palisade_types::{Diagnostic, Explain, Fence, LogIndex, Refusal, Value, explain};
+use palisade_types::{Diagnostic, Explain, Fence, Refusal, Revision, Value, explain};
 
 use crate::cluster::client::Client;
 use crate::errors::error::{CallError, LostReason};
@@ -25,7 +25,7 @@ pub enum WriteError {
         /// The key whose revision did not match.
         key: String,
         /// The key's current revision, or 0 if the key does not exist.
-        modified: LogIndex,
+        modified: Revision,
     },
     /// The grant with this fence has ended. Nothing was changed.
     NotHeld(Fence),
@@ -66,7 +66,7 @@ fn with_doubt(error: &CallError) -> Diagnostic {
     if error.is_in_doubt() { error.context("the write may have been applied") } else { error.explain() }
 }
 
-fn has_revision(modified: LogIndex) -> String {
+fn has_revision(modified: Revision) -> String {
     if modified.0 == 0 { "does not exist".to_owned() } else { format!("has revision {modified}") }
 }
 
@@ -92,7 +92,7 @@ impl WriteError {
 
 #[derive(Clone, Debug)]
 enum Condition {
-    Revision(String, LogIndex),
+    Revision(String, Revision),
     Held(Fence),
 }
 
@@ -147,9 +147,9 @@ impl WriteRequest {
         self.edit(key, Edit::Delete)
     }
 
-    /// Adds the condition that `key` was last modified at the revision `modified`. `LogIndex(0)` requires that the key
+    /// Adds the condition that `key` was last modified at the revision `modified`. `Revision(0)` requires that the key
     /// does not exist.
-    pub fn if_revision(mut self, key: impl Into<String>, modified: LogIndex) -> WriteRequest {
+    pub fn if_revision(mut self, key: impl Into<String>, modified: Revision) -> WriteRequest {
         self.conditions.push(Condition::Revision(key.into(), modified));
         self
     }
@@ -173,7 +173,7 @@ impl WriteRequest {
     /// - `QuotaExceeded` if a limit is reached.
     /// - `BadRequest` if a key exists as the other kind (lasting or ephemeral), or if the keys are in different shards.
     /// - `NotYet` during an upgrade.
-    pub async fn commit(self) -> Result<LogIndex, WriteError> {
+    pub async fn commit(self) -> Result<Revision, WriteError> {
         let write = self.encode()?;
         if let Some(fence) = self.lost {
             return Err(WriteError::NotHeld(fence));
@@ -212,7 +212,7 @@ impl WriteRequest {
         loop {
             let row = client.get(key).await?.value;
             let value = change(row.as_ref().map(|row| &*row.value));
-            let write = self.clone().if_revision(key, row.map_or(LogIndex(0), |row| row.modified));
+            let write = self.clone().if_revision(key, row.map_or(Revision(0), |row| row.modified));
             match write.set(key, &value).commit().await {
                 Err(WriteError::Conflict { key: changed, .. }) if is_ours && changed == key => {}
                 result => return result.map(|_| value),

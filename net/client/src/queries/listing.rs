@@ -10,7 +10,7 @@ use palisade_client_core::Query;
 use palisade_client_core::scatter::{joined, split};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
-use palisade_types::{Event, Happened, Key, LogIndex, Selector, ShardId, ValueRow};
+use palisade_types::{Event, Happened, Key, Revision, Selector, ShardId, ValueRow};
 
 use crate::cluster::client::Client;
 use crate::errors::error::CallError;
@@ -143,7 +143,7 @@ impl ShardListing<'_> {
                     }
                 }
                 Watched::Item(WatchItem::Listed { cursor }) => {
-                    let revision = cursor.revisions.first().map_or(LogIndex(0), |(_, revision)| *revision);
+                    let revision = cursor.revisions.first().map_or(Revision(0), |(_, revision)| *revision);
                     if revision >= first.revision {
                         let read = ReadMark { revision, ..first };
                         return Ok(Some(Page { rows: rows.into_values().collect(), more: false, read }));

@@ -22,8 +22,8 @@ macro_rules! with_reads {
             fn key_actors(key: &str) -> $crate::Answer<Vec<($crate::SessionId, $crate::Actor)>>;
             fn session_actors(sessions: &[$crate::SessionId]) -> Vec<($crate::SessionId, $crate::Actor)>;
             fn sessions(after: Option<$crate::SessionId>, rows: u32) -> $crate::Page<$crate::SessionRow>;
-            fn operator_acts(after: $crate::LogIndex, rows: u32) -> $crate::Page<$crate::OperatorRow>;
-            fn actions(after: $crate::LogIndex, rows: u32) -> $crate::Page<$crate::ActionRow>;
+            fn operator_acts(after: $crate::Revision, rows: u32) -> $crate::Page<$crate::OperatorRow>;
+            fn actions(after: $crate::Revision, rows: u32) -> $crate::Page<$crate::ActionRow>;
             fn longest_waits(prefix: &str, rows: u32) -> $crate::Page<$crate::FoundLock>;
             fn resources(conflicts: bool, after: Option<&str>, rows: u32) -> $crate::Page<$crate::ResourceRow>;
             fn members() -> $crate::Answer<$crate::ClusterReport>;

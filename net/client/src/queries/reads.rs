@@ -6,8 +6,8 @@ use palisade_types::actions::ActionRow;
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionKeys, SessionPart};
 use palisade_types::reply::{ClusterReport, ReadMark};
 use palisade_types::{
-    Actor, Class, Description, Epoch, Fence, Key, LimitsReport, LockRow, LogIndex, Name, Note, NoteRow,
-    OperatorRow, PoolRow, Refusal, Reply, ResourceRow, SessionId, SessionRow, SlotRun, ValueRow,
+    Actor, Class, Description, Epoch, Fence, Key, LimitsReport, LockRow, Name, Note, NoteRow, OperatorRow,
+    PoolRow, Refusal, Reply, ResourceRow, Revision, SessionId, SessionRow, SlotRun, ValueRow,
 };
 
 use crate::cluster::client::{Client, unexpected};
@@ -183,19 +183,19 @@ impl Client {
     ///
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
-    pub async fn actions(&self, after: LogIndex, rows: u32) -> Result<Page<ActionRow>, CallError> {
+    pub async fn actions(&self, after: Revision, rows: u32) -> Result<Page<ActionRow>, CallError> {
         page_of!(Actions, self.gather(Query::ListAllActions { after, rows }).await?)
     }
 
     /// Lists one page of the operator actions after a revision, oldest first. Paging works as in [`Client::locks`].
     ///
-    /// The cluster keeps the last 1,000 actions. Pass `LogIndex(0)` to start at the oldest. Each shard has its own
+    /// The cluster keeps the last 1,000 actions. Pass `Revision(0)` to start at the oldest. Each shard has its own
     /// list, so with several shards you must select one with [`Client::shard`]. To include pauses and drains, use
     /// [`Client::actions`].
     ///
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
-    pub async fn operator_acts(&self, after: LogIndex, rows: u32) -> Result<Page<OperatorRow>, CallError> {
+    pub async fn operator_acts(&self, after: Revision, rows: u32) -> Result<Page<OperatorRow>, CallError> {
         page_of!(OperatorActs, self.gather(Query::ListOperatorActs { after, rows }).await?)
     }
 

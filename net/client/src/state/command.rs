@@ -9,7 +9,7 @@ use palisade_client_core::{
     AcquireSpec, CallRequest, ClaimId, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
 };
 use palisade_types::write::{FailedGuard, Write};
-use palisade_types::{LogIndex, PoolSize, Refusal, Reply, SessionId, ShardId, Time, Value};
+use palisade_types::{PoolSize, Refusal, Reply, Revision, SessionId, ShardId, Time, Value};
 use palisade_wire::Wait;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -149,7 +149,7 @@ pub(crate) enum Work {
 }
 
 /// The revision of a guarded write, or the guard that has stopped it.
-pub(crate) type Written = Result<LogIndex, FailedGuard>;
+pub(crate) type Written = Result<Revision, FailedGuard>;
 
 /// What a claim is for.
 #[derive(Clone)]

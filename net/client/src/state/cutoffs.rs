@@ -3,15 +3,15 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use palisade_types::{LogIndex, ShardId};
+use palisade_types::{Revision, ShardId};
 
 const CUTOFFS_KEPT: usize = 1_024;
 
 /// A revision of each shard that is meant. Those of two shards say nothing about each other.
-pub(crate) type Revisions = Vec<(ShardId, LogIndex)>;
+pub(crate) type Revisions = Vec<(ShardId, Revision)>;
 
-pub(crate) fn sum(revisions: &Revisions) -> LogIndex {
-    LogIndex(revisions.iter().fold(0, |sum, (_, revision)| revision.0.saturating_add(sum)))
+pub(crate) fn sum(revisions: &Revisions) -> Revision {
+    Revision(revisions.iter().fold(0, |sum, (_, revision)| revision.0.saturating_add(sum)))
 }
 
 /// The revisions behind the sums that a client has handed out, the oldest first.
@@ -34,7 +34,7 @@ impl Cutoffs {
     }
 
     /// Two calls may have had the same sum. The lower revision then spares the successors of both.
-    pub(crate) fn find(&self, as_of: LogIndex, shard: ShardId) -> Option<LogIndex> {
+    pub(crate) fn find(&self, as_of: Revision, shard: ShardId) -> Option<Revision> {
         let kept = self.lock();
         let all = kept.iter().filter(|revisions| sum(revisions) == as_of).flatten();
         all.filter(|(of, _)| *of == shard).map(|(_, revision)| *revision).min()

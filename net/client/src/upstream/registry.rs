@@ -190,7 +190,7 @@ impl Recent {
 
 #[cfg(test)]
 mod tests {
-    use palisade_types::{Epoch, Fence, LogIndex, Refusal, SessionId, Ticket};
+    use palisade_types::{Epoch, Fence, Refusal, Revision, SessionId, Ticket};
 
     use super::*;
 
@@ -208,7 +208,7 @@ mod tests {
     }
 
     fn registered(other: Option<&str>) -> Result<Answer, Failure> {
-        let reply = Reply::ResourceClaimed { revision: LogIndex(1), keys: 2, other: other.map(name) };
+        let reply = Reply::ResourceClaimed { revision: Revision(1), keys: 2, other: other.map(name) };
         Ok(Answer { reply, signature: None })
     }
 

@@ -7,8 +7,8 @@ use palisade_client::{
     Client, ClientConfig, Consistency, Epoch, Fence, HolderInfo, ReadMark, SessionId, ValueRow,
 };
 use palisade_types::{
-    ClusterId, ClusterIdentity, Event, Happened, LogIndex, Mode, Name, NodeId, OperatorAct, Outcome, Refusal,
-    Reply, Selector, SessionRow, ShardId, Standing, Term, TransitionKind,
+    ClusterId, ClusterIdentity, Event, Happened, Mode, Name, NodeId, OperatorAct, Outcome, Refusal, Reply,
+    Revision, Selector, SessionRow, ShardId, Standing, Term, TransitionKind,
 };
 use palisade_wire::{
     ClientHello, Frames, Kind, Member, Push, Query, Request, ServerHello, Wait, encode_reply,
@@ -19,12 +19,12 @@ use tokio::sync::mpsc;
 
 /// A key that somebody else holds for ever.
 pub(crate) const HELD: &str = "held";
-pub(crate) const SESSION: SessionId = SessionId { shard: ShardId(0), opened: LogIndex(7) };
+pub(crate) const SESSION: SessionId = SessionId { shard: ShardId(0), opened: Revision(7) };
 
 /// The end of the server's log.
-pub(crate) const PRESENT: LogIndex = LogIndex(20);
+pub(crate) const PRESENT: Revision = Revision(20);
 /// The third of the worker's sessions, which the server does not end.
-pub(crate) const STUBBORN: LogIndex = LogIndex(13);
+pub(crate) const STUBBORN: Revision = Revision(13);
 
 /// The usual settings, whichever cluster the environment of the tests names.
 pub(crate) fn config(endpoints: impl IntoIterator<Item = impl Into<String>>) -> ClientConfig {
@@ -35,7 +35,7 @@ pub(crate) fn config(endpoints: impl IntoIterator<Item = impl Into<String>>) -> 
 
 /// One of the worker's sessions: there are 11 to 13.
 pub(crate) fn worker(opened: u64) -> SessionId {
-    SessionId { shard: ShardId(0), opened: LogIndex(opened) }
+    SessionId { shard: ShardId(0), opened: Revision(opened) }
 }
 
 /// What the server is told to do.
@@ -164,7 +164,7 @@ pub(crate) fn hello(address: &str) -> ServerHello {
 }
 
 pub(crate) fn holder() -> Box<HolderInfo> {
-    let session = SessionId { shard: ShardId(0), opened: LogIndex(3) };
+    let session = SessionId { shard: ShardId(0), opened: Revision(3) };
     Box::new(HolderInfo {
         session,
         owner: Name::new("other").ok(),
@@ -189,7 +189,7 @@ pub(crate) fn pushes(request: &Request) -> Vec<Push> {
     };
     let is_election = &**key == "election";
     let event = |revision, what| Event {
-        revision: LogIndex(revision),
+        revision: Revision(revision),
         key: Some(key.clone()),
         session: SESSION,
         owner: None,
@@ -212,7 +212,7 @@ pub(crate) fn pushes(request: &Request) -> Vec<Push> {
         present,
         coalesced: false,
         continued: false,
-        upto: LogIndex(upto),
+        upto: Revision(upto),
         events: events.into_iter().collect(),
     };
     vec![push(true, 12, vec![event(12, row)]), push(false, 14, changes)]
@@ -222,7 +222,7 @@ pub(crate) fn pushes(request: &Request) -> Vec<Push> {
 fn changing_listing(watch: u64) -> Push {
     let ValueRow { created, modified, ending, .. } = value_row("svc/1");
     let event = |key: &str, what| Event {
-        revision: LogIndex(14),
+        revision: Revision(14),
         key: Name::new(key).ok(),
         session: SESSION,
         owner: None,
@@ -233,10 +233,10 @@ fn changing_listing(watch: u64) -> Push {
     let put = event("svc/0", Happened::Put { created, value: value_row("svc/0").value });
     let events = [row("svc/1"), row("svc/2"), put, event("svc/1", Happened::Deleted), row("svc/3")];
     let events = events.into_iter().collect();
-    Push::Events { watch, present: true, coalesced: false, continued: false, upto: LogIndex(14), events }
+    Push::Events { watch, present: true, coalesced: false, continued: false, upto: Revision(14), events }
 }
 
-const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(12) };
+const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: Revision(12) };
 
 pub(crate) fn value_row(key: &str) -> ValueRow {
     ValueRow {
@@ -244,8 +244,8 @@ pub(crate) fn value_row(key: &str) -> ValueRow {
         value: key.as_bytes().into(),
         session: SESSION,
         owner: None,
-        created: LogIndex(8),
-        modified: LogIndex(9),
+        created: Revision(8),
+        modified: Revision(9),
         ending: false,
     }
 }
@@ -259,7 +259,7 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             Reply::Refused(palisade_types::LimitKind::WatchesPerNode.exceeded(1_u64))
         }
         Request::Watch { watch, .. } => {
-            Reply::Watching { watch: *watch, cluster: CLUSTER, shard: ShardId(0), revision: LogIndex(12) }
+            Reply::Watching { watch: *watch, cluster: CLUSTER, shard: ShardId(0), revision: Revision(12) }
         }
         Request::OpenSession { ttl_ms, .. } => {
             let ttl_ms = if *ttl_ms == 0 { 30_000 } else { *ttl_ms };
@@ -284,7 +284,7 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
         // The resource "shared" is protected by another key too.
         Request::ClaimResource { resource, .. } => {
             let other = (&**resource == "shared").then(|| Name::new("other").expect("a name"));
-            Reply::ResourceClaimed { revision: LogIndex(12), keys: 1 + u32::from(other.is_some()), other }
+            Reply::ResourceClaimed { revision: Revision(12), keys: 1 + u32::from(other.is_some()), other }
         }
         Request::Release { session, ticket } => {
             Reply::Finished { session: *session, ticket: *ticket, outcome: Outcome::Released }
@@ -310,13 +310,13 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             Reply::Sessions { read, rows: (11..=13).map(row).collect(), more: false }
         }
         Request::Operate { act: OperatorAct::ReportDead { session }, .. } if session.opened != STUBBORN => {
-            Reply::OperatorDone { action: LogIndex(21) }
+            Reply::OperatorDone { action: Revision(21) }
         }
         Request::Put { key, .. } | Request::Delete { key, .. } if &**key == HELD => {
             Reply::Refused(Refusal::OwnedByOther { session: holder().session, owner: holder().owner })
         }
         Request::Put { session, ticket, .. } => {
-            Reply::PutDone { session: *session, ticket: *ticket, revision: LogIndex(12) }
+            Reply::PutDone { session: *session, ticket: *ticket, revision: Revision(12) }
         }
         Request::Delete { session, ticket, .. } => {
             Reply::Deleted { session: *session, ticket: *ticket, existed: false }
@@ -330,7 +330,7 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             let keys = ["svc/1", "svc/2", "svc/3"].into_iter();
             let left: Vec<&str> = keys.filter(|k| after.as_deref().is_none_or(|after| *k > after)).collect();
             let rows = left.iter().take(2).map(|key| value_row(key)).collect();
-            let revision = LogIndex(match prefix.as_deref() {
+            let revision = Revision(match prefix.as_deref() {
                 Some("changing/ahead") => 99 - left.len() as u64,
                 Some("changing" | "changing/full") => 14 - left.len() as u64,
                 _ => READ.revision.0,

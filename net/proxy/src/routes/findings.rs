@@ -2,7 +2,7 @@
 
 use palisade_types::actions::ActionRow;
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim};
-use palisade_types::{LogIndex, OperatorAct, Reply};
+use palisade_types::{OperatorAct, Reply, Revision};
 use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -293,7 +293,7 @@ impl From<ActionRow> for Act {
 }
 
 async fn list_acts(reader: Reader, request: ListActs) -> Found<Page<Act>> {
-    let (after, rows) = (LogIndex(request.after.map_or(0, |after| after.0)), rows(request.limit));
+    let (after, rows) = (Revision(request.after.map_or(0, |after| after.0)), rows(request.limit));
     match reader.read_in(request.shards, request.consistency, Query::ListAllActions { after, rows }).await? {
         Reply::Actions { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),

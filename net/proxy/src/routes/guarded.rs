@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use palisade_types::limits::{WRITE_CHANGES_MAX, WRITE_GUARDS_MAX};
 use palisade_types::write::{self, InvalidWrite, Write};
-use palisade_types::{Diagnostic, Explain, LogIndex, Reply, Value};
+use palisade_types::{Diagnostic, Explain, Reply, Revision, Value};
 use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ impl Guard {
     fn parse(&self) -> Result<write::Guard<'_>, Diagnostic> {
         match self {
             Guard { key: Some(Name(key)), modified: Some(Digits(modified)), fence: None } => {
-                Ok(write::Guard::Revision { key, modified: LogIndex(*modified) })
+                Ok(write::Guard::Revision { key, modified: Revision(*modified) })
             }
             Guard { key: None, modified: None, fence: Some(Fence(fence)) } => {
                 Ok(write::Guard::Held { key: fence.key(), epoch: fence.epoch() })

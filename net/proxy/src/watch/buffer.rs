@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use palisade_types::{Cursor, LogIndex, SHARDS_MAX, ShardId, shard_of};
+use palisade_types::{Cursor, Revision, SHARDS_MAX, ShardId, shard_of};
 
 /// A revision in one shard.
-pub(super) type Point = (ShardId, LogIndex);
+pub(super) type Point = (ShardId, Revision);
 
 /// A cursor, which an event shares with all who have read it. Two feeds tell the changes of several shards in different
 /// orders, so of two positions neither need reach the other.
@@ -34,7 +34,7 @@ impl Position {
         self.0.revisions.binary_search_by_key(&shard, |(of, _)| *of).ok()
     }
 
-    pub(super) fn revision(&self, shard: ShardId) -> Option<LogIndex> {
+    pub(super) fn revision(&self, shard: ShardId) -> Option<Revision> {
         self.index_of(shard).map(|at| self.0.revisions[at].1)
     }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use palisade_client::upstream::News;
 use palisade_client::{Listing, NoteItem, WatchItem};
-use palisade_types::{Cursor, Event, Happened, LogIndex, NoteEvent, SessionId};
+use palisade_types::{Cursor, Event, Happened, NoteEvent, Revision, SessionId};
 use serde::Serialize;
 use serde_json::json;
 
@@ -140,7 +140,7 @@ pub(super) fn entry(news: &News, head: Option<&Position>) -> Option<Entry> {
 /// Only an event that completes its revision has an `id`.
 fn told(
     name: &str,
-    revision: LogIndex,
+    revision: Revision,
     cursor: Option<&Cursor>,
     head: Option<&Position>,
     data: &Data<'_>,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use palisade_client::upstream::{Failure, News, WatchFrom, WatchId};
 use palisade_client::{Listing, WatchItem};
 use palisade_types::{
-    ClusterIdentity, Cursor, Event, Happened, Key, LogIndex, Refusal, Rng, Selector, SessionId, ShardId,
+    ClusterIdentity, Cursor, Event, Happened, Key, Refusal, Revision, Rng, Selector, SessionId, ShardId,
 };
 use serde_json::Value;
 
@@ -19,17 +19,17 @@ const KEYS: u64 = 6;
 const ROOMY: Sizes = Sizes { budget: 256 << 20, tail: 2_000, read: 32 << 10 };
 
 fn cursor(revision: u64) -> Cursor {
-    Cursor::new(ClusterIdentity(1), ShardId(0), LogIndex(revision))
+    Cursor::new(ClusterIdentity(1), ShardId(0), Revision(revision))
 }
 
 fn event(revision: u64, key: u64, what: Happened) -> Event {
     let key = Some(Key::new(&key.to_string()).unwrap());
-    Event { revision: LogIndex(revision), key, session: SessionId::default(), owner: None, what }
+    Event { revision: Revision(revision), key, session: SessionId::default(), owner: None, what }
 }
 
 /// The value tells which source has served it.
 fn put(source: u8, revision: u64, key: u64) -> Event {
-    event(revision, key, Happened::Put { created: LogIndex(1), value: [b'0' + source][..].into() })
+    event(revision, key, Happened::Put { created: Revision(1), value: [b'0' + source][..].into() })
 }
 
 /// Name, revision of the `id`, and data.
@@ -389,7 +389,7 @@ fn every_second_mark_of_a_node_is_passed_on_and_none_is_made_up() {
 #[test]
 fn no_value_breaks_the_framing() {
     for value in ["\n\nevent: listed\nid: 00\ndata: {}\n\n", "\r\r\n", "\"\\", "\0"] {
-        let row = event(2, 1, Happened::Put { created: LogIndex(1), value: value.as_bytes().into() });
+        let row = event(2, 1, Happened::Put { created: Revision(1), value: value.as_bytes().into() });
         let read = parse(&events::entry(&News::Item(WatchItem::Row(row)), None).unwrap().bytes);
         assert_eq!((read.len(), read[0].1, read[0].2["value"].as_str()), (1, None, Some(value)));
     }

@@ -28,7 +28,7 @@ fn document() -> Arc<Document> {
 
 /// An event with an actor, one without, and a note's with one.
 fn events(present: bool, what: Happened) -> Push {
-    let (upto, note) = (LogIndex(0x0a0b), Note { value: value(b"v"), epoch: Epoch(9) });
+    let (upto, note) = (Revision(0x0a0b), Note { value: value(b"v"), epoch: Epoch(9) });
     let noted = NoteEvent {
         revision: upto,
         key: name("k"),
@@ -48,17 +48,17 @@ fn events(present: bool, what: Happened) -> Push {
 }
 
 fn audit_rows() -> Vec<AuditRow> {
-    let mut full = AuditRow::new(LogIndex(0x0a0b), "released", &caller());
+    let mut full = AuditRow::new(Revision(0x0a0b), "released", &caller());
     (full.key, full.session, full.epoch) = (Some(name("k")), Some(session()), Some(Epoch(9)));
     full.detail = "forced".into();
-    let mut bare = AuditRow::new(LogIndex(0x0a0b), "retired", &caller());
+    let mut bare = AuditRow::new(Revision(0x0a0b), "retired", &caller());
     bare.by = None;
     vec![full, bare]
 }
 
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (session, token, id, read) = (session(), SessionToken(0xabcd), RequestId(0xa1b2), read());
-    let (revision, epoch, barrier) = (LogIndex(0x0a00), Epoch(9), Epoch(7));
+    let (revision, epoch, barrier) = (Revision(0x0a00), Epoch(9), Epoch(7));
     let tags = Box::new([Some(name("o")), None]);
     let requests = [
         ("open session for", Request::OpenSessionFor { name: name("cn:ops/a"), token, ttl_ms: 30_000, tags }),
@@ -73,7 +73,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     ];
     let mut report = Box::new(AccessReport::new(caller(), revision));
     report.document = Some((document(), Actor::of(&caller())));
-    let nobody = Box::new(AccessReport::new(Caller::anonymous(), LogIndex(0)));
+    let nobody = Box::new(AccessReport::new(Caller::anonymous(), Revision(0)));
     let host = |mode: &str, expiry| {
         let tls = Some(TlsStatus::new(mode.into(), 3, expiry));
         Reply::Host(Box::new(HostStatus::new("threads".into(), "as configured".into()).with_tls(tls)))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use palisade_types::access::{Document, Limit, Rule, Verb};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::usage::{Account, AccountKind, Amounts, NearLimit, Quota, UsagePage, UsageRow};
-use palisade_types::{LogIndex, Name, NodeId, Reply, RequestId};
+use palisade_types::{Name, NodeId, Reply, RequestId, Revision};
 use palisade_wire::{Push, Query, Request};
 
 use super::{Message, read_of};
@@ -31,7 +31,7 @@ pub(super) fn all() -> Vec<(String, Message)> {
         [AccountKind::Name, AccountKind::Prefix, AccountKind::Owner, AccountKind::Address].map(row).into();
     (page.node, page.more, page.capacity) = (NodeId(7), true, Amounts::of(|quota| Some(quota as u64)));
     page.near_limits = Quota::ALL.iter().map(|quota| NearLimit::new("x", *quota)).collect();
-    let read = ReadMark { consistency: Consistency::Stale, revision: LogIndex(5) };
+    let read = ReadMark { consistency: Consistency::Stale, revision: Revision(5) };
     let usage = Query::Usage { own: false, after: Some(Account::new(AccountKind::Prefix, "")), rows: 9 };
     let over_rate = Push::OverRate { what: Quota::Requests.of_account(AccountKind::Name, "cn:a"), limit: 5 };
     [

@@ -9,7 +9,7 @@ use super::*;
 
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (id, session, read, key) = (RequestId(0xa1b2), session(), read(), name("k#1"));
-    let (revision, epoch, owner, reason) = (LogIndex(0x0a0b), Epoch(9), name("o"), name("why"));
+    let (revision, epoch, owner, reason) = (Revision(0x0a0b), Epoch(9), name("o"), name("why"));
     let caller = Caller::new(vec![name("cn:a")], Some(name("10.0.0.7:5100"))).unwrap();
     let held = TenureRef {
         key: &key,

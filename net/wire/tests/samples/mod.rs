@@ -37,7 +37,7 @@ use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
 use palisade_types::{
     Cause, Class, ClusterIdentity, ClusterVersion, Cursor, Description, Epoch, Event, Events, Fence,
     Happened, HolderInfo, LockRow, LogIndex, MembersError, Mode, Name, NodeId, OnDeath, OperatorAct,
-    OperatorRow, Outcome, Refusal, Reply, RequestId, ResourceRow, Selector, SessionId, SessionRow,
+    OperatorRow, Outcome, Refusal, Reply, RequestId, ResourceRow, Revision, Selector, SessionId, SessionRow,
     SessionToken, ShardId, Signature, Standing, Term, Ticket, Transition, TransitionKind, Value, ValueRow,
     WaiterInfo,
 };
@@ -128,7 +128,7 @@ fn name(text: &str) -> Name {
 }
 
 fn session() -> SessionId {
-    SessionId { shard: ShardId(3), opened: LogIndex(0x0102_0304) }
+    SessionId { shard: ShardId(3), opened: Revision(0x0102_0304) }
 }
 
 fn fence() -> Fence {
@@ -148,7 +148,7 @@ fn holder() -> HolderInfo {
 }
 
 fn read() -> ReadMark {
-    ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(99) }
+    ReadMark { consistency: Consistency::Linearizable, revision: Revision(99) }
 }
 
 /// Name and message, one line each in the golden file.
@@ -275,7 +275,7 @@ fn requests() -> Vec<(&'static str, Request)> {
         ("operate, retire", operate(OperatorAct::Retire { key: name("k"), epoch: Epoch(7) })),
         ("operate, transfer", operate(OperatorAct::Transfer { term: Term(7), to: None })),
         ("operate, transfer to", operate(OperatorAct::Transfer { term: Term(7), to: Some(NodeId(3)) })),
-        ("list operator acts", read_of(Query::ListOperatorActs { after: LogIndex(8), rows: 100 })),
+        ("list operator acts", read_of(Query::ListOperatorActs { after: Revision(8), rows: 100 })),
         ("put", Request::Put { session, ticket, key: name("svc/a"), value: (*b"10.0.0.7:80\0").into() }),
         ("put, no bytes", Request::Put { session, ticket, key: name("svc/a"), value: [].into() }),
         ("delete", Request::Delete { session, ticket, key: name("svc/a") }),
@@ -312,7 +312,7 @@ fn operate(act: OperatorAct) -> Request {
 
 fn operator_rows() -> Vec<OperatorRow> {
     let row = |act| OperatorRow {
-        revision: LogIndex(9),
+        revision: Revision(9),
         act,
         by: name("ops@host"),
         reason: name("on fire"),
@@ -345,23 +345,23 @@ fn replies() -> Vec<(String, Reply)> {
         (
             "described by lease",
             Reply::Described {
-                read: ReadMark { consistency: Consistency::Lease, revision: LogIndex(99) },
+                read: ReadMark { consistency: Consistency::Lease, revision: Revision(99) },
                 description: Box::new(no_record()),
             },
         ),
         (
             "described, stale",
             Reply::Described {
-                read: ReadMark { consistency: Consistency::Stale, revision: LogIndex(0) },
+                read: ReadMark { consistency: Consistency::Stale, revision: Revision(0) },
                 description: Box::new(no_record()),
             },
         ),
         ("locks", Reply::Locks { read: read(), rows: lock_rows(), more: true }),
         ("sessions", Reply::Sessions { read: read(), rows: session_rows(), more: false }),
         ("status", Reply::Status(Box::new(status()))),
-        ("operator done", Reply::OperatorDone { action: LogIndex(9) }),
+        ("operator done", Reply::OperatorDone { action: Revision(9) }),
         ("operator acts", Reply::OperatorActs { read: read(), rows: operator_rows(), more: true }),
-        ("put done", Reply::PutDone { session, ticket, revision: LogIndex(9) }),
+        ("put done", Reply::PutDone { session, ticket, revision: Revision(9) }),
         ("deleted", Reply::Deleted { session, ticket, existed: true }),
         ("value", Reply::Value { read: read(), row: Some(Box::new(value_rows()[0].clone())) }),
         ("value, none", Reply::Value { read: read(), row: None }),
@@ -372,14 +372,14 @@ fn replies() -> Vec<(String, Reply)> {
                 watch: 7,
                 cluster: ClusterIdentity(0xfeed_beef),
                 shard: ShardId(3),
-                revision: LogIndex(0x0a0b),
+                revision: Revision(0x0a0b),
             },
         ),
         ("unwatched", Reply::Unwatched { watch: 7 }),
-        ("resource claimed", Reply::ResourceClaimed { revision: LogIndex(9), keys: 1, other: None }),
+        ("resource claimed", Reply::ResourceClaimed { revision: Revision(9), keys: 1, other: None }),
         (
             "resource claimed, with another key",
-            Reply::ResourceClaimed { revision: LogIndex(9), keys: 3, other: Some(name("jobs/hourly")) },
+            Reply::ResourceClaimed { revision: Revision(9), keys: 3, other: Some(name("jobs/hourly")) },
         ),
         ("members", Reply::Members { read: read(), report: Box::new(members::report()) }),
         ("resources", Reply::Resources { read: read(), rows: resource_rows(), more: true }),
@@ -405,7 +405,7 @@ fn replies() -> Vec<(String, Reply)> {
 
 fn description() -> Description {
     let transition = |revision, kind| Transition {
-        revision: LogIndex(revision),
+        revision: Revision(revision),
         kind,
         session: session(),
         epoch: Epoch(6),
@@ -488,8 +488,8 @@ fn value_rows() -> Vec<ValueRow> {
         value: value.into(),
         session: session(),
         owner,
-        created: LogIndex(8),
-        modified: LogIndex(9),
+        created: Revision(8),
+        modified: Revision(9),
         ending,
     };
     vec![row("svc/a", b"10.0.0.7:80\0", Some(name("höst")), false), row("svc/b", b"", None, true)]
@@ -539,7 +539,7 @@ fn pushes() -> Vec<(&'static str, Push)> {
                 present: false,
                 coalesced: false,
                 continued: false,
-                upto: LogIndex(0x0a0b),
+                upto: Revision(0x0a0b),
                 events: changes(),
             },
         ),
@@ -550,7 +550,7 @@ fn pushes() -> Vec<(&'static str, Push)> {
                 present: true,
                 coalesced: false,
                 continued: true,
-                upto: LogIndex(0x0a0b),
+                upto: Revision(0x0a0b),
                 events: rows(),
             },
         ),
@@ -561,24 +561,24 @@ fn pushes() -> Vec<(&'static str, Push)> {
                 present: false,
                 coalesced: true,
                 continued: false,
-                upto: LogIndex(0x0a0b),
+                upto: Revision(0x0a0b),
                 events: Events::default(),
             },
         ),
-        ("progress", Push::Progress { watch: 7, upto: LogIndex(0x0a0b) }),
-        ("watch ended", Push::WatchEnded { watch: 7, why: WatchEnd::Resync, oldest: LogIndex(0x0a00) }),
+        ("progress", Push::Progress { watch: 7, upto: Revision(0x0a0b) }),
+        ("watch ended", Push::WatchEnded { watch: 7, why: WatchEnd::Resync, oldest: Revision(0x0a00) }),
     ]
 }
 
 fn event(key: Option<&str>, owner: Option<&str>, what: Happened) -> Event {
-    Event { revision: LogIndex(0x0a0b), key: key.map(name), session: session(), owner: owner.map(name), what }
+    Event { revision: Revision(0x0a0b), key: key.map(name), session: session(), owner: owner.map(name), what }
 }
 
 fn changes() -> Events {
     let (epoch, barrier) = (Epoch(0x11_2233), Epoch(0x11_2230));
     let how = |how| Happened::Released { epoch, barrier, how };
     let ended = |cause| how(TransitionKind::SessionEnded(cause));
-    let action = LogIndex(0x0a0b);
+    let action = Revision(0x0a0b);
     [
         event(Some("k"), Some("o"), Happened::Granted { epoch, barrier }),
         event(Some("k"), None, how(TransitionKind::Released)),
@@ -593,8 +593,8 @@ fn changes() -> Events {
         event(None, Some("o"), Happened::SessionEnded { cause: Cause::Closed }),
         event(Some("e"), Some("o"), Happened::Elected { epoch, value: value(b"first") }),
         event(Some("e"), None, Happened::Proclaimed { epoch, value: value(b"then") }),
-        event(Some("v"), Some("o"), Happened::Put { created: LogIndex(0x0a00), value: value(b"here") }),
-        event(Some("v"), Some("o"), Happened::Put { created: LogIndex(0x0a0b), value: value(b"") }),
+        event(Some("v"), Some("o"), Happened::Put { created: Revision(0x0a00), value: value(b"here") }),
+        event(Some("v"), Some("o"), Happened::Put { created: Revision(0x0a0b), value: value(b"") }),
         event(Some("v"), None, Happened::Deleted),
         event(Some("v"), None, Happened::Vanished { cause: Cause::Expired { silent_ms: 31_000 } }),
     ]
@@ -607,7 +607,7 @@ fn value(bytes: &[u8]) -> Value {
 }
 
 fn stands(ending: bool) -> Happened {
-    let (created, modified) = (LogIndex(0x0a00), LogIndex(0x0a02));
+    let (created, modified) = (Revision(0x0a00), Revision(0x0a02));
     Happened::Stands { created, modified, ending, value: value(b"here") }
 }
 
@@ -632,7 +632,7 @@ fn watch(selector: Selector, present: bool, cursor: Option<Cursor>) -> Request {
 }
 
 fn cursor() -> Cursor {
-    Cursor::new(ClusterIdentity(0xfeed_beef), ShardId(3), LogIndex(0x0a0b))
+    Cursor::new(ClusterIdentity(0xfeed_beef), ShardId(3), Revision(0x0a0b))
 }
 
 pub(crate) fn version_7() -> Vec<(String, Message)> {

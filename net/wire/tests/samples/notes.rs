@@ -16,7 +16,7 @@ fn run(state: RunState) -> SlotRun {
 
 fn events(present: bool, plain: Event) -> Push {
     let noted = |session, owner, bytes| {
-        let (revision, key, note) = (LogIndex(0x0a0b), name("k"), note(bytes));
+        let (revision, key, note) = (Revision(0x0a0b), name("k"), note(bytes));
         AnyEvent::Note(NoteEvent { revision, key, session, owner, note, is_present: present })
     };
     let (plain, nobody) = (AnyEvent::Plain(plain), SessionId::default());
@@ -24,7 +24,7 @@ fn events(present: bool, plain: Event) -> Push {
         true => Events::of([plain, noted(nobody, None, b"row 17")]),
         false => Events::of([noted(session(), Some(name("o")), b"row 17"), noted(nobody, None, b""), plain]),
     };
-    Push::Events { watch: 7, present, coalesced: false, continued: false, upto: LogIndex(0x0a0b), events }
+    Push::Events { watch: 7, present, coalesced: false, continued: false, upto: Revision(0x0a0b), events }
 }
 
 pub(crate) fn all() -> Vec<(String, Message)> {

@@ -45,7 +45,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ),
     ];
     let pools = vec![PoolRow::new(key(), size, 9, 70_000), PoolRow::new(name("seats"), PoolSize::MAX, 0, 0)];
-    let undated = AuditRow::new(LogIndex(0x0a0b), "pool-resized", &Caller::anonymous());
+    let undated = AuditRow::new(Revision(0x0a0b), "pool-resized", &Caller::anonymous());
     let mut dated = undated.clone();
     dated.time = Some(1_800_000_000);
     let others = [

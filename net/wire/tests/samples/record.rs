@@ -26,7 +26,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ("request release, overheld", Message::Request(id, Request::ReleaseOverheld { session, ticket })),
         (
             "request list actions",
-            Message::Request(id, read_of(Query::ListActions { after: LogIndex(8), rows: 100 })),
+            Message::Request(id, read_of(Query::ListActions { after: Revision(8), rows: 100 })),
         ),
         ("reply actions", Message::Reply(id, Reply::Actions { read: read(), rows, more: true })),
         ("reply history, with details", detailed_history()),
@@ -39,7 +39,7 @@ pub(crate) fn changes() -> Vec<(String, Message)> {
     let (id, act) = (RequestId(0xa1b2), ActionRow::from(operator_rows().remove(0)));
     let row = |setting| ActionRow { action: Action::Configured(setting), ..act.clone() };
     let rows = vec![row(Setting::Access), row(Setting::Limits)];
-    let query = Query::ListAllActions { after: LogIndex(8), rows: 100 };
+    let query = Query::ListAllActions { after: Revision(8), rows: 100 };
     let all = [
         ("request list all actions", Message::Request(id, read_of(query))),
         (

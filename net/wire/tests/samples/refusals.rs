@@ -18,15 +18,15 @@ pub(super) fn refusals() -> Vec<(&'static str, Refusal)> {
         ("SessionEnded, forgotten", Refusal::SessionEnded { session, cause: Cause::Forgotten }),
         ("NotHeld", Refusal::NotHeld { asked: Epoch(7), last: Epoch(8) }),
         ("InUse", Refusal::InUse),
-        ("Compacted", Refusal::Compacted { oldest: LogIndex(0x0a00) }),
+        ("Compacted", Refusal::Compacted { oldest: Revision(0x0a00) }),
         ("ClusterReset", Refusal::ClusterReset),
         (
             "SessionEnded, reported dead",
-            Refusal::SessionEnded { session, cause: Cause::ReportedDead { action: LogIndex(9) } },
+            Refusal::SessionEnded { session, cause: Cause::ReportedDead { action: Revision(9) } },
         ),
         (
             "SessionEnded, evicted",
-            Refusal::SessionEnded { session, cause: Cause::Evicted { action: LogIndex(9) } },
+            Refusal::SessionEnded { session, cause: Cause::Evicted { action: Revision(9) } },
         ),
         ("NotAttached", Refusal::NotAttached { session }),
         ("SessionFull", Refusal::SessionFull { what: "keys".to_string(), limit: 1000 }),

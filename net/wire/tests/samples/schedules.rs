@@ -4,7 +4,7 @@ use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::schedules::{
     Expectation, JobChange, JobRecord, JobSchedule, JobUpdate, Remark, RemarkKind, RunTimes,
 };
-use palisade_types::{Epoch, LogIndex, Name, Reply, RequestId, RunState};
+use palisade_types::{Epoch, Name, Reply, RequestId, Revision, RunState};
 use palisade_wire::{Query, Request};
 
 use super::{Message, read_of};
@@ -47,7 +47,7 @@ pub(super) fn all() -> Vec<(String, Message)> {
         runs: vec![RunTimes { slot: name("mon"), state: RunState::Lost, first_ms: 3, last_ms: 4 }],
         has_older_runs: true,
     };
-    let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(5) };
+    let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(5) };
     let reply = Message::Reply(id, Reply::JobRecords { read, rows: vec![record], more: true });
     let requests = requests.map(|(name, request)| (format!("request {name}"), Message::Request(id, request)));
     requests.into_iter().chain([("reply job records".to_owned(), reply)]).collect()

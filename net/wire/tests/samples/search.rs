@@ -21,8 +21,8 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         value: [].into(),
         session,
         owner: None,
-        created: LogIndex(3),
-        modified: LogIndex(4),
+        created: Revision(3),
+        modified: Revision(4),
         ending: false,
     };
     let claimant = Claimant { session, owner: name("runner:1"), is_waiting: true };

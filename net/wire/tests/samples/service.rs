@@ -8,7 +8,7 @@ use super::*;
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (id, read) = (RequestId(0xa1b2), read());
     let order = |key, place, in_service| {
-        let (key, as_of, by, reason) = (name(key), LogIndex(0x0a0b), name("ann"), name("repairs"));
+        let (key, as_of, by, reason) = (name(key), Revision(0x0a0b), name("ann"), name("repairs"));
         let order = ServiceOrder { key, place, in_service, as_of, by, reason };
         Message::Request(id, Request::SetService(Box::new(order)))
     };

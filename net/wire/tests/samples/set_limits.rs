@@ -1,12 +1,12 @@
 //! What version 7 adds: the limits of the cluster.
 
-use palisade_types::{ClusterLimit, ClusterLimits, LimitChanges, LimitsReport, LogIndex, Reply, RequestId};
+use palisade_types::{ClusterLimit, ClusterLimits, LimitChanges, LimitsReport, Reply, RequestId, Revision};
 use palisade_wire::{Query, Request};
 
 use super::{Message, read};
 
 pub(crate) fn all() -> Vec<(String, Message)> {
-    let (id, read, revision) = (RequestId(0xa1b2), read(), LogIndex(0x0a0b));
+    let (id, read, revision) = (RequestId(0xa1b2), read(), Revision(0x0a0b));
     let values = [(ClusterLimit::Sessions, 1_000_000), (ClusterLimit::StateBytes, 4 << 30)];
     let changes = LimitChanges::new(values).expect("within bounds");
     let used = |limit| (limit == ClusterLimit::Sessions).then_some(7);

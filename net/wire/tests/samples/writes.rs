@@ -8,7 +8,7 @@ use super::*;
 pub(super) const LIMITS: [LimitKind; 2] = [LimitKind::LastingKeys, LimitKind::LastingBytes];
 
 pub(crate) fn all() -> Vec<(String, Message)> {
-    let (id, session, ticket, revision) = (RequestId(0xa1b2), session(), Ticket(7), LogIndex(0x0a0b));
+    let (id, session, ticket, revision) = (RequestId(0xa1b2), session(), Ticket(7), Revision(0x0a0b));
     let guards =
         [Guard::Held { key: "{t}l", epoch: Epoch(5) }, Guard::Revision { key: "{t}a", modified: revision }];
     let changes = [

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use palisade_client::{Fence, LogIndex};
+use palisade_client::{Fence, Revision};
 
 const GUARDS: &str = "Guards (the write is applied only if all are true)";
 const MORE: &str = "More changes (applied atomically)";
@@ -41,7 +41,7 @@ pub(crate) struct GuardArgs {
     /// KEY does not have to be one of the keys that you change. You can omit KEY if the write changes only one key.
     /// This option can be repeated.
     #[arg(long, value_name = "[KEY=]N", value_parser = revision, allow_negative_numbers = true, help_heading = GUARDS)]
-    pub(crate) if_revision: Vec<(Option<String>, LogIndex)>,
+    pub(crate) if_revision: Vec<(Option<String>, Revision)>,
     /// Write only if this fencing token's lock is still held [default: PALISADE_FENCE].
     ///
     /// Inside a command that runs under `lock`, `once` or `elect`, use --if-held without a value. Otherwise, write
@@ -52,8 +52,8 @@ pub(crate) struct GuardArgs {
 }
 
 /// A key may have an equals sign itself.
-fn revision(text: &str) -> Result<(Option<String>, LogIndex), &'static str> {
+fn revision(text: &str) -> Result<(Option<String>, Revision), &'static str> {
     let (key, number) = text.rsplit_once('=').map_or((None, text), |(key, number)| (Some(key), number));
     let number = number.trim().parse().map_err(|_| "expected a revision such as 41 or KEY=41")?;
-    Ok((key.map(str::to_owned), LogIndex(number)))
+    Ok((key.map(str::to_owned), Revision(number)))
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, Epoch, LogIndex, SessionId, Standing};
+use palisade_client::{CallError, Client, Epoch, Revision, SessionId, Standing};
 use palisade_os::clock;
 use palisade_tls::diagnostic_of;
 use palisade_types::Explain;
@@ -139,7 +139,7 @@ impl Given {
 
     /// Whether the session lives.
     async fn lives(&self, client: &Client) -> Result<bool, CallError> {
-        let before = SessionId { opened: LogIndex(self.session.opened.0.saturating_sub(1)), ..self.session };
+        let before = SessionId { opened: Revision(self.session.opened.0.saturating_sub(1)), ..self.session };
         let page = client.sessions(Some(before), 1).await?;
         Ok(page.rows.first().is_some_and(|row| row.session == self.session))
     }

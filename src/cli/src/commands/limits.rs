@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use palisade_client::{
-    Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Reason, ShardId,
+    Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, Reason, Revision, ShardId,
 };
 use palisade_types::Explain;
 
@@ -28,7 +28,7 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
         Some(LimitsVerb::Set { values, if_revision }) => {
             let changes = LimitChanges::new(values).map_err(Failure::usage)?;
             let were_unlike = !shards::differing_limits(&all).is_empty();
-            let expected = if_revision.map_or(report.revision, LogIndex);
+            let expected = if_revision.map_or(report.revision, Revision);
             set(global, &client, (&report, were_unlike), &changes, expected).await
         }
     }
@@ -76,7 +76,7 @@ async fn set(
     client: &Client,
     (before, were_unlike): (&LimitsReport, bool),
     changes: &LimitChanges,
-    expected: LogIndex,
+    expected: Revision,
 ) -> Result<u8, Failure> {
     let retry = format!("the limits may have been changed. Retry with --if-revision {expected}");
     let revision = client.set_limits(changes.clone(), expected).await;

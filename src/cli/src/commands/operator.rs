@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use palisade_client::{
-    ActionRow, CallError, Client, Cursor, Epoch, LogIndex, Operator, OwnerReport, Refusal, ReportError,
+    ActionRow, CallError, Client, Cursor, Epoch, Operator, OwnerReport, Refusal, ReportError, Revision,
     SessionId, SessionRow, ShardId,
 };
 use palisade_types::caller::NAME_KINDS;
@@ -45,7 +45,7 @@ fn session_id(text: &str) -> Result<SessionId, Failure> {
 }
 
 /// Says what was done, and under which revision it is on record.
-fn say_done(global: &Global, action: LogIndex, what: &str) -> Result<u8, Failure> {
+fn say_done(global: &Global, action: Revision, what: &str) -> Result<u8, Failure> {
     output::conclude(global, Brief::Action { action: action.0 }, format!("{what} (action {action})"))
 }
 
@@ -54,7 +54,7 @@ async fn say_ended(
     global: &Global,
     client: &Client,
     session: SessionId,
-    done: Result<LogIndex, CallError>,
+    done: Result<Revision, CallError>,
 ) -> Result<u8, Failure> {
     match done {
         Err(error) if !error.is_final() && shards::are_several(client).await => {
@@ -80,7 +80,7 @@ pub(crate) async fn report_dead(global: &Global, args: &ReportDeadArgs) -> Resul
 
 /// Up to where sessions are meant. It prints as `--as-of` takes it.
 enum AsOf {
-    One(LogIndex),
+    One(Revision),
     Shards(Cursor),
 }
 
@@ -98,7 +98,7 @@ impl AsOf {
             ));
         }
         Ok(match (shards, given) {
-            (1, [revision]) => AsOf::One(LogIndex(*revision)),
+            (1, [revision]) => AsOf::One(Revision(*revision)),
             (1, _) => AsOf::One(operator.as_of().await?),
             _ => {
                 let mut cutoff = operator.cutoff().await?;
@@ -355,7 +355,7 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
 }
 
 rows! {
-    struct RetiredJson(action: LogIndex, removed: &Stored) {
+    struct RetiredJson(action: Revision, removed: &Stored) {
         action: u64 = action.0,
         ?removed_note: Option<NoteJson> = removed.note.is_some().then(|| NoteJson::new(removed.note.as_ref())),
         ?removed_slots: Option<usize> = removed.is_job().then_some(removed.runs.len()),
@@ -391,7 +391,7 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
     let (mut out, mut said) = (Output::new(global.json), None);
     let mut all: Vec<(ShardId, ActionRow)> = Vec::new();
     for &shard in &meant {
-        let (client, mut next) = (client.shard(shard), Some(LogIndex(args.after)));
+        let (client, mut next) = (client.shard(shard), Some(Revision(args.after)));
         while let Some(after) = next {
             let page = reads::ask!(args.how, client, actions(after, PAGE_ROWS))?;
             reads::say_how(&mut out, page.read, &mut said)?;
@@ -429,14 +429,14 @@ mod tests {
     fn a_report_that_fails_says_how_to_repeat_it_unless_nothing_was_begun() {
         let waited = std::time::Duration::from_secs(10);
         let outage = CallError::Unavailable { waited, last: "refused".into() };
-        let text = halfway(&outage, &AsOf::One(LogIndex(42)), 7, REPORT);
+        let text = halfway(&outage, &AsOf::One(Revision(42)), 7, REPORT);
         assert!(
             text.to_string().contains("7 sessions")
                 && text.to_string().ends_with("Repeat the report with --as-of 42"),
             "{text}"
         );
-        let beyond = CallError::Beyond { asked: LogIndex(42), end: LogIndex(9) };
-        let text = halfway(&beyond, &AsOf::One(LogIndex(42)), 0, REPORT);
+        let beyond = CallError::Beyond { asked: Revision(42), end: Revision(9) };
+        let text = halfway(&beyond, &AsOf::One(Revision(42)), 0, REPORT);
         assert!(
             text.to_string().contains("no session was reported dead") && !text.to_string().contains("Repeat"),
             "{text}"

@@ -1,6 +1,6 @@
 //! The verbs that take something out of service and return it: `pool drain`, `pool undrain`, `job pause` and `job resume`.
 
-use palisade_client::{CallError, HolderInfo, LogIndex, Refusal, Standing};
+use palisade_client::{CallError, HolderInfo, Refusal, Revision, Standing};
 use palisade_types::Explain;
 use palisade_types::pool::{PLACE_MARK, place_of};
 use serde::Serialize;
@@ -79,7 +79,7 @@ fn pool_and_place(PlaceArgs { key, place }: &PlaceArgs) -> Result<(&str, u16), F
     })
 }
 
-pub(super) fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<LogIndex, Failure> {
+pub(super) fn judged(key: &str, done: Result<Revision, CallError>) -> Result<Revision, Failure> {
     done.map_err(|error| match &error {
         CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
             Failure::new(exit::REFUSED, reason.context(key))
@@ -96,7 +96,7 @@ pub(super) fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<Log
 pub(super) fn say(
     global: &Global,
     row: impl Serialize,
-    revision: LogIndex,
+    revision: Revision,
     state: &str,
     rest: &str,
 ) -> Result<u8, Failure> {

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use palisade_client::{CallError, Fence, LogIndex, Refusal, Session, WriteError, WriteRequest};
+use palisade_client::{CallError, Fence, Refusal, Revision, Session, WriteError, WriteRequest};
 use palisade_types::Explain;
 use palisade_types::limits::CLEANUP_INCARNATION;
 
@@ -81,7 +81,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
 }
 
 /// Sends the write and closes its session. That also cancels a write without an answer, which could undo a later one.
-async fn commit(global: &Global, session: Session, write: WriteRequest) -> Result<LogIndex, Failure> {
+async fn commit(global: &Global, session: Session, write: WriteRequest) -> Result<Revision, Failure> {
     let mut signals = Signals::listen()?;
     let (code, cause) = match unless_ended(write.commit(), &mut signals).await? {
         Err(code) => (code, "interrupted by a signal".into()),
@@ -107,10 +107,10 @@ async fn commit(global: &Global, session: Session, write: WriteRequest) -> Resul
 
 /// Gives each guard its key.
 fn revisions(
-    guards: Vec<(Option<String>, LogIndex)>,
+    guards: Vec<(Option<String>, Revision)>,
     changes: &[Change],
-) -> Result<Vec<(String, LogIndex)>, Failure> {
-    let with_key = |(key, revision): (Option<String>, LogIndex)| match (key, changes) {
+) -> Result<Vec<(String, Revision)>, Failure> {
+    let with_key = |(key, revision): (Option<String>, Revision)| match (key, changes) {
         (Some(key), _) => check_name("--if-revision", &key).map(|()| (key, revision)),
         (None, [(only, _)]) => Ok((only.clone(), revision)),
         (None, _) => Err(Failure::usage(
@@ -161,7 +161,7 @@ fn failure(error: &WriteError) -> Failure {
 /// What to do after a failed write, in the terms of the command line.
 fn next_step(error: &WriteError) -> Option<String> {
     let step = match error {
-        WriteError::Conflict { key, modified: LogIndex(0) } => {
+        WriteError::Conflict { key, modified: Revision(0) } => {
             format!("to write while the key does not exist, use --if-revision {}=0", quoted(key))
         }
         WriteError::Conflict { key, .. } => format!(
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_rejected_write_ends_with_exactly_one_hint() {
         let conflict =
-            |modified| WriteError::Conflict { key: "a b".to_owned(), modified: LogIndex(modified) };
+            |modified| WriteError::Conflict { key: "a b".to_owned(), modified: Revision(modified) };
         for (error, code, step) in [
             (conflict(7), exit::REFUSED, "`palisade get --json 'a b'`"),
             (conflict(0), exit::REFUSED, "--if-revision 'a b'=0"),

@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use palisade_client::{
-    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, Health, HostStatus, LogIndex, NodeId,
-    NodeStatus, Overview, Problem, Reason, ShardId, Suffrage,
+    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, Health, HostStatus, NodeId, NodeStatus,
+    Overview, Problem, Reason, Revision, ShardId, Suffrage,
 };
 use palisade_os::clock;
 use palisade_types::doubt;
@@ -32,7 +32,7 @@ pub(crate) struct EndpointStatus {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) host: Option<HostStatus>,
     /// The revision of its access document, 0 for none.
-    pub(crate) access: Option<LogIndex>,
+    pub(crate) access: Option<Revision>,
     /// Its verdict.
     pub(crate) health: Option<Health>,
     pub(crate) answer: Result<NodeStatus, CallError>,
@@ -221,7 +221,7 @@ async fn ask(
 }
 
 /// A node that is still applying its log may not have come to its document yet.
-async fn access_of(client: &Client, status: Option<&NodeStatus>) -> Option<LogIndex> {
+async fn access_of(client: &Client, status: Option<&NodeStatus>) -> Option<Revision> {
     status.filter(|status| !status.is_recovering())?;
     Some(tokio::time::timeout(MEMBERS_TIME, client.read_stale().whoami()).await.ok()?.ok()?.value.revision)
 }

@@ -1,6 +1,6 @@
 //! Commands that ask several shards, and how they name them.
 
-use palisade_client::{CallError, Client, Document, LimitsReport, LogIndex, Problem, ShardId};
+use palisade_client::{CallError, Client, Document, LimitsReport, Problem, Revision, ShardId};
 pub(crate) use palisade_types::shard_differences::{differing_limits, grouped};
 use palisade_types::shard_differences::{differing_policies, named};
 use palisade_types::shards::{all_shards, shard_of_prefix};
@@ -58,7 +58,7 @@ pub(crate) async fn limits(client: &Client) -> Result<Vec<(ShardId, LimitsReport
 
 /// What this client can learn of a shard's access document.
 pub(crate) struct Access {
-    revision: LogIndex,
+    revision: Revision,
     /// Only with the right `access`.
     document: Option<Document>,
 }

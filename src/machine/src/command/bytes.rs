@@ -7,7 +7,7 @@ use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::write::Write;
 use palisade_types::{
-    ActRef, Cause, Class, ClusterVersion, DecodeError, LogIndex, Mode, NameError, OnDeath, Reader, SessionId,
+    ActRef, Cause, Class, ClusterVersion, DecodeError, Mode, NameError, OnDeath, Reader, Revision, SessionId,
     ShardId, Ticket, Writer, layout,
 };
 
@@ -48,6 +48,7 @@ layout! {
         30 => PinResource { resource, key, pinned as Implied(false) },
         31 => ExpectOffer { session, ticket },
         32 => WithdrawOffer { session, ticket },
+        LEAP => Leap { date_ms },
     }
     except Acquire;
 }
@@ -57,6 +58,7 @@ layout! {
 const ACQUIRE: u8 = 4;
 const RELEASE: u8 = 5;
 const RAISE_VERSION: u8 = 14;
+pub(super) const LEAP: u8 = 33;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -205,7 +207,7 @@ fn get_cause(r: &mut Reader<'_>) -> Result<Cause, DecodeError> {
 fn claim_of(bytes: &[u8; CLAIM_BYTES]) -> (SessionId, Ticket) {
     let [s0, s1, s2, s3, rest @ ..] = *bytes;
     let [o0, o1, o2, o3, o4, o5, o6, o7, t0, t1, t2, t3, t4, t5, t6, t7] = rest;
-    let opened = LogIndex(u64::from_le_bytes([o0, o1, o2, o3, o4, o5, o6, o7]));
+    let opened = Revision(u64::from_le_bytes([o0, o1, o2, o3, o4, o5, o6, o7]));
     let session = SessionId { shard: ShardId(u32::from_le_bytes([s0, s1, s2, s3])), opened };
     (session, Ticket(u64::from_le_bytes([t0, t1, t2, t3, t4, t5, t6, t7])))
 }

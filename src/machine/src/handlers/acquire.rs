@@ -11,10 +11,11 @@ use crate::containers::slab::{NONE, Slot};
 use crate::handlers::once::key_is_a_job;
 use crate::handlers::pools::nobody;
 use crate::handlers::wish::{Wanted, Wish};
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
 use crate::records::idle::Rank;
 use crate::records::locks::Lock;
+use crate::records::past::When;
 use crate::records::tally::Use;
 use crate::records::tickets::TICKET_MAX;
 
@@ -22,7 +23,7 @@ impl Machine {
     /// Answers an acquire. The order of the questions is part of the replicated behaviour.
     pub(crate) fn acquire(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         wish: Wish<'_>,
@@ -71,7 +72,7 @@ impl Machine {
     /// An acquire whose ticket is open gets its answer again, if it is the same acquire.
     fn repeat_acquire(
         &self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         claim: Slot,
@@ -97,7 +98,7 @@ impl Machine {
     }
 
     /// Why a new claim gets neither its key nor a place in the queue, and how that finishes its ticket.
-    fn refusal(&self, at: Applied, owner: Slot, ticket: Ticket, wish: &Wish<'_>) -> Option<(Outcome, Reply)> {
+    fn refusal(&self, at: When, owner: Slot, ticket: Ticket, wish: &Wish<'_>) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
         if (wish.pool.is_some() || !self.pools.sizes.is_empty())
             && let Some(refusal) = self.no_place(wish)
@@ -172,7 +173,7 @@ impl Machine {
     /// A new claim that nothing speaks against: it is granted or queued.
     fn claim_key(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         owner: Slot,
         ticket: Ticket,
@@ -200,7 +201,7 @@ impl Machine {
         if let Some(size) = pool.filter(|_| !is_known) {
             self.found_pool(lock, size);
         }
-        let claim = Claim::new(owner, lock, ticket, flags, resource, at.when());
+        let claim = Claim::new(owner, lock, ticket, flags, resource, at);
         let claim = self.claims.insert(claim);
         self.sessions.records[owner].open.add(ticket, claim);
         self.count_claim(owner, lock, Use::Key, 1);

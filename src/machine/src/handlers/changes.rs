@@ -9,16 +9,17 @@ use palisade_types::limits::OPERATOR_ACTS_KEPT;
 use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::{Caller, ClusterVersion, Name};
 
-use crate::machine::{Applied, Machine};
+use crate::machine::Machine;
 use crate::records::changes::Change;
+use crate::records::past::When;
 
 impl Machine {
     /// Writes the audit row of a change, and keeps the change among the actions, where no client's events displace it.
-    pub(crate) fn record_change(&mut self, at: Applied, caller: &Caller, setting: Setting, detail: String) {
+    pub(crate) fn record_change(&mut self, at: When, caller: &Caller, setting: Setting, detail: String) {
         // Members of older builds keep no such record, and replicas compare their states.
         if self.version >= ClusterVersion::ACCOUNTS {
             let (by, detail) = (caller.name().clone(), shortened(&detail));
-            self.changes.insert(at.index, Change { setting, clock_ms: at.clock_ms, by, detail });
+            self.changes.insert(at.revision, Change { setting, clock_ms: at.clock_ms, by, detail });
         }
         if let Some(&oldest) = self.changes.keys().next().filter(|_| self.changes.len() > OPERATOR_ACTS_KEPT)
         {

@@ -11,11 +11,11 @@ use palisade_types::{
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::acquire::tickets_full;
 use crate::handlers::repeats::Purpose;
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::queries::news::of_grant;
 use crate::records::claims::flag;
 use crate::records::history::Release;
-use crate::records::past::Tenure;
+use crate::records::past::{Tenure, When};
 use crate::timings::Phase;
 
 impl Machine {
@@ -23,7 +23,7 @@ impl Machine {
     /// key from the head of its queue. Repeating it repeats the new fence.
     pub(crate) fn downgrade(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         holds: Ticket,
@@ -57,13 +57,13 @@ impl Machine {
 
     /// Ends an exclusive tenure, and makes of its claim one that wants to share the key that nobody
     /// holds for the moment.
-    fn convert(&mut self, at: Applied, owner: Slot, claim: Slot, ticket: Ticket) {
+    fn convert(&mut self, at: When, owner: Slot, claim: Slot, ticket: Ticket) {
         self.unlist_offer(claim);
         let (epoch, barrier) = self.tenure_of(claim);
         let record = &mut self.claims.records[claim];
         let (before, lock, granted) = (record.ticket, record.lock, record.since);
         self.stopwatch.stop(Phase::Hold, record, &self.locks.records[lock], &self.calendar);
-        (record.ticket, record.since) = (ticket, at.when());
+        (record.ticket, record.since) = (ticket, at);
         record.flags = record.flags & !flag::ON_OFFER | flag::SHARED | flag::DOWNGRADED;
         self.locks.records[lock].holder = NONE;
         if self.mutants.has(Mutant::DowngradeKeepsEpoch) {
@@ -80,8 +80,8 @@ impl Machine {
         let what = Happened::Released { epoch, barrier, how };
         let (event, stamps) = (self.news.len(), [granted.clock_ms, at.clock_ms]);
         self.releases.push(Release { event, stamps, mode: Mode::Exclusive, is_place: false, details: None });
-        self.news.push(of_grant(at.index, &self.locks.records[lock], id, owner.owner.as_ref(), what));
-        self.locks.history_mut(lock).record(Tenure { session, epoch, granted, ended: at.when(), how });
+        self.news.push(of_grant(at.revision, &self.locks.records[lock], id, owner.owner.as_ref(), what));
+        self.locks.history_mut(lock).record(Tenure { session, epoch, granted, ended: at, how });
     }
 
     fn repeat_downgrade(&self, session: SessionId, ticket: Ticket, holds: Ticket) -> Option<Reply> {

@@ -14,12 +14,13 @@ use palisade_types::{
 };
 
 use crate::containers::slab::{NONE, Slot};
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::queries::details::leads_to_quarantine;
 use crate::records::claims::State;
 use crate::records::ended::EndedSession;
 use crate::records::history::Death;
 use crate::records::open::Open;
+use crate::records::past::When;
 use crate::records::session::{Life, Session};
 use crate::records::tickets::Tickets;
 
@@ -27,7 +28,7 @@ impl Machine {
     /// Opens a session, or finds the one that this token has opened. `tags`: owner, incarnation.
     pub(crate) fn open_session(
         &mut self,
-        at: Applied,
+        at: When,
         caller: Arc<Caller>,
         token: SessionToken,
         ttl_ms: u32,
@@ -67,7 +68,7 @@ impl Machine {
         let [owner, incarnation] =
             tags.map(|tag| tag.map(|t| Name::new(t).expect("checked when the command was decoded")));
         let slot = self.sessions.insert(Session {
-            opened: at.index,
+            opened: at.revision,
             open: Open::default(),
             tickets: Tickets::default(),
             life: Life::Live { ttl_ms, values: 0 },
@@ -80,9 +81,9 @@ impl Machine {
         }
         self.access.assign(slot, caller);
         self.join_account(slot);
-        self.roll.hear(at.index);
+        self.roll.hear(at.revision);
         self.tell_session(slot, Happened::SessionOpened { ttl_ms });
-        let session = self.id(at.index);
+        let session = self.id(at.revision);
         effects.push(Effect::Reply(opened(session, ttl_ms)));
         effects.push(Effect::SessionOpened { session, ttl_ms });
     }
@@ -100,7 +101,7 @@ impl Machine {
     /// keys (at most 50), those that others wait for first, and puts the rest in the backlog.
     pub(crate) fn end_session(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         cause: Cause,
         outage: Option<Outage>,
@@ -122,7 +123,7 @@ impl Machine {
     /// Ends a session that lives; the reply is the caller's.
     pub(crate) fn end_live(
         &mut self,
-        at: Applied,
+        at: When,
         slot: Slot,
         cause: Cause,
         release_now: u32,
@@ -201,7 +202,7 @@ impl Machine {
     /// Releases what a dead session has in quarantine: it is known to be dead.
     pub(crate) fn release_quarantined(
         &mut self,
-        at: Applied,
+        at: When,
         slot: Slot,
         cause: Cause,
         release_now: u32,
@@ -224,7 +225,7 @@ impl Machine {
     /// Returns how many more it might have released.
     fn release_some(
         &mut self,
-        at: Applied,
+        at: When,
         slot: Slot,
         cause: Cause,
         release_now: u32,
@@ -256,7 +257,7 @@ impl Machine {
     /// Goes on where entries had no room: lets in waiters that may share their key, and releases keys
     /// from the backlog, at most 50: those that others wait for first, then the other locks, then
     /// ephemeral keys.
-    pub(crate) fn sweep(&mut self, at: Applied, releases: u32, effects: &mut Vec<Effect>) {
+    pub(crate) fn sweep(&mut self, at: When, releases: u32, effects: &mut Vec<Effect>) {
         while let Some(&lock) = self.due.front() {
             self.admit(at, lock, effects);
             if self.due.front() == Some(&lock) {
@@ -278,7 +279,7 @@ impl Machine {
     }
 
     /// A session is about to end. The release of its last key forgets this.
-    pub(crate) fn note_death(&mut self, at: Applied, session: Slot, cause: Cause, outage: Option<Outage>) {
+    pub(crate) fn note_death(&mut self, at: When, session: Slot, cause: Cause, outage: Option<Outage>) {
         let session = &self.sessions.records[session];
         if session.open.held > 0 && leads_to_quarantine(cause) {
             self.deaths.insert(session.opened, Death { cause, stamp: at.clock_ms, outage });

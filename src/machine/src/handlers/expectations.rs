@@ -4,10 +4,11 @@ use alloc::format;
 
 use palisade_types::limits::EXPECTATION_BYTES_MAX;
 use palisade_types::schedules::{Expectation, JobChange, JobSchedule, JobUpdate, Remark, RemarkKind};
-use palisade_types::{Caller, ClusterVersion, Epoch, Key, LimitKind, LogIndex, Name, Refusal, RunState};
+use palisade_types::{Caller, ClusterVersion, Epoch, Key, LimitKind, Name, Refusal, Revision, RunState};
 
 use crate::containers::slab::{NONE, Slot};
-use crate::machine::{Applied, Machine};
+use crate::machine::Machine;
+use crate::records::past::When;
 use crate::records::tally::Use;
 
 pub(crate) fn too_early() -> Refusal {
@@ -30,10 +31,10 @@ fn store(record: &mut Expectation, schedule: Option<JobSchedule>, is_declared: b
 impl Machine {
     pub(crate) fn update_job(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         update: JobUpdate,
-    ) -> Result<LogIndex, Refusal> {
+    ) -> Result<Revision, Refusal> {
         if self.version < ClusterVersion::SCHEDULES {
             return Err(too_early());
         }
@@ -74,12 +75,12 @@ impl Machine {
             }
         };
         self.count_kept(&key, kept);
-        if fits { Ok(at.index) } else { Err(LimitKind::JobBytes.exceeded(EXPECTATION_BYTES_MAX)) }
+        if fits { Ok(at.revision) } else { Err(LimitKind::JobBytes.exceeded(EXPECTATION_BYTES_MAX)) }
     }
 
     fn declare(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         key: &Key,
         schedule: Option<JobSchedule>,
@@ -101,7 +102,7 @@ impl Machine {
     }
 
     /// A report that arrives after the slot has run again is dropped.
-    fn note_processes(&mut self, at: Applied, key: &Key, epoch: Epoch, are_alive: bool, names: Name) -> bool {
+    fn note_processes(&mut self, at: When, key: &Key, epoch: Epoch, are_alive: bool, names: Name) -> bool {
         let Some(run) = self.jobs.runs.get(&(key.clone(), epoch)) else { return true };
         let kind = if are_alive { RemarkKind::Unkillable } else { RemarkKind::Killed };
         let remark = Remark { kind, slot: run.slot.clone(), at_ms: at.clock_ms, processes: Some(names) };
@@ -123,7 +124,7 @@ impl Machine {
 
     /// A host asks for a slot. If it has to wait for another slot, it may give up, and the slot would leave no trace.
     #[cold]
-    pub(crate) fn note_request(&mut self, at: Applied, job: Slot, slot: &Name) {
+    pub(crate) fn note_request(&mut self, at: When, job: Slot, slot: &Name) {
         let lock = &self.locks.records[job];
         if self.version >= ClusterVersion::SCHEDULES
             && lock.is_job()

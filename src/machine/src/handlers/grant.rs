@@ -8,20 +8,20 @@ use palisade_types::{
 };
 
 use crate::containers::slab::{NONE, Slot};
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::queries::news::of_grant;
 use crate::records::claims::{Claim, State, flag};
 use crate::records::history::Release;
 use crate::records::idle::{NOTABLE_MS, Rank};
 use crate::records::locks::{Role, mark};
-use crate::records::past::Tenure;
+use crate::records::past::{Tenure, When};
 use crate::records::tally::Use;
 use crate::timings::Phase;
 
 impl Machine {
     /// Makes a claim a holder of a key that nobody holds, or of one that is shared and that it shares:
-    /// one epoch higher than the grant before. Returns its fence. For a claim on offer, the key is only reserved.
-    pub(crate) fn grant(&mut self, at: Applied, lock: Slot, claim: Slot) -> Fence {
+    /// with a higher epoch than the grant before. Returns its fence. For a claim on offer, the key is only reserved.
+    pub(crate) fn grant(&mut self, at: When, lock: Slot, claim: Slot) -> Fence {
         let owner = &mut self.sessions.records[self.claims.records[claim].session];
         assert!(
             owner.is_live() || self.mutants.has(Mutant::GrantToEndedSession),
@@ -42,10 +42,9 @@ impl Machine {
     /// Puts a claim on a key under the next epoch. Returns that epoch and the barrier.
     #[inline(always)]
     pub(crate) fn reserve(&mut self, lock: Slot, claim: Slot) -> (Epoch, Epoch) {
+        let epoch = self.next_epoch(self.locks.records[lock].epoch);
         let held = &mut self.locks.records[lock];
-        assert!(held.epoch < Epoch::MAX, "epochs stay below 2^63");
-        held.epoch.0 += 1;
-        let epoch = held.epoch;
+        held.epoch = epoch;
         if self.claims.records[claim].is_shared() {
             return (epoch, self.join_holders(lock, claim));
         }
@@ -56,15 +55,15 @@ impl Machine {
 
     /// Ends the wait of a claim whose key is reserved for it.
     #[inline(always)]
-    pub(crate) fn begin_hold(&mut self, at: Applied, claim: Slot, tenure: (Epoch, Epoch)) {
+    pub(crate) fn begin_hold(&mut self, at: When, claim: Slot, tenure: (Epoch, Epoch)) {
         let record = &mut self.claims.records[claim];
         self.stopwatch.stop(Phase::GrantedWait, record, &self.locks.records[record.lock], &self.calendar);
-        (record.state, record.since) = (State::Held, at.when());
+        (record.state, record.since) = (State::Held, at);
         self.tell_granted(at, claim, tenure);
     }
 
     #[inline(always)]
-    pub(crate) fn tell_granted(&mut self, at: Applied, claim: Slot, (epoch, barrier): (Epoch, Epoch)) {
+    pub(crate) fn tell_granted(&mut self, at: When, claim: Slot, (epoch, barrier): (Epoch, Epoch)) {
         let Claim { session: by, lock, .. } = self.claims.records[claim];
         let (held, owner) = (&self.locks.records[lock], &self.sessions.records[by]);
         let session = SessionId { shard: self.shard, opened: owner.opened };
@@ -73,7 +72,7 @@ impl Machine {
             _ => Happened::Granted { epoch, barrier },
         };
         self.access.sign(self.news.len(), by);
-        self.news.push(of_grant(at.index, held, session, owner.owner.as_ref(), what));
+        self.news.push(of_grant(at.revision, held, session, owner.owner.as_ref(), what));
     }
 
     /// Adds a claim to those that share its key; returns its barrier.
@@ -113,13 +112,7 @@ impl Machine {
 
     /// Ends the claim that holds a key, and lets in whoever is next in the same step. The claim is on no
     /// list; its ticket has been dealt with.
-    pub(crate) fn end_hold(
-        &mut self,
-        at: Applied,
-        claim: Slot,
-        how: TransitionKind,
-        effects: &mut Vec<Effect>,
-    ) {
+    pub(crate) fn end_hold(&mut self, at: When, claim: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
         self.unlist_offer(claim);
         if !self.claims.records[claim].is_granted() {
             return self.drop_offer(at, claim, effects);
@@ -142,10 +135,10 @@ impl Machine {
         self.access.sign(self.news.len(), ended.session);
         let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);
         self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place, details });
-        self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
+        self.news.push(of_grant(at.revision, lock, id, owner.owner.as_ref(), what));
         self.leave_session(&ended);
         self.leave_holders(&ended);
-        let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
+        let tenure = Tenure { session, epoch, granted: ended.since, ended: at, how };
         self.locks.history_mut(ended.lock).record(tenure);
         if is_notable {
             self.locks.records[ended.lock].rank = Rank::Notable;
@@ -161,7 +154,7 @@ impl Machine {
 
     /// A holder has left a key that has a note or is a job.
     #[cold]
-    fn leave_note_or_job(&mut self, at: Applied, lock: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
+    fn leave_note_or_job(&mut self, at: When, lock: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
         if self.locks.records[lock].is_job() {
             self.end_run(at, lock, effects);
         }
@@ -202,7 +195,7 @@ impl Machine {
     /// Lets in whoever may enter from the head of a key's queue: the first, if nobody holds the key, and
     /// those that can share it. As many of these as the entry has room for; the rest is for a sweep. A
     /// key that nobody holds or awaits becomes idle.
-    pub(crate) fn admit(&mut self, at: Applied, lock: Slot, effects: &mut Vec<Effect>) {
+    pub(crate) fn admit(&mut self, at: When, lock: Slot, effects: &mut Vec<Effect>) {
         let was_awaited = self.locks.records[lock].queue.len > 0;
         loop {
             let record = &self.locks.records[lock];

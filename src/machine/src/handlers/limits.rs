@@ -9,20 +9,21 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Need, Verb};
 use palisade_types::actions::Setting;
-use palisade_types::{Caller, ClusterLimit, Explain, LimitChanges, LogIndex, Refusal};
+use palisade_types::{Caller, ClusterLimit, Explain, LimitChanges, Refusal, Revision};
 
-use crate::machine::{Applied, Machine};
+use crate::machine::Machine;
+use crate::records::past::When;
 
 impl Machine {
     /// Returns the revision of the last change. Values that are in force already change nothing and are no conflict, so
     /// a repetition is answered as the first was.
     pub(crate) fn set_limits(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         changes: &LimitChanges,
-        if_revision: LogIndex,
-    ) -> Result<LogIndex, Refusal> {
+        if_revision: Revision,
+    ) -> Result<Revision, Refusal> {
         self.must(caller, Need::All(Verb::Access))?;
         let present = self.limits_past.changed;
         if changes.iter().all(|(limit, value)| self.limit(limit) == value) {
@@ -41,11 +42,11 @@ impl Machine {
         let highest = self.limits_past.highest;
         let raised = LimitChanges::new(changes.iter().filter(|&(limit, value)| value > highest.get(limit)));
         self.limits_past.highest = highest.with(&raised.expect("some of those that are within bounds"));
-        self.limits_past.changed = at.index;
+        self.limits_past.changed = at.revision;
         self.limits = self.limits.with(changes);
         if let Some((_, value)) = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys) {
             self.lasting_keys_max = value;
         }
-        Ok(at.index)
+        Ok(at.revision)
     }
 }

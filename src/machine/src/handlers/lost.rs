@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use palisade_types::limits::LOST_KEPT;
-use palisade_types::{ClusterVersion, LogIndex, Ticket};
+use palisade_types::{ClusterVersion, Revision, Ticket};
 
 use crate::machine::Machine;
 
@@ -18,7 +18,11 @@ impl Machine {
     /// Raises the version. The raise that begins to keep lost claims looks at every session for those lost before it.
     pub(crate) fn raise_version(&mut self, version: ClusterVersion) {
         let kept_lost = self.keeps_lost();
+        let birth = self.birth();
         self.version = self.version.max(version);
+        if self.version >= ClusterVersion::LEAPS {
+            self.leaps.birth = birth;
+        }
         if kept_lost || !self.keeps_lost() {
             return;
         }
@@ -31,7 +35,7 @@ impl Machine {
     }
 
     /// A claim of a live session was released by force.
-    pub(crate) fn lose(&mut self, session: LogIndex, ticket: Ticket) {
+    pub(crate) fn lose(&mut self, session: Revision, ticket: Ticket) {
         if !self.keeps_lost() {
             return;
         }
@@ -44,7 +48,7 @@ impl Machine {
     }
 
     /// The owner releases a claim that is finished. Says whether it was a lost one.
-    pub(crate) fn release_lost(&mut self, session: LogIndex, ticket: Ticket) -> bool {
+    pub(crate) fn release_lost(&mut self, session: Revision, ticket: Ticket) -> bool {
         let Some(tickets) = self.lost.get_mut(&session) else { return false };
         let Some(at) = tickets.iter().position(|lost| *lost == ticket) else { return false };
         tickets.remove(at);
@@ -55,7 +59,7 @@ impl Machine {
     }
 
     /// Whether these can be the lost claims of a session.
-    pub(crate) fn lost_fits(&self, session: LogIndex, tickets: &[Ticket]) -> bool {
+    pub(crate) fn lost_fits(&self, session: Revision, tickets: &[Ticket]) -> bool {
         let Some(slot) = self.sessions.find(session) else { return false };
         let mut distinct = tickets.to_vec();
         distinct.sort_unstable();

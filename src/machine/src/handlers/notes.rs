@@ -13,9 +13,10 @@ use palisade_types::{
 
 use crate::containers::slab::Slot;
 use crate::handlers::repeats::Purpose;
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::locks::mark;
 use crate::records::notes::Notes;
+use crate::records::past::When;
 use crate::records::tally::Use;
 
 /// An existing note may grow to this size in a full state.
@@ -62,7 +63,7 @@ impl Machine {
     /// Writes a note, and releases the key in the same step if asked to. A refusal does neither.
     pub(crate) fn set_note(
         &mut self,
-        at: Applied,
+        at: When,
         by: ByHolder,
         value: &[u8],
         release: bool,

@@ -15,9 +15,10 @@ use palisade_types::{ClusterVersion, Fence, Mutant, Reply, SessionId, Ticket, Tr
 
 use crate::containers::slab::Slot;
 use crate::handlers::wish::Wish;
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
 use crate::records::offers::{Offer, Offers};
+use crate::records::past::When;
 use crate::timings::Phase;
 
 impl Machine {
@@ -93,7 +94,7 @@ impl Machine {
     /// The ticket is not finished, so the request of a waiter that was only slow joins the queue again.
     pub(crate) fn pass_over(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
@@ -105,13 +106,13 @@ impl Machine {
 
     /// Withdraws the offers among these holders of places. Whoever drains a place or shrinks a pool sees no holder there,
     /// and relies on that.
-    pub(crate) fn withdraw_places(&mut self, at: Applied, mut holders: Vec<Slot>, effects: &mut Vec<Effect>) {
+    pub(crate) fn withdraw_places(&mut self, at: When, mut holders: Vec<Slot>, effects: &mut Vec<Effect>) {
         holders.retain(|claim| self.claims.records[*claim].state == State::Offered);
         holders.into_iter().for_each(|claim| self.end_hold(at, claim, TransitionKind::Released, effects));
     }
 
     /// What a waiter is told when its turn has come.
-    pub(crate) fn announce_turn(&mut self, at: Applied, claim: Slot, fence: Fence) -> Effect {
+    pub(crate) fn announce_turn(&mut self, at: When, claim: Slot, fence: Fence) -> Effect {
         let Claim { session, ticket, flags, state, .. } = self.claims.records[claim];
         let session = self.id(self.sessions.records[session].opened);
         if flags & flag::ON_OFFER == 0 {
@@ -128,7 +129,7 @@ impl Machine {
     }
 
     /// Answers the repeated request of a claim that has left its queue.
-    pub(crate) fn accept(&mut self, at: Applied, claim: Slot, wish: &Wish<'_>, effects: &mut Vec<Effect>) {
+    pub(crate) fn accept(&mut self, at: When, claim: Slot, wish: &Wish<'_>, effects: &mut Vec<Effect>) {
         let Claim { session: owner, ticket, state, .. } = self.claims.records[claim];
         if state == State::Offered && !self.access.may_claim(owner, wish.spelled) {
             effects.push(Effect::Reply(self.no_claim(owner, ticket, &wish.key)));
@@ -165,7 +166,7 @@ impl Machine {
 
     /// Removes a claim whose key was only reserved, and lets in whoever is next.
     #[cold]
-    pub(crate) fn drop_offer(&mut self, at: Applied, claim: Slot, effects: &mut Vec<Effect>) {
+    pub(crate) fn drop_offer(&mut self, at: When, claim: Slot, effects: &mut Vec<Effect>) {
         let ended = self.remove_claim(claim);
         self.stopwatch.stop(Phase::UngrantedWait, &ended, &self.locks.records[ended.lock], &self.calendar);
         self.leave_session(&ended);

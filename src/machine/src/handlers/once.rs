@@ -23,10 +23,11 @@ use crate::containers::slab::{NONE, Slot};
 use crate::handlers::notes::ByHolder;
 use crate::handlers::repeats::Purpose;
 use crate::handlers::wish::Wanted;
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
 use crate::records::jobs::{Bid, Run};
 use crate::records::locks::{Lock, Role};
+use crate::records::past::When;
 use crate::records::tally::Use;
 
 /// The slot that a request wants to run.
@@ -50,7 +51,7 @@ impl Machine {
     /// Why a request for a slot makes no claim, and how that finishes its ticket. The limits of all claims come later.
     pub(crate) fn no_run(
         &self,
-        at: Applied,
+        at: When,
         owner: Slot,
         ticket: Ticket,
         key: &Wanted,
@@ -104,7 +105,7 @@ impl Machine {
     #[cold]
     pub(crate) fn place_bid(
         &mut self,
-        at: Applied,
+        at: When,
         lock: Slot,
         claim: Slot,
         SlotWish { slot, tries }: SlotWish,
@@ -112,7 +113,7 @@ impl Machine {
         let record = &mut self.locks.records[lock];
         self.access.count(None, &record.key, Use::Kept, i64::from(!record.is_job()));
         record.role = Role::Job;
-        let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.index });
+        let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.revision });
         assert!(is_new, "a command makes one claim");
     }
 
@@ -125,14 +126,14 @@ impl Machine {
 
     /// A holder is told of its grant. If that is news of a run, the try counts from here: a host that dies reports nothing.
     #[inline]
-    pub(crate) fn start_run(&mut self, at: Applied, claim: Slot) {
+    pub(crate) fn start_run(&mut self, at: When, claim: Slot) {
         if self.is_offered(claim) {
             self.count_try(at, claim);
         }
     }
 
     #[cold]
-    fn count_try(&mut self, at: Applied, claim: Slot) {
+    fn count_try(&mut self, at: When, claim: Slot) {
         let Bid { lock, slot, .. } = self.jobs.bids[&claim].clone();
         let Lock { key, epoch, .. } = &self.locks.records[lock];
         let before = self.jobs.run_of(key, &slot);
@@ -150,7 +151,7 @@ impl Machine {
     /// Records the result of a run and releases its key, in one step.
     pub(crate) fn finish_run(
         &mut self,
-        at: Applied,
+        at: When,
         by: ByHolder,
         (status, stopped): (u8, bool),
         effects: &mut Vec<Effect>,
@@ -172,7 +173,7 @@ impl Machine {
     }
 
     /// Gives a job's newest run its result, unless it has one. One that was `stopped` is no try, so many times.
-    fn settle_run(&mut self, at: Applied, lock: Slot, state: RunState, stopped: bool) -> (Epoch, Run) {
+    fn settle_run(&mut self, at: When, lock: Slot, state: RunState, stopped: bool) -> (Epoch, Run) {
         let key = &self.locks.records[lock].key;
         let (epoch, run) = self.jobs.newest(key).expect("a job was granted once, at least");
         if run.state != RunState::Running {
@@ -190,7 +191,7 @@ impl Machine {
 
     /// The holder has left a job's key. Answers all that waited for its slot and are not to run it.
     #[cold]
-    pub(crate) fn end_run(&mut self, at: Applied, lock: Slot, effects: &mut Vec<Effect>) {
+    pub(crate) fn end_run(&mut self, at: When, lock: Slot, effects: &mut Vec<Effect>) {
         let unreported =
             if self.mutants.has(Mutant::LostRunIsDone) { RunState::Done } else { RunState::Lost };
         let (epoch, run) = self.settle_run(at, lock, unreported, false);

@@ -4,15 +4,16 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use palisade_types::{
-    ActRef, Caller, Cause, ClusterVersion, Epoch, Key, LogIndex, Mutant, Name, NameError, OperatorAct,
-    Outcome, Refusal, Reply, SessionId, TransitionKind,
+    ActRef, Caller, Cause, ClusterVersion, Epoch, Key, Mutant, Name, NameError, OperatorAct, Outcome,
+    Refusal, Reply, Revision, SessionId, TransitionKind,
 };
 
 use crate::containers::slab::{NONE, Slot};
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::acts::Record;
 use crate::records::claims::State;
 use crate::records::locks::Role;
+use crate::records::past::When;
 use crate::records::tally::Use;
 
 /// An action that is asked for.
@@ -39,7 +40,7 @@ impl Machine {
     /// revision it had then; one that fits nothing is refused. Neither leaves a record.
     pub(crate) fn operate(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         mut order: Order,
         release_now: u32,
@@ -49,29 +50,29 @@ impl Machine {
             return effects.push(Effect::Reply(Reply::Refused(refusal)));
         }
         let answer = effects.len();
-        effects.push(Effect::Reply(Reply::OperatorDone { action: at.index }));
+        effects.push(Effect::Reply(Reply::OperatorDone { action: at.revision }));
         let done = match &mut order.act {
             OperatorAct::ReportDead { session } => {
-                self.dismiss(at, *session, Cause::ReportedDead { action: at.index }, release_now, effects)
+                self.dismiss(at, *session, Cause::ReportedDead { action: at.revision }, release_now, effects)
             }
             OperatorAct::Evict { session } => {
-                self.dismiss(at, *session, Cause::Evicted { action: at.index }, release_now, effects)
+                self.dismiss(at, *session, Cause::Evicted { action: at.revision }, release_now, effects)
             }
             OperatorAct::ForceRelease { key, epoch } => self.force_release(at, key, *epoch, effects),
             OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => {
                 *epoch = self.locks.epoch_floor;
                 self.withdraw_claims(key);
-                Ok(at.index)
+                Ok(at.revision)
             }
             OperatorAct::Retire { key, epoch } => self.retire(at, key, *epoch),
             // Nothing of the state changes; the leader acts once it is on record.
             OperatorAct::Transfer { .. }
             | OperatorAct::AddMember { .. }
-            | OperatorAct::ChangeVoters { .. } => Ok(self.repeats(&order.act).unwrap_or(at.index)),
+            | OperatorAct::ChangeVoters { .. } => Ok(self.repeats(&order.act).unwrap_or(at.revision)),
             OperatorAct::Restore { .. } => Err(not_by_order()),
         };
         match done {
-            Ok(action) if action == at.index => {
+            Ok(action) if action == at.revision => {
                 let Order { act, by, reason } = order;
                 let row = self.audit(act.verb(), caller);
                 (row.key, row.session, row.detail) =
@@ -79,7 +80,7 @@ impl Machine {
                 if let OperatorAct::ForceRelease { epoch, .. } | OperatorAct::Retire { epoch, .. } = &act {
                     row.epoch = Some(*epoch);
                 }
-                self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
+                self.acts.push(Record { revision: at.revision, clock_ms: at.clock_ms, act, by, reason });
             }
             Ok(action) => effects[answer] = Effect::Reply(Reply::OperatorDone { action }),
             Err(refusal) => effects[answer] = Effect::Reply(Reply::Refused(refusal)),
@@ -88,16 +89,16 @@ impl Machine {
 
     fn dismiss(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         cause: Cause,
         release_now: u32,
         effects: &mut Vec<Effect>,
-    ) -> Result<LogIndex, Refusal> {
+    ) -> Result<Revision, Refusal> {
         if let Some(slot) = self.find_session(session) {
             self.note_death(at, slot, cause, None);
             self.end_live(at, slot, cause, release_now, effects);
-            return Ok(at.index);
+            return Ok(at.revision);
         }
         let is_report = matches!(cause, Cause::ReportedDead { .. });
         if is_report
@@ -105,7 +106,7 @@ impl Machine {
             && let Some(slot) = self.sessions.find_quarantined(session.opened)
         {
             self.release_quarantined(at, slot, cause, release_now, effects);
-            return Ok(at.index);
+            return Ok(at.revision);
         }
         // Of a session in quarantine there may be a report, although it ended otherwise.
         if is_report && let Some(action) = self.acts.before(&OperatorAct::ReportDead { session }) {
@@ -120,11 +121,11 @@ impl Machine {
     /// Takes a key from the grant with this epoch, and hands it to the next in line.
     fn force_release(
         &mut self,
-        at: Applied,
+        at: When,
         key: &Key,
         epoch: Epoch,
         effects: &mut Vec<Effect>,
-    ) -> Result<LogIndex, Refusal> {
+    ) -> Result<Revision, Refusal> {
         let Some(slot) = self.locks.find_slot(key.as_bytes()) else {
             return Err(Refusal::NotHeld { asked: epoch, last: self.locks.last_epoch(key) });
         };
@@ -154,7 +155,7 @@ impl Machine {
             }
         }
         self.end_hold(at, claim, TransitionKind::Forced, effects);
-        Ok(at.index)
+        Ok(at.revision)
     }
 
     /// The claim that holds a key, or a place of that pool, under this epoch.
@@ -188,7 +189,7 @@ impl Machine {
     }
 
     /// The answer about a grant that does not hold its key: it may be gone because it was forced to.
-    fn forced_before(&self, slot: Slot, epoch: Epoch) -> Result<LogIndex, Refusal> {
+    fn forced_before(&self, slot: Slot, epoch: Epoch) -> Result<Revision, Refusal> {
         let lock = &self.locks.records[slot];
         let tenure = self.locks.history(slot).tenure(epoch);
         match tenure.filter(|tenure| tenure.how == TransitionKind::Forced) {
@@ -208,7 +209,7 @@ impl Machine {
 
     /// Forgets a free key whose last grant has this epoch, with its note, its slots and its claims to resources. A key
     /// whose record was reclaimed may have claims all the same: they go if the epoch is the floor.
-    fn retire(&mut self, at: Applied, key: &Key, epoch: Epoch) -> Result<LogIndex, Refusal> {
+    fn retire(&mut self, at: When, key: &Key, epoch: Epoch) -> Result<Revision, Refusal> {
         let (found, last) = (self.locks.find(key.as_bytes()), self.locks.last_epoch(key));
         let Some(record) = found.filter(|_| last == epoch) else {
             let act = OperatorAct::Retire { key: key.clone(), epoch };
@@ -216,7 +217,7 @@ impl Machine {
                 return Ok(action);
             }
             if found.is_none() && last == epoch && self.withdraw_claims(key) {
-                return Ok(at.index);
+                return Ok(at.revision);
             }
             return Err(Refusal::NotAtEpoch { asked: epoch, last });
         };
@@ -231,7 +232,7 @@ impl Machine {
         if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {
             self.locks.epoch_floor = floor;
         }
-        Ok(at.index)
+        Ok(at.revision)
     }
 
     pub(crate) fn is_in_use(&self, slot: Slot) -> bool {
@@ -253,7 +254,7 @@ impl Machine {
 
     /// The record that an action only repeats. A move back to an earlier address equals an earlier action, but is a
     /// new one. Builds before [`ClusterVersion::NOTES`] take it for a repetition, and replicas must agree.
-    pub(crate) fn repeats(&self, act: &OperatorAct) -> Option<LogIndex> {
+    pub(crate) fn repeats(&self, act: &OperatorAct) -> Option<Revision> {
         let placed = |act: &OperatorAct| {
             if let OperatorAct::AddMember { node, .. } = act { Some(*node) } else { None }
         };

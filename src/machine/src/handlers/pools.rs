@@ -11,18 +11,18 @@ use palisade_types::access::{Need, Verb};
 use palisade_types::limits::{POOLS_MAX, SHARED_GRANTS_PER_ENTRY};
 use palisade_types::pool::{PLACE_MARK, place_key, place_of};
 use palisade_types::{
-    BadRequestKind, Caller, Epoch, Explain, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, Mutant, Name,
-    PoolSize, Refusal, SessionId, Standing,
+    BadRequestKind, Caller, Epoch, Explain, Fence, HolderInfo, Key, LimitKind, Mode, Mutant, Name, PoolSize,
+    Refusal, Revision, SessionId, Standing,
 };
 
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::wish::{Wanted, Wish};
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
 use crate::records::idle::Rank;
 use crate::records::locks::{Lock, Role};
 use crate::records::packed::By;
-use crate::records::past::Tenure;
+use crate::records::past::{Tenure, When};
 use crate::records::tally::Use;
 
 /// Why a claim and a key do not fit, where a pool is concerned.
@@ -143,7 +143,7 @@ impl Machine {
 
     /// Gives the lowest free place to a claim that is in no queue.
     #[inline(never)]
-    pub(crate) fn grant_place(&mut self, at: Applied, pool: Slot, claim: Slot) -> Fence {
+    pub(crate) fn grant_place(&mut self, at: When, pool: Slot, claim: Slot) -> Fence {
         let number = self.pools.lowest_free(pool);
         self.pools.take(pool, number, claim);
         let Lock { ref key, class, epoch, .. } = self.locks.records[pool];
@@ -172,7 +172,7 @@ impl Machine {
     #[inline(never)]
     pub(crate) fn leave_place(
         &mut self,
-        at: Applied,
+        at: When,
         place: Slot,
         tenure: Option<Tenure>,
         effects: &mut Vec<Effect>,
@@ -188,7 +188,7 @@ impl Machine {
 
     /// Lets waiters in while there is room. All but the first count towards what one entry may grant.
     #[inline(never)]
-    pub(crate) fn admit_to_pool(&mut self, at: Applied, pool: Slot, effects: &mut Vec<Effect>) {
+    pub(crate) fn admit_to_pool(&mut self, at: When, pool: Slot, effects: &mut Vec<Effect>) {
         let mut is_first = true;
         while let next = self.locks.records[pool].queue.head
             && next != NONE
@@ -214,17 +214,17 @@ impl Machine {
     /// happens.
     pub(crate) fn resize(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         key: &Key,
         [from, to]: [PoolSize; 2],
         effects: &mut Vec<Effect>,
-    ) -> Result<LogIndex, Refusal> {
+    ) -> Result<Revision, Refusal> {
         self.must(caller, Need::Key(Verb::Operate, key))?;
         let found = self.pools.sizes.get(key).copied().zip(self.locks.find_slot(key.as_bytes()));
         let (has, pool) = found.ok_or_else(|| Misfit::IsNoPool.refusal())?;
         if has == to {
-            return Ok(at.index);
+            return Ok(at.revision);
         }
         if has != from {
             return Err(other_size(has, from));
@@ -249,7 +249,7 @@ impl Machine {
             self.withdraw_places(at, self.pools.holders(pool).collect(), effects);
         }
         self.admit_to_pool(at, pool, effects);
-        Ok(at.index)
+        Ok(at.revision)
     }
 
     /// Whether a claim is marked as one for a place exactly if it waits in a pool or holds a place.

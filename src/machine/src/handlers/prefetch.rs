@@ -8,7 +8,7 @@
 use alloc::sync::Arc;
 use core::hint::black_box;
 
-use palisade_types::{LogIndex, Name, SessionId, SessionToken, Ticket};
+use palisade_types::{Name, Revision, SessionId, SessionToken, Ticket};
 
 use crate::command::CommandRef;
 use crate::containers::few::{AHEAD, Few};
@@ -54,7 +54,7 @@ impl Machine {
         }
     }
 
-    fn warm_acquires(&self, acquires: &Few<(LogIndex, u32, Option<&[u8]>)>) {
+    fn warm_acquires(&self, acquires: &Few<(Revision, u32, Option<&[u8]>)>) {
         let locks = acquires.pass(|(_, hash, _)| self.locks.guess(hash));
         let sessions = acquires.pass(|(opened, ..)| self.sessions.guess(opened));
         if locks.items().contains(&NONE) {
@@ -81,7 +81,7 @@ impl Machine {
         }
     }
 
-    fn warm_releases(&self, releases: &Few<(LogIndex, Ticket)>) {
+    fn warm_releases(&self, releases: &Few<(Revision, Ticket)>) {
         let sessions = releases.pass(|(opened, ticket)| (self.sessions.guess(opened), ticket));
         self.warm_trailers(&sessions, |(slot, _)| slot);
         let sessions = sessions.pass(|(slot, ticket)| (self.sessions.records.get(slot), ticket));

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 
 use palisade_types::limits::{TICKET_RANGES_MAX, VALUE_COST};
 use palisade_types::{
-    Cause, Happened, Key, LimitKind, LogIndex, Mutant, Outcome, Refusal, Reply, SessionId, Ticket,
+    Cause, Happened, Key, LimitKind, Mutant, Outcome, Refusal, Reply, Revision, SessionId, Ticket,
 };
 
 use crate::containers::slab::Slot;
@@ -161,7 +161,7 @@ impl Machine {
     }
 
     /// Removes some of the keys that a session has put which has just ended; the rest joins the backlog.
-    pub(crate) fn drop_values(&mut self, session: LogIndex, cause: Cause, budget: u32) {
+    pub(crate) fn drop_values(&mut self, session: Revision, cause: Cause, budget: u32) {
         for (n, key) in self.values.take_keys(session).into_iter().enumerate() {
             if n < budget as usize {
                 self.vanish(&key, cause);

@@ -7,7 +7,7 @@
 use palisade_types::hash::hash128;
 use palisade_types::limits::RECEIPTS_KEPT;
 use palisade_types::write::WriteRef;
-use palisade_types::{ClusterVersion, LogIndex, Outcome, Refusal, Reply, SessionId, Ticket};
+use palisade_types::{ClusterVersion, Outcome, Refusal, Reply, Revision, SessionId, Ticket};
 
 use crate::machine::Machine;
 use crate::records::receipts::{Receipt, Receipts};
@@ -58,7 +58,7 @@ impl Machine {
     }
 
     /// Whether these can be the receipts of a session.
-    pub(crate) fn receipts_fit(&self, session: LogIndex, receipts: &Receipts) -> bool {
+    pub(crate) fn receipts_fit(&self, session: Revision, receipts: &Receipts) -> bool {
         let Some(slot) = self.sessions.find(session) else { return false };
         let (tickets, kept) = (&self.sessions.records[slot].tickets, &receipts.kept);
         let fits =

@@ -8,15 +8,16 @@ use palisade_types::{Outcome, Reply, SessionId, Ticket, TransitionKind};
 use crate::containers::slab::Slot;
 use crate::handlers::acquire::{bad_ticket, tickets_full};
 use crate::handlers::repeats::Purpose;
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State};
+use crate::records::past::When;
 
 impl Machine {
     /// Gives a claim up, whether it holds or waits. Repeating it repeats how the ticket was finished.
     #[inline]
     pub(crate) fn release(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
@@ -46,7 +47,7 @@ impl Machine {
     #[cold]
     pub(crate) fn release_overheld(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
@@ -58,7 +59,7 @@ impl Machine {
     }
 
     /// Releases a claim that holds its key, as part of a command that has its answer already.
-    pub(crate) fn release_held(&mut self, at: Applied, claim: Slot, effects: &mut Vec<Effect>) {
+    pub(crate) fn release_held(&mut self, at: When, claim: Slot, effects: &mut Vec<Effect>) {
         let Claim { session, ticket, .. } = self.claims.records[claim];
         self.sessions.records[session].tickets.finish(ticket, Outcome::Released);
         self.end_hold(at, claim, TransitionKind::Released, effects);
@@ -67,7 +68,7 @@ impl Machine {
     /// Gives a claim up unless it holds: if the grant came first, the answer is the grant. An offer is turned down.
     pub(crate) fn cancel(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         timeout: bool,
@@ -114,7 +115,7 @@ impl Machine {
 
     /// Takes a waiting claim of a live session out of its queue. Those behind it may have waited for it
     /// only.
-    fn withdraw(&mut self, at: Applied, claim: Slot, outcome: Outcome, effects: &mut Vec<Effect>) {
+    fn withdraw(&mut self, at: When, claim: Slot, outcome: Outcome, effects: &mut Vec<Effect>) {
         let lock = self.claims.records[claim].lock;
         self.leave_queue(claim);
         let (session, ticket) = self.finish_waiter(claim, outcome);

@@ -14,10 +14,11 @@ use palisade_types::limits::RESOURCES_PER_KEY_MAX;
 use palisade_types::{Actor, Caller, Key, LimitKind, Mutant, Name, Reply};
 
 use crate::containers::slab::Slot;
-use crate::machine::{Applied, Machine};
+use crate::machine::Machine;
 use crate::records::limits::EVICTIONS_MAX;
 use crate::records::lookup::Found;
 use crate::records::packed::By;
+use crate::records::past::When;
 use crate::records::registry;
 
 /// The part of a limit that pinned claims may use. The rest is for new claims, which would otherwise be forgotten at once.
@@ -138,13 +139,7 @@ impl Machine {
     }
 
     /// Puts a claim on record. One that is in the registry already becomes the newest.
-    pub(crate) fn claim_resource(
-        &mut self,
-        at: Applied,
-        caller: &Caller,
-        resource: &str,
-        key: &str,
-    ) -> Reply {
+    pub(crate) fn claim_resource(&mut self, at: When, caller: &Caller, resource: &str, key: &str) -> Reply {
         let rights = match self.must(caller, Need::Key(Verb::Lock, key)) {
             Ok(rights) => rights,
             Err(refusal) => return Reply::Refused(refusal),
@@ -165,7 +160,7 @@ impl Machine {
             }
             self.add_to_registry(resource, key);
         }
-        self.resource_claimed(at.index, resource, key, rights.as_ref())
+        self.resource_claimed(at.revision, resource, key, rights.as_ref())
     }
 
     /// The names of a claim, which share their memory with each other and with the key's record where they can.

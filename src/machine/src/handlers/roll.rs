@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::{ClusterVersion, LogIndex};
+use palisade_types::{ClusterVersion, Revision};
 
 use crate::machine::{Effect, Machine};
 use crate::records::roll::{LEADERSHIPS_MAX, Leadership};
@@ -14,7 +14,7 @@ impl Machine {
     }
 
     /// The first entry of a leadership.
-    pub(crate) fn begin_leadership(&mut self, began: LogIndex, effects: &mut Vec<Effect>) {
+    pub(crate) fn begin_leadership(&mut self, began: Revision, effects: &mut Vec<Effect>) {
         if self.calls_roll() {
             self.roll.begin(began);
             effects.push(Effect::Leaderships);
@@ -29,7 +29,7 @@ impl Machine {
         if sessions.is_empty() {
             self.roll.all = self.roll.present();
         }
-        for session in sessions.iter().map(|bytes| LogIndex(u64::from_le_bytes(*bytes))) {
+        for session in sessions.iter().map(|bytes| Revision(u64::from_le_bytes(*bytes))) {
             if self.sessions.find(session).is_some() {
                 self.roll.hear(session);
             }

@@ -7,13 +7,14 @@ use palisade_types::access::{Need, Verb};
 use palisade_types::limits::DRAINED_PLACES_MAX;
 use palisade_types::pool::place_key;
 use palisade_types::{
-    Caller, Explain, Key, LimitKind, LogIndex, Outcome, Refusal, ServiceOrder, TransitionKind,
+    Caller, Explain, Key, LimitKind, Outcome, Refusal, Revision, ServiceOrder, TransitionKind,
 };
 
 use crate::containers::slab::{NONE, Slot};
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State};
 use crate::records::locks::{Lock, Role};
+use crate::records::past::When;
 use crate::records::service::{Mark, Service, ServiceAct, Target};
 
 pub(crate) fn no_target(place: Option<u16>) -> Refusal {
@@ -32,11 +33,11 @@ impl Machine {
     /// Carries an order out. If its place or job is already as it says, nothing happens.
     pub(crate) fn set_service(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         order: ServiceOrder,
         effects: &mut Vec<Effect>,
-    ) -> Result<LogIndex, Refusal> {
+    ) -> Result<Revision, Refusal> {
         let ServiceOrder { key, place, in_service, as_of, by, reason } = order;
         self.must(caller, Need::Key(Verb::Operate, &key))?;
         let target = (key, place);
@@ -49,10 +50,10 @@ impl Machine {
             return Err(no_such_place(place, size));
         }
         let detail = format!("by {by}: {reason}");
-        let order = Mark { revision: at.index, clock_ms: at.clock_ms, by, reason };
+        let order = Mark { revision: at.revision, clock_ms: at.clock_ms, by, reason };
         match (marked, in_service) {
             (Some(revision), false) => return Ok(revision),
-            (None, true) => return Ok(at.index),
+            (None, true) => return Ok(at.revision),
             _ if marked.unwrap_or(self.service.returned) > as_of => return Err(ServiceOrder::overtaken()),
             (Some(_), true) => self.unmark(lock, &target),
             (None, false) if place.is_some() && self.service.places == DRAINED_PLACES_MAX => {
@@ -82,7 +83,7 @@ impl Machine {
                 self.withdraw_places(at, Vec::from_iter(self.pools.holder(lock, place)), effects)
             }
         }
-        Ok(at.index)
+        Ok(at.revision)
     }
 
     /// The record of the pool or of the job, if the key is what the target takes it for.
@@ -125,7 +126,7 @@ impl Machine {
     }
 
     /// Ends the claims to a job that wait, or have an offer. Their clients ask again, and are told of the pause.
-    fn dismiss_unstarted(&mut self, at: Applied, job: Slot, effects: &mut Vec<Effect>) {
+    fn dismiss_unstarted(&mut self, at: When, job: Slot, effects: &mut Vec<Effect>) {
         while let next = self.locks.records[job].queue.head
             && next != NONE
         {

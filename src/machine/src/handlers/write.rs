@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::VALUE_COST;
 use palisade_types::write::{Change, FailedGuard, Guard, WriteRef};
-use palisade_types::{Epoch, Key, LimitKind, LogIndex, Mutant, Outcome, Refusal, Reply, SessionId, Ticket};
+use palisade_types::{Epoch, Key, LimitKind, Mutant, Outcome, Refusal, Reply, Revision, SessionId, Ticket};
 
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::repeats::Purpose;
@@ -47,11 +47,11 @@ impl Machine {
         write.guards().zip(0..).find_map(|(condition, guard)| {
             let (is_true, modified) = match condition {
                 Guard::Revision { key, modified } => {
-                    let present = self.values.find(key).map_or(LogIndex(0), |value| value.modified);
+                    let present = self.values.find(key).map_or(Revision(0), |value| value.modified);
                     (present == modified || self.mutants.has(Mutant::GuardIgnored), present)
                 }
                 Guard::Held { key, epoch } => {
-                    (self.is_held(key, epoch) || self.mutants.has(Mutant::LostHolderWrites), LogIndex(0))
+                    (self.is_held(key, epoch) || self.mutants.has(Mutant::LostHolderWrites), Revision(0))
                 }
             };
             (!is_true).then_some(FailedGuard { guard, modified })

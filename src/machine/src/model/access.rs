@@ -10,6 +10,7 @@ use palisade_types::{Actor, Explain};
 
 use super::*;
 use crate::handlers::{changes, expectations};
+use crate::records::past::When;
 
 impl Model {
     /// See `Machine::access`.
@@ -123,22 +124,22 @@ impl Model {
         Ok(ttl_ms)
     }
 
-    pub(super) fn record_change(&mut self, at: Applied, caller: &Caller, setting: Setting, detail: &str) {
+    pub(super) fn record_change(&mut self, at: When, caller: &Caller, setting: Setting, detail: &str) {
         if self.version >= ClusterVersion::ACCOUNTS {
             let (action, by) = (Action::Configured(setting), caller.name().clone());
             let reason = changes::shortened(detail);
-            self.changes.push(ActionRow { revision: at.index, action, by, reason, ago_ms: at.clock_ms });
+            self.changes.push(ActionRow { revision: at.revision, action, by, reason, ago_ms: at.clock_ms });
         }
     }
 
     fn set_access(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         document: Arc<Document>,
-        if_revision: Option<LogIndex>,
+        if_revision: Option<Revision>,
     ) -> Reply {
-        let present = self.access().map_or(LogIndex(0), |it| it.revision);
+        let present = self.access().map_or(Revision(0), |it| it.revision);
         if self.access().is_some_and(|it| document.repeats(&it.document) && caller.holds(&it.by.name)) {
             return Reply::OperatorDone { action: present };
         }
@@ -164,11 +165,11 @@ impl Model {
 
     pub(super) fn named(
         &mut self,
-        at: Applied,
+        at: When,
         bytes: &[u8],
         effects: &mut Vec<Effect>,
     ) -> Result<(), ApplyError> {
-        let malformed = |error| ApplyError::Malformed { index: at.index, error };
+        let malformed = |error| ApplyError::Malformed { index: self.index(), error };
         let Named { caller, deed } = Named::decode(bytes).map_err(malformed)?;
         let first = effects.len();
         let reply = match deed {
@@ -192,7 +193,7 @@ impl Model {
                 let is_a_lock = matches!(update.change, JobChange::Declare { schedule: Some(_) })
                     && self.locks.get(&update.key).is_some_and(|lock| lock.runs.is_empty());
                 let refusal = self.lacks(&caller, update.need()).or(is_a_lock.then(expectations::is_a_lock));
-                refusal.map_or(Reply::OperatorDone { action: at.index }, Reply::Refused)
+                refusal.map_or(Reply::OperatorDone { action: at.revision }, Reply::Refused)
             }
             Deed::ResizePool { key, from, to } => self.resize(at, &caller, &key, [from, to], effects),
         };

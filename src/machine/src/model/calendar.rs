@@ -1,6 +1,7 @@
 //! Dates in the naive machine: the first one is written into all that is older.
 
 use super::*;
+use crate::records::past::When;
 
 impl Model {
     /// See `Machine::stamp`.
@@ -8,7 +9,7 @@ impl Model {
         clock_ms.wrapping_add_signed(self.to_date.unwrap_or(0))
     }
 
-    pub(super) fn set_date(&mut self, at: Applied, date_ms: u64) {
+    pub(super) fn set_date(&mut self, at: When, date_ms: u64) {
         if date_ms < 1_000_000_000_000 {
             return;
         }

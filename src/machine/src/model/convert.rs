@@ -1,11 +1,12 @@
 //! Downgrades and proclamations, as plainly as the rest of the model.
 
 use super::*;
+use crate::records::past::When;
 
 impl Model {
     pub(super) fn downgrade(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         holds: Ticket,
@@ -49,7 +50,7 @@ impl Model {
         self.finish(session, holds, Outcome::Downgraded);
         let lock = self.locks.get_mut(&key).expect("held");
         lock.holders.clear();
-        let (granted, ended, how) = (claim.since, (at.index, at.clock_ms), TransitionKind::Downgraded);
+        let (granted, ended, how) = (claim.since, (at.revision, at.clock_ms), TransitionKind::Downgraded);
         keep(lock, Tenure { session, epoch: claim.epoch, granted, ended, how });
         self.tell_release(&key, &claim, how);
         let lock = self.locks.get_mut(&key).expect("held");

@@ -1,6 +1,7 @@
 //! Ends of sessions and sweeps, as plainly as the rest of the model.
 
 use super::*;
+use crate::records::past::When;
 
 impl Model {
     fn is_wanted(&self, key: &Key) -> bool {
@@ -23,7 +24,7 @@ impl Model {
 
     pub(super) fn end(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         cause: Cause,
         now: u32,
@@ -40,7 +41,7 @@ impl Model {
 
     pub(super) fn end_session_at(
         &mut self,
-        at: Applied,
+        at: When,
         place: usize,
         cause: Cause,
         now: u32,
@@ -89,7 +90,7 @@ impl Model {
     /// how many more it might have freed.
     pub(super) fn release_some(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         cause: Cause,
         now: u32,
@@ -115,7 +116,7 @@ impl Model {
         left
     }
 
-    pub(super) fn sweep(&mut self, at: Applied, releases: u32, effects: &mut Vec<Effect>) {
+    pub(super) fn sweep(&mut self, at: When, releases: u32, effects: &mut Vec<Effect>) {
         for key in self.due.clone() {
             self.admit(at, &key, effects);
             if self.due.contains(&key) {

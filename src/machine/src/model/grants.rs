@@ -1,9 +1,11 @@
 //! Claims, grants and queues, as plainly as the rest of the model.
 
+use super::leaps::next_epoch;
 use super::*;
+use crate::records::past::When;
 
 impl Model {
-    pub(super) fn claim(&self, at: Applied, session: SessionId, ticket: Ticket) -> Claim {
+    pub(super) fn claim(&self, at: When, session: SessionId, ticket: Ticket) -> Claim {
         let tags = self.live(session).map(|s| (s.owner.clone(), s.incarnation.clone()));
         let (owner, incarnation) = tags.unwrap_or_default();
         Claim {
@@ -22,7 +24,7 @@ impl Model {
             on_offer: false,
             is_reserved: false,
             pool: None,
-            since: (at.index, at.clock_ms),
+            since: (at.revision, at.clock_ms),
             epoch: 0,
             barrier: 0,
             standing: Standing::Live,
@@ -32,7 +34,7 @@ impl Model {
 
     pub(super) fn acquire(
         &mut self,
-        at: Applied,
+        at: When,
         key: Key,
         class: Class,
         claim: Claim,
@@ -51,9 +53,9 @@ impl Model {
         }
         let lock = self.locks.get_mut(&held).expect("offered");
         lock.holders.retain(|it| it.epoch != offer.epoch);
-        let mut claim = Claim { is_reserved: false, since: (at.index, at.clock_ms), ..offer };
+        let mut claim = Claim { is_reserved: false, since: (at.revision, at.clock_ms), ..offer };
         if claim.epoch != lock.epoch {
-            lock.epoch += 1;
+            lock.epoch = next_epoch(lock.epoch, self.leap_floor);
             (claim.epoch, claim.barrier) =
                 (lock.epoch, lock.holders.first().map_or(lock.epoch, |it| it.epoch));
         }
@@ -62,7 +64,7 @@ impl Model {
         effects.push(Effect::Reply(Reply::Granted { session, ticket, fence: fence(&held, &claim) }));
     }
 
-    fn answer_claim(&mut self, at: Applied, key: Key, class: Class, claim: Claim) -> Reply {
+    fn answer_claim(&mut self, at: When, key: Key, class: Class, claim: Claim) -> Reply {
         let (session, ticket) = (claim.session, claim.ticket);
         let Some(s) = self.live(session) else { return self.gone(session) };
         if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
@@ -118,17 +120,17 @@ impl Model {
     }
 
     /// Makes the first of a key's queue a holder.
-    pub(super) fn grant(&mut self, at: Applied, key: &Key) -> Fence {
+    pub(super) fn grant(&mut self, at: When, key: &Key) -> Fence {
         if self.locks[key].resource != self.locks[key].queue[0].resource && self.unregister(key) {
             self.trim_claims();
         }
         let lock = self.locks.get_mut(key).expect("a key with a queue");
         let mut claim = lock.queue.remove(0);
-        lock.epoch += 1;
+        lock.epoch = next_epoch(lock.epoch, self.leap_floor);
         lock.resource = claim.resource.clone();
         claim.is_reserved = claim.on_offer && claim.once.is_none() && self.version.0 >= 11;
         if !claim.is_reserved {
-            claim.since = (at.index, at.clock_ms);
+            claim.since = (at.revision, at.clock_ms);
         }
         claim.epoch = lock.epoch;
         claim.barrier = lock.holders.first().map_or(lock.epoch, |first| first.epoch);
@@ -143,7 +145,7 @@ impl Model {
     /// Ends the grant of a key with this epoch; who is next in line enters.
     pub(super) fn free(
         &mut self,
-        at: Applied,
+        at: When,
         key: &Key,
         epoch: u64,
         how: TransitionKind,
@@ -156,7 +158,7 @@ impl Model {
             self.admit(at, key, effects);
             return self.pool_of(key).iter().for_each(|pool| self.admit(at, pool, effects));
         }
-        let ended = (at.index, at.clock_ms);
+        let ended = (at.revision, at.clock_ms);
         let tenure = Tenure { session: old.session, epoch, granted: old.since, ended, how };
         keep(lock, tenure.clone());
         if old.ticket.0 == 1
@@ -175,7 +177,7 @@ impl Model {
     }
 
     /// Lets in whoever may enter from the head of the queue.
-    pub(super) fn admit(&mut self, at: Applied, key: &Key, effects: &mut Vec<Effect>) {
+    pub(super) fn admit(&mut self, at: When, key: &Key, effects: &mut Vec<Effect>) {
         let mut has_granted = false;
         loop {
             let lock = &self.locks[key];

@@ -6,6 +6,7 @@ use palisade_types::access::Verb;
 use palisade_types::{ClusterLimit, Explain, LimitChanges, LimitsReport};
 
 use super::*;
+use crate::records::past::When;
 
 /// How many of the oldest records go when a new one has made them so many.
 pub(super) fn evictions(len: usize, limit: u32) -> usize {
@@ -15,10 +16,10 @@ pub(super) fn evictions(len: usize, limit: u32) -> usize {
 impl Model {
     pub(super) fn set_limits(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         changes: &LimitChanges,
-        expected: LogIndex,
+        expected: Revision,
     ) -> Reply {
         if let Some(refusal) = self.lacks(caller, Need::All(Verb::Access)) {
             return Reply::Refused(refusal);

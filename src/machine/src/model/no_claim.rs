@@ -1,12 +1,13 @@
 //! Acquires that change nothing but their ticket, as plainly as the rest of the model.
 
 use super::*;
+use crate::records::past::When;
 
 impl Model {
     /// The answer to an acquire whose ticket alone decides it.
     pub(super) fn old_or_bad_ticket(
         &self,
-        at: Applied,
+        at: When,
         s: &Session,
         key: &Key,
         class: Class,
@@ -51,7 +52,7 @@ impl Model {
     /// The answer to an acquire that gets neither the key nor a place in its queue.
     pub(super) fn no_claim(
         &self,
-        at: Applied,
+        at: When,
         s: &Session,
         key: &Key,
         class: Class,

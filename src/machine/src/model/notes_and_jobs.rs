@@ -1,6 +1,7 @@
 //! Notes and jobs that run once, as plainly as the rest of the model.
 
 use super::*;
+use crate::records::past::When;
 use palisade_types::{NoteRow, RunState};
 
 pub(super) fn quota(what: &str, limit: u64) -> Refusal {
@@ -37,7 +38,7 @@ impl Lock {
     }
 
     /// Counts a try, if that is so.
-    pub(super) fn start_run(&mut self, at: Applied, key: &Key, version: ClusterVersion) {
+    pub(super) fn start_run(&mut self, at: When, key: &Key, version: ClusterVersion) {
         let Some(claim) = self.holders.first().filter(|_| self.is_offered()).cloned() else { return };
         let Some((slot, _)) = claim.once.clone() else { return };
         let tries = 1 + self.runs.iter().find(|run| run.slot == slot).map_or(0, |run| run.tries);
@@ -59,7 +60,7 @@ impl Lock {
         self.forget_old_runs();
     }
 
-    fn settle(&mut self, at: Applied, state: RunState) {
+    fn settle(&mut self, at: When, state: RunState) {
         if let Some(run) = self.runs.last_mut().filter(|run| run.state == RunState::Running) {
             (run.state, run.ago_ms) = (state, at.clock_ms);
         }
@@ -108,14 +109,14 @@ impl Model {
         held.ok().filter(|_| outcome == Outcome::Done)
     }
 
-    fn let_go(&mut self, at: Applied, key: &Key, claim: &Claim, effects: &mut Vec<Effect>) {
+    fn let_go(&mut self, at: When, key: &Key, claim: &Claim, effects: &mut Vec<Effect>) {
         self.finish(claim.session, claim.ticket, Outcome::Released);
         self.free(at, key, claim.epoch, TransitionKind::Released, effects);
     }
 
     pub(super) fn set_note(
         &mut self,
-        at: Applied,
+        at: When,
         by: (SessionId, Ticket, Ticket),
         value: Value,
         release: bool,
@@ -167,7 +168,7 @@ impl Model {
     }
 
     /// The answer to a request for a slot that makes no claim, for a reason that only jobs have.
-    pub(super) fn no_run(&self, at: Applied, key: &Key, claim: &Claim) -> Option<(Outcome, Reply)> {
+    pub(super) fn no_run(&self, at: When, key: &Key, claim: &Claim) -> Option<(Outcome, Reply)> {
         let (slot, tries) = claim.once.as_ref()?;
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
         let ((jobs, mut bytes), share) = (self.kept(Lock::job_cost), self.limits.state_bytes / 4);
@@ -198,7 +199,7 @@ impl Model {
 
     pub(super) fn finish_run(
         &mut self,
-        at: Applied,
+        at: When,
         by: (SessionId, Ticket, Ticket),
         (status, stopped): (u8, bool),
         effects: &mut Vec<Effect>,
@@ -219,7 +220,7 @@ impl Model {
     }
 
     /// A holder has left a key. If it ran a slot, those that are too late for the slot now leave the queue.
-    pub(super) fn end_run(&mut self, at: Applied, key: &Key, effects: &mut Vec<Effect>) {
+    pub(super) fn end_run(&mut self, at: When, key: &Key, effects: &mut Vec<Effect>) {
         let lock = self.locks.get_mut(key).expect("it was held");
         lock.settle(at, RunState::Lost);
         let Some(run) = lock.runs.last().map(|run| aged(run, at.clock_ms)) else { return };

@@ -1,9 +1,10 @@
 //! What operators do, as plainly as the rest of the model.
 
 use super::*;
+use crate::records::past::When;
 
 impl Model {
-    pub(super) fn order(&mut self, at: Applied, mut row: OperatorRow, now: u32, effects: &mut Vec<Effect>) {
+    pub(super) fn order(&mut self, at: When, mut row: OperatorRow, now: u32, effects: &mut Vec<Effect>) {
         let place = effects.len();
         let done = match &mut row.act {
             OperatorAct::Retire { key, epoch: epoch @ Epoch::MAX }
@@ -13,11 +14,11 @@ impl Model {
             {
                 *epoch = Epoch(self.epoch_floor);
                 self.retain_claims(|(_, claimant)| claimant != key);
-                Ok(at.index)
+                Ok(at.revision)
             }
             act => self.operate(at, act, now, effects),
         };
-        self.operators.extend((done == Ok(at.index)).then_some(row));
+        self.operators.extend((done == Ok(at.revision)).then_some(row));
         effects.insert(
             place,
             Effect::Reply(done.map_or_else(Reply::Refused, |action| Reply::OperatorDone { action })),
@@ -26,12 +27,12 @@ impl Model {
 
     fn operate(
         &mut self,
-        at: Applied,
+        at: When,
         act: &OperatorAct,
         now: u32,
         effects: &mut Vec<Effect>,
-    ) -> Result<LogIndex, Refusal> {
-        let action = at.index;
+    ) -> Result<Revision, Refusal> {
+        let action = at.revision;
         match act {
             OperatorAct::AddMember { node, .. } if self.version.0 >= 4 => {
                 let of_node = |row: &&OperatorRow| matches!(row.act, OperatorAct::AddMember { node: n, .. } if n == *node);
@@ -114,11 +115,11 @@ impl Model {
 
     fn retire(
         &mut self,
-        action: LogIndex,
+        action: Revision,
         act: &OperatorAct,
         key: &Key,
         epoch: Epoch,
-    ) -> Result<LogIndex, Refusal> {
+    ) -> Result<Revision, Refusal> {
         let last = self.locks.get(key).map_or(self.epoch_floor, |lock| lock.epoch);
         let Some(lock) = self.locks.get(key).filter(|lock| lock.epoch == epoch.0) else {
             let refusal = Refusal::NotAtEpoch { asked: epoch, last: Epoch(last) };
@@ -150,12 +151,12 @@ impl Model {
     }
 
     /// The revision of the same action, if it is on record.
-    fn done_before(&self, act: &OperatorAct) -> Option<LogIndex> {
+    fn done_before(&self, act: &OperatorAct) -> Option<Revision> {
         self.operators.iter().rev().take(1_000).find(|row| row.act == *act).map(|row| row.revision)
     }
 
     /// See `Machine::list_operator_acts`.
-    pub fn list_operator_acts(&self, after: LogIndex, rows: u32, clock_ms: u64) -> (Vec<OperatorRow>, bool) {
+    pub fn list_operator_acts(&self, after: Revision, rows: u32, clock_ms: u64) -> (Vec<OperatorRow>, bool) {
         let kept = self.operators.iter().rev().take(1_000).rev();
         let mut all: Vec<OperatorRow> = kept.filter(|row| row.revision > after).cloned().collect();
         all.iter_mut().for_each(|row| row.ago_ms = clock_ms.saturating_sub(row.ago_ms));

@@ -7,6 +7,7 @@ use palisade_types::{PoolRow, PoolSize};
 
 use super::*;
 use crate::handlers::pools::{Misfit, other_size};
+use crate::records::past::When;
 
 fn is_place(key: &str, pool: &str) -> Option<u16> {
     let number = key.strip_prefix(pool)?.strip_prefix('#')?;
@@ -70,7 +71,7 @@ impl Model {
     }
 
     /// Gives the first of a pool's queue the lowest free place.
-    pub(super) fn grant_place(&mut self, at: Applied, pool: &Key) -> Fence {
+    pub(super) fn grant_place(&mut self, at: When, pool: &Key) -> Fence {
         let (_, key) = self.lowest_free(pool);
         let record = self.locks.get_mut(pool).expect("a pool");
         let (claim, class, epoch) = (record.queue.remove(0), record.class, record.epoch);
@@ -86,7 +87,7 @@ impl Model {
 
     pub(super) fn resize(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         key: &Key,
         [from, to]: [PoolSize; 2],
@@ -104,12 +105,12 @@ impl Model {
                 self.admit(at, key, effects);
             }
         }
-        Reply::OperatorDone { action: at.index }
+        Reply::OperatorDone { action: at.revision }
     }
 
     pub(super) fn withdraw_places(
         &mut self,
-        at: Applied,
+        at: When,
         pool: &Key,
         is_meant: impl Fn(u16) -> bool,
         effects: &mut Vec<Effect>,

@@ -58,7 +58,7 @@ impl Model {
             });
         }
         let mut transitions = Vec::new();
-        let mut add = |when: (LogIndex, u64), kind, session, epoch| {
+        let mut add = |when: (Revision, u64), kind, session, epoch| {
             let ago_ms = clock_ms.saturating_sub(when.1);
             transitions.push(Transition { revision: when.0, kind, session, epoch: Epoch(epoch), ago_ms });
         };

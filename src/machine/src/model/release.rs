@@ -1,11 +1,12 @@
 //! Giving up a claim, as plainly as the rest of the model.
 
 use super::*;
+use crate::records::past::When;
 
 impl Model {
     pub(super) fn release(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
@@ -26,7 +27,7 @@ impl Model {
 
     pub(super) fn cancel(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         outcome: Outcome,
@@ -67,7 +68,7 @@ impl Model {
 
     pub(super) fn withdraw_offer(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
@@ -82,7 +83,7 @@ impl Model {
     /// Gives up a claim that does not hold its key.
     pub(super) fn withdraw(
         &mut self,
-        at: Applied,
+        at: When,
         session: SessionId,
         ticket: Ticket,
         outcome: Outcome,

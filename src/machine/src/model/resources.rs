@@ -11,7 +11,7 @@ impl Model {
 
     pub(super) fn claim_resource(
         &mut self,
-        revision: LogIndex,
+        revision: Revision,
         caller: &Caller,
         resource: &Name,
         key: &Key,
@@ -124,7 +124,7 @@ impl Model {
     /// The answer to a claim that is on record at this revision, for somebody who is shown these keys.
     pub fn resource_claimed(
         &self,
-        revision: LogIndex,
+        revision: Revision,
         resource: &Name,
         key: &Key,
         is_shown: impl Fn(&Key) -> bool,

@@ -8,12 +8,12 @@ use crate::Leadership;
 pub(super) struct Roll {
     /// The present one is the last.
     pub(super) leaderships: Vec<Leadership>,
-    heard: BTreeMap<SessionId, LogIndex>,
+    heard: BTreeMap<SessionId, Revision>,
 }
 
 impl Model {
-    fn present_leadership(&self) -> LogIndex {
-        self.roll.leaderships.last().map_or(LogIndex(0), |last| last.began)
+    fn present_leadership(&self) -> Revision {
+        self.roll.leaderships.last().map_or(Revision(0), |last| last.began)
     }
 
     pub(super) fn begin_leadership(&mut self, effects: &mut Vec<Effect>) {
@@ -61,7 +61,7 @@ impl Model {
     }
 
     /// See [`crate::Machine::last_heard`].
-    pub fn last_heard(&self, session: SessionId) -> LogIndex {
+    pub fn last_heard(&self, session: SessionId) -> Revision {
         self.roll.heard.get(&session).copied().unwrap_or_default()
     }
 }

@@ -7,8 +7,9 @@ use palisade_types::{RunState, ServiceOrder};
 use super::notes_and_jobs::{aged, quota};
 use super::*;
 use crate::handlers::service::{no_such_place, no_target};
+use crate::records::past::When;
 
-fn since((_, out): &(LogIndex, OutOfService), clock_ms: u64) -> OutOfService {
+fn since((_, out): &(Revision, OutOfService), clock_ms: u64) -> OutOfService {
     OutOfService::new(out.by.clone(), out.reason.clone(), clock_ms.saturating_sub(out.ago_ms))
 }
 
@@ -44,18 +45,18 @@ impl Lock {
 impl Model {
     pub(super) fn set_service(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         order: ServiceOrder,
         effects: &mut Vec<Effect>,
-    ) -> Result<LogIndex, Refusal> {
+    ) -> Result<Revision, Refusal> {
         let ServiceOrder { key, place, in_service, as_of, by, reason } = order;
         if let Some(refusal) = self.lacks(caller, Need::Key(Verb::Operate, &key)) {
             return Err(refusal);
         }
         let action = Action::Service { key: key.clone(), place, in_service };
         let row = ActionRow {
-            revision: at.index,
+            revision: at.revision,
             action,
             by: by.clone(),
             reason: reason.clone(),
@@ -74,27 +75,27 @@ impl Model {
                 return Err(ServiceOrder::overtaken());
             }
             lock.out.remove(&place);
-            self.returned = at.index;
+            self.returned = at.revision;
             self.service_acts.extend(row);
             self.admit(at, &key, effects);
-            return Ok(at.index);
+            return Ok(at.revision);
         }
         match place.zip(lock.size) {
             Some((place, size)) if place >= size => return Err(no_such_place(place, size)),
-            _ if in_service => return Ok(at.index),
+            _ if in_service => return Ok(at.revision),
             _ if self.returned > as_of => return Err(ServiceOrder::overtaken()),
             Some(_) if drained == 1_000 => return Err(quota("the number of drained places", 1_000)),
-            _ => lock.out.insert(place, (at.index, OutOfService::new(by, reason, at.clock_ms))),
+            _ => lock.out.insert(place, (at.revision, OutOfService::new(by, reason, at.clock_ms))),
         };
         self.service_acts.extend(row);
         match place {
             Some(place) => self.withdraw_places(at, &key, |it| it == place, effects),
             None => self.dismiss_unstarted(at, &key, effects),
         }
-        Ok(at.index)
+        Ok(at.revision)
     }
 
-    fn dismiss_unstarted(&mut self, at: Applied, key: &Key, effects: &mut Vec<Effect>) {
+    fn dismiss_unstarted(&mut self, at: When, key: &Key, effects: &mut Vec<Effect>) {
         let lock = self.locks.get_mut(key).expect("a job");
         let offer =
             lock.holders.first().filter(|it| lock.is_offered() && it.standing == Standing::Live).cloned();
@@ -114,7 +115,7 @@ impl Model {
         let aged = |row: &ActionRow| ActionRow { ago_ms: clock_ms.saturating_sub(row.ago_ms), ..row.clone() };
         let mut all: Vec<ActionRow> = self.service_acts.iter().rev().take(1_000).map(aged).collect();
         all.extend(self.changes.iter().rev().take(1_000).map(aged));
-        all.extend(self.list_operator_acts(LogIndex(0), 1_000, clock_ms).0.into_iter().map(ActionRow::from));
+        all.extend(self.list_operator_acts(Revision(0), 1_000, clock_ms).0.into_iter().map(ActionRow::from));
         all.sort_by_key(|row| row.revision);
         all
     }

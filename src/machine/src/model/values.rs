@@ -5,13 +5,13 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use palisade_types::{
-    Cause, Happened, Key, LogIndex, Outcome, Refusal, Reply, SessionId, ShardId, Ticket, ValueRow,
+    Cause, Happened, Key, Outcome, Refusal, Reply, Revision, SessionId, ShardId, Ticket, ValueRow,
 };
 
 use super::{Model, bad_ticket, tickets_full};
 
 /// What a lasting key has in place of a session.
-pub(super) const LASTING: SessionId = SessionId { shard: ShardId(0), opened: LogIndex(0) };
+pub(super) const LASTING: SessionId = SessionId { shard: ShardId(0), opened: Revision(0) };
 
 /// What a key counts in the account of the state.
 pub(super) fn cost(key: &str, value: &[u8]) -> u64 {

@@ -12,7 +12,7 @@ use super::*;
 pub(super) struct Success {
     session: SessionId,
     ticket: Ticket,
-    revision: LogIndex,
+    revision: Revision,
     write: Write,
 }
 
@@ -81,16 +81,16 @@ impl Model {
     }
 
     /// If a guard is false, the revision that its answer shows.
-    fn contradiction(&self, guard: Guard<'_>) -> Option<LogIndex> {
+    fn contradiction(&self, guard: Guard<'_>) -> Option<Revision> {
         match guard {
             Guard::Revision { key, modified } => {
-                Some(self.values.find(key).map_or(LogIndex(0), |row| row.modified))
+                Some(self.values.find(key).map_or(Revision(0), |row| row.modified))
                     .filter(|it| *it != modified)
             }
             Guard::Held { key, epoch } => {
                 let mut holders = self.locks.get(key).into_iter().flat_map(Lock::granted);
                 let is_held = holders.any(|it| it.epoch == epoch.0 && self.live(it.session).is_some());
-                (!is_held).then_some(LogIndex(0))
+                (!is_held).then_some(Revision(0))
             }
         }
     }

@@ -5,7 +5,7 @@ use core::ops::Bound;
 
 use palisade_types::actions::{Action, ActionRow};
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::{CompactSort, Key, LogIndex, OperatorAct, OperatorRow, SessionId, Ticket};
+use palisade_types::{CompactSort, Key, OperatorAct, OperatorRow, Revision, SessionId, Ticket};
 
 use crate::machine::Machine;
 use crate::queries::page::page;
@@ -44,7 +44,7 @@ impl Machine {
     }
 
     /// The action on record at this revision.
-    pub fn act_at(&self, revision: LogIndex) -> Option<&OperatorAct> {
+    pub fn act_at(&self, revision: Revision) -> Option<&OperatorAct> {
         self.acts.at(revision).map(|record| &record.act)
     }
 
@@ -56,7 +56,7 @@ impl Machine {
 
     /// A page of the actions on record from behind a revision, oldest first, of at most
     /// [`PAGE_ROWS_MAX`] rows; and whether more follow.
-    pub fn list_operator_acts(&self, after: LogIndex, rows: u32, clock_ms: u64) -> (Vec<OperatorRow>, bool) {
+    pub fn list_operator_acts(&self, after: Revision, rows: u32, clock_ms: u64) -> (Vec<OperatorRow>, bool) {
         let all = &self.acts.0;
         let from = all.partition_point(|record| record.revision <= after);
         let rows = rows.min(PAGE_ROWS_MAX) as usize;
@@ -71,7 +71,7 @@ impl Machine {
     }
 
     /// As [`Machine::list_operator_acts`], with pauses and drains among the rows.
-    pub fn list_actions(&self, after: LogIndex, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
+    pub fn list_actions(&self, after: Revision, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
         let row = |(_, act): (_, &ServiceAct)| {
             let ServiceAct { target: (key, place), in_service, order } = act.clone();
             let Mark { revision, clock_ms, by, reason } = order;
@@ -87,7 +87,7 @@ impl Machine {
     }
 
     /// As [`Machine::list_actions`], with the changes of the access policy and the limits among the rows.
-    pub fn list_all_actions(&self, after: LogIndex, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
+    pub fn list_all_actions(&self, after: Revision, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
         let row = |(&revision, change): (_, &Change)| {
             let Change { setting, clock_ms, by, detail: reason } = change.clone();
             let ago_ms = self.calendar.ago(now, clock_ms);

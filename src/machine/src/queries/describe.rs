@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{DESCRIBE_WAITERS_MAX, TRANSITIONS_KEPT};
 use palisade_types::{
-    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, Standing, Ticket,
+    Class, Description, Epoch, HolderInfo, Key, LockRow, Revision, SessionId, SessionRow, Standing, Ticket,
     Transition, TransitionKind, WaiterInfo,
 };
 
@@ -18,10 +18,10 @@ use crate::records::past::When;
 
 /// One of a key's last transitions.
 pub(crate) struct Happened {
-    pub(crate) revision: LogIndex,
+    pub(crate) revision: Revision,
     pub(crate) clock_ms: u64,
     /// The session's id within the shard.
-    pub(crate) session: LogIndex,
+    pub(crate) session: Revision,
     pub(crate) epoch: Epoch,
     pub(crate) kind: TransitionKind,
 }
@@ -140,7 +140,7 @@ impl Machine {
         let after = match after {
             Some(after) if after.shard > self.shard => return (Vec::new(), false),
             Some(after) if after.shard == self.shard => after.opened,
-            _ => LogIndex(0),
+            _ => Revision(0),
         };
         let mut live = self.sessions.after(after).peekable();
         let mut dead = self.sessions.quarantined_after(after).peekable();

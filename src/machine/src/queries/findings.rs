@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim, SessionKeys, SessionPart};
 use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::overview::Load;
-use palisade_types::{CompactSort, Epoch, Happened, Key, LogIndex, Name, SessionId, SessionToken};
+use palisade_types::{CompactSort, Epoch, Happened, Key, Name, Revision, SessionId, SessionToken};
 
 use crate::containers::prefix::with_prefix;
 use crate::containers::slab::{NONE, Slot};
@@ -23,7 +23,7 @@ impl Machine {
     /// What the state holds. Its clock and its timings are left to the caller.
     pub fn load(&self, now: u64) -> Load {
         let mut load = Load::default();
-        (load.applied, load.sessions) = (self.applied, self.sessions.live() as u64);
+        (load.applied, load.sessions) = (self.index(), self.sessions.live() as u64);
         let counts = self.claims.counts();
         (load.waiters, load.quarantined) = (counts.waiting, counts.quarantined);
         let offered = self.ungranted(self.offers.all()).count() as u64;
@@ -57,7 +57,7 @@ impl Machine {
         let mut steps: Box<dyn Iterator<Item = Option<(Found, Option<Slot>)>>> = match state {
             LockState::Awaited => Box::new(self.claims.heads().map(|claim| Some((lock_of(claim), None)))),
             LockState::Quarantined => {
-                let claims = self.sessions.quarantined_after(LogIndex(0)).flat_map(|dead| dead.open.iter());
+                let claims = self.sessions.quarantined_after(Revision(0)).flat_map(|dead| dead.open.iter());
                 Box::new(claims.map(|(_, it)| is_in(it, State::Quarantined).then(|| (lock_of(it), Some(it)))))
             }
             LockState::Led => {

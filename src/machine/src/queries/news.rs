@@ -1,7 +1,7 @@
 //! What watchers learn: the events of the last command, and the present state as rows.
 
 use palisade_types::{
-    AnyEvent, Class, Epoch, Event, Happened, Key, LogIndex, Name, NoteEvent, Selector, SessionId,
+    AnyEvent, Class, Epoch, Event, Happened, Key, Name, NoteEvent, Revision, Selector, SessionId,
 };
 
 use crate::containers::prefix::with_prefix;
@@ -28,7 +28,7 @@ pub enum Place {
     /// Behind all ephemeral keys, and behind the note of this key.
     Note(Option<Key>),
     /// Behind this session.
-    Session(LogIndex),
+    Session(Revision),
 }
 
 impl Place {
@@ -302,9 +302,9 @@ impl Machine {
     fn present_sessions(&self, place: &Place, most: usize, mut show: impl FnMut(Event)) -> Option<Place> {
         let after = match place {
             Place::Session(opened) => *opened,
-            _ => LogIndex(0),
+            _ => Revision(0),
         };
-        let mut last = LogIndex(0);
+        let mut last = Revision(0);
         for (passed, session) in self.sessions.after(after).enumerate() {
             if passed == most {
                 return Some(Place::Session(last));
@@ -325,14 +325,14 @@ impl Machine {
         }
     }
 
-    pub(crate) fn nobodys(&self, revision: LogIndex, key: &Key, what: Happened) -> Event {
+    pub(crate) fn nobodys(&self, revision: Revision, key: &Key, what: Happened) -> Event {
         Event { revision, key: Some(key.clone()), session: SessionId::default(), owner: None, what }
     }
 }
 
 /// What happened to a grant of a key.
 pub(crate) fn of_grant(
-    revision: LogIndex,
+    revision: Revision,
     lock: &Lock,
     session: SessionId,
     owner: Option<&Name>,

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::{Key, LogIndex, Name};
+use palisade_types::{Key, Name, Revision};
 
 use crate::containers::slab::Slot;
 use crate::machine::Machine;
@@ -19,7 +19,7 @@ const AGE_SHARE: u64 = 8;
 impl Machine {
     /// Examines about `most` claims from the cursor on, and advances the cursor, which wraps around. Returns the resource
     /// and the key of each lock that has been held since `revision`, unless the key's own record keeps the pair.
-    pub fn held_resources(&self, cursor: &mut u32, most: usize, revision: LogIndex) -> Vec<(Name, Key)> {
+    pub fn held_resources(&self, cursor: &mut u32, most: usize, revision: Revision) -> Vec<(Name, Key)> {
         let (mut pairs, mut work) = (Vec::new(), 0);
         while *cursor < self.claims.records.end() && work < most * EMPTY_SLOTS_PER_CLAIM {
             let claim = self.claims.records.get(*cursor);

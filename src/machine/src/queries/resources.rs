@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Rights, Verb};
 use palisade_types::limits::{PAGE_ROWS_MAX, RESOURCE_KEYS_SHOWN};
-use palisade_types::{CompactSort, Key, LogIndex, Name, Reply, ResourceRow, SessionId, Ticket};
+use palisade_types::{CompactSort, Key, Name, Reply, ResourceRow, Revision, SessionId, Ticket};
 
 use crate::containers::prefix::with_prefix;
 use crate::machine::Machine;
@@ -24,7 +24,7 @@ fn other_key(keys: &BTreeMap<Key, u64>, key: &str, rights: Option<&Rights>) -> O
 impl Machine {
     pub(crate) fn resource_claimed(
         &self,
-        revision: LogIndex,
+        revision: Revision,
         resource: &str,
         key: &str,
         rights: Option<&Rights>,

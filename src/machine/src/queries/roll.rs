@@ -1,6 +1,6 @@
 //! Reads of the roll call.
 
-use palisade_types::{LogIndex, SessionId};
+use palisade_types::{Revision, SessionId};
 
 use crate::machine::Machine;
 use crate::records::roll::Leadership;
@@ -13,7 +13,7 @@ impl Machine {
 
     /// The leadership under which a live session was last heard: the index of its first entry, 0 if that was before there were
     /// roll calls.
-    pub fn last_heard(&self, session: SessionId) -> LogIndex {
+    pub fn last_heard(&self, session: SessionId) -> Revision {
         self.roll.last_heard(session.opened)
     }
 

@@ -11,7 +11,7 @@ use palisade_types::history::{
 use palisade_types::limits::TRANSITIONS_KEPT;
 use palisade_types::pool::place_of;
 use palisade_types::{
-    Cause, CompactSort, Epoch, Happened, Key, LogIndex, Mode, Name, OperatorAct, OperatorRow, SessionId,
+    Cause, CompactSort, Epoch, Happened, Key, Mode, Name, OperatorAct, OperatorRow, Revision, SessionId,
     TransitionKind,
 };
 
@@ -114,7 +114,7 @@ impl Machine {
             }
             other => other.ends() == Some(session),
         })?;
-        self.list_operator_acts(LogIndex(record.revision.0 - 1), 1, clock_ms).0.pop()
+        self.list_operator_acts(Revision(record.revision.0 - 1), 1, clock_ms).0.pop()
     }
 
     /// Whether the state still shows that a session has or had this grant.
@@ -155,7 +155,7 @@ impl Machine {
     }
 
     /// The operator who has ended a grant at this revision, and the reason.
-    fn operator_of(&self, how: TransitionKind, revision: LogIndex) -> Option<(&Name, &Name)> {
+    fn operator_of(&self, how: TransitionKind, revision: Revision) -> Option<(&Name, &Name)> {
         let action = match how {
             TransitionKind::Forced => revision,
             TransitionKind::SessionEnded(Cause::Evicted { action } | Cause::ReportedDead { action }) => {

@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::access::{Document, Need, Rights};
-use palisade_types::{Actor, AuditRow, Caller, LogIndex, Refusal};
+use palisade_types::{Actor, AuditRow, Caller, Refusal, Revision};
 
 use crate::containers::frozen::FreezableMap;
 use crate::containers::garbage::Garbage;
@@ -20,7 +20,7 @@ use crate::records::tally::Tally;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InForce {
     /// Its place in the log.
-    pub revision: LogIndex,
+    pub revision: Revision,
     /// Its rules and limits.
     pub document: Arc<Document>,
     /// The client that applied it.
@@ -33,14 +33,14 @@ pub struct InForce {
 pub struct Party {
     caller: Arc<Caller>,
     /// The revision of the document that `rights` follow.
-    judged: LogIndex,
+    judged: Revision,
     rights: Rights,
 }
 
 impl Party {
     /// A caller whose rights are not worked out yet.
     pub fn new(caller: Arc<Caller>) -> Party {
-        Party { caller, judged: LogIndex(0), rights: Rights::default() }
+        Party { caller, judged: Revision(0), rights: Rights::default() }
     }
 
     pub fn caller(&self) -> &Arc<Caller> {

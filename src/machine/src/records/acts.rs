@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use palisade_types::limits::OPERATOR_ACTS_KEPT;
-use palisade_types::{LogIndex, Name, OperatorAct};
+use palisade_types::{Name, OperatorAct, Revision};
 
 use crate::containers::frozen::FrozenQueue;
 use crate::containers::garbage::Garbage;
@@ -13,7 +13,7 @@ use crate::containers::garbage::Garbage;
 /// An action that was carried out.
 #[derive(Clone)]
 pub(crate) struct Record {
-    pub(crate) revision: LogIndex,
+    pub(crate) revision: Revision,
     pub(crate) clock_ms: u64,
     pub(crate) act: OperatorAct,
     pub(crate) by: Name,
@@ -78,13 +78,13 @@ impl Acts {
         self.0.iter()
     }
 
-    pub(crate) fn at(&self, revision: LogIndex) -> Option<&Record> {
+    pub(crate) fn at(&self, revision: Revision) -> Option<&Record> {
         self.0.get(self.0.binary_search_by_key(&revision, |record| record.revision).ok()?)
     }
 
     /// The same action, if it was carried out already. One that names a session, a grant or a leadership is
     /// carried out once at most.
-    pub(crate) fn before(&self, act: &OperatorAct) -> Option<LogIndex> {
+    pub(crate) fn before(&self, act: &OperatorAct) -> Option<Revision> {
         self.0.iter().find(|record| record.act == *act).map(|record| record.revision)
     }
 

@@ -9,7 +9,7 @@
 use alloc::collections::BTreeSet;
 
 use palisade_types::waits::HeldGrants;
-use palisade_types::{Class, LogIndex, Mode, Name, OnDeath, Ticket};
+use palisade_types::{Class, Mode, Name, OnDeath, Revision, Ticket};
 
 use crate::containers::frozen::FreezableMap;
 use crate::containers::garbage::Garbage;
@@ -190,7 +190,7 @@ pub(crate) struct Claims {
     /// Of the resources that claims name.
     resource_bytes: u64,
     /// The first waiter of each queue, by when it came. Like the counts it is only read, and not archived.
-    heads: BTreeSet<(LogIndex, Slot)>,
+    heads: BTreeSet<(Revision, Slot)>,
     counts: ClaimCounts,
     /// What the callers of some waiting claims hold.
     pub(crate) explained: FreezableMap<Slot, HeldGrants>,
@@ -296,7 +296,7 @@ impl Claims {
         (queue.head != NONE).then(|| &self.records[queue.head]).filter(|head| !head.stands_by)
     }
 
-    fn head_of(&self, queue: &List) -> Option<(LogIndex, Slot)> {
+    fn head_of(&self, queue: &List) -> Option<(Revision, Slot)> {
         Some((self.first_waiter(queue)?.since.revision, queue.head))
     }
 
@@ -509,7 +509,7 @@ mod tests {
         for round in 0..20_000_u64 {
             let growing = round < 6_000 || (11_000..14_000).contains(&round);
             if plain.is_empty() || rng.per_mille(if growing { 850 } else { 300 }) {
-                let since = When { revision: LogIndex(round), clock_ms: 0 };
+                let since = When { revision: Revision(round), clock_ms: 0 };
                 let claim =
                     claims.records.insert(Claim::new(0, 0, Ticket(round + 1), flag::WAIT, None, since));
                 claims.enqueue(&mut queue, Class::Fenced, claim);

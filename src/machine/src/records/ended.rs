@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
-use palisade_types::{Cause, LogIndex, SessionToken};
+use palisade_types::{Cause, Revision, SessionToken};
 
 use crate::containers::frozen::FrozenQueue;
 use crate::containers::garbage::Garbage;
@@ -16,7 +16,7 @@ use crate::records::limits::EVICTIONS_MAX;
 
 #[derive(Clone, Copy)]
 pub(crate) struct EndedSession {
-    pub(crate) opened: LogIndex,
+    pub(crate) opened: Revision,
     pub(crate) token: SessionToken,
     pub(crate) cause: Cause,
     /// It expired without having used a ticket, so its token may open another session. Its client may never have heard of
@@ -100,7 +100,7 @@ impl Ended {
         self.ring.get((number - self.dropped) as usize).expect(LISTED)
     }
 
-    pub(crate) fn find(&self, opened: LogIndex) -> Option<&EndedSession> {
+    pub(crate) fn find(&self, opened: Revision) -> Option<&EndedSession> {
         let hash = self.hasher.hash_one(opened.0);
         let number = self.by_id.find(hash, |&n| self.at(n).opened == opened)?;
         Some(self.at(*number))

@@ -6,7 +6,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, KEY_COST, SLOT_COST, SLOTS_KEPT};
-use palisade_types::{Epoch, Key, LogIndex, Name, RunState, SlotRun};
+use palisade_types::{Epoch, Key, Name, Revision, RunState, SlotRun};
 
 use crate::containers::frozen::FreezableMap;
 use crate::containers::garbage::Garbage;
@@ -122,7 +122,7 @@ pub(crate) struct Bid {
     pub(crate) slot: Name,
     /// The claim runs the slot only if that has had fewer tries than this.
     pub(crate) tries: u16,
-    pub(crate) asked: LogIndex,
+    pub(crate) asked: Revision,
 }
 
 impl Bid {
@@ -301,12 +301,12 @@ impl Jobs {
 
     /// The claims for a slot that allow at most so many tries: by that number, then in the order of arrival.
     pub(crate) fn bidders(&self, lock: Slot, slot: &Name, tries: u16) -> Vec<Slot> {
-        let bound = |tries, asked| Bid { lock, slot: slot.clone(), tries, asked: LogIndex(asked) };
+        let bound = |tries, asked| Bid { lock, slot: slot.clone(), tries, asked: Revision(asked) };
         self.bidders.range(bound(0, 0)..=bound(tries, u64::MAX)).map(|(_, claim)| *claim).collect()
     }
 
     pub(crate) fn has_bidder(&self, lock: Slot, slot: &Name) -> bool {
-        let first = Bid { lock, slot: slot.clone(), tries: 0, asked: LogIndex(0) };
+        let first = Bid { lock, slot: slot.clone(), tries: 0, asked: Revision(0) };
         self.bidders.range(first..).next().is_some_and(|(bid, _)| bid.lock == lock && bid.slot == *slot)
     }
 

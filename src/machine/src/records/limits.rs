@@ -1,6 +1,6 @@
 //! What the state remembers about earlier limits.
 
-use palisade_types::{ClusterLimits, LogIndex};
+use palisade_types::{ClusterLimits, Revision};
 
 /// The most old records that one new record pushes out. More than one, so that a lowered limit is reached in time.
 pub(crate) const EVICTIONS_MAX: usize = 2;
@@ -13,5 +13,5 @@ pub(crate) struct LimitsPast {
     /// The highest value that each ever had: the state is within these.
     pub(crate) highest: ClusterLimits,
     /// Of the last change; 0 before the first.
-    pub(crate) changed: LogIndex,
+    pub(crate) changed: Revision,
 }

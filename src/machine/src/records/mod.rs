@@ -16,6 +16,7 @@ pub(crate) mod history;
 pub(crate) mod holders;
 pub(crate) mod idle;
 pub(crate) mod jobs;
+pub(crate) mod leaps;
 pub(crate) mod limits;
 pub(crate) mod locks;
 pub(crate) mod lookup;

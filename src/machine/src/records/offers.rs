@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeSet;
 
-use palisade_types::{Epoch, LogIndex};
+use palisade_types::{Epoch, Revision};
 
 use crate::containers::garbage::Garbage;
 use crate::containers::slab::Slot;
@@ -10,7 +10,7 @@ use crate::containers::slab::Slot;
 /// Where one offer is listed.
 pub(crate) struct Offer {
     pub(crate) claim: Slot,
-    pub(crate) session: LogIndex,
+    pub(crate) session: Revision,
     pub(crate) epoch: Epoch,
     pub(crate) lock: Slot,
     /// The offer of a place is also listed under its pool.
@@ -25,7 +25,7 @@ impl Offer {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offers {
-    by_session: BTreeSet<(LogIndex, Slot)>,
+    by_session: BTreeSet<(Revision, Slot)>,
     by_lock: BTreeSet<(Slot, Epoch, Slot)>,
 }
 
@@ -46,7 +46,7 @@ impl Offers {
         self.by_session.iter().map(|(_, claim)| *claim)
     }
 
-    pub(crate) fn of_session(&self, session: LogIndex) -> impl Iterator<Item = Slot> {
+    pub(crate) fn of_session(&self, session: Revision) -> impl Iterator<Item = Slot> {
         self.by_session.range((session, 0)..=(session, Slot::MAX)).map(|(_, claim)| *claim)
     }
 

@@ -3,12 +3,12 @@
 use alloc::boxed::Box;
 
 use palisade_types::limits::TRANSITIONS_KEPT;
-use palisade_types::{Epoch, LogIndex, TransitionKind};
+use palisade_types::{Epoch, Revision, TransitionKind};
 
 /// The point in the log, and on the cluster's clock, at which something happened.
 #[derive(Clone, Copy)]
 pub(crate) struct When {
-    pub(crate) revision: LogIndex,
+    pub(crate) revision: Revision,
     pub(crate) clock_ms: u64,
 }
 
@@ -16,7 +16,7 @@ pub(crate) struct When {
 #[derive(Clone, Copy)]
 pub(crate) struct Tenure {
     /// The session's id within the shard.
-    pub(crate) session: LogIndex,
+    pub(crate) session: Revision,
     pub(crate) epoch: Epoch,
     pub(crate) granted: When,
     pub(crate) ended: When,
@@ -26,8 +26,8 @@ pub(crate) struct Tenure {
 /// Each tenure is two of the transitions to keep; that of the present holder is in its claim.
 pub(crate) const TENURES_KEPT: usize = TRANSITIONS_KEPT / 2;
 
-/// A key's last tenures. A grant has an epoch one above the grant before, so each tenure has its place,
-/// and no other is read to write it. Holders that share a key may leave in any order: of those with
+/// A key's last tenures. Modulo their number, a grant's epoch is one above that of the grant before. So each tenure has
+/// its place, and no other is read to write it. Holders that share a key may leave in any order: of those with
 /// the same place the last to leave is kept.
 #[derive(Clone)]
 pub(crate) enum History {

@@ -2,12 +2,12 @@
 
 use alloc::collections::VecDeque;
 
-use palisade_types::{LogIndex, Ticket};
+use palisade_types::{Revision, Ticket};
 
 use crate::containers::frozen::FreezableMap;
 
 /// By the ids of live sessions. A session that has written nothing has no entry.
-pub(crate) type AllReceipts = FreezableMap<LogIndex, Receipts>;
+pub(crate) type AllReceipts = FreezableMap<Revision, Receipts>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Receipts {
@@ -20,7 +20,7 @@ pub(crate) struct Receipts {
 #[derive(Clone, Copy)]
 pub(crate) struct Receipt {
     pub(crate) ticket: Ticket,
-    pub(crate) revision: LogIndex,
+    pub(crate) revision: Revision,
     /// Tells a retry from another write under the same ticket.
     pub(crate) digest: u64,
 }

@@ -12,7 +12,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use palisade_types::LogIndex;
+use palisade_types::Revision;
 
 use crate::containers::frozen::FrozenMap;
 use crate::containers::garbage::Garbage;
@@ -27,7 +27,7 @@ pub const LEADERSHIPS_MAX: usize = 500;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// The index of its first entry.
-    pub began: LogIndex,
+    pub began: Revision,
     /// At least so long ago, in milliseconds, when that was last written down.
     pub ago_ms: u64,
 }
@@ -36,41 +36,41 @@ pub struct Leadership {
 pub(crate) struct Roll {
     /// Live sessions, each with the leadership under which it was last heard, or opened. Those that are missing have not been heard
     /// since there are roll calls.
-    heard: BTreeMap<LogIndex, LogIndex>,
+    heard: BTreeMap<Revision, Revision>,
     /// Everybody was heard under this one.
-    pub(crate) all: LogIndex,
+    pub(crate) all: Revision,
     /// In order; the last is the present one.
     pub(crate) leaderships: Vec<Leadership>,
-    frozen: Option<Box<FrozenMap<LogIndex, LogIndex>>>,
+    frozen: Option<Box<FrozenMap<Revision, Revision>>>,
 }
 
 impl Roll {
     /// The present leadership; 0 before the first that has a roll call.
-    pub(crate) fn present(&self) -> LogIndex {
-        self.leaderships.last().map_or(LogIndex(0), |leadership| leadership.began)
+    pub(crate) fn present(&self) -> Revision {
+        self.leaderships.last().map_or(Revision(0), |leadership| leadership.began)
     }
 
     /// The last leadership under which a live session was heard.
-    pub(crate) fn last_heard(&self, session: LogIndex) -> LogIndex {
+    pub(crate) fn last_heard(&self, session: Revision) -> Revision {
         self.heard.get(&session).map_or(self.all, |heard| self.all.max(*heard))
     }
 
     /// A live session was heard, or opened, under the present leadership.
-    pub(crate) fn hear(&mut self, session: LogIndex) {
+    pub(crate) fn hear(&mut self, session: Revision) {
         let present = self.present();
-        if present > LogIndex(0) {
+        if present > Revision(0) {
             self.keep(session);
             self.heard.insert(session, present);
         }
     }
 
     /// A session has ended.
-    pub(crate) fn strike_off(&mut self, session: LogIndex) {
+    pub(crate) fn strike_off(&mut self, session: Revision) {
         self.keep(session);
         self.heard.remove(&session);
     }
 
-    pub(crate) fn begin(&mut self, began: LogIndex) {
+    pub(crate) fn begin(&mut self, began: Revision) {
         if self.leaderships.len() >= LEADERSHIPS_MAX {
             let mut is_kept = true;
             self.leaderships.retain(|_| {
@@ -91,7 +91,7 @@ impl Roll {
         });
     }
 
-    fn keep(&mut self, session: LogIndex) {
+    fn keep(&mut self, session: Revision) {
         if let Some(frozen) = &mut self.frozen {
             frozen.keep(&session, self.heard.get(&session));
         }
@@ -113,17 +113,17 @@ impl Roll {
     }
 
     /// The next sessions of the freeze.
-    pub(crate) fn give(&mut self, bytes_max: usize) -> Option<Vec<(LogIndex, LogIndex)>> {
+    pub(crate) fn give(&mut self, bytes_max: usize) -> Option<Vec<(Revision, Revision)>> {
         self.frozen.as_mut()?.give(&self.heard, bytes_max, |_, _| 16)
     }
 
     /// What stands beside the sessions: the last leadership under which everybody was heard, and how many sessions are listed.
-    pub(crate) fn all_and_len(&self) -> (LogIndex, usize) {
+    pub(crate) fn all_and_len(&self) -> (Revision, usize) {
         (self.all, self.heard.len())
     }
 
     /// What a snapshot has beside the sessions. False if the leaderships do not ascend, or are too many.
-    pub(crate) fn restore(&mut self, all: LogIndex, leaderships: Vec<Leadership>) -> bool {
+    pub(crate) fn restore(&mut self, all: Revision, leaderships: Vec<Leadership>) -> bool {
         let is_sound =
             leaderships.is_sorted_by(|a, b| a.began < b.began) && leaderships.len() <= LEADERSHIPS_MAX;
         (self.all, self.leaderships) = (all, leaderships);
@@ -131,14 +131,14 @@ impl Roll {
     }
 
     /// The next of a snapshot's sessions. False if they do not ascend, or it was heard under a leadership to come.
-    pub(crate) fn restore_heard(&mut self, session: LogIndex, heard: LogIndex) -> bool {
+    pub(crate) fn restore_heard(&mut self, session: Revision, heard: Revision) -> bool {
         let is_next = self.heard.last_key_value().is_none_or(|(last, _)| *last < session);
         self.heard.insert(session, heard);
-        is_next && heard > LogIndex(0) && heard <= self.present()
+        is_next && heard > Revision(0) && heard <= self.present()
     }
 
     /// The sessions that are listed.
-    pub(crate) fn listed(&self) -> impl Iterator<Item = (LogIndex, LogIndex)> {
+    pub(crate) fn listed(&self) -> impl Iterator<Item = (Revision, Revision)> {
         self.heard.iter().map(|(session, heard)| (*session, *heard))
     }
 }
@@ -151,6 +151,6 @@ impl Leadership {
 
     pub(crate) fn from_bytes(bytes: [u8; 16]) -> Leadership {
         let both = u128::from_le_bytes(bytes);
-        Leadership { began: LogIndex(both as u64), ago_ms: (both >> 64) as u64 }
+        Leadership { began: Revision(both as u64), ago_ms: (both >> 64) as u64 }
     }
 }

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 
 use palisade_types::limits::OUT_OF_SERVICE_COST;
-use palisade_types::{Key, LogIndex, Name};
+use palisade_types::{Key, Name, Revision};
 
 use crate::containers::frozen::FreezableMap;
 use crate::containers::garbage::Garbage;
@@ -14,7 +14,7 @@ pub(crate) type Target = (Key, Option<u16>);
 /// When an order was given, by whom and why. What is out of service is marked with its order.
 #[derive(Clone)]
 pub(crate) struct Mark {
-    pub(crate) revision: LogIndex,
+    pub(crate) revision: Revision,
     pub(crate) clock_ms: u64,
     pub(crate) by: Name,
     pub(crate) reason: Name,
@@ -31,12 +31,12 @@ impl Mark {
 pub(crate) struct Service {
     pub(crate) marks: FreezableMap<Target, Mark>,
     /// The last orders, by revision.
-    pub(crate) acts: FreezableMap<LogIndex, ServiceAct>,
+    pub(crate) acts: FreezableMap<Revision, ServiceAct>,
     /// When a mark was last removed. One revision for all keys tells a delayed order as well as a record of each
     /// would, and does not grow.
-    pub(crate) returned: LogIndex,
+    pub(crate) returned: Revision,
     /// The clock of each mark, by its revision.
-    pub(crate) by_age: BTreeMap<LogIndex, u64>,
+    pub(crate) by_age: BTreeMap<Revision, u64>,
     pub(crate) places: usize,
     pub(crate) bytes: u64,
 }

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use core::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
-use palisade_types::{Cause, LogIndex, Name, SessionToken};
+use palisade_types::{Cause, Name, Revision, SessionToken};
 
 use crate::containers::garbage::Garbage;
 use crate::containers::index::Index;
@@ -28,7 +28,7 @@ pub(crate) enum Life {
 #[repr(C, align(128))]
 pub(crate) struct Session {
     /// The revision of its open: its id within the shard.
-    pub(crate) opened: LogIndex,
+    pub(crate) opened: Revision,
     pub(crate) open: Open,
     pub(crate) tickets: Tickets,
     pub(crate) life: Life,
@@ -88,11 +88,11 @@ pub(crate) struct Sessions {
     by_id: Index<Slot>,
     by_token: Index<Slot>,
     /// The live ones in order. Changes only when one opens or ends.
-    order: BTreeMap<LogIndex, Slot>,
+    order: BTreeMap<Revision, Slot>,
     /// Those that have ended with keys in quarantine, in order.
-    quarantined: BTreeMap<LogIndex, Slot>,
+    quarantined: BTreeMap<Revision, Slot>,
     /// The same by token. A quarantine outlasts the memory of its end, so a token may have several.
-    quarantined_tokens: BTreeSet<(SessionToken, LogIndex)>,
+    quarantined_tokens: BTreeSet<(SessionToken, Revision)>,
     /// Of the live ones.
     tag_bytes: u64,
     hasher: FixedState,
@@ -146,14 +146,14 @@ impl Sessions {
     }
 
     #[inline]
-    pub(crate) fn find(&self, opened: LogIndex) -> Option<Slot> {
+    pub(crate) fn find(&self, opened: Revision) -> Option<Slot> {
         let hash = self.hasher.hash_one(opened.0);
         self.by_id.find(hash, |&slot| self.records[slot].opened == opened).copied()
     }
 
     /// A record that is the session's if it lives.
     #[inline]
-    pub(crate) fn guess(&self, opened: LogIndex) -> Slot {
+    pub(crate) fn guess(&self, opened: Revision) -> Slot {
         self.by_id.find(self.hasher.hash_one(opened.0), |_| true).copied().unwrap_or(NONE)
     }
 
@@ -196,7 +196,7 @@ impl Sessions {
     }
 
     /// The live ones from behind an id, in order.
-    pub(crate) fn after(&self, after: LogIndex) -> impl Iterator<Item = &Session> {
+    pub(crate) fn after(&self, after: Revision) -> impl Iterator<Item = &Session> {
         self.order.range(after.next()..).map(|(_, &slot)| &self.records[slot])
     }
 
@@ -205,13 +205,13 @@ impl Sessions {
         self.quarantined.len()
     }
 
-    pub(crate) fn find_quarantined(&self, opened: LogIndex) -> Option<Slot> {
+    pub(crate) fn find_quarantined(&self, opened: Revision) -> Option<Slot> {
         self.quarantined.get(&opened).copied()
     }
 
     /// The oldest session with this token that has keys in quarantine.
-    pub(crate) fn quarantined_by_token(&self, token: SessionToken) -> Option<LogIndex> {
-        let (found, opened) = self.quarantined_tokens.range((token, LogIndex(0))..).next()?;
+    pub(crate) fn quarantined_by_token(&self, token: SessionToken) -> Option<Revision> {
+        let (found, opened) = self.quarantined_tokens.range((token, Revision(0))..).next()?;
         (*found == token).then_some(*opened)
     }
 
@@ -224,14 +224,14 @@ impl Sessions {
     }
 
     /// No key of a session is in quarantine any more.
-    pub(crate) fn end_quarantine(&mut self, opened: LogIndex) {
+    pub(crate) fn end_quarantine(&mut self, opened: Revision) {
         if let Some(slot) = self.quarantined.remove(&opened) {
             self.quarantined_tokens.remove(&(self.records[slot].token, opened));
         }
     }
 
     /// Those with keys in quarantine from behind an id, in order.
-    pub(crate) fn quarantined_after(&self, after: LogIndex) -> impl Iterator<Item = &Session> {
+    pub(crate) fn quarantined_after(&self, after: Revision) -> impl Iterator<Item = &Session> {
         self.quarantined.range(after.next()..).map(|(_, &slot)| &self.records[slot])
     }
 

@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::limits::VALUE_COST;
-use palisade_types::{Cause, Key, LogIndex, Name};
+use palisade_types::{Cause, Key, Name, Revision};
 
 use crate::containers::frozen::{FrozenMap, FrozenQueue};
 use crate::containers::garbage::Garbage;
@@ -22,17 +22,17 @@ use crate::containers::queue::Queue;
 pub(crate) struct Value {
     pub(crate) bytes: Arc<[u8]>,
     /// The session's id within the shard, or [`LASTING`], and the owner tag of the last writer.
-    pub(crate) session: LogIndex,
+    pub(crate) session: Revision,
     pub(crate) owner: Option<Name>,
     /// The revisions of the first put and of the last.
-    pub(crate) created: LogIndex,
-    pub(crate) modified: LogIndex,
+    pub(crate) created: Revision,
+    pub(crate) modified: Revision,
     /// Why its session ended, if it has: the key waits for a sweep.
     pub(crate) ending: Option<Cause>,
 }
 
 /// In place of the session of a key that has none.
-pub(crate) const LASTING: LogIndex = LogIndex(0);
+pub(crate) const LASTING: Revision = Revision(0);
 
 impl Value {
     pub(crate) fn is_lasting(&self) -> bool {
@@ -57,7 +57,7 @@ pub(crate) struct Total {
 pub(crate) struct Values {
     by_key: BTreeMap<Key, Value>,
     /// The keys of each live session that has some.
-    by_session: BTreeMap<LogIndex, BTreeSet<Key>>,
+    by_session: BTreeMap<Revision, BTreeSet<Key>>,
     /// Those of ended sessions, first to go first.
     ending: Queue<Key>,
     /// Of the ephemeral keys, and of the lasting ones.
@@ -135,12 +135,12 @@ impl Values {
     }
 
     /// The live sessions that have keys, and how many.
-    pub(crate) fn owners(&self) -> impl Iterator<Item = (LogIndex, u32)> {
+    pub(crate) fn owners(&self) -> impl Iterator<Item = (Revision, u32)> {
         self.by_session.iter().map(|(&session, keys)| (session, keys.len() as u32))
     }
 
     /// The keys of a live session.
-    pub(crate) fn keys_of(&self, session: LogIndex) -> impl Iterator<Item = &Key> {
+    pub(crate) fn keys_of(&self, session: Revision) -> impl Iterator<Item = &Key> {
         self.by_session.get(&session).into_iter().flatten()
     }
 
@@ -196,7 +196,7 @@ impl Values {
         Some(value)
     }
 
-    fn disown(&mut self, session: LogIndex, key: &Key) {
+    fn disown(&mut self, session: Revision, key: &Key) {
         let Some(keys) = self.by_session.get_mut(&session) else { return };
         keys.remove(key);
         if keys.is_empty() {
@@ -205,7 +205,7 @@ impl Values {
     }
 
     /// The keys of a session that ends, in order: they are no longer found by it.
-    pub(crate) fn take_keys(&mut self, session: LogIndex) -> BTreeSet<Key> {
+    pub(crate) fn take_keys(&mut self, session: Revision) -> BTreeSet<Key> {
         self.by_session.remove(&session).unwrap_or_default()
     }
 
@@ -246,7 +246,7 @@ impl Values {
     }
 
     /// Asserts that the indexes agree. `live` gives how many keys a live session counts as its own.
-    pub(crate) fn check(&self, live: impl Fn(LogIndex) -> Option<u32>) {
+    pub(crate) fn check(&self, live: impl Fn(Revision) -> Option<u32>) {
         let mut totals = [Total::default(); 2];
         for (key, value) in &self.by_key {
             let total = &mut totals[usize::from(value.is_lasting())];

@@ -9,7 +9,7 @@ use rkyv::rancor;
 use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 
-use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3, v4, v5, v6, v8};
+use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3, v4, v5, v6, v8, v9};
 use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::acts;
@@ -48,6 +48,7 @@ pub(crate) struct Freeze {
     service_acts: Option<u32>,
     packed: Option<u32>,
     v8_counts: Option<v8::Counts>,
+    leaps: Option<v9::Leaps>,
 }
 
 impl Machine {
@@ -82,6 +83,7 @@ impl Machine {
             service_acts: (format >= 6).then(|| self.service.acts.len() as u32),
             packed: (format >= 7).then(|| self.locks.packed.count(By::Key) as u32),
             v8_counts: (format >= 8).then(|| self.v8_counts()),
+            leaps: (format >= 9).then(|| self.leaps_record()),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -271,6 +273,7 @@ impl Machine {
             section::V8_COUNTS => freeze.v8_counts.take().map(|counts| chunk(at, &Vec::from([counts]))),
             section::EXPECTATIONS => self.expectation_chunk(BYTES),
             section::CHANGES => self.change_chunk(BYTES),
+            section::LEAPS => freeze.leaps.take().map(|leaps| chunk(at, &Vec::from([leaps]))),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

@@ -1,6 +1,6 @@
 //! The numbers that stand for variants in snapshots. Released: a number keeps its meaning.
 
-use palisade_types::{Cause, Class, LogIndex, Outcome, TransitionKind};
+use palisade_types::{Cause, Class, Outcome, Revision, TransitionKind};
 
 use crate::records::claims::State;
 
@@ -19,8 +19,8 @@ pub(crate) fn to_cause(code: u8, detail: u64) -> Option<Cause> {
         1 if detail == 0 => Cause::Closed,
         2 => Cause::Expired { silent_ms: detail },
         3 if detail == 0 => Cause::Forgotten,
-        4 => Cause::ReportedDead { action: LogIndex(detail) },
-        5 => Cause::Evicted { action: LogIndex(detail) },
+        4 => Cause::ReportedDead { action: Revision(detail) },
+        5 => Cause::Evicted { action: Revision(detail) },
         _ => return None,
     })
 }

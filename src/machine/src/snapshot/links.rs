@@ -27,7 +27,7 @@ impl Machine {
     pub(super) async fn join(&mut self, seen: Seen) -> Checked {
         let mut budget = StepBudget::default();
         let budget = &mut budget;
-        let is_past = self.members_at() <= self.applied;
+        let is_past = self.members_at() <= self.index();
         require(is_past, "the members come from a log entry that was not applied")?;
         let is_whole = self.sessions.records.is_whole(budget).await
             && self.locks.is_whole(budget).await

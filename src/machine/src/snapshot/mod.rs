@@ -29,6 +29,7 @@ mod v5;
 mod v6;
 mod v7;
 mod v8;
+mod v9;
 
 pub(crate) use archive::Freeze;
 pub use restore::Restore;
@@ -36,7 +37,7 @@ pub use restore::Restore;
 /// Of every chunk, in its first four bytes.
 const MAGIC: u32 = u32::from_le_bytes(*b"PSNP");
 /// The newest format. This build reads all up to it.
-const FORMAT_MAX: u16 = 8;
+const FORMAT_MAX: u16 = 9;
 /// magic 4, format 2, section 2, count 4, payload length 4, crc32 4.
 const HEADER: usize = 20;
 const CRC_AT: usize = 16;
@@ -95,7 +96,9 @@ pub(crate) mod section {
     pub(crate) const V8_COUNTS: u16 = 41;
     pub(crate) const EXPECTATIONS: u16 = 42;
     pub(crate) const CHANGES: u16 = 43;
-    pub(crate) const LAST: u16 = CHANGES;
+    /// Only from format 9 on: see [`super::v9`].
+    pub(crate) const LEAPS: u16 = 44;
+    pub(crate) const LAST: u16 = LEAPS;
     /// Always in format 8, and before the head: see [`super::v8`].
     pub(crate) const PROVISIONAL: u16 = u16::MAX;
     /// How many of them the head counts: all up to there but itself.
@@ -165,6 +168,7 @@ fn format_at(version: ClusterVersion) -> u16 {
         ClusterVersion::BUDGETS,
         ClusterVersion::PACKING,
         ClusterVersion::SCHEDULES,
+        ClusterVersion::LEAPS,
     ];
     1 + steps.into_iter().map(|step| u16::from(version >= step)).sum::<u16>()
 }

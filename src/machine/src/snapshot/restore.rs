@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::{
     ClusterLimits, ClusterVersion, Epoch, Incarnation, Key, LogIndex, Members, Mutants, Name, NodeId,
-    OperatorAct, SessionId, SessionToken, ShardId, Term, Ticket, Value,
+    OperatorAct, Revision, SessionId, SessionToken, ShardId, Term, Ticket, Value,
 };
 use rkyv::option::ArchivedOption;
 use rkyv::rancor;
@@ -16,7 +16,7 @@ use rkyv::util::AlignedVec;
 use rkyv::vec::ArchivedVec;
 
 use super::{
-    SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6, v7, v8,
+    SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6, v7, v8, v9,
 };
 use crate::TICKET_MAX;
 use crate::containers::slab::Slot;
@@ -57,7 +57,7 @@ const SECTIONS: usize = section::LAST as usize + 1;
 #[derive(Default)]
 pub(super) struct Seen {
     /// Sessions that have ended, and are there for their keys.
-    pub(super) dead: BTreeSet<LogIndex>,
+    pub(super) dead: BTreeSet<Revision>,
     /// Keys that are due.
     pub(super) due: BTreeSet<Slot>,
     /// Ephemeral keys on the list of those that wait for a sweep, and how many of them should be.
@@ -202,7 +202,7 @@ impl Restore {
         };
         let machine = &mut self.machine;
         machine.members = members.map(|members| (LogIndex(head.members_at.to_native()), members));
-        machine.applied = LogIndex(head.applied.to_native());
+        machine.applied = Revision(head.applied.to_native());
         machine.version = ClusterVersion(version as u16);
         machine.locks.epoch_floor = Epoch(floor);
         (machine.wanted, machine.unwanted) = (list(&head.wanted), list(&head.unwanted));
@@ -222,6 +222,7 @@ impl Restore {
             u64::from(format_at(self.machine.version) >= 6);
         self.missing[usize::from(section::PACKED_COUNT)] = u64::from(format_at(self.machine.version) >= 7);
         self.missing[usize::from(section::V8_COUNTS)] = u64::from(format_at(self.machine.version) >= 8);
+        self.missing[usize::from(section::LEAPS)] = u64::from(format_at(self.machine.version) >= 9);
         self.has_head = true;
         Ok(1)
     }
@@ -399,6 +400,7 @@ fn take_uncounted(
         section::EXPECTATIONS => {
             to.all("schedules are not in order", v8::expectation, |it| m.restore_expectation(it))
         }
+        section::LEAPS => to.all("a leap is newer than the snapshot", v9::leaps, |it| m.restore_leaps(it)),
         _ => to.all("lost claims do not match their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }
@@ -495,7 +497,7 @@ fn list(list: &v1::ArchivedList) -> List {
 type Pair = rkyv::Archived<(u64, u64)>;
 
 fn when(when: &Pair) -> When {
-    When { revision: LogIndex(when.0.to_native()), clock_ms: when.1.to_native() }
+    When { revision: Revision(when.0.to_native()), clock_ms: when.1.to_native() }
 }
 
 pub(super) fn session(s: &v1::ArchivedSession) -> Option<(Slot, Session)> {
@@ -509,7 +511,7 @@ pub(super) fn session(s: &v1::ArchivedSession) -> Option<(Slot, Session)> {
     let runs: Option<Vec<_>> = s.older.iter().chain([&s.newest]).map(run).collect();
     let ranges = s.ranges.iter().map(|range| (range.0.to_native(), range.1.to_native())).collect();
     let record = Session {
-        opened: LogIndex(s.opened.to_native()),
+        opened: Revision(s.opened.to_native()),
         open: Open::default(),
         tickets: Tickets::restored(s.low.to_native(), ranges, runs?)?,
         life,
@@ -542,7 +544,7 @@ fn history(h: &v1::ArchivedHistory) -> Option<(Slot, History)> {
     let mut last = None;
     for t in h.tenures.iter() {
         let tenure = Tenure {
-            session: LogIndex(t.session.to_native()),
+            session: Revision(t.session.to_native()),
             epoch: Epoch(t.epoch.to_native()),
             granted: when(&t.granted),
             ended: when(&t.ended),
@@ -602,7 +604,7 @@ fn candidate(c: &v1::ArchivedCandidate) -> Option<(Slot, Value, Option<Value>)> 
 
 pub(super) fn ended(e: &v1::ArchivedEnded) -> Option<EndedSession> {
     let cause = code::to_cause(e.cause, e.detail.to_native())?;
-    let (opened, token) = (LogIndex(e.opened.to_native()), SessionToken(e.token.to_native()));
+    let (opened, token) = (Revision(e.opened.to_native()), SessionToken(e.token.to_native()));
     Some(EndedSession { opened, token, cause, frees_token: false })
 }
 
@@ -610,7 +612,7 @@ fn act(a: &v1::ArchivedAct) -> Option<acts::Record> {
     let number = a.number.to_native();
     let session = || -> Option<SessionId> {
         let shard = ShardId(a.place.to_native().try_into().ok()?);
-        Some(SessionId { shard, opened: LogIndex(number) })
+        Some(SessionId { shard, opened: Revision(number) })
     };
     // None without a number; nothing where it is out of range.
     let node = |id: u64| Some(Some(NodeId(id.try_into().ok()?)).filter(|node| node.0 != 0));
@@ -630,7 +632,7 @@ fn act(a: &v1::ArchivedAct) -> Option<acts::Record> {
         _ => return None,
     };
     Some(acts::Record {
-        revision: LogIndex(a.revision.to_native()),
+        revision: Revision(a.revision.to_native()),
         clock_ms: a.clock_ms.to_native(),
         act,
         by: name(&a.by)?,
@@ -645,10 +647,10 @@ fn ephemeral(v: &v1::ArchivedEphemeral) -> Option<(Key, values::Value)> {
     };
     let record = values::Value {
         bytes: value(&v.value)?,
-        session: LogIndex(v.session.to_native()),
+        session: Revision(v.session.to_native()),
         owner: maybe(&v.owner)?,
-        created: LogIndex(v.created.to_native()),
-        modified: LogIndex(v.modified.to_native()),
+        created: Revision(v.created.to_native()),
+        modified: Revision(v.modified.to_native()),
         ending,
     };
     (record.created <= record.modified).then_some((name(&v.key)?, record))

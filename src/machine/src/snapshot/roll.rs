@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::LogIndex;
+use palisade_types::Revision;
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
@@ -47,26 +47,26 @@ impl Machine {
     }
 
     /// Takes what stands beside the sessions. False if it contradicts itself.
-    pub(super) fn restore_roll(&mut self, (all, leaderships): (LogIndex, Vec<Leadership>)) -> bool {
+    pub(super) fn restore_roll(&mut self, (all, leaderships): (Revision, Vec<Leadership>)) -> bool {
         self.roll.restore(all, leaderships) && self.roll.present() <= self.applied
     }
 
     /// Takes a session. False if it does not live, or does not follow.
-    pub(super) fn restore_heard(&mut self, (session, heard): (LogIndex, LogIndex)) -> bool {
+    pub(super) fn restore_heard(&mut self, (session, heard): (Revision, Revision)) -> bool {
         self.roll.restore_heard(session, heard) && self.sessions.find(session).is_some()
     }
 }
 
 /// What stands beside the sessions, and how many of them follow.
-pub(super) fn roll(roll: &ArchivedRoll) -> Option<((LogIndex, Vec<Leadership>), u64)> {
+pub(super) fn roll(roll: &ArchivedRoll) -> Option<((Revision, Vec<Leadership>), u64)> {
     let leadership = |pair: &rkyv::Archived<(u64, u64)>| Leadership {
-        began: LogIndex(pair.0.to_native()),
+        began: Revision(pair.0.to_native()),
         ago_ms: pair.1.to_native(),
     };
-    let all = LogIndex(roll.all.to_native());
+    let all = Revision(roll.all.to_native());
     Some(((all, roll.leaderships.iter().map(leadership).collect()), roll.heard.to_native()))
 }
 
-pub(super) fn heard(heard: &ArchivedHeard) -> Option<(LogIndex, LogIndex)> {
-    Some((LogIndex(heard.session.to_native()), LogIndex(heard.leadership.to_native())))
+pub(super) fn heard(heard: &ArchivedHeard) -> Option<(Revision, Revision)> {
+    Some((Revision(heard.session.to_native()), Revision(heard.leadership.to_native())))
 }

@@ -5,7 +5,7 @@
 use alloc::vec::Vec;
 
 use palisade_types::limits::{JOBS_MAX, NOTES_MAX};
-use palisade_types::{Class, Epoch, Key, LogIndex, Name, RunState, Value};
+use palisade_types::{Class, Epoch, Key, Name, Revision, RunState, Value};
 use rkyv::with::Map;
 use rkyv::{Archive, Serialize};
 
@@ -157,6 +157,6 @@ pub(super) fn run(r: &ArchivedRun) -> Option<((Key, Epoch), jobs::Run)> {
 }
 
 pub(super) fn bid(b: &ArchivedBid) -> Option<(Slot, jobs::Bid)> {
-    let (lock, tries, asked) = (b.lock.to_native(), b.tries.to_native(), LogIndex(b.asked.to_native()));
+    let (lock, tries, asked) = (b.lock.to_native(), b.tries.to_native(), Revision(b.asked.to_native()));
     (tries > 0).then_some((b.claim.to_native(), jobs::Bid { lock, slot: name(&b.slot)?, tries, asked }))
 }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::access::Document;
-use palisade_types::{Actor, Caller, DecodeError, LogIndex, Reader, Writer};
+use palisade_types::{Actor, Caller, DecodeError, Reader, Revision, Writer};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
@@ -55,7 +55,7 @@ impl Machine {
     /// False if the document has no place in the log so far.
     pub(super) fn restore_access(&mut self, in_force: Option<InForce>) -> bool {
         self.access.in_force = in_force;
-        self.access().is_none_or(|in_force| (LogIndex(1)..=self.applied).contains(&in_force.revision))
+        self.access().is_none_or(|in_force| (Revision(1)..=self.applied).contains(&in_force.revision))
     }
 
     /// False if the owner does not follow the last, has no name, or has no session.
@@ -77,7 +77,7 @@ fn whole<T>(bytes: &[u8], decode: impl FnOnce(&mut Reader<'_>) -> Result<T, Deco
 pub(super) fn access(a: &ArchivedAccess) -> Option<(u64, Option<InForce>)> {
     let in_force = |r: &mut Reader<'_>| {
         Ok(InForce {
-            revision: LogIndex(r.u64()?),
+            revision: Revision(r.u64()?),
             document: Arc::new(Document::decode(r)?),
             by: Actor::decode(r)?,
         })

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::POOLS_MAX;
 use palisade_types::pool::place_key;
-use palisade_types::{Class, ClusterLimit, ClusterLimits, Key, LogIndex, PoolSize, Reader, Ticket};
+use palisade_types::{Class, ClusterLimit, ClusterLimits, Key, PoolSize, Reader, Revision, Ticket};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
@@ -47,7 +47,7 @@ pub(crate) struct Pool {
 /// What [`Limits`] says.
 pub(super) struct Said {
     pub(super) counts: [u64; 2],
-    changed: LogIndex,
+    changed: Revision,
     calendar: Calendar,
     /// Those in force, and the highest.
     limits: [ClusterLimits; 2],
@@ -81,7 +81,7 @@ impl Machine {
 
     pub(super) fn lost_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
         let lost = self.lost.give(bytes_max, |_, tickets| 16 + 8 * tickets.len())?;
-        let record = |(session, tickets): (LogIndex, Vec<Ticket>)| Lost {
+        let record = |(session, tickets): (Revision, Vec<Ticket>)| Lost {
             session: session.0,
             tickets: tickets.iter().map(|ticket| ticket.0).collect(),
         };
@@ -103,7 +103,7 @@ impl Machine {
     }
 
     /// False if the session does not follow the last, or cannot have lost these.
-    pub(super) fn restore_lost(&mut self, (session, tickets): (LogIndex, Vec<Ticket>)) -> bool {
+    pub(super) fn restore_lost(&mut self, (session, tickets): (Revision, Vec<Ticket>)) -> bool {
         let follows = self.lost.last_key_value().is_none_or(|(last, _)| *last < session);
         follows && self.lost_fits(session, &tickets) && self.lost.insert(session, tickets).is_none()
     }
@@ -113,7 +113,7 @@ pub(super) fn limits(l: &ArchivedLimits) -> Option<Said> {
     let mut r = Reader::new(&l.values);
     let limits = [ClusterLimits::decode(&mut r).ok()?, ClusterLimits::decode(&mut r).ok()?];
     let [first, offset] = l.calendar.map(|number| number.to_native());
-    let (counts, changed) = ([l.lost.to_native(), l.pools.to_native()], LogIndex(l.changed.to_native()));
+    let (counts, changed) = ([l.lost.to_native(), l.pools.to_native()], Revision(l.changed.to_native()));
     (r.remaining() == 0).then_some(Said { counts, changed, calendar: Calendar { first, offset }, limits })
 }
 
@@ -121,7 +121,7 @@ pub(super) fn pool(p: &ArchivedPool) -> Option<(Key, PoolSize)> {
     Some((name(&p.key)?, PoolSize::new(p.size.to_native())?))
 }
 
-pub(super) fn lost(l: &ArchivedLost) -> Option<(LogIndex, Vec<Ticket>)> {
+pub(super) fn lost(l: &ArchivedLost) -> Option<(Revision, Vec<Ticket>)> {
     let tickets = l.tickets.iter().map(|ticket| Ticket(ticket.to_native()));
-    Some((LogIndex(l.session.to_native()), tickets.collect()))
+    Some((Revision(l.session.to_native()), tickets.collect()))
 }

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use palisade_types::limits::TTL_MAX;
-use palisade_types::{ClusterLimit, Epoch, Key, LogIndex, Name, PoolSize, Ticket};
+use palisade_types::{ClusterLimit, Epoch, Key, Name, PoolSize, Revision, Ticket};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
@@ -112,7 +112,7 @@ impl Machine {
 
     pub(super) fn receipt_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
         let all = self.receipts.give(bytes_max, |_, receipts| 24 + 24 * receipts.kept.len())?;
-        let record = |(session, receipts): (LogIndex, receipts::Receipts)| Receipts {
+        let record = |(session, receipts): (Revision, receipts::Receipts)| Receipts {
             session: session.0,
             forgotten: receipts.forgotten,
             kept: receipts.kept.iter().map(|it| [it.ticket.0, it.revision.0, it.digest]).collect(),
@@ -121,7 +121,7 @@ impl Machine {
     }
 
     /// False if the session does not follow the last, or cannot have these receipts.
-    pub(super) fn restore_receipts(&mut self, (session, receipts): (LogIndex, receipts::Receipts)) -> bool {
+    pub(super) fn restore_receipts(&mut self, (session, receipts): (Revision, receipts::Receipts)) -> bool {
         let follows = self.receipts.last_key_value().is_none_or(|(last, _)| *last < session);
         follows && self.receipts_fit(session, &receipts) && self.receipts.insert(session, receipts).is_none()
     }
@@ -133,13 +133,13 @@ pub(super) fn run(r: &ArchivedRun) -> Option<((Key, Epoch), jobs::Run)> {
     first.is_none_or(|(epoch, _)| epoch <= id.1).then_some((id, jobs::Run { first, ..run }))
 }
 
-pub(super) fn service(s: &ArchivedService) -> Option<(LogIndex, u64)> {
-    Some((LogIndex(s.returned.to_native()), s.marks.to_native()))
+pub(super) fn service(s: &ArchivedService) -> Option<(Revision, u64)> {
+    Some((Revision(s.returned.to_native()), s.marks.to_native()))
 }
 
 pub(super) fn mark(m: &ArchivedMark) -> Option<(Target, service::Mark)> {
     let place = m.place.as_ref().map(|place| place.to_native());
-    let (revision, clock_ms) = (LogIndex(m.revision.to_native()), m.clock_ms.to_native());
+    let (revision, clock_ms) = (Revision(m.revision.to_native()), m.clock_ms.to_native());
     let mark =
         service::Mark { revision, clock_ms, by: restore::name(&m.by)?, reason: restore::name(&m.reason)? };
     let key = restore::name(&m.key)?;
@@ -154,15 +154,15 @@ pub(super) fn writes(w: &ArchivedWrites) -> Option<(u64, [u64; 2])> {
         .then_some((limit, [w.receipts.to_native(), w.explained.to_native()]))
 }
 
-pub(super) fn receipts(r: &ArchivedReceipts) -> Option<(LogIndex, receipts::Receipts)> {
+pub(super) fn receipts(r: &ArchivedReceipts) -> Option<(Revision, receipts::Receipts)> {
     let kept = r.kept.iter().map(|numbers| numbers.map(|number| number.to_native()));
     let kept = kept.map(|[ticket, revision, digest]| Receipt {
         ticket: Ticket(ticket),
-        revision: LogIndex(revision),
+        revision: Revision(revision),
         digest,
     });
     Some((
-        LogIndex(r.session.to_native()),
+        Revision(r.session.to_native()),
         receipts::Receipts { forgotten: r.forgotten.to_native(), kept: kept.collect() },
     ))
 }

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use palisade_types::actions::Setting;
 use palisade_types::limits::OPERATOR_ACTS_KEPT;
 use palisade_types::schedules::Expectation;
-use palisade_types::{Key, LogIndex, Reader, Writer};
+use palisade_types::{Key, Reader, Revision, Writer};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
@@ -110,19 +110,19 @@ impl Machine {
     }
 
     /// False if the change does not follow the last, or is newer than the snapshot.
-    pub(super) fn restore_change(&mut self, (revision, change): (LogIndex, changes::Change)) -> bool {
+    pub(super) fn restore_change(&mut self, (revision, change): (Revision, changes::Change)) -> bool {
         let follows = self.changes.last_key_value().is_none_or(|(last, _)| *last < revision);
         self.changes.insert(revision, change);
         follows && revision <= self.applied
     }
 }
 
-pub(super) fn change(archived: &ArchivedChange) -> Option<(LogIndex, changes::Change)> {
+pub(super) fn change(archived: &ArchivedChange) -> Option<(Revision, changes::Change)> {
     let change = changes::Change {
         setting: if archived.is_access { Setting::Access } else { Setting::Limits },
         clock_ms: archived.clock_ms.to_native(),
         by: restore::name(&archived.by)?,
         detail: restore::name(&archived.detail)?,
     };
-    Some((LogIndex(archived.revision.to_native()), change))
+    Some((Revision(archived.revision.to_native()), change))
 }

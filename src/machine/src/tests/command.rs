@@ -15,13 +15,13 @@ fn operator(act: OperatorAct, release_now: u32) -> Command {
 
 fn samples() -> Vec<Command> {
     let pin = |pinned| Command::PinResource { resource: name("db"), key: name("k"), pinned };
-    let (session, ticket) = (SessionId { shard: ShardId(3), opened: LogIndex(77) }, Ticket(5));
+    let (session, ticket) = (SessionId { shard: ShardId(3), opened: Revision(77) }, Ticket(5));
     let offers = [Command::ExpectOffer { session, ticket }, Command::WithdrawOffer { session, ticket }];
     samples_up_to_version_8().into_iter().chain([pin(true), pin(false)]).chain(offers).collect()
 }
 
 fn samples_up_to_version_8() -> Vec<Command> {
-    let session = SessionId { shard: ShardId(3), opened: LogIndex(77) };
+    let session = SessionId { shard: ShardId(3), opened: Revision(77) };
     let ticket = Ticket(9);
     let longest = name(&"k".repeat(NAME_BYTES_MAX));
     let caller = names::caller(&["cn:a", "dns:b"]);
@@ -119,7 +119,7 @@ fn samples_up_to_version_8() -> Vec<Command> {
         names::by(&caller, &Command::ClaimResource { resource: name("db"), key: name("k") }),
         names::attach(&caller, session, 5),
         set_limits::set(&rights::admin(), &[(palisade_types::ClusterLimit::Claims, 9)], 7),
-        names::deed(&rights::admin(), crate::Deed::SetAccess { document, if_revision: Some(LogIndex(7)) }),
+        names::deed(&rights::admin(), crate::Deed::SetAccess { document, if_revision: Some(Revision(7)) }),
     ]
 }
 
@@ -129,7 +129,7 @@ fn after_outage(session: SessionId) -> Command {
 }
 
 fn longest_write(session: SessionId) -> Command {
-    let guards = [Guard::Revision { key: "g", modified: LogIndex(7) }; WRITE_GUARDS_MAX];
+    let guards = [Guard::Revision { key: "g", modified: Revision(7) }; WRITE_GUARDS_MAX];
     let value = &[7; (WRITE_BYTES_MAX - WRITE_GUARDS_MAX) / WRITE_CHANGES_MAX - 1];
     writes::write(
         session,
@@ -151,7 +151,7 @@ fn every_command_decodes_to_itself_and_is_no_longer_than_promised() {
     }
     assert_eq!(longest, Command::BYTES_MAX, "the longest reaches the limit exactly");
     let value = Value::from(&[7; VALUE_BYTES_MAX + 1][..]);
-    let session = SessionId { shard: ShardId(3), opened: LogIndex(77) };
+    let session = SessionId { shard: ShardId(3), opened: Revision(77) };
     let mut bytes = Vec::new();
     Command::Put { session, ticket: Ticket(9), key: name("k"), value }.encode(&mut bytes);
     let too_long = DecodeError::TooLong { what: "value", max: VALUE_BYTES_MAX };
@@ -201,7 +201,7 @@ fn the_machine_applies_damaged_named_commands_exactly_if_they_decode() {
         for bit in 8..bytes.len() * 8 {
             let mut bytes = bytes.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let at = Applied { index: machine.applied().next(), clock_ms: 0 };
+            let at = Applied { index: machine.index().next(), clock_ms: 0 };
             assert_eq!(machine.apply(at, &bytes, &mut Vec::new()).is_ok(), Command::decode(&bytes).is_ok());
             machine.check();
         }

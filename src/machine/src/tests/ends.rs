@@ -18,7 +18,7 @@ fn an_open_gives_shard_and_revision_as_id_and_a_repeated_token_the_same_session(
     let mut w = World::new();
     w.open(9);
     let effects = w.apply(&open(1, 2_500));
-    let session = SessionId { shard: SHARD, opened: LogIndex(2) };
+    let session = SessionId { shard: SHARD, opened: Revision(2) };
     let reply = Reply::Opened { session, ttl_ms: 2_500, gone_within_ms: 0, short_ttl: false };
     assert_eq!(effects, [Effect::Reply(reply.clone()), Effect::SessionOpened { session, ttl_ms: 2_500 }]);
     assert_eq!(
@@ -111,7 +111,7 @@ fn an_id_that_is_not_or_no_longer_known_is_forgotten() {
     let end =
         Command::EndSession { session: sessions[0], cause: Cause::Closed, release_now: 0, outage: None };
     assert_eq!(w.refusal(&end), session_ended(sessions[0], Cause::Forgotten));
-    let never = SessionId { shard: SHARD, opened: LogIndex(1_000) };
+    let never = SessionId { shard: SHARD, opened: Revision(1_000) };
     let elsewhere = SessionId { shard: ShardId(SHARD.0 + 1), opened: sessions[2].opened };
     for id in [never, elsewhere] {
         assert_eq!(w.refusal(&acquire(id, 1, "k", true)), session_ended(id, Cause::Forgotten));
@@ -217,7 +217,7 @@ fn a_waiter_of_a_dying_session_in_front_of_an_ending_key_leaves_it_consistent() 
 fn dead_waiter() -> (Machine, SessionId, SessionId) {
     let mut machine =
         Machine::new(ClusterLimits::default(), SHARD, 1, Mutants::only(Mutant::GrantToEndedSession));
-    let id = |n| SessionId { shard: SHARD, opened: LogIndex(n) };
+    let id = |n| SessionId { shard: SHARD, opened: Revision(n) };
     let end = Command::EndSession { session: id(2), cause: EXPIRED, release_now: 50, outage: None };
     let commands = [open(1, 0), open(2, 0), acquire(id(1), 1, "k", true), acquire(id(2), 1, "k", true), end];
     for (i, command) in commands.iter().enumerate() {

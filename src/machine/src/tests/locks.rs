@@ -189,7 +189,7 @@ fn describe_tells_the_holder_the_queue_in_order_and_the_last_transitions() {
             (TransitionKind::Granted, a, 1, 25),
         ]
     );
-    assert_eq!(d.transitions[0].revision, LogIndex(w.index));
+    assert_eq!(d.transitions[0].revision, Revision(w.index));
     for ticket in 2..9 {
         w.release(c, ticket - 1);
         w.take(c, ticket, "k");
@@ -229,9 +229,9 @@ fn listings_come_in_order_and_in_pages() {
     assert_eq!((rows[0].session, rows[0].held, rows[0].waiting, more), (a, 3, 0, true));
     let (rows, more) = w.machine.list_sessions(Some(a), 5);
     assert_eq!((rows[0].session, rows[0].held, rows[0].waiting, more), (b, 0, 1, false));
-    let behind = SessionId { shard: ShardId(SHARD.0 + 1), opened: LogIndex(0) };
+    let behind = SessionId { shard: ShardId(SHARD.0 + 1), opened: Revision(0) };
     assert_eq!(w.machine.list_sessions(Some(behind), 5), (Vec::new(), false));
-    let ahead = SessionId { shard: ShardId(SHARD.0 - 1), opened: LogIndex(99) };
+    let ahead = SessionId { shard: ShardId(SHARD.0 - 1), opened: Revision(99) };
     assert_eq!(w.machine.list_sessions(Some(ahead), 5).0.len(), 2);
     w.compare(&[name("a"), name("m"), name("z"), name("none")]);
 }
@@ -262,7 +262,7 @@ fn no_bytes_do_nothing_and_bytes_that_are_no_command_stop_the_node() {
     let counts = w.machine.counts();
     w.machine.apply(at(2), b"", &mut effects).unwrap();
     assert!(effects.is_empty());
-    assert_eq!((w.machine.applied(), w.machine.counts()), (LogIndex(2), counts));
+    assert_eq!((w.machine.revision(), w.machine.counts()), (Revision(2), counts));
     let error = w.machine.apply(at(3), b"\xff", &mut effects).unwrap_err();
     assert!(matches!(error, ApplyError::Malformed { index: LogIndex(3), .. }), "{error}");
     assert!(effects.is_empty());
@@ -348,10 +348,10 @@ fn the_digest_tells_states_apart() {
             w.apply(c);
         }
         w.compare(&[]);
-        assert_eq!(a.opened, LogIndex(1));
+        assert_eq!(a.opened, Revision(1));
         w.machine.digest()
     };
-    let id = |n| SessionId { shard: SHARD, opened: LogIndex(n) };
+    let id = |n| SessionId { shard: SHARD, opened: Revision(n) };
     let cancel = |n, t| Command::Cancel { session: id(n), ticket: Ticket(t), timeout: true };
     for commands in [
         [acquire(id(1), 1, "k", false), cancel(2, 1)],

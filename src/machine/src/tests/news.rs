@@ -13,14 +13,14 @@ pub(crate) struct Watcher {
     /// What leaders say.
     leaders: BTreeMap<(Key, Epoch), Value>,
     /// Keys with values: whose, created, modified, value.
-    values: BTreeMap<Key, (SessionId, LogIndex, LogIndex, Value)>,
+    values: BTreeMap<Key, (SessionId, Revision, Revision, Value)>,
 }
 
 impl Watcher {
     /// Takes the news of one command.
     pub(crate) fn learn(&mut self, index: u64, news: &[Event]) {
         for event in news {
-            assert_eq!(event.revision, LogIndex(index), "news carry the revision of their command");
+            assert_eq!(event.revision, Revision(index), "news carry the revision of their command");
             let mut bytes = Vec::new();
             event.encode(&mut palisade_types::Writer(&mut bytes));
             let mut r = palisade_types::Reader::new(&bytes);
@@ -205,7 +205,7 @@ fn ends_forced_releases_and_retirements_tell_their_cause() {
     assert_eq!(told(&w), [], "there was nothing to forget");
     let epoch = w.take(b, 1, "k").epoch();
     w.apply(&order(OperatorAct::Evict { session: b }));
-    let cause = Cause::Evicted { action: LogIndex(w.index) };
+    let cause = Cause::Evicted { action: Revision(w.index) };
     let how = TransitionKind::SessionEnded(cause);
     assert_eq!(
         told(&w),
@@ -270,7 +270,7 @@ fn holders_that_share_a_key_are_rows_of_their_own_and_a_page_may_end_among_them(
     }
     let place = Place::Holder(name("k"), Epoch(3));
     let of = |key: &str, epoch| Event {
-        revision: LogIndex(9),
+        revision: Revision(9),
         key: Some(name(key)),
         session: a,
         owner: None,
@@ -346,10 +346,10 @@ fn ephemeral_keys_are_told_when_they_come_change_and_go_and_apart_from_locks_of_
         value: value(said),
     };
     w.apply(&put(1, "k", "one"));
-    let created = LogIndex(w.index);
+    let created = Revision(w.index);
     assert_eq!(told(&w), [(Some("k"), Happened::Put { created, value: value("one") })]);
     w.apply(&put(2, "k", "two"));
-    let modified = LogIndex(w.index);
+    let modified = Revision(w.index);
     assert_eq!(told(&w), [(Some("k"), Happened::Put { created, value: value("two") })]);
     w.take(a, 3, "k");
     let rows = walk(&w.machine, &Selector::Key(name("k")), 1);

@@ -36,7 +36,7 @@ pub(super) fn quota(what: &str, limit: u64) -> Refusal {
 pub(super) fn alone(machine: &mut Machine, command: &Command) -> Option<Refusal> {
     let (mut bytes, mut effects) = (Vec::new(), Vec::new());
     command.encode(&mut bytes);
-    machine.apply(Applied { index: machine.applied().next(), clock_ms: 0 }, &bytes, &mut effects).unwrap();
+    machine.apply(Applied { index: machine.index().next(), clock_ms: 0 }, &bytes, &mut effects).unwrap();
     if let Effect::Reply(Reply::Refused(refusal)) = effects.swap_remove(0) { Some(refusal) } else { None }
 }
 

@@ -183,7 +183,7 @@ fn the_number_of_jobs_is_limited_and_a_retirement_makes_room() {
 #[test]
 fn a_restore_from_a_backup_keeps_notes_and_slots_and_ends_the_run_under_way() {
     let mut m = some_of_everything().machine;
-    let at = Applied { index: m.applied().next(), clock_ms: 0 };
+    let at = Applied { index: m.index().next(), clock_ms: 0 };
     let done = m.restore_as_new(at, Epoch(1 << 50), name("ops"), name("test")).unwrap();
     assert_eq!((done.released, done.quarantined, done.waits), (1, 0, 2));
     let m = restore(random::small(), &chunks(&mut m), 1, Mutants::NONE).unwrap();

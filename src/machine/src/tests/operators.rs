@@ -18,7 +18,7 @@ fn retire(key: &str, epoch: u64) -> Command {
 }
 
 fn done(action: u64) -> Reply {
-    Reply::OperatorDone { action: LogIndex(action) }
+    Reply::OperatorDone { action: Revision(action) }
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_death_report_frees_everything_at_once_and_says_so_to_whoever_asks() {
     w.queue(b, 1, "k");
     let effects = w.apply(&order(OperatorAct::ReportDead { session: a }));
     let action = w.index;
-    let cause = Cause::ReportedDead { action: LogIndex(action) };
+    let cause = Cause::ReportedDead { action: Revision(action) };
     assert_eq!(effects[0], Effect::Reply(done(action)));
     assert_eq!(effects[1], Effect::SessionEnded { session: a, cause });
     assert_eq!(granted(&effects), [(b, Ticket(1))]);
@@ -63,7 +63,7 @@ fn an_evicted_waiter_is_never_granted_and_the_next_one_is() {
     w.queue(evicted, 1, "k");
     w.queue(next, 1, "k");
     let effects = w.apply(&order(OperatorAct::Evict { session: evicted }));
-    let cause = Cause::Evicted { action: LogIndex(w.index) };
+    let cause = Cause::Evicted { action: Revision(w.index) };
     assert_eq!(effects[1], Effect::SessionEnded { session: evicted, cause });
     assert_eq!(granted(&effects), []);
     assert_eq!(w.release(holder, 1), [(next, Ticket(1))]);
@@ -99,7 +99,7 @@ fn a_report_about_a_session_that_ended_otherwise_tells_how() {
     w.end(a, Cause::Closed, 50);
     let refusal = w.refusal(&order(OperatorAct::Evict { session: a }));
     assert_eq!(refusal, Refusal::SessionEnded { session: a, cause: Cause::Closed });
-    assert_eq!(w.machine.list_operator_acts(LogIndex(0), 10, 0), (Vec::new(), false), "nothing was done");
+    assert_eq!(w.machine.list_operator_acts(Revision(0), 10, 0), (Vec::new(), false), "nothing was done");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_forced_release_takes_the_key_and_leaves_the_session() {
     assert_eq!(late, Reply::Finished { session: a, ticket: Ticket(1), outcome });
     assert_eq!(w.holder("k"), Some(b));
     let last = w.describe("k").transitions;
-    assert_eq!((last[1].kind, last[1].revision), (TransitionKind::Forced, LogIndex(action)));
+    assert_eq!((last[1].kind, last[1].revision), (TransitionKind::Forced, Revision(action)));
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn a_late_repeat_of_a_retirement_spares_the_next_record_and_is_answered_as_the_f
     w.release(a, 2);
     assert_eq!(w.reply(&retire("k", epoch)), done, "another record is idle");
     assert_eq!(w.describe("k").class, Some(Class::Advisory), "and was not forgotten");
-    let (rows, _) = w.machine.list_operator_acts(LogIndex(0), 10, 0);
+    let (rows, _) = w.machine.list_operator_acts(Revision(0), 10, 0);
     assert_eq!(rows.len(), 1, "one action, one record, however often it is asked for");
     assert!(matches!(w.reply(&retire("k", later)), Reply::OperatorDone { .. }));
 }
@@ -225,7 +225,7 @@ fn a_transfer_is_put_on_record_once_for_a_term_and_a_node() {
     for another in [transfer(4, None), transfer(3, Some(1)), transfer(3, Some(2))] {
         assert_eq!(w.reply(&another), done(w.index));
     }
-    assert_eq!(w.machine.list_operator_acts(LogIndex(0), 10, 0).0.len(), 4);
+    assert_eq!(w.machine.list_operator_acts(Revision(0), 10, 0).0.len(), 4);
 }
 
 #[test]
@@ -241,12 +241,12 @@ fn a_retirement_that_fits_no_record_is_refused_and_leaves_none() {
         let refusal = Refusal::NotAtEpoch { asked: Epoch(asked), last: Epoch(epoch) };
         assert_eq!(w.refusal(&retire("k", asked)), refusal);
     }
-    let unknown = SessionId { shard: ShardId(0), opened: LogIndex(999) };
+    let unknown = SessionId { shard: ShardId(0), opened: Revision(999) };
     assert!(matches!(
         w.refusal(&order(OperatorAct::Evict { session: unknown })),
         Refusal::SessionEnded { .. }
     ));
-    assert_eq!(w.machine.list_operator_acts(LogIndex(0), 10, 0), (Vec::new(), false));
+    assert_eq!(w.machine.list_operator_acts(Revision(0), 10, 0), (Vec::new(), false));
 }
 
 #[test]
@@ -257,9 +257,9 @@ fn the_record_keeps_the_last_actions_in_order_and_is_bounded() {
     for ticket in 1..=OPERATOR_ACTS_KEPT as u64 + 3 {
         let epoch = w.take(a, ticket, "k").epoch().0;
         w.apply(&force("k", epoch));
-        done.push((LogIndex(w.index), w.clock_ms));
+        done.push((Revision(w.index), w.clock_ms));
     }
-    let (rows, more) = w.machine.list_operator_acts(LogIndex(0), 5_000, w.clock_ms + 7);
+    let (rows, more) = w.machine.list_operator_acts(Revision(0), 5_000, w.clock_ms + 7);
     assert_eq!((rows.len(), more), (OPERATOR_ACTS_KEPT, false));
     assert_eq!((rows[0].revision, rows[0].ago_ms), (done[3].0, w.clock_ms + 7 - done[3].1));
     assert_eq!((rows[0].by.as_str(), rows[0].reason.as_str()), ("ops@host", "on fire"));

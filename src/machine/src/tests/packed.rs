@@ -34,7 +34,7 @@ fn step(app: &mut App, rng: &mut Rng, key: &Key) {
     };
     let frees = matches!(&command, Command::Operator { act, .. } if app.w.machine.frees(act));
     let reply = app.w.reply(&command);
-    assert!(frees || reply != Reply::OperatorDone { action: LogIndex(app.w.index) });
+    assert!(frees || reply != Reply::OperatorDone { action: Revision(app.w.index) });
     if rng.per_mille(50) {
         let (holds, ticket) = (Ticket(ticket), Ticket(app.next_ticket()));
         app.w.apply(&Command::Downgrade { session, ticket, holds });
@@ -90,7 +90,7 @@ fn a_restore_as_a_new_cluster_counts_and_raises_the_epochs_of_packed_keys() {
     let highest = (0..100).map(|n| app.hold(&format!("{n}"), &format!("{n}"), 0)).max().map(Epoch);
     let machine = &mut app.w.machine;
     assert!(Some(machine.highest_epoch()) == highest && Some(machine.epoch_floor()) < highest);
-    let at = Applied { index: machine.applied().next(), clock_ms: 0 };
+    let at = Applied { index: machine.index().next(), clock_ms: 0 };
     machine.restore_as_new(at, Epoch(500), name("ops"), name("test")).unwrap();
     machine.check();
     assert!(machine.list_locks(None, 99, 0).0.iter().map(|row| row.epoch).eq([Epoch(500); 30]));

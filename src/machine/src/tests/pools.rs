@@ -215,9 +215,7 @@ fn a_pool_that_grows_to_ten_thousand_places_fills_them_in_bounded_steps() {
     let apply = |machine: &mut Machine, command: Command| {
         let (mut bytes, mut effects) = (Vec::new(), Vec::new());
         command.encode(&mut bytes);
-        machine
-            .apply(Applied { index: machine.applied().next(), clock_ms: 0 }, &bytes, &mut effects)
-            .unwrap();
+        machine.apply(Applied { index: machine.index().next(), clock_ms: 0 }, &bytes, &mut effects).unwrap();
         assert!(effects.len() < 1_000);
     };
     apply(&mut machine, Command::RaiseVersion { version: ClusterVersion::POOLS });

@@ -381,7 +381,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
             (Command::FinishRun { .. }, [Effect::Reply(Reply::Finished { .. }), ..]) => "run finished",
             _ if run.world.machine.noted().is_some() => "noted",
             (Command::Operator { act: OperatorAct::Retire { .. }, .. }, [Effect::Reply(reply)])
-                if is_unknown && *reply == (Reply::OperatorDone { action: LogIndex(run.world.index) }) =>
+                if is_unknown && *reply == (Reply::OperatorDone { action: Revision(run.world.index) }) =>
             {
                 "claims of a key without a record withdrawn"
             }

@@ -238,7 +238,7 @@ fn the_golden_file_of_format_5_knows_its_repeats_its_longest_ttl_and_its_lasting
     let a = machine.session_by_token(SessionToken(1)).unwrap().session;
     let row = machine.get(&name("lasting")).filter(|row| row.is_lasting()).unwrap();
     let written = Reply::Written { session: a, ticket: Ticket(14), revision: row.modified };
-    let at = Applied { index: machine.applied().next(), clock_ms: 0 };
+    let at = Applied { index: machine.index().next(), clock_ms: 0 };
     let (mut bytes, mut effects) = (Vec::new(), Vec::new());
     golden_write(a).encode(&mut bytes);
     machine.apply(at, &bytes, &mut effects).unwrap();

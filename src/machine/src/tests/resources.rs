@@ -86,7 +86,7 @@ fn claims_of_a_key_whose_record_was_reclaimed_can_be_withdrawn_once() {
     assert!(!w.machine.frees(&at(Epoch(floor.0 + 1))) && w.machine.frees(&at(floor)));
     assert!(matches!(w.refusal(&order(at(Epoch(floor.0 + 1)))), Refusal::NotAtEpoch { .. }));
     let done = w.reply(&order(at(floor)));
-    assert_eq!(done, Reply::OperatorDone { action: LogIndex(w.index) });
+    assert_eq!(done, Reply::OperatorDone { action: Revision(w.index) });
     assert_eq!(listed(&w, false), []);
     claimed(&mut w, "db", "k");
     assert_eq!(w.reply(&order(at(floor))), done, "a late repeat is answered as the first");
@@ -111,7 +111,7 @@ fn a_claim_is_fresh_while_half_the_limit_can_be_claimed_before_it_goes() {
     assert_eq!(fresh(&w, "a"), None, "what is not on record is not fresh");
     claimed(&mut w, "db", "a");
     claimed(&mut w, "db", "b");
-    let (revision, other) = (LogIndex(w.index), Some(name("b")));
+    let (revision, other) = (Revision(w.index), Some(name("b")));
     assert_eq!(fresh(&w, "a"), Some(Reply::ResourceClaimed { revision, keys: 2, other }));
     claimed(&mut w, "db", "c");
     assert_eq!(fresh(&w, "a"), None, "it should be made again");
@@ -163,7 +163,7 @@ fn claims_of_another_shards_key_are_withdrawn_each_time_though_the_floor_stands_
     for _ in 0..2 {
         claimed(&mut w, "db", "k");
         assert!(w.machine.frees(&act));
-        assert_eq!(w.reply(&order), Reply::OperatorDone { action: LogIndex(w.index) });
+        assert_eq!(w.reply(&order), Reply::OperatorDone { action: Revision(w.index) });
         assert_eq!(listed(&w, false), []);
     }
     let a = w.open(1);

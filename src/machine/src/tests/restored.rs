@@ -13,7 +13,7 @@ use palisade_types::{Epoch, Mutant, OperatorAct, Rng};
 const FLOOR: Epoch = Epoch(1 << 50);
 
 fn restored(machine: &mut Machine, floor: Epoch) -> Result<Restored, FloorError> {
-    let at = Applied { index: machine.applied().next(), clock_ms: 77 };
+    let at = Applied { index: machine.index().next(), clock_ms: 77 };
     machine.restore_as_new(at, floor, name("palisade restore"), name("from a backup"))
 }
 
@@ -69,7 +69,7 @@ fn is_right(mutants: Mutants) -> bool {
         for (at, bytes) in &log[..upto] {
             machine.apply(*at, bytes, &mut Vec::new()).unwrap();
         }
-        let (before, acts) = (holders(&machine), machine.list_operator_acts(LogIndex(0), 1_000, 0).0);
+        let (before, acts) = (holders(&machine), machine.list_operator_acts(Revision(0), 1_000, 0).0);
         let (surely, resources) = (closed(&log[..upto], &machine), machine.counts().resource_claims);
         let sizes =
             |machine: &Machine| machine.list_pools("", None, 99).0.into_iter().map(|row| (row.key, row.size));
@@ -112,7 +112,7 @@ fn is_right(mutants: Mutants) -> bool {
         if !old.collect::<BTreeSet<_>>().is_subset(&quarantined) {
             return false;
         }
-        let after = machine.list_operator_acts(LogIndex(0), 1_000, 0).0;
+        let after = machine.list_operator_acts(Revision(0), 1_000, 0).0;
         assert_eq!(after.last().unwrap().act, OperatorAct::Restore { floor: done.floor });
         let kept = &after[..after.len() - 1];
         assert!(acts.ends_with(kept) || acts.iter().map(|a| a.revision).eq(kept.iter().map(|a| a.revision)));
@@ -166,7 +166,7 @@ fn replayed(limits: ClusterLimits, log: &[(Applied, Vec<u8>)], mutants: Mutants)
 
 /// No clock helps: the floor is what the state gives.
 pub(super) fn share_of(mut machine: Machine, share: Option<Share>) -> Machine {
-    let at = Applied { index: machine.applied().next(), clock_ms: 77 };
+    let at = Applied { index: machine.index().next(), clock_ms: 77 };
     machine.restore_share(at, Epoch(0), name("palisade restore"), name("from a backup"), share).unwrap();
     machine
 }
@@ -261,11 +261,11 @@ fn the_first_grants_of_a_restored_cluster_are_above_all_old_ones() {
     let machine = &mut w.machine;
     let done = restored(machine, FLOOR).unwrap();
     assert_eq!((done.floor, done.sessions, done.released, done.quarantined), (FLOOR, 1, 1, 0));
-    assert_eq!(machine.ended(a), Some(Cause::Evicted { action: machine.applied() }), "the act says why");
+    assert_eq!(machine.ended(a), Some(Cause::Evicted { action: machine.revision() }), "the act says why");
     let mut apply = |command: &Command| {
         let (mut bytes, mut effects) = (Vec::new(), Vec::new());
         command.encode(&mut bytes);
-        let at = Applied { index: machine.applied().next(), clock_ms: 80 };
+        let at = Applied { index: machine.index().next(), clock_ms: 80 };
         machine.apply(at, &bytes, &mut effects).unwrap();
         effects
     };

@@ -19,7 +19,7 @@ pub(super) fn set(
     if_revision: Option<u64>,
 ) -> Command {
     let document = Document::new(rules, limits).unwrap().into();
-    deed(caller, Deed::SetAccess { document, if_revision: if_revision.map(LogIndex) })
+    deed(caller, Deed::SetAccess { document, if_revision: if_revision.map(Revision) })
 }
 
 pub(super) fn put(session: SessionId, ticket: u64, key: &str) -> Command {
@@ -165,7 +165,7 @@ fn a_runner_may_report_its_own_session_dead_if_that_has_nothing_but_the_job() {
 #[test]
 fn a_document_replaces_only_the_revision_that_it_names_and_may_be_repeated() {
     let (mut w, []) = world([]);
-    let (first, action) = (set(&caller(&["cn:a"]), vec![], vec![], Some(0)), LogIndex(w.index + 1));
+    let (first, action) = (set(&caller(&["cn:a"]), vec![], vec![], Some(0)), Revision(w.index + 1));
     assert_eq!(w.reply(&first), Reply::OperatorDone { action });
     assert_eq!(w.reply(&first), Reply::OperatorDone { action }, "although it took the right away");
     for other in [0, action.0 + 1] {
@@ -192,7 +192,7 @@ fn the_document_survives_the_restore_of_a_backup() {
     let mut w = some_of_everything();
     let mut new =
         snapshot::restore(random::small(), &snapshot::chunks(&mut w.machine), 5, Mutants::NONE).unwrap();
-    let at = Applied { index: new.applied().next(), clock_ms: 0 };
+    let at = Applied { index: new.index().next(), clock_ms: 0 };
     new.restore_as_new(at, Epoch(100), name("ops"), name("test")).unwrap();
     new.check();
     assert_eq!(new.access(), w.model.access());

@@ -24,12 +24,12 @@ fn a_session_is_heard_when_it_is_opened_and_when_a_leader_says_so_and_each_leade
         "its leader acknowledges without a word in the log, up to the next leadership"
     );
     assert_eq!(w.lead(), [Effect::Leaderships]);
-    let first = LogIndex(w.index);
+    let first = Revision(w.index);
     let new = w.open(2);
     assert!(!w.machine.is_heard(old) && w.machine.is_heard(new));
-    assert_eq!((w.machine.last_heard(old), w.machine.last_heard(new)), (LogIndex(0), first));
+    assert_eq!((w.machine.last_heard(old), w.machine.last_heard(new)), (Revision(0), first));
     w.lead();
-    let second = LogIndex(w.index);
+    let second = Revision(w.index);
     heard(&mut w, &[old]);
     assert!(w.machine.is_heard(old) && !w.machine.is_heard(new));
     w.end(old, Cause::Closed, 0);
@@ -56,10 +56,10 @@ fn the_repeat_of_an_open_says_nothing() {
 fn leaderships_are_known_by_what_is_written_of_them_and_forgotten_when_nothing_is() {
     let mut w = World::new();
     raise(&mut w);
-    let began: Vec<LogIndex> = (0..4)
+    let began: Vec<Revision> = (0..4)
         .map(|_| {
             w.lead();
-            LogIndex(w.index)
+            Revision(w.index)
         })
         .collect();
     let told = |at: usize, ago_ms| Leadership { began: began[at], ago_ms };

@@ -17,7 +17,7 @@ use super::*;
 use crate::Deed;
 
 pub(super) fn order(caller: &Caller, key: &str, place: Option<u16>, in_service: bool, as_of: u64) -> Command {
-    let (key, as_of, by, reason) = (name(key), LogIndex(as_of), name("ann"), name("repairs"));
+    let (key, as_of, by, reason) = (name(key), Revision(as_of), name("ann"), name("repairs"));
     names::deed(caller, Deed::SetService(ServiceOrder { key, place, in_service, as_of, by, reason }))
 }
 
@@ -50,11 +50,11 @@ impl World {
         let (machine, now) = (&self.machine, self.now());
         let mut actions = self.model.actions(now);
         assert_pages(&actions, |last| {
-            machine.list_all_actions(last.map_or(LogIndex(0), |row| row.revision), 7, now)
+            machine.list_all_actions(last.map_or(Revision(0), |row| row.revision), 7, now)
         });
         actions.retain(|row| !matches!(row.action, palisade_types::actions::Action::Configured(_)));
         assert_pages(&actions, |last| {
-            machine.list_actions(last.map_or(LogIndex(0), |row| row.revision), 7, now)
+            machine.list_actions(last.map_or(Revision(0), |row| row.revision), 7, now)
         });
         let mut drained = 0;
         for row in self.model.pools() {
@@ -312,7 +312,7 @@ fn a_job_that_has_never_succeeded_knows_its_first_run_through_all_retries() {
 fn orders_that_change_something_are_on_record_from_version_8_on_and_push_out_no_other_act() {
     let (mut w, [a, b]) = world(ClusterLimits::default());
     let verbs = |machine: &Machine| {
-        let (rows, _) = machine.list_actions(LogIndex(0), 3, 0);
+        let (rows, _) = machine.list_actions(Revision(0), 3, 0);
         rows.iter().map(|row| row.action.verb()).collect::<Vec<_>>()
     };
     w.does(&claim(a, 1, "gpus", 3));

@@ -12,7 +12,7 @@ use crate::Deed;
 
 pub(super) fn set(caller: &Caller, values: &[(ClusterLimit, u64)], if_revision: u64) -> Command {
     let changes = LimitChanges::new(values.iter().copied()).unwrap();
-    deed(caller, Deed::SetLimits { changes, if_revision: LogIndex(if_revision) })
+    deed(caller, Deed::SetLimits { changes, if_revision: Revision(if_revision) })
 }
 
 fn world() -> World {
@@ -70,7 +70,7 @@ fn a_raised_limit_makes_room_and_a_lowered_one_takes_nothing_away() {
     let mut restored = w.restored();
     restored.check();
     assert_eq!((restored.limits(), restored.digest()), (w.machine.limits(), w.machine.digest()));
-    let at = Applied { index: restored.applied().next(), clock_ms: 0 };
+    let at = Applied { index: restored.index().next(), clock_ms: 0 };
     restored.restore_as_new(at, Epoch(100), name("ops"), name("test")).unwrap();
     assert_eq!(restored.limits, w.machine.limits, "a cluster that is made from a backup keeps them");
 }
@@ -121,7 +121,7 @@ fn a_change_needs_the_right_to_the_access_document() {
 #[test]
 fn changes_of_the_limits_and_the_policy_outlast_any_number_of_other_actions_and_a_snapshot() {
     let changes = |machine: &Machine| {
-        let (mut all, mut after) = (Vec::new(), Some(LogIndex(0)));
+        let (mut all, mut after) = (Vec::new(), Some(Revision(0)));
         while let Some(from) = after {
             let (rows, more) = machine.list_all_actions(from, 1_000, 0);
             after = rows.last().filter(|_| more).map(|row| row.revision);

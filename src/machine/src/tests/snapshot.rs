@@ -123,7 +123,7 @@ fn a_snapshot_is_of_the_moment_of_the_freeze_whatever_comes_meanwhile() {
 fn a_large_state_is_made_in_many_steps_and_is_the_one_that_is_made_at_once() {
     let mut old = new(ClusterLimits::default(), Mutants::NONE);
     let mut apply = |command: &Command| {
-        let (mut bytes, at) = (Vec::new(), Applied { index: old.applied().next(), clock_ms: 0 });
+        let (mut bytes, at) = (Vec::new(), Applied { index: old.index().next(), clock_ms: 0 });
         command.encode(&mut bytes);
         old.apply(at, &bytes, &mut Vec::new()).unwrap();
         SessionId { shard: SHARD, opened: at.index }

@@ -13,7 +13,7 @@ pub(super) fn delete(session: SessionId, ticket: u64, key: &str) -> Command {
 }
 
 fn done(session: SessionId, ticket: u64, revision: u64) -> Reply {
-    Reply::PutDone { session, ticket: Ticket(ticket), revision: LogIndex(revision) }
+    Reply::PutDone { session, ticket: Ticket(ticket), revision: Revision(revision) }
 }
 
 fn deleted(session: SessionId, ticket: u64, existed: bool) -> Reply {
@@ -42,7 +42,7 @@ fn a_put_keeps_value_owner_and_revisions_and_its_session_overwrites_it() {
     assert_eq!(w.reply(&put(a, 2, "k", &[])), done(a, 2, 3));
     let row = w.machine.get(&name("k")).unwrap();
     assert_eq!((&*row.value, row.session, row.owner.as_ref()), (&[][..], a, Some(&name("owner 1"))));
-    assert_eq!((row.created, row.modified, row.ending), (LogIndex(2), LogIndex(3), false));
+    assert_eq!((row.created, row.modified, row.ending), (Revision(2), Revision(3), false));
     assert_eq!(w.machine.session(a).unwrap().values, 1);
     assert_eq!(w.reply(&delete(a, 3, "k")), deleted(a, 3, true));
     assert_eq!(w.reply(&delete(a, 4, "k")), deleted(a, 4, false));

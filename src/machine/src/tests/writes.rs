@@ -30,7 +30,7 @@ fn ephemeral(key: &str) -> Change<'_> {
 }
 
 fn at(key: &str, modified: u64) -> Guard<'_> {
-    Guard::Revision { key, modified: LogIndex(modified) }
+    Guard::Revision { key, modified: Revision(modified) }
 }
 
 fn held(fence: &Fence) -> Guard<'_> {

@@ -7,7 +7,7 @@ use palisade_os::clock;
 use palisade_shard::history::file::Header;
 use palisade_shard::history::{Giver, Lack, Merges, Message, Question, Search};
 use palisade_types::history::HistoryPage;
-use palisade_types::{ClusterIdentity, LogIndex, NodeId, Time};
+use palisade_types::{ClusterIdentity, NodeId, Revision, Time};
 
 use super::{Shared, Visitor};
 
@@ -18,7 +18,7 @@ pub(super) enum Read {
     Search { search: Box<Search>, visitor: Visitor, files: Files, peers: Vec<NodeId> },
     Merge { from: NodeId, number: u64, page: HistoryPage },
     Answer { to: NodeId, number: u64, question: Question, files: Files },
-    Give { to: NodeId, lacks: Vec<Lack>, since_ms: u64, files: Files, upto: LogIndex },
+    Give { to: NodeId, lacks: Vec<Lack>, since_ms: u64, files: Files, upto: Revision },
 }
 
 /// Each read comes with the time at which it was queued. By that clock, a page that waits here is not late.

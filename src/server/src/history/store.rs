@@ -14,7 +14,7 @@ use palisade_os::bulk::{LogTraffic, PIECE, Pace};
 use palisade_shard::history::file::{HEADER_BYTES, Header, Piece, SUFFIXES, Span, rows_after};
 use palisade_shard::history::{Catalog, DAY_MS, FILE_BYTES, Lack, Sieve, Slice, Stream};
 use palisade_types::history::HistoryStop;
-use palisade_types::{ClusterIdentity, Explain, LogIndex, ShardId};
+use palisade_types::{ClusterIdentity, Explain, Revision, ShardId};
 
 /// Smaller chunks are left to the kernel's writeback. They come about once a second, and never add up to a burst.
 const WRITE_OUT_BYTES: usize = 16 << 10;
@@ -121,7 +121,7 @@ pub(super) struct Store {
     /// Damage that a power loss does not explain, until the writer has reported it.
     pub(super) disk_damage: Option<String>,
     /// The end of the last slice that came, whether it was written or not.
-    pub(super) end: LogIndex,
+    pub(super) end: Revision,
     has_room: bool,
     /// For each stream, whether its last write has failed.
     is_failing: [bool; Stream::COUNT],
@@ -132,13 +132,13 @@ impl Store {
         let mut store = Store {
             pace: Pace::beside(&settings.log),
             catalog: Catalog::new(settings.find_files(cluster), settings.bytes_max),
-            sieve: Sieve::new(LogIndex(0), settings.bytes_max),
+            sieve: Sieve::new(Revision(0), settings.bytes_max),
             has_unsifted_files: false,
             settings,
             cluster,
             disk_damage: None,
             has_new_gap: false,
-            end: LogIndex(0),
+            end: Revision(0),
             has_room: true,
             is_failing: Default::default(),
         };
@@ -206,7 +206,7 @@ impl Store {
     }
 
     /// Up to this revision, the node has written all that it will write by itself.
-    pub(super) fn settled(&self) -> LogIndex {
+    pub(super) fn settled(&self) -> Revision {
         self.end.min(self.sieve.waiting().after)
     }
 

@@ -8,7 +8,7 @@ use palisade_datadir::directory::HISTORY_DIR;
 use palisade_os::clock;
 use palisade_shard::history::{Lack, Question, Stream};
 use palisade_types::history::{HistoryPosition, HistoryQuery};
-use palisade_types::{Key, LogIndex, ShardId};
+use palisade_types::{Key, Revision, ShardId};
 use tempfile::TempDir;
 
 use super::store::tests::slice;
@@ -16,7 +16,7 @@ use super::writer::QUESTIONS_MAX;
 use super::*;
 
 const PEER: NodeId = NodeId(2);
-const LACK: Lack = Lack { stream: Stream::ALL, after: LogIndex(0), upto: LogIndex(5) };
+const LACK: Lack = Lack { stream: Stream::ALL, after: Revision(0), upto: Revision(5) };
 
 fn start(dir: &TempDir) -> Keeper {
     let (shard_dir, shard, log) = (dir.path().to_owned(), ShardId(0), Arc::default());
@@ -45,7 +45,7 @@ fn ask(keeper: &Keeper, message: &Message) -> Message {
 fn search(key: &str) -> Message {
     let (key, below) = (Key::new(key).unwrap(), HistoryPosition::START);
     let query = HistoryQuery { key, since_ms: 0, until_ms: u64::MAX, below, rows: 10 };
-    Message::Ask(1, Question { query, end: LogIndex(5), end_ms: 0 })
+    Message::Ask(1, Question { query, end: Revision(5), end_ms: 0 })
 }
 
 fn lacks(lacks: &[Lack]) -> Message {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_os::clock;
 use palisade_shard::history::{Copier, Message, Stream};
-use palisade_types::{LogIndex, NodeId, Time};
+use palisade_types::{NodeId, Revision, Time};
 
 use super::reader::{Files, Read};
 use super::store::Store;
@@ -76,7 +76,7 @@ impl Writer<'_> {
             }
             Message::Page(number, page) => self.pass(Read::Merge { from, number, page }),
             Message::Lacks { since_ms, lacks } => {
-                let without_store = LogIndex(if self.shared.settings.is_on() { 0 } else { u64::MAX });
+                let without_store = Revision(if self.shared.settings.is_on() { 0 } else { u64::MAX });
                 let upto = self.store.as_ref().map_or(without_store, Store::settled);
                 self.pass_question(Read::Give { to: from, lacks, since_ms, files: self.files(), upto });
             }
@@ -150,7 +150,7 @@ impl Writer<'_> {
             }
         }
         // A node that has applied nothing does not know yet what it will lack.
-        metrics.history_copying.set((self.copier.is_copying() || store.end == LogIndex(0)).into());
+        metrics.history_copying.set((self.copier.is_copying() || store.end == Revision(0)).into());
         self.next_tidy.min(self.copier.next_deadline())
     }
 }

@@ -60,7 +60,7 @@ fn the_floors_are_above_every_clock_and_every_provisional_state() {
     }
     let (earlier, mut behind) = (RESTORED_MS - 5_000, first([RESTORED_MS - 5_000; 2]));
     assert_eq!(floor(&behind, earlier), rise_in(RESTORED_MS) + 1);
-    behind.on_admitted(NodeId(7), provisional(later).applied());
+    behind.on_admitted(NodeId(7), provisional(later).revision());
     behind.on_admitted(NodeId(4), LogIndex(u64::MAX));
     assert_eq!(floor(&behind, earlier), rise_in(later) + 1);
 }
@@ -79,15 +79,15 @@ fn the_first_leader_waits_for_a_fresh_report_of_each_member_and_for_plausible_cl
 #[test]
 fn a_settled_snapshot_has_the_new_floors_in_a_format_that_older_builds_read() {
     let mut state = provisional(RESTORED_MS);
-    let (index, chunks) = (state.applied(), chunks_of(&mut state));
+    let (index, chunks) = (state.revision(), chunks_of(&mut state));
     let id = snapshot_of(Edge { index, ..Edge::default() }, chunks.iter().map(Vec::as_slice));
     let settled = settle(state, id, 500).unwrap();
     let mut read = Restore::new(ClusterLimits::default(), ShardId(0), 2, Mutants::NONE);
     settled.chunks.iter().for_each(|chunk| read.push(chunk).unwrap());
     let (read, floor) = (read.finish().unwrap(), Epoch(index.0 + 500));
     assert_eq!((settled.floor, read.highest_epoch(), read.provisional_since()), (floor, floor, None));
-    assert_eq!((settled.id.last, read.applied()), (LogIndex(floor.0), LogIndex(floor.0)));
-    let acts: Vec<_> = read.list_operator_acts(LogIndex(0), 9, 0).0.into_iter().map(|row| row.act).collect();
+    assert_eq!((settled.id.last, read.revision()), (LogIndex(floor.0), LogIndex(floor.0)));
+    let acts: Vec<_> = read.list_operator_acts(Revision(0), 9, 0).0.into_iter().map(|row| row.act).collect();
     assert_eq!(acts, vec![OperatorAct::Restore { floor }]);
     assert!(settle(provisional(RESTORED_MS), id, 1 << 63).is_err());
 }

@@ -26,6 +26,7 @@ impl Shard {
         let heard = self.replica.reports.fresh(now).map(|(node, _)| node);
         let reaches = heard.filter(|peer| !is_broken(*peer)).collect();
         self.replica.reports.own = self.replica.health_report(now, reaches, problems);
+        self.replica.reports.gaps.is_report_due = false;
         self.show_overview(now);
         self.replica.reports.own.clone()
     }

@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use palisade_types::{CompactSort, LogIndex};
+use palisade_types::{CompactSort, Revision};
 
 use super::file::{Header, Piece};
 use super::stream::{Kind, Stream};
@@ -20,8 +20,8 @@ const _: () = assert!(18 * FILES_MAX < palisade_wire::BODY_BYTES_MAX);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lack {
     pub stream: Stream,
-    pub after: LogIndex,
-    pub upto: LogIndex,
+    pub after: Revision,
+    pub upto: Revision,
 }
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ struct Shelf {
     files: VecDeque<Header>,
     bytes: u64,
     /// The files up to this revision were deleted on purpose, and are not copied back.
-    floor: LogIndex,
+    floor: Revision,
 }
 
 pub struct Catalog {
@@ -68,9 +68,9 @@ impl Catalog {
     }
 
     /// The revision up to which all selections are written.
-    pub fn sifted(&self) -> LogIndex {
+    pub fn sifted(&self) -> Revision {
         let ends = Stream::selections().map(|stream| self.of(stream).back().map(|file| file.span.upto));
-        ends.min().flatten().unwrap_or(LogIndex(0))
+        ends.min().flatten().unwrap_or(Revision(0))
     }
 
     /// The date at which a stream begins.
@@ -146,11 +146,11 @@ impl Catalog {
 
     /// There is room again for what was deleted.
     pub fn forget_floors(&mut self) {
-        self.shelves.iter_mut().for_each(|shelf| shelf.floor = LogIndex(0));
+        self.shelves.iter_mut().for_each(|shelf| shelf.floor = Revision(0));
     }
 
     /// What is worth copying up to a revision, the most valuable first.
-    pub fn lacks(&self, end: LogIndex) -> Vec<Lack> {
+    pub fn lacks(&self, end: Revision) -> Vec<Lack> {
         let mut lacks = Vec::new();
         for (stream, shelf) in Stream::each().zip(&self.shelves) {
             let mut covered = shelf.floor;

@@ -6,7 +6,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_types::{LogIndex, NodeId, Time};
+use palisade_types::{NodeId, Revision, Time};
 use palisade_wire::BODY_BYTES_MAX;
 
 use super::catalog::Lack;
@@ -141,7 +141,7 @@ impl Giver {
 }
 
 /// The first rows of a file after a revision. Within the file, only the rows tell the dates of revisions.
-fn cut(file: Span, all: &[u8], after: LogIndex, upto: LogIndex) -> (Span, Vec<u8>) {
+fn cut(file: Span, all: &[u8], after: Revision, upto: Revision) -> (Span, Vec<u8>) {
     let mut span = Span { upto, upto_ms: file.after_ms, ..Span::empty(after) };
     let (mut rows, mut first_ms) = (Vec::new(), None);
     for (head, row) in tenures(all) {

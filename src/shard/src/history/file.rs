@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use palisade_types::history::{TenureHead, TenureRef};
 use palisade_types::layout::{Blob, Custom, Field, Layout};
-use palisade_types::{ClusterIdentity, DecodeError, LogIndex, Reader, ShardId, Writer, layout};
+use palisade_types::{ClusterIdentity, DecodeError, Reader, Revision, ShardId, Writer, layout};
 
 use super::source::Omitted;
 use super::stream::Stream;
@@ -29,9 +29,9 @@ pub type Load<'a> = &'a mut dyn FnMut(&Header) -> Option<Vec<u8>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The stretch begins after this revision.
-    pub after: LogIndex,
+    pub after: Revision,
     /// Its last revision.
-    pub upto: LogIndex,
+    pub upto: Revision,
     /// The date of its first block.
     pub after_ms: u64,
     /// The latest date of its blocks.
@@ -42,7 +42,7 @@ pub struct Span {
 
 impl Span {
     /// Has no revision, and lies after this one.
-    pub fn empty(after: LogIndex) -> Span {
+    pub fn empty(after: Revision) -> Span {
         Span { after, upto: after, after_ms: 0, upto_ms: 0, earliest_ms: u64::MAX }
     }
 
@@ -51,7 +51,7 @@ impl Span {
         self.upto <= self.after
     }
 
-    pub(super) fn contains(&self, revision: LogIndex) -> bool {
+    pub(super) fn contains(&self, revision: Revision) -> bool {
         self.after < revision && revision <= self.upto
     }
 }
@@ -205,11 +205,11 @@ impl Header {
 }
 
 /// The last revision of the next chunk, its date and its rows, if the chunk is intact.
-fn chunk<'a>(r: &mut Reader<'a>) -> Option<(LogIndex, u64, &'a [u8])> {
+fn chunk<'a>(r: &mut Reader<'a>) -> Option<(Revision, u64, &'a [u8])> {
     let start = r.rest();
     let (upto, upto_ms, rows) = (r.u64().ok()?, r.u64().ok()?, r.bytes("rows", usize::MAX).ok()?);
     let checksum = crc32fast::hash(&start[..start.len() - r.remaining()]);
-    (r.u32().ok()? == checksum).then_some((LogIndex(upto), upto_ms, rows))
+    (r.u32().ok()? == checksum).then_some((Revision(upto), upto_ms, rows))
 }
 
 /// Appends a tenure after its length.
@@ -238,7 +238,7 @@ pub fn tenures(rows: &[u8]) -> impl Iterator<Item = (TenureHead<'_>, &[u8])> {
 }
 
 /// The rows of the grants that ended after a revision.
-pub fn rows_after(rows: &[u8], revision: LogIndex) -> &[u8] {
+pub fn rows_after(rows: &[u8], revision: Revision) -> &[u8] {
     let known = tenures(rows).take_while(|(head, _)| head.position.revision <= revision);
     &rows[known.map(|(_, tenure)| 2 + tenure.len()).sum::<usize>()..]
 }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use palisade_types::history::GapCause;
-use palisade_types::{CompactSort, LogIndex};
+use palisade_types::{CompactSort, Revision};
 
 use super::file::Span;
 use super::stream::Kind;
@@ -35,18 +35,18 @@ impl Depth {
         }
     }
 
-    fn gap(&self, after: LogIndex) -> Option<GapCause> {
+    fn gap(&self, after: Revision) -> Option<GapCause> {
         self.kinds.contains(&0).then_some(match self {
             Depth { damaged: 1.., .. } => GapCause::Damaged,
             Depth { intact: 1.., .. } => GapCause::Thinned,
-            _ if after == LogIndex(0) => GapCause::Forgotten,
+            _ if after == Revision(0) => GapCause::Forgotten,
             _ => GapCause::Missed,
         })
     }
 }
 
 /// The gaps up to the revision `end`, which has the date `end_ms`. The oldest comes first.
-pub(super) fn gaps(covers: &[(Span, Cover)], end: LogIndex, end_ms: u64) -> Vec<(Span, GapCause)> {
+pub(super) fn gaps(covers: &[(Span, Cover)], end: Revision, end_ms: u64) -> Vec<(Span, GapCause)> {
     let edges = covers.iter().filter(|(span, _)| !span.is_empty()).flat_map(|&(span, cover)| {
         [(span.after, span.after_ms, cover, 1), (span.upto, span.upto_ms, cover, -1)]
     });
@@ -54,7 +54,7 @@ pub(super) fn gaps(covers: &[(Span, Cover)], end: LogIndex, end_ms: u64) -> Vec<
     edges.push((end, end_ms, Cover::Damaged, 0));
     edges.compact_sort_by_key(|&(revision, ms, ..)| (revision, ms));
     let (mut gaps, mut depth) = (Vec::<(Span, GapCause)>::new(), Depth::default());
-    let (mut after, mut after_ms) = (LogIndex(0), 0);
+    let (mut after, mut after_ms) = (Revision(0), 0);
     for same in edges.chunk_by(|a, b| a.0 == b.0) {
         // Files may give one revision different dates, and a gap takes the widest.
         let (upto, upto_ms) = (same[0].0, same[same.len() - 1].1.max(after_ms));

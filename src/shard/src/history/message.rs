@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use palisade_types::history::{HISTORY_ROWS_MAX, HistoryPage, HistoryQuery};
 use palisade_types::layout::{Custom, Field};
-use palisade_types::{DecodeError, LogIndex, Reader, ShardId, Writer, layout};
+use palisade_types::{DecodeError, Reader, Revision, ShardId, Writer, layout};
 use palisade_wire::{history_page, history_query, put_history_page, put_history_query};
 
 use super::catalog::Lack;
@@ -26,7 +26,7 @@ pub enum Message {
     Piece(Box<Piece>),
     /// The sender has no such piece in its files, which are written up to this revision.
     Nothing {
-        upto: LogIndex,
+        upto: Revision,
     },
 }
 

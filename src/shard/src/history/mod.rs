@@ -80,7 +80,7 @@ fn today_ms(replica: &Replica) -> u64 {
 impl Collector {
     /// Begins after the state that the replica has.
     pub(crate) fn new(replica: &Replica) -> Collector {
-        let (cluster, span) = (replica.config.watch.cluster, Span::empty(replica.applied));
+        let (cluster, span) = (replica.config.watch.cluster, Span::empty(replica.machine.revision()));
         Collector { cluster, span, rows: Vec::new(), handed_at: None, undated: 0 }
     }
 
@@ -104,7 +104,7 @@ impl Collector {
         if self.span.is_empty() {
             self.span.after_ms = date;
         }
-        (self.span.upto, self.span.upto_ms) = (replica.applied, self.span.upto_ms.max(date));
+        (self.span.upto, self.span.upto_ms) = (replica.machine.revision(), self.span.upto_ms.max(date));
         if self.rows.len() >= SLICE_BYTES {
             self.hand_over(replica, out);
         }
@@ -122,7 +122,7 @@ impl Collector {
     /// The replica has installed a snapshot, and has skipped the log up to there.
     pub(crate) fn skip(&mut self, replica: &Replica, out: &mut Actions) {
         self.hand_over(replica, out);
-        (self.span, self.handed_at) = (Span::empty(replica.applied), None);
+        (self.span, self.handed_at) = (Span::empty(replica.machine.revision()), None);
     }
 
     fn hand_over(&mut self, replica: &Replica, out: &mut Actions) {

@@ -27,8 +27,11 @@ impl Shard {
         let (tenures, unlisted) = self.replica.machine.held_tenures(&query, rows + 1, undated(&self.replica));
         let mut page = HistoryPage { unlisted, ..self.page_of(tenures) };
         let is_whole = page.cut(rows);
-        let wanted =
-            Wanted::Ended(Question { query, end: self.replica.applied, end_ms: today_ms(&self.replica) });
+        let wanted = Wanted::Ended(Question {
+            query,
+            end: self.replica.machine.revision(),
+            end_ms: today_ms(&self.replica),
+        });
         let search = Search { conn: read.conn, id: read.id, read: mark, page, wanted };
         self.finish_search(search, is_whole, out);
     }

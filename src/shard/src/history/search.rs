@@ -6,7 +6,7 @@ use core::cmp::Reverse;
 
 use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, Tenure};
 use palisade_types::reply::ReadMark;
-use palisade_types::{CompactSort, ConnId, Key, LogIndex, Reader, Reply, RequestId};
+use palisade_types::{CompactSort, ConnId, Key, Reader, Reply, RequestId, Revision};
 
 use super::file::{Header, Load, Span, tenures};
 use super::gaps::{Cover, gaps};
@@ -94,7 +94,7 @@ fn find_owners(known: &mut [Tenure], mut lacking: Vec<usize>, key: &str, files: 
 pub struct Question {
     pub query: HistoryQuery,
     /// What the node that was asked first has applied. A node whose files end earlier reports a gap.
-    pub end: LogIndex,
+    pub end: Revision,
     pub end_ms: u64,
 }
 
@@ -137,7 +137,7 @@ impl Question {
         files.compact_sort_by_key(|file| (Reverse(top(file)), file.stream));
         // All of the key's grants of each kind are found down to this revision. So the selections spare a search for a
         // quiet key the large stream of all grants.
-        let mut found_after = [LogIndex(u64::MAX); Kind::ALL.len()];
+        let mut found_after = [Revision(u64::MAX); Kind::ALL.len()];
         let (mut covers, mut budget) = (Vec::new(), SEARCH_BYTES_MAX);
         for file in files {
             let kinds = if file.omitted.may_have(&sources) { &[] } else { file.stream.kinds() };

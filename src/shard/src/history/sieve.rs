@@ -4,7 +4,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::{ClusterVersion, LogIndex};
+use palisade_types::{ClusterVersion, Revision};
 
 use super::file::{Piece, Span, put_encoded, rows_after, tenures};
 use super::source::{LEVELS, Sources};
@@ -67,7 +67,7 @@ pub struct Sieve {
 
 impl Sieve {
     /// Begins after a revision. In a small history, the start of a flood must not fill a stream, so bursts are smaller.
-    pub fn new(after: LogIndex, bytes_max: u64) -> Sieve {
+    pub fn new(after: Revision, bytes_max: u64) -> Sieve {
         let (span, burst) = (Span::empty(after), (bytes_max >> 13).clamp(128, 2_048));
         let meters = |every_ms: [u64; LEVELS], factor: u64| {
             let limits = every_ms.into_iter().zip([

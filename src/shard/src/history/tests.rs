@@ -8,7 +8,7 @@ use palisade_types::history::{
     TenureRun,
 };
 use palisade_types::once::RunState;
-use palisade_types::{Epoch, Key, LogIndex, Mode, NodeId, SessionId, ShardId, TransitionKind};
+use palisade_types::{Epoch, Key, Mode, NodeId, Revision, SessionId, ShardId, TransitionKind};
 
 use super::file::{HEADER_BYTES, Header, Piece, put_row};
 use super::*;
@@ -20,7 +20,7 @@ type File = (Header, Vec<u8>);
 /// The stretch from `after` to the end of one grant: key, beginning and end. Each revision happens at that millisecond,
 /// the epoch of a grant is its beginning, and the start of the key gives the kind.
 fn grant(after: u64, (key, from_ms, at_ms): (&str, u64, u64)) -> Piece {
-    let (mut rows, revision, mut details) = (vec![], LogIndex(at_ms), TenureDetails::default());
+    let (mut rows, revision, mut details) = (vec![], Revision(at_ms), TenureDetails::default());
     let key = &Key::new(key).unwrap();
     details.is_election = key.starts_with("leader");
     details.run = key.starts_with("job").then(|| TenureRun { slot: key.clone(), state: RunState::Running });
@@ -40,7 +40,7 @@ fn grant(after: u64, (key, from_ms, at_ms): (&str, u64, u64)) -> Piece {
     };
     put_row(&mut rows, &tenure);
     let span = Span {
-        after: LogIndex(after),
+        after: Revision(after),
         upto: revision,
         after_ms: after + 1,
         upto_ms: at_ms,
@@ -75,7 +75,7 @@ fn query(key: &str, since_ms: u64, until_ms: u64) -> HistoryQuery {
 /// One page from a node that has applied up to `end`.
 fn search(files: &[File], end: u64, query: HistoryQuery) -> HistoryPage {
     let (question, mut page) =
-        (Question { query, end: LogIndex(end), end_ms: end }, HistoryPage::empty(CLUSTER, NodeId(1)));
+        (Question { query, end: Revision(end), end_ms: end }, HistoryPage::empty(CLUSTER, NodeId(1)));
     question.answer(&mut page, Some(&headers(files)), &mut |header| load(files, header));
     page
 }

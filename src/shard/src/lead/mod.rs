@@ -33,6 +33,7 @@ use self::leadership::confirmation::Rounds;
 use self::leadership::members::Ordered;
 use self::leadership::succession::Succession;
 use self::leadership::transfer::HandOver;
+use self::proposals::leaps::Leaps;
 pub(crate) use self::proposals::pending::Proof;
 use self::proposals::pending::{Origin, Pending};
 use self::proposals::stages::Stages;
@@ -103,6 +104,7 @@ pub(crate) struct Lead {
     date_due: Time,
     /// This leader has appended an access document.
     has_set_access: bool,
+    leaps: Leaps,
 }
 
 impl Lead {
@@ -148,15 +150,20 @@ impl Lead {
             pins_proposed: 0,
             date_due: Time::ZERO,
             has_set_access: false,
+            leaps: Leaps::default(),
             outages: Outages::new(),
         }
     }
 
-    /// A block is applied. With the first of its own term a leader knows all that was committed before, and serves.
-    /// On older data, and in a new cluster, it first has to raise the version.
-    pub(crate) fn on_block_applied(&mut self, replica: &Replica, now: Time, out: &mut Actions) {
+    pub(crate) fn on_block_applied(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
         self.window.applied(now, replica.applied);
-        if self.serving || replica.applied_term != self.term {
+        self.begin_serving(replica, now, out);
+    }
+
+    /// With the first block of its own term a leader knows all that was committed before. It leaps, and serves. On older
+    /// data, and in a new cluster, it first has to raise the version.
+    pub(crate) fn begin_serving(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if self.serving || replica.applied_term != self.term || !self.leap_if_due(replica, now) {
             return;
         }
         self.raise_version(replica);
@@ -265,7 +272,7 @@ impl Lead {
         {
             next = next.min(replica.seen);
         }
-        if !self.open.is_empty() && replica.raft.takes_proposals() {
+        if !self.open.is_empty() && replica.raft.takes_proposals() && !self.leaps.is_awaited {
             next = next.min(replica.pace.next().max(self.disks_ready_at(replica)));
         }
         next

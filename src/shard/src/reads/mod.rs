@@ -79,7 +79,7 @@ impl Shard {
     /// business.
     fn answer_read(&mut self, now: Time, consistency: Consistency, read: &Read, out: &mut Actions) {
         self.replica.counters.reads += 1;
-        let mark = ReadMark { consistency, revision: self.replica.applied };
+        let mark = ReadMark { consistency, revision: self.replica.machine.revision() };
         let allowed = match read.query.need() {
             _ if read.query == Query::Limits && self.replica.may_set_limits(read.conn) => Ok(()),
             // Who asks for a place may learn that the pool has another size.

@@ -12,7 +12,7 @@ use core::time::Duration;
 use palisade_machine::Leadership;
 use palisade_types::limits::TTL_MAX;
 use palisade_types::time::millis;
-use palisade_types::{LogIndex, Mutant, Mutants, Time};
+use palisade_types::{Mutant, Mutants, Revision, Time};
 
 /// No session stays silent for so long. Of all leaderships that began before, the last says all there is to say.
 const LONGEST: Duration = TTL_MAX.saturating_mul(2);
@@ -21,7 +21,7 @@ const LONGEST: Duration = TTL_MAX.saturating_mul(2);
 #[derive(Clone, Copy, Debug)]
 struct Known {
     /// The index of its first entry.
-    began: LogIndex,
+    began: Revision,
     /// At this time …
     at: Time,
     /// … it had begun so long ago, at least.
@@ -61,7 +61,7 @@ impl Leaderships {
     }
 
     /// How long each has begun ago.
-    pub(crate) fn ages(&self, now: Time) -> Vec<(LogIndex, Duration)> {
+    pub(crate) fn ages(&self, now: Time) -> Vec<(Revision, Duration)> {
         self.0.iter().map(|known| (known.began, known.ago(now))).collect()
     }
 }
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     fn told(of: &[(u64, u64)]) -> Vec<Leadership> {
-        of.iter().map(|&(began, ago_ms)| Leadership { began: LogIndex(began), ago_ms }).collect()
+        of.iter().map(|&(began, ago_ms)| Leadership { began: Revision(began), ago_ms }).collect()
     }
 
     fn known(of: &[(&[(u64, u64)], u64)]) -> Leaderships {

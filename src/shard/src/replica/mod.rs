@@ -10,6 +10,7 @@ mod cluster_clock;
 pub(crate) mod continuity;
 pub(crate) mod disk_full;
 pub(crate) mod fitness;
+pub(crate) mod gaps;
 pub(crate) mod hold_off;
 pub(crate) mod lag;
 mod leaderships;
@@ -117,7 +118,7 @@ impl Replica {
         let start = recovered.snapshot.map_or(Edge::default(), |id| id.edge());
         let machine = state
             .unwrap_or_else(|| Machine::new(config.limits, config.shard, config.hash_seed, config.mutants));
-        assert_eq!(machine.applied(), start.index, "the state is that of the snapshot");
+        assert_eq!(machine.index(), start.index, "the state is that of the snapshot");
         let staleness = Staleness::new(&recovered.blocks);
         let restored = Restored {
             hard_state: recovered.hard_state,

@@ -9,7 +9,7 @@ use palisade_types::access::{AccessReport, Prefixes, Verb};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::search::{Matches, Search};
-use palisade_types::{Actor, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Time};
+use palisade_types::{Actor, ConnId, NodeId, Refusal, Reply, RequestId, Revision, Time};
 use palisade_wire::Query;
 
 use crate::action::Actions;
@@ -52,7 +52,7 @@ impl Replica {
 
     fn access_report(&self, conn: ConnId, with_document: bool) -> Box<AccessReport> {
         let in_force = self.machine.access();
-        let revision = in_force.map_or(LogIndex(0), |in_force| in_force.revision);
+        let revision = in_force.map_or(Revision(0), |in_force| in_force.revision);
         let mut report = AccessReport::new(self.clients.caller(conn).as_ref().clone(), revision);
         report.document =
             in_force.filter(|_| with_document).map(|it| (Arc::clone(&it.document), it.by.clone()));

@@ -15,10 +15,14 @@ use palisade_types::time::millis;
 use palisade_types::{NodeId, Time, layout};
 
 use crate::replica::Replica;
+use crate::replica::gaps::Gaps;
 use crate::replica::lag::MISSED_AFTER;
 
 /// Wall clocks that differ by no more than this agree.
 pub(crate) const CLOCK_TOLERANCE_MS: u64 = 5_000;
+
+/// The wall clock is read in every turn, but a reading that is no surprise is taken only this often.
+const DATE_KEPT: Duration = Duration::from_millis(100);
 
 /// A reading of one process's monotonic clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,10 +66,17 @@ pub(crate) struct Received {
     pub(crate) at: Time,
     /// Zero until the peer has returned a stamp.
     pub(crate) round_trip: Duration,
+    /// The report was made no earlier than this.
+    pub(super) made_after: Time,
     pub(crate) report: HealthReport,
 }
 
 impl Received {
+    /// What the sender's wall clock shows now.
+    pub(super) fn date_ms(&self, now: Time) -> Option<u64> {
+        Some(self.report.date_ms?.saturating_add(millis(now.since(self.at))))
+    }
+
     fn is_fresh(&self, now: Time) -> bool {
         now.since(self.at) + self.round_trip < MISSED_AFTER
     }
@@ -85,6 +96,7 @@ pub(crate) struct Reports {
     pub(crate) overview: Option<Box<Overview>>,
     /// When this node last read its wall clock, and the reading.
     wall: Option<(Time, u64)>,
+    pub(crate) gaps: Gaps,
 }
 
 impl Reports {
@@ -148,11 +160,18 @@ impl Replica {
             self.reports.changed_at = now;
         }
         self.restarts.on_report(now, from, report.sent.boot);
-        self.reports.received.insert(from, Received { at: now, round_trip, report });
+        let (made_after, date_ms) = (echo.map_or(now, |(_, it)| Time::from_millis(it.ms)), report.date_ms);
+        let last = self.reports.received.insert(from, Received { at: now, round_trip, made_after, report });
+        self.reports.gaps.on_report(last.and_then(|it| it.report.date_ms), date_ms);
         self.agree_on_date(now);
     }
 
     pub(crate) fn on_wall_clock(&mut self, now: Time, ms: u64) {
+        let last = self.reports.wall;
+        if last.is_some_and(|(at, last)| now < at + DATE_KEPT && ms.abs_diff(last) <= millis(DATE_KEPT)) {
+            return;
+        }
+        self.reports.gaps.on_wall_clock(now, last.map(|(_, ms)| ms), ms);
         self.reports.wall = Some((now, ms));
         self.agree_on_date(now);
     }
@@ -166,9 +185,7 @@ impl Replica {
     pub(crate) fn agreed_date_ms(&self, now: Time) -> Option<u64> {
         let own = self.reports.own_date_ms(now)?;
         let voters = self.reports.fresh(now).filter(|(node, _)| self.raft.is_voter(*node));
-        let date =
-            |(_, it): (_, &Received)| Some(it.report.date_ms?.saturating_add(millis(now.since(it.at))));
-        let mut dates: Vec<u64> = voters.filter_map(date).chain([own]).collect();
+        let mut dates: Vec<u64> = voters.filter_map(|(_, it)| it.date_ms(now)).chain([own]).collect();
         dates.sort_unstable();
         // Of two in the middle, the one that continues the dates in the log is more likely to be right.
         let logged = self.machine.date(self.clock.now_ms(now)).unwrap_or(own);

@@ -4,6 +4,7 @@
 //! higher one: in the order of the log, as the first thing after a new leadership or as soon as the last
 //! member says so. A member that is not there may come back with an older build, so it counts as supporting only
 //! the lowest version that is served. Older data is therefore raised to that version without waiting for anybody.
+//! A new cluster begins with leaps, and its members refuse to form it with a node that lacks them.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -85,6 +86,9 @@ impl Replica {
             for node in self.raft.others() {
                 common = common.min(self.versions.of(node).unwrap_or(self.config.serves_from));
             }
+        }
+        if present == ClusterVersion::FIRST {
+            common = common.max(self.config.begins_at);
         }
         (common > present).then_some(common)
     }

@@ -6,7 +6,7 @@ use palisade_machine::Machine;
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    Actor, AnyEvent, AuditRow, Epoch, Event, Happened, LogIndex, Name, Reader, Refusal, Reply, SessionId,
+    Actor, AnyEvent, AuditRow, Epoch, Event, Happened, Name, Reader, Refusal, Reply, Revision, SessionId,
 };
 
 use super::Watches;
@@ -22,7 +22,7 @@ impl Watches {
     /// The event by which a session lost a grant of a key or of a place of it, if the history still has it.
     pub(crate) fn release_of(
         &self,
-        revision: LogIndex,
+        revision: Revision,
         key: &str,
         session: SessionId,
         epoch: Epoch,
@@ -49,12 +49,11 @@ impl Watches {
         &self,
         machine: &Machine,
         read: ReadMark,
-        after: LogIndex,
+        after: Revision,
         skip: u32,
         rows: u32,
     ) -> Reply {
-        let oldest = self.history.compacted();
-        if after < oldest {
+        if let Some(oldest) = self.resumes_from(after) {
             return Reply::Refused(Refusal::Compacted { oldest });
         }
         let first = self.history.after(after) + u64::from(skip);
@@ -86,8 +85,8 @@ impl Watches {
     }
 
     /// The records of one revision that are still kept.
-    fn records_at(&self, revision: LogIndex) -> impl Iterator<Item = &[u8]> {
-        let first = self.history.after(LogIndex(revision.0.saturating_sub(1)));
+    fn records_at(&self, revision: Revision) -> impl Iterator<Item = &[u8]> {
+        let first = self.history.after(Revision(revision.0.saturating_sub(1)));
         (first..).map_while(move |number| self.history.get(number).filter(|it| revision_of(it) == revision))
     }
 }

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use palisade_machine::{Machine, Place};
-use palisade_types::{AnyEvent, ConnId, Events, LogIndex, Reader, Time, Writer};
+use palisade_types::{AnyEvent, ConnId, Events, Reader, Revision, Time, Writer};
 use palisade_wire::{Push, WatchEnd};
 
 use super::scan::{Reach, Scan, forward, newest};
@@ -26,7 +26,7 @@ const PAGE: usize = 1_024;
 pub(crate) struct Turn<'a> {
     pub(crate) now: Time,
     /// The revision of the state.
-    pub(crate) applied: LogIndex,
+    pub(crate) applied: Revision,
     pub(crate) machine: &'a Machine,
     pub(crate) clients: &'a mut Clients,
     /// This node knows a leader, so that it cannot be cut off for long without noticing.
@@ -102,7 +102,7 @@ impl Watches {
         matches!(watcher.state, State::Live) && watcher.next < self.exchanged
     }
 
-    fn end_waits(&mut self, applied: LogIndex, left: &mut Budget) {
+    fn end_waits(&mut self, applied: Revision, left: &mut Budget) {
         while left.looks > 0
             && let Some(&(revision, number)) = self.waiting.first().filter(|(r, _)| *r <= applied)
         {
@@ -154,7 +154,7 @@ impl Watches {
             return self.put_to_work(number, State::Behind);
         }
         // Nothing before it was for this watcher.
-        self.moved(number, event, LogIndex(0));
+        self.moved(number, event, Revision(0));
         if !self.has_room(conn) {
             return self.put_to_work(number, State::Behind);
         }
@@ -205,6 +205,7 @@ impl Watches {
             return self.resync(number, turn, left);
         }
         match &watcher.state {
+            State::Overtaken => self.resync(number, turn, left),
             State::Behind => self.catch_up(number, turn, left),
             State::Listing(place) => {
                 let place = place.clone();
@@ -312,7 +313,8 @@ impl Watches {
     /// Ends a watch so that its client begins it anew.
     pub(super) fn end_with_resync(&mut self, number: u64, turn: &mut Turn<'_>) {
         let Some(watcher) = self.watchers.get(number) else { return };
-        let (watch, oldest) = (watcher.id, self.history.compacted());
+        let (watch, oldest) =
+            (watcher.id, self.resumes_from(watcher.upto).unwrap_or(self.history.compacted()));
         turn.pushes.push((watcher.conn, Push::WatchEnded { watch, why: WatchEnd::Resync, oldest }));
         self.remove(number);
     }
@@ -360,7 +362,7 @@ impl Watches {
         !conn.congested && told < self.config.bytes_per_turn
     }
 
-    fn moved(&mut self, number: u64, next: u64, upto: LogIndex) {
+    fn moved(&mut self, number: u64, next: u64, upto: Revision) {
         if let Some(watcher) = self.watchers.get_mut(number) {
             watcher.next = next;
             watcher.upto = watcher.upto.max(upto);
@@ -373,7 +375,7 @@ impl Watches {
         &mut self,
         number: u64,
         events: Events,
-        (next, upto): (u64, LogIndex),
+        (next, upto): (u64, Revision),
         Flags { present, coalesced, continued }: Flags,
         turn: &mut Turn<'_>,
     ) {

@@ -7,7 +7,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use palisade_types::{Event, LogIndex, Writer};
+use palisade_types::{Event, Revision, Writer};
 
 /// The most events of a segment.
 const SEGMENT_EVENTS: usize = 1_024;
@@ -47,16 +47,16 @@ impl Segment {
         }
     }
 
-    fn last_revision(&self) -> LogIndex {
+    fn last_revision(&self) -> Revision {
         let last = (self.ends.len() as u64).checked_sub(1).and_then(|n| self.get(self.first + n));
-        last.map_or(LogIndex(0), revision_of)
+        last.map_or(Revision(0), revision_of)
     }
 }
 
 /// The revision of an encoded event.
-pub(crate) fn revision_of(encoded: &[u8]) -> LogIndex {
+pub(crate) fn revision_of(encoded: &[u8]) -> Revision {
     let bytes = encoded[1..].first_chunk::<8>().expect("an event holds its revision");
-    LogIndex(u64::from_le_bytes(*bytes))
+    Revision(u64::from_le_bytes(*bytes))
 }
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub(crate) struct History {
     len: usize,
     bytes: usize,
     /// Everything that happened after this revision is kept.
-    compacted: LogIndex,
+    compacted: Revision,
     events_max: usize,
     bytes_max: usize,
     /// A segment is full with so many events, or with so many bytes.
@@ -81,7 +81,7 @@ impl History {
             segments: VecDeque::from([Segment::default()]),
             len: 0,
             bytes: 0,
-            compacted: LogIndex(0),
+            compacted: Revision(0),
             events_max: events_max.max(1),
             bytes_max,
             segment_events: (events_max / SEGMENTS_MIN).clamp(1, SEGMENT_EVENTS),
@@ -137,7 +137,7 @@ impl History {
 
     /// Forgets everything: what happened up to this revision is not known here. Numbers go on behind a gap,
     /// so that whoever was about to be told the next event is overtaken like one that is too slow.
-    pub(crate) fn begin_behind(&mut self, revision: LogIndex) {
+    pub(crate) fn begin_behind(&mut self, revision: Revision) {
         let first = self.end() + 1;
         self.segments = VecDeque::from([Segment { first, ..Segment::default() }]);
         (self.len, self.bytes) = (0, 0);
@@ -155,7 +155,7 @@ impl History {
     }
 
     /// Everything that happened after this revision is kept.
-    pub(crate) fn compacted(&self) -> LogIndex {
+    pub(crate) fn compacted(&self) -> Revision {
         self.compacted
     }
 
@@ -181,7 +181,7 @@ impl History {
     }
 
     /// The number of the first event kept that happened after a revision.
-    pub(crate) fn after(&self, revision: LogIndex) -> u64 {
+    pub(crate) fn after(&self, revision: Revision) -> u64 {
         let at = self.segments.partition_point(|s| !s.ends.is_empty() && s.last_revision() <= revision);
         let Some(segment) = self.segments.get(at) else { return self.end() };
         let (mut low, mut high) = (0, segment.ends.len() as u64);
@@ -203,7 +203,7 @@ mod tests {
 
     fn event(revision: u64) -> Event {
         Event {
-            revision: LogIndex(revision),
+            revision: Revision(revision),
             key: Some(Key::new("k").expect("a name")),
             session: SessionId::default(),
             owner: None,
@@ -227,12 +227,12 @@ mod tests {
             }
             for (n, &revision) in all.iter().enumerate() {
                 let kept = n as u64 >= h.start();
-                assert_eq!(h.get(n as u64).map(revision_of), kept.then_some(LogIndex(revision)));
+                assert_eq!(h.get(n as u64).map(revision_of), kept.then_some(Revision(revision)));
             }
             assert_eq!(h.get(h.end()), None);
             for revision in h.compacted().0..2_001 {
                 let first = all.iter().position(|&r| r > revision).unwrap_or(all.len()) as u64;
-                assert_eq!(h.after(LogIndex(revision)), first, "all that follows {revision} is kept");
+                assert_eq!(h.after(Revision(revision)), first, "all that follows {revision} is kept");
             }
             assert!(h.start() == 0 || h.compacted().0 > 0);
         }
@@ -245,16 +245,16 @@ mod tests {
             h.push(&event(revision), &[]);
         }
         let before = h.end();
-        h.begin_behind(LogIndex(50));
+        h.begin_behind(Revision(50));
         assert!(h.start() > before && h.get(before - 1).is_none(), "who would be told next is overtaken");
-        assert_eq!((h.compacted(), h.start(), h.bytes()), (LogIndex(50), h.end(), 0));
+        assert_eq!((h.compacted(), h.start(), h.bytes()), (Revision(50), h.end(), 0));
         let number = h.push(&event(51), &[]);
-        assert_eq!(h.get(number).map(revision_of), Some(LogIndex(51)));
-        assert_eq!((h.after(LogIndex(50)), h.after(LogIndex(51))), (number, number + 1));
+        assert_eq!(h.get(number).map(revision_of), Some(Revision(51)));
+        assert_eq!((h.after(Revision(50)), h.after(Revision(51))), (number, number + 1));
         for revision in 52..400 {
             h.push(&event(revision), &[]);
         }
-        assert!(h.compacted() > LogIndex(50) && h.end() - h.start() <= 100);
+        assert!(h.compacted() > Revision(50) && h.end() - h.start() <= 100);
     }
 
     #[test]
@@ -269,7 +269,7 @@ mod tests {
 
     fn put(revision: u64, size: usize) -> Event {
         let value = palisade_types::Value::from(std::vec![1; size]);
-        let what = Happened::Put { created: LogIndex(revision), value };
+        let what = Happened::Put { created: Revision(revision), value };
         Event { what, ..event(revision) }
     }
 

@@ -27,12 +27,13 @@ mod visibility;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use palisade_machine::{Machine, Place};
 use palisade_types::{
-    AuditRow, ClusterIdentity, ConnId, Cursor, Explain, LimitKind, LogIndex, Mutant, Mutants, NoteEvent,
-    Refusal, Reply, Selector, ShardId, Time,
+    AuditRow, ClusterIdentity, ConnId, Cursor, Explain, LimitKind, Mutant, Mutants, NoteEvent, Refusal,
+    Reply, Revision, Selector, ShardId, Time,
 };
 
 use backlog::Backlog;
@@ -113,9 +114,11 @@ pub struct WatchCounters {
 enum State {
     Live,
     Behind,
+    /// This node cannot tell it what it has missed.
+    Overtaken,
     Listing(Place),
     /// For this revision; then it begins with the present state, or behind the revision.
-    Waiting(LogIndex, bool),
+    Waiting(Revision, bool),
 }
 
 /// A watch: a place in the history. Its memory does not depend on what happens.
@@ -130,7 +133,7 @@ struct Watcher {
     /// The number of the next event to tell.
     next: u64,
     /// All has been told up to here.
-    upto: LogIndex,
+    upto: Revision,
     state: State,
     /// Something was told since the last look.
     spoke: bool,
@@ -153,6 +156,9 @@ struct Conn {
     told: (u64, usize),
 }
 
+/// Beyond this many leaps, the oldest count as one, and a watch that stopped between them starts again.
+const SKIPS_KEPT: usize = 1_024;
+
 /// All watches of a shard, and its history.
 pub(crate) struct Watches {
     config: WatchConfig,
@@ -167,7 +173,7 @@ pub(crate) struct Watches {
     /// Watchers that are behind or listing, each once.
     work: VecDeque<u64>,
     /// Watchers that wait, by the revision they wait for.
-    waiting: BTreeSet<(LogIndex, u64)>,
+    waiting: BTreeSet<(Revision, u64)>,
     /// When to look whether a watcher has heard something.
     checks: VecDeque<(Time, u64)>,
     /// The number of the first event since the state was last exchanged for another one. Whoever was to be told an
@@ -180,6 +186,8 @@ pub(crate) struct Watches {
     /// The watches that have ended, and are still charged to their accounts.
     ended: Vec<(ConnId, Selector)>,
     dates: dates::Dates,
+    /// The revisions that leaps have left out, in order. No client has got one of them from this history.
+    skipped: VecDeque<Range<Revision>>,
     turn: u64,
     counters: WatchCounters,
 }
@@ -204,6 +212,7 @@ impl Watches {
             has_waited: false,
             ended: Vec::new(),
             dates: dates::Dates::default(),
+            skipped: VecDeque::new(),
             turn: 0,
             counters: WatchCounters::default(),
         }
@@ -254,14 +263,14 @@ impl Watches {
     }
 
     /// The block that begins at this revision is applied, and has this date.
-    pub(crate) fn date(&mut self, first: LogIndex, date_ms: Option<u64>) {
+    pub(crate) fn date(&mut self, first: Revision, date_ms: Option<u64>) {
         self.dates.note(first, date_ms.map(|ms| ms / 1_000), self.history.end(), self.history.compacted());
     }
 
     /// The state is another one now, or the first one is not of the beginning: what happened up to this
     /// revision is not known here. Whoever watches, and has not been told up to there, is overtaken:
     /// its watch ends with `Resync`; a cursor before it is answered `Compacted`.
-    pub(crate) fn begin_behind(&mut self, revision: LogIndex) {
+    pub(crate) fn begin_behind(&mut self, revision: Revision) {
         if self.mutants.has(Mutant::InstallHiddenFromWatchers) {
             return;
         }
@@ -270,8 +279,28 @@ impl Watches {
         self.overtaking = Some(ConnId(0));
     }
 
+    /// A leap has left out these revisions.
+    pub(crate) fn skip(&mut self, revisions: Range<Revision>) {
+        let oldest = self.history.compacted();
+        while self.skipped.pop_front_if(|it| it.end <= oldest).is_some() {}
+        if self.skipped.len() == SKIPS_KEPT {
+            // Idle leaders add no events, so nothing else would bound the list.
+            let merged = self.skipped.pop_front().map_or(Revision(0), |it| it.start);
+            self.skipped[0].start = merged;
+        }
+        self.skipped.push_back(revisions);
+    }
+
+    /// If this node cannot tell what has changed since `revision`, the oldest later revision since which it can. Either
+    /// the node has forgotten those changes, or the revision comes from a history that was rolled back.
+    fn resumes_from(&self, revision: Revision) -> Option<Revision> {
+        let next = self.skipped.get(self.skipped.partition_point(|it| it.end <= revision));
+        let skipped = next.filter(|it| it.contains(&revision)).map(|it| it.end);
+        skipped.max(Some(self.history.compacted())).filter(|oldest| revision < *oldest)
+    }
+
     /// Begins a watch. `applied` is the revision of this node's state.
-    pub(crate) fn watch(&mut self, now: Time, applied: LogIndex, conn: ConnId, wish: Wish) -> Reply {
+    pub(crate) fn watch(&mut self, now: Time, applied: Revision, conn: ConnId, wish: Wish) -> Reply {
         let Wish { watch, selector, present, cursor, visibility } = wish;
         let from = match self.admit(conn, watch, cursor.as_ref(), present) {
             Ok(from) => from,
@@ -318,7 +347,7 @@ impl Watches {
         watch: u64,
         cursor: Option<&Cursor>,
         present: bool,
-    ) -> Result<Option<LogIndex>, Refusal> {
+    ) -> Result<Option<Revision>, Refusal> {
         if let Some(known) = self.conns.get(&conn) {
             if known.watches.contains_key(&watch) {
                 return Err(Refusal::bad_request("the watch ID is already in use on this connection"));
@@ -339,8 +368,10 @@ impl Watches {
                 "the cursor has no revision for this shard, because it comes from a watch of other keys";
             return Err(Refusal::bad_request(why.hint("start the watch without the cursor")));
         };
-        let oldest = self.history.compacted();
-        if !present && revision < oldest && !self.mutants.has(Mutant::ResumeHidesGap) {
+        if let Some(oldest) = self.resumes_from(revision)
+            && !present
+            && !self.mutants.has(Mutant::ResumeHidesGap)
+        {
             return Err(Refusal::Compacted { oldest });
         }
         Ok(Some(revision))
@@ -445,13 +476,13 @@ impl Watches {
 
     /// Goes on behind a revision that has been applied here. What followed it may be forgotten already,
     /// if it was long waited for: then the watch is overtaken.
-    fn go_on(&mut self, number: u64, revision: LogIndex) {
+    fn go_on(&mut self, number: u64, revision: Revision) {
         let off_by_one =
             if self.mutants.has(Mutant::ResumeSkipsRevision) { revision.next() } else { revision };
-        let next = match revision < self.history.compacted() && !self.mutants.has(Mutant::ResumeHidesGap) {
-            true => self.history.start() - 1,
-            false => self.history.after(off_by_one),
-        };
+        if self.resumes_from(revision).is_some() && !self.mutants.has(Mutant::ResumeHidesGap) {
+            return self.put_to_work(number, State::Overtaken);
+        }
+        let next = self.history.after(off_by_one);
         if let Some(watcher) = self.watchers.get_mut(number) {
             watcher.next = next;
         }

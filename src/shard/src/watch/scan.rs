@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use palisade_types::{Epoch, Event, Events, LogIndex, NoteEvent, Selector};
+use palisade_types::{Epoch, Event, Events, NoteEvent, Revision, Selector};
 
 use super::history::{History, revision_of};
 
@@ -18,7 +18,7 @@ pub(crate) struct Scan {
     /// The number of the next event to be looked at.
     pub(crate) next: u64,
     /// All has been found up to this revision.
-    pub(crate) upto: LogIndex,
+    pub(crate) upto: Revision,
     /// The last event found shares its revision with what comes next.
     pub(crate) continued: bool,
     /// Changes are left out that newer ones make say nothing: see [`newest`].
@@ -41,7 +41,7 @@ pub(crate) struct Reach {
 struct Found {
     bytes: Vec<u8>,
     count: u32,
-    last: Option<LogIndex>,
+    last: Option<Revision>,
 }
 
 impl Found {
@@ -51,7 +51,7 @@ impl Found {
         self.last = Some(revision_of(encoded));
     }
 
-    fn end(self, history: &History, next: u64, looked: usize, applied: LogIndex) -> Scan {
+    fn end(self, history: &History, next: u64, looked: usize, applied: Revision) -> Scan {
         let (upto, continued) = match (history.get(next), next.checked_sub(1).and_then(|n| history.get(n))) {
             (Some(ahead), Some(behind)) if revision_of(ahead) == revision_of(behind) => {
                 (revision_of(ahead).prev(), self.last == Some(revision_of(ahead)))
@@ -71,7 +71,7 @@ pub(crate) fn forward(
     selector: &Selector,
     from: u64,
     reach: Reach,
-    applied: LogIndex,
+    applied: Revision,
 ) -> Scan {
     let (mut found, mut next, mut looked) = (Found::default(), from, 0);
     while looked < reach.events
@@ -97,7 +97,7 @@ pub(crate) fn newest(
     selector: &Selector,
     from: u64,
     reach: Reach,
-    applied: LogIndex,
+    applied: Revision,
 ) -> Scan {
     let mut looked = 0;
     let mut span = reach.events as u64;

@@ -2,7 +2,7 @@
 
 use palisade_machine::InForce;
 use palisade_types::access::{Prefixes, Verb};
-use palisade_types::{ConnId, Event, Events, LogIndex, Mutant, Selector};
+use palisade_types::{ConnId, Event, Events, Mutant, Revision, Selector};
 
 use super::{Turn, Watches};
 use crate::replica::access::Clients;
@@ -10,7 +10,7 @@ use crate::replica::access::Clients;
 #[derive(Debug, Default)]
 pub(crate) struct Visibility {
     /// The revision of the document that it follows.
-    judged: LogIndex,
+    judged: Revision,
     /// `None` if it sees all that it has selected.
     only: Option<Prefixes>,
 }

@@ -36,7 +36,7 @@ fn keys_of_other_shards_are_refused_with_the_right_shard() {
     belongs_to(node.ask(with_token(acquire(session, 1, other, Wait::No))), 3);
     belongs_to(node.ask(Request::ClaimResource { resource: name(resource), key: name(own) }), 1);
     let delete = |key| Change::Delete { key };
-    let stray_guard = [Guard::Revision { key: other, modified: LogIndex(0) }];
+    let stray_guard = [Guard::Revision { key: other, modified: Revision(0) }];
     for (guards, changes) in [(&[][..], &[delete(own), delete(other)][..]), (&stray_guard, &[delete(own)])] {
         let write = Write::new(guards, changes).expect("a valid write");
         let reply = node.ask(with_token(Request::Write { session, ticket: Ticket(1), write }));

@@ -102,7 +102,7 @@ fn state(disk: &SimDisk, identity: &Identity, recovered: &Recovered) -> Machine 
     let mut machine = read_state(disk, identity, &config_of(identity), id).expect("a state");
     for block in recovered.blocks.iter().filter(|block| block.first() > id.last) {
         for (place, command) in block.commands().enumerate() {
-            let index = LogIndex(block.first().0 + place as u64);
+            let index = Revision(block.first().0 + place as u64);
             let at = Applied { index, clock_ms: block.clock_ms() };
             machine.apply(at, command, &mut Vec::new()).expect("a command");
         }

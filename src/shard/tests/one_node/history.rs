@@ -54,7 +54,7 @@ fn the_audit_names_the_owner_also_in_the_lines_of_operators() {
     let session = holder(&mut node, 1, "loser", "k", Mode::Exclusive);
     operate(&mut node, OperatorAct::ForceRelease { key: name("k"), epoch: Epoch(1) });
     operate(&mut node, OperatorAct::Evict { session });
-    let Reply::Audit { rows, .. } = node.read(Query::Audit { after: LogIndex(0), skip: 0, rows: 99 }) else {
+    let Reply::Audit { rows, .. } = node.read(Query::Audit { after: Revision(0), skip: 0, rows: 99 }) else {
         panic!("no audit")
     };
     let owned = rows.iter().filter(|row| row.owner == Some(name("loser"))).map(|row| row.what.as_str());

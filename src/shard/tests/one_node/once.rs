@@ -27,9 +27,9 @@ fn notes_and_jobs_stay_out_of_the_log_on_foreign_connections() {
     let session = node.open(1, 0);
     let requests = [once(session, 1, "mon"), set_note(session, 2, 1, b"v", false), finish(session, 3, 1, 0)];
     let all_get = |node: &mut Node, refusal: Refusal| {
-        let before = node.shard.machine().applied();
+        let before = node.shard.machine().revision();
         requests.iter().for_each(|r| assert_eq!(node.ask(r.clone()), Reply::Refused(refusal.clone())));
-        assert_eq!(node.shard.machine().applied(), before);
+        assert_eq!(node.shard.machine().revision(), before);
     };
     node.restart();
     node.pass(Duration::from_millis(100));
@@ -81,7 +81,7 @@ fn a_thousand_hosts_for_one_slot_cost_the_log_their_requests_and_one_success() {
     let open = |n| Request::OpenSession { token: SessionToken(n), ttl_ms: 0, owner: None, incarnation: None };
     ask_all(&mut node, (1..=1_000).map(open));
     let hosts: Vec<_> = node.shard.machine().sessions_iter().map(|view| view.session).collect();
-    let before = node.shard.machine().applied().0;
+    let before = node.shard.machine().revision().0;
     let replies = ask_all(&mut node, hosts.iter().map(|host| once(*host, 1, "mon")));
     assert!(matches!(replies[0], Reply::Granted { .. }));
     node.ask(finish(hosts[0], 2, 1, 0));
@@ -93,7 +93,7 @@ fn a_thousand_hosts_for_one_slot_cost_the_log_their_requests_and_one_success() {
         assert_eq!((*conn, *session, run.state), (ConnId(n as u64 + 1), hosts[n], RunState::Done));
     }
     let machine = node.shard.machine();
-    assert_eq!((machine.applied().0 - before, machine.describe(&name("job"), 0).epoch), (1_001, Epoch(1)));
+    assert_eq!((machine.revision().0 - before, machine.describe(&name("job"), 0).epoch), (1_001, Epoch(1)));
 }
 
 #[test]

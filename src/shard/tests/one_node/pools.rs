@@ -91,10 +91,10 @@ fn ages_count_the_time_in_which_no_node_ran_and_a_steady_clock_is_logged_once() 
     node.input(Some(Input::Date { ms: DATE }));
     node.pass(Duration::from_secs(2));
     node.ask(on_offer(session, 2, "mon"));
-    let before = node.shard.machine().applied();
+    let before = node.shard.machine().revision();
     node.pass(Duration::from_secs(5));
-    assert_eq!(node.shard.machine().applied(), before);
-    let Reply::Audit { rows, .. } = node.read(Query::Audit { after: LogIndex(0), skip: 0, rows: 99 }) else {
+    assert_eq!(node.shard.machine().revision(), before);
+    let Reply::Audit { rows, .. } = node.read(Query::Audit { after: Revision(0), skip: 0, rows: 99 }) else {
         panic!("no audit")
     };
     assert_eq!([rows[0].time, rows[rows.len() - 1].time], [None, Some(DATE / 1_000 + 2)]);

@@ -94,7 +94,7 @@ impl Cluster {
 
     /// The whole audit, read in pages of one row.
     fn audit(&mut self) -> Vec<String> {
-        let row = |skip| match self.query(self.follower(), Query::Audit { after: LogIndex(0), skip, rows: 1 })
+        let row = |skip| match self.query(self.follower(), Query::Audit { after: Revision(0), skip, rows: 1 })
         {
             Reply::Audit { mut rows, .. } => rows.pop(),
             other => panic!("{other:?}"),
@@ -234,7 +234,7 @@ fn a_session_is_taken_over_once_and_follows_the_names_of_its_owner() {
         "released cn:a",
     ];
     assert_eq!(c.audit(), expected);
-    let acts = c.query(0, Query::ListOperatorActs { after: LogIndex(0), rows: 1 });
+    let acts = c.query(0, Query::ListOperatorActs { after: Revision(0), rows: 1 });
     assert!(matches!(acts, Reply::OperatorActs { rows, .. } if rows[0].by == name("uri:x:a")));
 }
 

@@ -136,7 +136,7 @@ fn a_team_sees_only_its_own_accounts_and_an_operator_sees_all() {
 
     let changes = LimitChanges::new([(ClusterLimit::Sessions, 3)]).expect("a limit");
     c.connect(&["cn:ops"]);
-    c.ask(at, Request::SetLimits { changes, if_revision: LogIndex(0) });
+    c.ask(at, Request::SetLimits { changes, if_revision: Revision(0) });
     let names = ["cn:a 1/5", "cn:ab 1/5", "cn:admin 0/5", "cn:b 1/5", "cn:ops 0/5", "dns:stranger 0"];
     assert_eq!(c.usage(at, Quota::Keys), [&names[..], &["a/ 1/3", "ab/ 1/3", "b/ 1/3"]].concat());
     assert!(c.page(at, false, None, 1).near_limits.iter().map(|it| it.quota).eq([Quota::Sessions]));
@@ -204,7 +204,7 @@ fn a_rate_names_itself_once_and_holds_up_no_deletion_that_frees_a_key() {
         c.apply(rules(), vec![limit(scope, |it| it.bounds.requests_per_second = Some(1))]);
         c.ask(at, write(&[], Change::Delete { key: "a/none" }));
         let delete = |ticket, key| Request::Delete { session, ticket: Ticket(ticket), key: name(key) };
-        let false_guard = [Guard::Revision { key: "a/lasting", modified: LogIndex(0) }];
+        let false_guard = [Guard::Revision { key: "a/lasting", modified: Revision(0) }];
         for held_up in [
             write(&[], Change::Delete { key: "a/none" }),
             write(&false_guard, Change::Delete { key: "a/lasting" }),

@@ -91,7 +91,7 @@ fn cleanups_that_free_nothing_are_bounded_and_do_not_close_the_way_out() {
     let session = c.open_for(3_600_000);
     fill(c, session, 10);
     let (guard, delete) =
-        (Guard::Revision { key: "0", modified: palisade_types::LogIndex(0) }, [Change::Delete { key: "0" }]);
+        (Guard::Revision { key: "0", modified: palisade_types::Revision(0) }, [Change::Delete { key: "0" }]);
     let stale =
         |ticket| Request::Write { session, ticket, write: Write::new(&[guard], &delete).expect("a write") };
     assert_eq!((0..20).filter(|_| passes(c, stale)).count(), 8);

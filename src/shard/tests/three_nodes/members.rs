@@ -220,7 +220,7 @@ fn what_cannot_be_is_refused_and_left_off_the_record() {
         );
     }
     let leader = c.leader().expect("a leader");
-    let query = Query::ListOperatorActs { after: LogIndex(0), rows: 10 };
+    let query = Query::ListOperatorActs { after: Revision(0), rows: 10 };
     match c.ask(leader, Request::Read { consistency: Consistency::Linearizable, query }) {
         Reply::OperatorActs { rows, .. } => assert_eq!(rows.len(), 1),
         other => panic!("{other:?}"),

@@ -67,7 +67,7 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
         }
         "ResizePool" => Request::ResizePool { key, from: PoolSize::MAX, to: PoolSize::MAX },
         "SetService" => {
-            let (as_of, by, reason) = (LogIndex(0), name("ann"), name("a test"));
+            let (as_of, by, reason) = (Revision(0), name("ann"), name("a test"));
             Request::SetService(
                 ServiceOrder { key, place: None, in_service: false, as_of, by, reason }.into(),
             )
@@ -97,7 +97,7 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
         "Status" => Request::Status,
         "StandBy" => Request::StandBy,
         "Unreached" => Request::Unreached { leader: NodeId(1), client: 1 },
-        "SetLimits" => Request::SetLimits { changes: Default::default(), if_revision: LogIndex(0) },
+        "SetLimits" => Request::SetLimits { changes: Default::default(), if_revision: Revision(0) },
         "SetAccess" => set_access(vec![], vec![]),
         "Operate force-release" => operate(OperatorAct::ForceRelease { key, epoch: Epoch(1) }),
         "Operate retire" => operate(OperatorAct::Retire { key, epoch: Epoch(1) }),
@@ -119,7 +119,7 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
 }
 
 fn query(what: &str, session: SessionId) -> Query {
-    let (prefix, key, rows, start) = (Some(key()), key(), 9, LogIndex(0));
+    let (prefix, key, rows, start) = (Some(key()), key(), 9, Revision(0));
     match what {
         "Describe" => Query::Describe { key },
         "KeyActors" => Query::KeyActors { key },

@@ -83,7 +83,7 @@ fn a_new_leader_that_has_not_applied_an_open_serves_that_session() {
 fn a_deposed_leader_neither_renews_a_session_nor_calls_one_ended() {
     let mut c = risen(|_| ());
     let (known, old) = (c.open(), c.leader().expect("a leader"));
-    let unknown = SessionId { opened: LogIndex(1_000), ..known };
+    let unknown = SessionId { opened: Revision(1_000), ..known };
     c.isolate(old);
     let ids =
         [renew(known), renew(unknown), with_token(acquire(unknown, 1))].map(|request| c.send(old, request));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client::{Cursor, Event, Happened, LogIndex, Selector, ValueRow, WatchItem, shard_of};
+use palisade_client::{Cursor, Event, Happened, Revision, Selector, ValueRow, WatchItem, shard_of};
 use serde_json::{Map, Value, json};
 
 use super::{Answer, Api, Command, Driver, Failure, Named};
@@ -87,7 +87,7 @@ impl Driver {
         }
         for (key, revision) in pairs("if_revision") {
             write =
-                map!(write, |it| it.if_revision(key, LogIndex(revision.as_str().unwrap().parse().unwrap())));
+                map!(write, |it| it.if_revision(key, Revision(revision.as_str().unwrap().parse().unwrap())));
         }
         for key in command.texts("delete") {
             write = map!(write, |it| it.delete(key));

@@ -70,14 +70,14 @@ impl LocksCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use palisade_types::LogIndex;
+    use palisade_types::Revision;
 
     fn fence(epoch: u64) -> Fence {
         Fence::new(Key::new("k").unwrap(), Epoch(epoch), Epoch(epoch)).unwrap()
     }
 
     fn session(n: u64) -> SessionId {
-        SessionId { opened: LogIndex(n), ..SessionId::default() }
+        SessionId { opened: Revision(n), ..SessionId::default() }
     }
 
     #[test]

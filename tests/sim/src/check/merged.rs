@@ -101,7 +101,7 @@ impl Merged {
 #[cfg(test)]
 mod tests {
     use palisade_client_core::Listing;
-    use palisade_types::{ClusterIdentity, LogIndex};
+    use palisade_types::{ClusterIdentity, Revision};
 
     use super::*;
     use crate::nodes::node::{SHARD, limits};
@@ -113,7 +113,7 @@ mod tests {
             |watch: &mut Merged, why| watch.on_item(&logs, &WatchItem::Listing(why)).map_err(|e| e.rule);
         for why in [Listing::Asked, Listing::Interrupted, Listing::Compacted, Listing::Lagged] {
             let mut known = Merged::new(&Selector::Keys, 1);
-            known.restart(&logs, &Cursor::new(ClusterIdentity(1), SHARD, LogIndex(0)));
+            known.restart(&logs, &Cursor::new(ClusterIdentity(1), SHARD, Revision(0)));
             assert_eq!(rule(&mut known, why), Err("W8"), "{why:?}");
         }
         let mut new = Merged::new(&Selector::Keys, 1);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_machine::model::Model;
 use palisade_machine::{Applied, Machine};
 use palisade_types::{
-    Block, ClusterLimits, Epoch, Fence, Key, LogIndex, Mode, Mutants, Note, NoteEvent, Reply, SessionId,
+    Block, ClusterLimits, Epoch, Fence, Key, Mode, Mutants, Note, NoteEvent, Reply, Revision, SessionId,
     Ticket,
 };
 use palisade_wire::Query;
@@ -15,12 +15,12 @@ use super::{Checked, Violation, demand};
 use crate::nodes::node::SHARD;
 
 /// The note that a key had at an index.
-type NoteAt = (LogIndex, Option<Note>);
+type NoteAt = (Revision, Option<Note>);
 
 /// What the committed log says about notes.
 #[derive(Debug, Default)]
 pub struct NotesCheck {
-    changes: BTreeMap<LogIndex, NoteEvent>,
+    changes: BTreeMap<Revision, NoteEvent>,
     newest: BTreeMap<Key, Note>,
     /// One entry for each time that the log makes or repeats a grant.
     grants: BTreeMap<(Key, Epoch), Vec<NoteAt>>,
@@ -44,7 +44,7 @@ impl NotesCheck {
     }
 
     /// The log makes or repeats a grant.
-    pub fn on_grant(&mut self, index: LogIndex, fence: &Fence) {
+    pub fn on_grant(&mut self, index: Revision, fence: &Fence) {
         let note = self.newest.get(fence.key()).cloned();
         self.grants.entry((fence.key().clone(), fence.epoch())).or_default().push((index, note));
     }
@@ -53,7 +53,7 @@ impl NotesCheck {
     ///
     /// # Errors
     /// N1. A grant that the log lacks is left to S8.
-    pub fn on_carried(&self, fence: &Fence, note: Option<&Note>, since: LogIndex) -> Checked {
+    pub fn on_carried(&self, fence: &Fence, note: Option<&Note>, since: Revision) -> Checked {
         let all = self.grants.get(&(fence.key().clone(), fence.epoch())).into_iter().flatten();
         let wanted: Vec<_> = all.filter(|(index, _)| *index > since).map(|(_, note)| note.as_ref()).collect();
         demand(wanted.is_empty() || wanted.contains(&note), "N1", || {
@@ -81,7 +81,7 @@ impl NotesCheck {
         }
         let mut machine = Machine::new(limits, SHARD, 0, mutants);
         for block in blocks {
-            for (index, command) in (block.first().0..).map(LogIndex).zip(block.commands()) {
+            for (index, command) in (block.first().0..).map(Revision).zip(block.commands()) {
                 let at = Applied { index, clock_ms: block.clock_ms() };
                 machine
                     .apply(at, command, &mut Vec::new())

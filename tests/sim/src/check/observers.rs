@@ -2,7 +2,7 @@
 //! said, each change once, and no vacancy where one leader followed another in one step.
 
 use palisade_client_core::{Observed, Observer, WatchItem};
-use palisade_types::{Cursor, Key, LogIndex};
+use palisade_types::{Cursor, Key, Revision};
 
 use super::watches::Committed;
 use super::{Checked, Violation, demand};
@@ -68,7 +68,7 @@ impl Observing {
     }
 
     /// Whether what was told is so at a revision.
-    fn is_so(&self, committed: &Committed, told: &Observed, at: LogIndex) -> Checked {
+    fn is_so(&self, committed: &Committed, told: &Observed, at: Revision) -> Checked {
         let wanted = committed.view_of(&self.election, at);
         let said = told.leader.as_ref().map(|leader| (told.epoch, leader.session, &leader.value));
         demand(said == wanted.leader(&self.election), "W9", || {

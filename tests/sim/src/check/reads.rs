@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{ConnId, LogIndex, Reply};
+use palisade_types::{ConnId, Reply, Revision};
 use palisade_wire::Request;
 
 use super::{Checked, demand};
@@ -26,7 +26,7 @@ pub struct ReadCounts {
 #[derive(Debug, Default)]
 pub struct ReadsCheck {
     /// The newest revision that each connection was shown.
-    seen: BTreeMap<ConnId, LogIndex>,
+    seen: BTreeMap<ConnId, Revision>,
     /// What was looked at.
     pub counts: ReadCounts,
 }
@@ -101,11 +101,11 @@ mod tests {
 
     fn asked(consistency: Consistency, committed: u64) -> Asked {
         let query = Query::ListSessions { after: None, rows: 1 };
-        Asked { request: Request::Read { consistency, query }, committed: LogIndex(committed) }
+        Asked { request: Request::Read { consistency, query }, committed: Revision(committed) }
     }
 
     fn shown(consistency: Consistency, revision: u64) -> Reply {
-        let read = ReadMark { consistency, revision: LogIndex(revision) };
+        let read = ReadMark { consistency, revision: Revision(revision) };
         Reply::Sessions { read, rows: Vec::new(), more: false }
     }
 

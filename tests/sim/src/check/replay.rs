@@ -27,7 +27,7 @@ pub fn equals(blocks: &[Block], limits: ClusterLimits, mutants: Mutants, digest:
     }
     let own = machine.digest();
     demand(own == digest, "S7", || {
-        format!("replayed up to {} the log gives {own:x}, the nodes have {digest:x}", machine.applied())
+        format!("replayed up to {} the log gives {own:x}, the nodes have {digest:x}", machine.revision())
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_types::{AnyEvent, Epoch, Event, Happened, Key, LogIndex, Note, NoteRow, SessionId, Value};
+use palisade_types::{AnyEvent, Epoch, Event, Happened, Key, Note, NoteRow, Revision, SessionId, Value};
 
 /// Who holds what, what leaders say, the keys with values, the notes, and who lives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,7 +10,7 @@ pub struct View {
     holders: BTreeMap<(Key, Epoch), SessionId>,
     leaders: BTreeMap<(Key, Epoch), Value>,
     /// Whose, when it was put first and last, and the value.
-    values: BTreeMap<Key, (SessionId, LogIndex, LogIndex, Value)>,
+    values: BTreeMap<Key, (SessionId, Revision, Revision, Value)>,
     notes: BTreeMap<Key, Note>,
     sessions: BTreeMap<SessionId, u32>,
 }

@@ -20,7 +20,7 @@ use palisade_machine::model::Model;
 use palisade_machine::{Applied, Command, Effect};
 use palisade_types::write::Write;
 use palisade_types::{
-    AnyEvent, Block, ClusterLimits, Cursor, Epoch, Event, Happened, Key, LogIndex, Reply, Selector, ShardId,
+    AnyEvent, Block, ClusterLimits, Cursor, Epoch, Event, Happened, Key, Reply, Revision, Selector, ShardId,
     Writer,
 };
 use palisade_wire::Push;
@@ -41,12 +41,12 @@ pub struct Committed {
     /// In the order of the log.
     events: Vec<AnyEvent>,
     /// The guarded writes that have succeeded.
-    writes: Vec<(LogIndex, Write)>,
-    last: LogIndex,
+    writes: Vec<(Revision, Write)>,
+    last: Revision,
     /// So many events every node keeps at least.
     kept: usize,
     /// The newest snapshot that a node has begun behind: of what was before, it knows no event.
-    begun_behind: LogIndex,
+    begun_behind: Revision,
     pub(crate) tally: Tally,
 }
 
@@ -62,20 +62,20 @@ impl Committed {
             replayed: 0,
             events,
             writes: Vec::new(),
-            last: LogIndex(0),
+            last: Revision(0),
             kept: history / 2,
-            begun_behind: LogIndex(0),
+            begun_behind: Revision(0),
             tally: Tally::default(),
         }
     }
 
     /// A node has begun behind a snapshot, at a start or by an installation.
-    pub fn on_begun_behind(&mut self, snapshot: LogIndex) {
+    pub fn on_begun_behind(&mut self, snapshot: Revision) {
         self.begun_behind = self.begun_behind.max(snapshot);
     }
 
     /// Whether so much has happened since a revision that nodes may have forgotten some of it.
-    fn may_be_forgotten(&self, revision: LogIndex) -> bool {
+    fn may_be_forgotten(&self, revision: Revision) -> bool {
         let is_old = self.events.len() - self.after(revision) >= self.kept;
         let is_behind = !is_old && revision < self.begun_behind;
         !self.tally.judges(Rule::W8, !is_behind) || is_old
@@ -91,7 +91,7 @@ impl Committed {
         while let Some(block) = blocks.get(self.replayed) {
             self.replayed += 1;
             for (place, command) in block.commands().enumerate() {
-                self.last = LogIndex(block.first().0 + place as u64);
+                self.last = Revision(block.first().0 + place as u64);
                 effects.clear();
                 let at = Applied { index: self.last, clock_ms: block.clock_ms() };
                 self.model
@@ -120,12 +120,12 @@ impl Committed {
         })
     }
 
-    pub(crate) fn writes(&self) -> &[(LogIndex, Write)] {
+    pub(crate) fn writes(&self) -> &[(Revision, Write)] {
         &self.writes
     }
 
     /// The revision of the first grant of a lock that excludes the one with this epoch.
-    pub(crate) fn successor(&self, lock: &str, epoch: Epoch) -> Option<LogIndex> {
+    pub(crate) fn successor(&self, lock: &str, epoch: Epoch) -> Option<Revision> {
         let excludes = |event: &Event| {
             event.what.grant().is_some_and(|(_, barrier)| barrier > epoch)
                 && event.key.as_deref() == Some(lock)
@@ -137,7 +137,7 @@ impl Committed {
     }
 
     /// What is known of one key alone.
-    pub fn view_of(&self, key: &Key, upto: LogIndex) -> View {
+    pub fn view_of(&self, key: &Key, upto: Revision) -> View {
         self.view(&Selector::Key(key.clone()), upto)
     }
 
@@ -145,7 +145,7 @@ impl Committed {
     pub fn changes_of_election<'a>(
         &'a self,
         election: &'a Key,
-        (from, to): (LogIndex, LogIndex),
+        (from, to): (Revision, Revision),
     ) -> impl Iterator<Item = &'a Event> {
         let (first, end) = (self.after(from.prev()), self.after(to.prev()));
         let events = self.events.get(first..end).unwrap_or_default().iter();
@@ -157,7 +157,7 @@ impl Committed {
     }
 
     /// Where the events behind a revision begin.
-    fn after(&self, revision: LogIndex) -> usize {
+    fn after(&self, revision: Revision) -> usize {
         self.events.partition_point(|event| event.revision() <= revision)
     }
 
@@ -167,7 +167,7 @@ impl Committed {
     }
 
     /// What somebody knows who was told all that is selected up to a revision.
-    fn view(&self, selector: &Selector, upto: LogIndex) -> View {
+    fn view(&self, selector: &Selector, upto: Revision) -> View {
         let mut view = View::default();
         let all = &self.events[..self.after(upto)];
         all.iter().filter(|event| selects(selector, event)).for_each(|event| view.learn(event));
@@ -208,7 +208,7 @@ pub struct Stream {
     /// Of an election: the observer on top of it.
     observing: Option<Observing>,
     /// All is told up to here; unknown before the first cursor.
-    known: Option<LogIndex>,
+    known: Option<Revision>,
     /// Of the events behind that, so many.
     ahead: usize,
     /// What it knows, if it began with the present state.
@@ -218,7 +218,7 @@ pub struct Stream {
 
 impl Stream {
     /// A stream that goes on behind a revision, or begins now, or with the present state.
-    pub fn new(selector: Selector, known: Option<LogIndex>) -> Stream {
+    pub fn new(selector: Selector, known: Option<Revision>) -> Stream {
         let observing = match &selector {
             Selector::Key(key) if key.starts_with("election") => Some(Observing::new(key.clone())),
             _ => None,
@@ -227,7 +227,7 @@ impl Stream {
     }
 
     /// The application died, and goes on behind the cursor it had kept, with what it knew then.
-    pub fn restart(&mut self, committed: &Committed, cursor: LogIndex) {
+    pub fn restart(&mut self, committed: &Committed, cursor: Revision) {
         self.observing.iter_mut().for_each(Observing::restart);
         self.known = Some(cursor);
         self.ahead = 0;
@@ -376,7 +376,7 @@ impl Stream {
     }
 
     /// A cursor that comes with a change: it may be in the midst of what a push tells.
-    fn move_within(&mut self, committed: &Committed, upto: Option<LogIndex>, event: &AnyEvent) -> Checked {
+    fn move_within(&mut self, committed: &Committed, upto: Option<Revision>, event: &AnyEvent) -> Checked {
         let (Some(upto), Some(known)) = (upto, self.known) else {
             self.known = upto.or(self.known);
             return Ok(());
@@ -395,7 +395,7 @@ impl Stream {
     }
 
     /// All is told up to a revision.
-    fn move_to(&mut self, committed: &Committed, upto: Option<LogIndex>) -> Checked {
+    fn move_to(&mut self, committed: &Committed, upto: Option<Revision>) -> Checked {
         let Some(upto) = upto else { return Err(Violation::new("W5", "a cursor of nothing".to_string())) };
         demand(self.known.is_none_or(|known| known <= upto), "W3", || {
             format!("a watch went back to {upto}: {self:?}")

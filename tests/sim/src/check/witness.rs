@@ -20,8 +20,8 @@ use palisade_machine::{Applied, Effect};
 use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    BadRequestKind, Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind,
-    LogIndex, Name, OperatorAct, Outcome, Refusal, Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
+    BadRequestKind, Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind, Name,
+    OperatorAct, Outcome, Refusal, Reply, Revision, SessionId, SessionToken, SlotRun, Ticket, Time,
 };
 use palisade_wire::{Push, Query, Request};
 
@@ -63,9 +63,9 @@ enum Subject {
 pub struct Witness {
     model: Model,
     replayed: usize,
-    index: LogIndex,
+    index: Revision,
     /// The naive machine's answers, with their indexes.
-    said: BTreeMap<Subject, Vec<(LogIndex, Reply)>>,
+    said: BTreeMap<Subject, Vec<(Revision, Reply)>>,
     granted: BTreeMap<(SessionId, Ticket), Fence>,
     /// Those of them that the log made as offers.
     offered: BTreeSet<(SessionId, Ticket)>,
@@ -82,7 +82,7 @@ pub struct Witness {
     opened: BTreeMap<SessionId, SessionToken>,
     ended: BTreeMap<SessionId, Cause>,
     /// Reads to be compared when the run is over, by their revision.
-    read: BTreeMap<LogIndex, Vec<(Request, Reply)>>,
+    read: BTreeMap<Revision, Vec<(Request, Reply)>>,
     pub(crate) values: ValuesCheck,
     pub(crate) notes: NotesCheck,
     slots: SlotsCheck,
@@ -110,7 +110,7 @@ impl Witness {
         Witness {
             model: Model::new(limits, SHARD),
             replayed: 0,
-            index: LogIndex(0),
+            index: Revision(0),
             said: BTreeMap::new(),
             granted: BTreeMap::new(),
             offered: BTreeSet::new(),
@@ -205,7 +205,7 @@ impl Witness {
         while let Some(block) = blocks.get(self.replayed) {
             self.replayed += 1;
             for (place, command) in block.commands().enumerate() {
-                self.index = LogIndex(block.first().0 + place as u64);
+                self.index = Revision(block.first().0 + place as u64);
                 self.apply(now, block.clock_ms(), command, sessions)?;
             }
         }
@@ -571,10 +571,10 @@ impl Witness {
     pub fn finish(&self, blocks: &[Block]) -> Checked {
         let mut model = Model::new(self.limits, SHARD);
         let mut effects = Vec::new();
-        self.compare(&model, LogIndex(0))?;
+        self.compare(&model, Revision(0))?;
         for block in blocks {
             for (place, command) in block.commands().enumerate() {
-                let index = LogIndex(block.first().0 + place as u64);
+                let index = Revision(block.first().0 + place as u64);
                 effects.clear();
                 model
                     .apply(Applied { index, clock_ms: block.clock_ms() }, command, &mut effects)
@@ -585,7 +585,7 @@ impl Witness {
         Ok(())
     }
 
-    fn compare(&self, model: &Model, index: LogIndex) -> Checked {
+    fn compare(&self, model: &Model, index: Revision) -> Checked {
         self.rights.compare_pages(model, index)?;
         for (request, reply) in self.read.get(&index).into_iter().flatten() {
             let holds = match request {

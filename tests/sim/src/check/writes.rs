@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::write::{FailedGuard, Guard, Write};
-use palisade_types::{LogIndex, Value, ValueRow};
+use palisade_types::{Revision, Value, ValueRow};
 
 use super::doubts::DoubtsCheck;
 use super::watches::Committed;
@@ -57,7 +57,7 @@ pub(crate) fn demand_whole<'a>(keys: impl Iterator<Item = (&'a str, &'a Value)> 
 /// How a write has ended for its client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum End {
-    Written(LogIndex),
+    Written(Revision),
     GuardFailed(FailedGuard),
     /// It is reported to have changed nothing, for another reason.
     Refused,
@@ -95,8 +95,8 @@ pub struct WriteCounts {
 struct Finding {
     rule: &'static str,
     key: String,
-    at: LogIndex,
-    modified: LogIndex,
+    at: Revision,
+    modified: Revision,
     /// Only a read shows it.
     value: Option<Value>,
 }
@@ -104,13 +104,13 @@ struct Finding {
 #[derive(Debug, Default)]
 pub(crate) struct WritesCheck {
     /// The newest revision that any client was told.
-    pub(crate) newest: LogIndex,
+    pub(crate) newest: Revision,
     /// What `newest` was when each write began. Writes are known by their bytes.
-    begun: BTreeMap<Vec<u8>, LogIndex>,
-    applied: BTreeMap<Vec<u8>, LogIndex>,
+    begun: BTreeMap<Vec<u8>, Revision>,
+    applied: BTreeMap<Vec<u8>, Revision>,
     failed: BTreeSet<Vec<u8>>,
     /// What the applied writes have done to each key. A delete leaves `None`.
-    changes: BTreeMap<String, BTreeMap<LogIndex, Option<Value>>>,
+    changes: BTreeMap<String, BTreeMap<Revision, Option<Value>>>,
     findings: Vec<Finding>,
     pub(crate) doubts: DoubtsCheck,
     pub(crate) counts: WriteCounts,
@@ -123,7 +123,7 @@ impl WritesCheck {
     }
 
     /// A node acknowledges a write. Its client may never hear of that.
-    pub(crate) fn on_acknowledged(&mut self, log: &Committed, write: &Write, revision: LogIndex) -> Checked {
+    pub(crate) fn on_acknowledged(&mut self, log: &Committed, write: &Write, revision: Revision) -> Checked {
         self.counts.repeated += u64::from(self.applied.contains_key(write.as_ref().bytes()));
         self.on_applied(log, write, revision)
     }
@@ -132,7 +132,7 @@ impl WritesCheck {
         self.doubts.on_proxy_refused(write, &self.applied)
     }
 
-    fn on_applied(&mut self, log: &Committed, write: &Write, revision: LogIndex) -> Checked {
+    fn on_applied(&mut self, log: &Committed, write: &Write, revision: Revision) -> Checked {
         let (bytes, text) = (write.as_ref().bytes(), || text_of(write));
         if let Some(first) = self.applied.insert(bytes.to_vec(), revision) {
             return demand(first == revision, "K2", || {
@@ -194,7 +194,7 @@ impl WritesCheck {
                     Some(Guard::Revision { key, modified: asked }) if asked != modified => {
                         self.counts.conflicts += 1;
                         // The key had that revision at some time after the write began. An absence does not say when.
-                        if modified > LogIndex(0) {
+                        if modified > Revision(0) {
                             let at = modified.max(self.begun[bytes]);
                             self.find(Finding { rule: "K1", key: key.into(), at, modified, value: None })?;
                         }
@@ -214,7 +214,7 @@ impl WritesCheck {
     /// A read of these keys began when `newest` was `begun`, and shows these rows.
     pub(crate) fn on_read(
         &mut self,
-        begun: LogIndex,
+        begun: Revision,
         read: ReadMark,
         keys: &[String],
         rows: &[ValueRow],
@@ -231,13 +231,13 @@ impl WritesCheck {
         keys.iter().try_for_each(|key| {
             let row = rows.iter().find(|row| row.key.as_str() == key);
             let (modified, value) =
-                (row.map_or(LogIndex(0), |row| row.modified), row.map(|row| row.value.clone()));
+                (row.map_or(Revision(0), |row| row.modified), row.map(|row| row.value.clone()));
             self.find(Finding { rule: "K1", key: key.clone(), at, modified, value })
         })
     }
 
     /// The last change of a key that is known, up to the revision of a finding.
-    fn last_change(&self, finding: &Finding) -> Option<(LogIndex, &Option<Value>)> {
+    fn last_change(&self, finding: &Finding) -> Option<(Revision, &Option<Value>)> {
         let (revision, value) = self.changes.get(&finding.key)?.range(..=finding.at).next_back()?;
         Some((*revision, value))
     }
@@ -249,7 +249,7 @@ impl WritesCheck {
         }
         let last = self.last_change(&finding).map(|(revision, _)| revision);
         // Only twins are deleted. Whether a write without an answer has done that is known at the end.
-        let may_be_deleted = finding.modified == LogIndex(0) && is_among(&finding.key, TWINS.into_iter());
+        let may_be_deleted = finding.modified == Revision(0) && is_among(&finding.key, TWINS.into_iter());
         let is_missed = last > Some(finding.modified) && !may_be_deleted;
         demand(!is_missed, finding.rule, || format!("{finding:?} misses the write at {last:?}"))?;
         self.findings.push(finding);
@@ -263,12 +263,12 @@ impl WritesCheck {
         self.counts.abandoned = self.doubts.superseded();
         self.counts.untold = self.applied.len() as u64 - self.counts.written;
         let keys: Vec<String> = self.changes.keys().cloned().collect();
-        let end = ReadMark { consistency: Consistency::Stale, revision: LogIndex(u64::MAX) };
-        self.on_read(LogIndex(0), end, &keys, rows)?;
+        let end = ReadMark { consistency: Consistency::Stale, revision: Revision(u64::MAX) };
+        self.on_read(Revision(0), end, &keys, rows)?;
         for finding in &self.findings {
             let last =
                 self.last_change(finding).and_then(|(revision, value)| Some((revision, value.as_ref()?)));
-            let fits = last.map_or(LogIndex(0), |it| it.0) == finding.modified
+            let fits = last.map_or(Revision(0), |it| it.0) == finding.modified
                 && finding.value.as_ref().is_none_or(|value| last.is_some_and(|it| it.1 == value));
             demand(fits, finding.rule, || format!("{finding:?}, but the writes have left {last:?}"))?;
         }
@@ -305,7 +305,7 @@ mod tests {
     struct History(WritesCheck, Committed);
 
     fn row(key: &str, value: &str, modified: u64) -> ValueRow {
-        let (key, value, modified) = (Key::new(key).unwrap(), value.as_bytes().into(), LogIndex(modified));
+        let (key, value, modified) = (Key::new(key).unwrap(), value.as_bytes().into(), Revision(modified));
         ValueRow {
             key,
             value,
@@ -326,12 +326,12 @@ mod tests {
         fn new() -> History {
             let mut history = History(WritesCheck::default(), Committed::new(limits(), SHARD, 16));
             let first = history.begin(0, "1");
-            assert_eq!(history.end(&first, End::Written(LogIndex(10))), "");
+            assert_eq!(history.end(&first, End::Written(Revision(10))), "");
             history
         }
 
         fn begin(&mut self, modified: u64, value: &str) -> Write {
-            let guard = Guard::Revision { key: KEY, modified: LogIndex(modified) };
+            let guard = Guard::Revision { key: KEY, modified: Revision(modified) };
             let write =
                 Write::new(&[guard], &[Change::Lasting { key: KEY, value: value.as_bytes() }]).unwrap();
             self.0.on_begun(&write);
@@ -343,7 +343,7 @@ mod tests {
         }
 
         fn read(&mut self, consistency: Consistency, at: u64, rows: &[ValueRow]) -> &'static str {
-            let read = ReadMark { consistency, revision: LogIndex(at) };
+            let read = ReadMark { consistency, revision: Revision(at) };
             rule(self.0.on_read(self.0.newest, read, &[KEY.into()], rows))
         }
 
@@ -360,7 +360,7 @@ mod tests {
         assert_eq!(History::new().read(Consistency::Lease, 9, &[]), "K1");
         let mut h = History::new();
         let early = h.begin(0, "2");
-        assert_eq!(h.end(&early, End::Written(LogIndex(9))), "K1");
+        assert_eq!(h.end(&early, End::Written(Revision(9))), "K1");
     }
 
     #[test]
@@ -380,7 +380,7 @@ mod tests {
     fn a_lost_update_is_found_whichever_answer_comes_first() {
         let race = |revisions: [u64; 2]| {
             let mut h = History::new();
-            let writes = revisions.map(|at| (h.begin(10, &format!("2 at {at}")), End::Written(LogIndex(at))));
+            let writes = revisions.map(|at| (h.begin(10, &format!("2 at {at}")), End::Written(Revision(at))));
             (writes.map(|(write, end)| h.end(&write, end)), h)
         };
         assert_eq!(race([20, 30]).0, ["", "K2"]);
@@ -390,7 +390,7 @@ mod tests {
 
     #[test]
     fn a_write_that_is_applied_twice_or_is_reported_as_failed_is_found() {
-        let written = |at| End::Written(LogIndex(at));
+        let written = |at| End::Written(Revision(at));
         for (first, second, expected) in [
             (written(20), written(20), ""),
             (written(20), written(30), "K2"),

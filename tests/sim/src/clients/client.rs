@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_client_core::{
     CallId, ClaimId, Event as Told, Input, LostReason, Router, SessionHandle, WriteId, margin,
 };
-use palisade_types::{Cause, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
+use palisade_types::{Cause, Fence, Key, Mode, Revision, Rng, SessionId, Time};
 
 use crate::check::locks::Believer;
 use crate::check::tally::Rule;
@@ -346,7 +346,7 @@ impl World {
             return Ok(());
         }
         let note = self.clients[client].core.as_ref().and_then(|core| core.note(claim));
-        self.witness.notes.on_carried(fence, note, LogIndex(0))?;
+        self.witness.notes.on_carried(fence, note, Revision(0))?;
         self.note_counts.carried += u64::from(note.is_some());
         let others: Vec<Believer> = self.believers(fence.key(), Some((client, claim)));
         self.locks.on_holding(client, fence, mode, leads, &others)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use palisade_client_core::{LinkId, Relay};
-use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Time};
+use palisade_types::{Caller, ConnId, NodeId, Reply, RequestId, Revision, ShardId, Term, Time};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Push, RefusedReason, Request, ServerHello, VERSION, encode_reply,
     negotiate, take_frame,
@@ -23,7 +23,7 @@ use crate::world::{ClientInput, Event, NodeInput, World};
 pub struct Asked {
     pub request: Request,
     /// The committed index at its arrival.
-    pub committed: LogIndex,
+    pub committed: Revision,
 }
 
 #[derive(Debug)]

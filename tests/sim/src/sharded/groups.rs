@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use palisade_machine::Machine;
 use palisade_shard::{Actions, CoreId, Input, Note, Shard, ShardConfig};
 use palisade_types::{
-    Block, ClusterId, ClusterIdentity, ClusterLimits, ConnId, Incarnation, LogIndex, Mutants, Name, NodeId,
-    OperatorAct, Reply, RequestId, Rng, SessionId, ShardId, Time,
+    Block, ClusterId, ClusterIdentity, ClusterLimits, ConnId, Incarnation, Mutants, Name, NodeId,
+    OperatorAct, Reply, RequestId, Revision, Rng, SessionId, ShardId, Time,
 };
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
 use palisade_wire::{
@@ -188,7 +188,7 @@ impl Sharded {
         if let Some(stop) = out.stop {
             return Err(Violation::new("R4", format!("shard {at} stops: {stop:?}")));
         }
-        let (known, applied) = (group.blocks.last().map_or(LogIndex(0), Block::last), group.shard.applied());
+        let (known, applied) = (group.blocks.last().map_or(Revision(0), Block::last), group.shard.applied());
         if applied > known {
             let new = group.shard.raft().blocks_after(known).take_while(|block| block.last() <= applied);
             group.blocks.extend(new.cloned());

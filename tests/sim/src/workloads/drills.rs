@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Class, ClusterIdentity, Cursor, Epoch, Key, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, Rng,
-    Selector, SessionId, SessionToken, ShardId, Term, Ticket, Value,
+    Class, ClusterIdentity, Cursor, Epoch, Key, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, Revision,
+    Rng, Selector, SessionId, SessionToken, ShardId, Term, Ticket, Value,
 };
 use palisade_wire::{Query, Request, Wait};
 
@@ -315,7 +315,7 @@ fn nonsense_drill(pen: &mut Pen, rng: &mut Rng) {
     pen.operate(OperatorAct::ReportDead { session: elsewhere });
     pen.out.push(open(token(rng), 100));
     pen.out.push(Request::Attach { token: SessionToken(1), session });
-    let never = SessionId { shard: SHARD, opened: LogIndex(1) };
+    let never = SessionId { shard: SHARD, opened: Revision(1) };
     pen.out.push(Request::Attach { token: SessionToken(1), session: never });
     pen.out.push(Request::Renew { sessions: vec![never, elsewhere] });
     pen.session = never;

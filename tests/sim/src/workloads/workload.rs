@@ -7,7 +7,7 @@ use palisade_client_core::{
     AcquireSpec, CallRequest, ClaimId, Query, ReadFrom, SessionHandle, SessionSpec, WriteSpec,
 };
 use palisade_types::{
-    Class, Epoch, Key, LogIndex, Mode, Name, OnDeath, OperatorAct, Rng, SessionId, SessionToken, Time, Value,
+    Class, Epoch, Key, Mode, Name, OnDeath, OperatorAct, Revision, Rng, SessionId, SessionToken, Time, Value,
 };
 use palisade_wire::Wait;
 
@@ -90,7 +90,7 @@ pub(crate) fn draw_query(rng: &mut Rng, o: &WorkloadOptions) -> Query {
         0..=4 => Query::Describe { key: draw_key(rng, o) },
         5 => Query::ListLocks { after: None, rows },
         6 => Query::ListSessions { after: None, rows },
-        _ => Query::ListOperatorActs { after: LogIndex(0), rows },
+        _ => Query::ListOperatorActs { after: Revision(0), rows },
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use palisade_client_core::{CallId, Event, Query, Router, SessionHandle, WriteId, WriteSpec};
 use palisade_machine::Machine;
 use palisade_types::write::{Change, Guard, Write};
-use palisade_types::{ConnId, Fence, LogIndex, Refusal, Reply, Rng, SessionId, ShardId, Time, ValueRow};
+use palisade_types::{ConnId, Fence, Refusal, Reply, Revision, Rng, SessionId, ShardId, Time, ValueRow};
 
 use crate::check::Checked;
 use crate::check::watches::Committed;
@@ -58,12 +58,12 @@ pub(crate) struct Writers {
     stem: String,
     pub(crate) rng: Rng,
     /// The revision and the number of each key, as the last answer to any client has shown them. It may be outdated.
-    known: BTreeMap<String, (LogIndex, i64)>,
+    known: BTreeMap<String, (Revision, i64)>,
     fences: VecDeque<Fence>,
     drawn: u64,
     /// What each client waits for. A read has its keys, and the newest revision that was told when it began.
     writes: BTreeMap<(usize, WriteId), Write>,
-    reads: BTreeMap<(usize, CallId), (Vec<String>, LogIndex)>,
+    reads: BTreeMap<(usize, CallId), (Vec<String>, Revision)>,
     /// The connection of each client on which a write is delayed.
     delayed: BTreeMap<usize, ConnId>,
     pub(crate) check: WritesCheck,
@@ -81,7 +81,7 @@ impl Writers {
         format!("{}1/{name}", self.stem)
     }
 
-    fn known(&self, key: &str) -> (LogIndex, i64) {
+    fn known(&self, key: &str) -> (Revision, i64) {
         self.known.get(key).copied().unwrap_or_default()
     }
 

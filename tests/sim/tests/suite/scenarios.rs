@@ -7,7 +7,7 @@ use palisade_sim::network::Shape;
 use palisade_sim::options::Options;
 use palisade_sim::trace::Story;
 use palisade_sim::world::World;
-use palisade_types::{LogIndex, Mutant, Mutants, NodeId};
+use palisade_types::{Mutant, Mutants, NodeId, Revision};
 use palisade_wire::Wait;
 
 use crate::{SECOND, serving, serving_with};
@@ -276,7 +276,7 @@ fn a_follower_whose_memory_has_changed_is_made_whole_by_the_others_while_they_go
     let mut followed = 0;
     for victim in 0..3 {
         let mut options = Options::by_hand(5, 3, 1);
-        options.harm = Some((NodeId(victim as u32 + 1), LogIndex(10)));
+        options.harm = Some((NodeId(victim as u32 + 1), Revision(10)));
         options.snapshots.compare_every = 8;
         let mut w = World::new(options, Story::Keep);
         w.begin();

@@ -10,7 +10,7 @@ use super::{Field, Layout, List, Usual};
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::diagnostic::Diagnostic;
 use crate::base::ids::{
-    ClusterId, Epoch, Incarnation, LogIndex, NodeId, SessionId, SessionToken, ShardId, Term, Ticket,
+    ClusterId, Epoch, Incarnation, LogIndex, NodeId, Revision, SessionId, SessionToken, ShardId, Term, Ticket,
 };
 use crate::base::name::{Name, NameError};
 use crate::base::value::Value;
@@ -88,6 +88,7 @@ primitives! { |it, w, r, what|
     ClusterIdentity: w.u64(it.0), r.u64().map(Self);
     Epoch: w.u64(it.0), r.u64().map(Self);
     LogIndex: w.u64(it.0), r.u64().map(Self);
+    Revision: w.u64(it.0), r.u64().map(Self);
     SessionGroup: w.u64(it.0), r.u64().map(Self);
     Term: w.u64(it.0), r.u64().map(Self);
     Ticket: w.u64(it.0), r.u64().map(Self);

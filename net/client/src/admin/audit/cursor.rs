@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::str::FromStr;
 
-use palisade_types::{AuditRow, ClusterIdentity, LogIndex, SHARDS_MAX, explain};
+use palisade_types::{AuditRow, ClusterIdentity, Revision, SHARDS_MAX, explain};
 
 use crate::queries::reads::Page;
 
@@ -12,13 +12,13 @@ use crate::queries::reads::Page;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     /// All rows up to this revision lie before it.
-    pub(super) after: LogIndex,
+    pub(super) after: Revision,
     /// So do this many rows of the next one.
     pub(super) skip: u32,
 }
 
 impl Mark {
-    pub(super) fn behind(after: LogIndex) -> Mark {
+    pub(super) fn behind(after: Revision) -> Mark {
         Mark { after, skip: 0 }
     }
 
@@ -91,7 +91,7 @@ impl FromStr for AuditCursor {
         let (cluster, numbers) = text.trim().split_once('-').ok_or(AuditCursorError)?;
         let numbers: Vec<&str> = numbers.split('-').collect();
         let mark = |pair: &[&str]| {
-            Some(Mark { after: LogIndex(pair[0].parse().ok()?), skip: pair.get(1)?.parse().ok()? })
+            Some(Mark { after: Revision(pair[0].parse().ok()?), skip: pair.get(1)?.parse().ok()? })
         };
         let marks: Option<Vec<Mark>> = numbers.chunks(2).map(mark).collect();
         let marks = marks.filter(|marks| marks.len() <= SHARDS_MAX as usize).ok_or(AuditCursorError)?;
@@ -108,9 +108,9 @@ mod tests {
 
     #[test]
     fn every_cursor_resumes_behind_its_row_wherever_pages_end() {
-        let revisions = [2, 3, 3, 3, 3, 4, 4, 9, 9, 10].map(LogIndex);
+        let revisions = [2, 3, 3, 3, 3, 4, 4, 9, 9, 10].map(Revision);
         let rows = revisions.map(|revision| AuditRow::new(revision, "put", &Caller::anonymous()));
-        let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(12) };
+        let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(12) };
         let index = |at: Mark| revisions.partition_point(|r| *r <= at.after) + at.skip as usize;
         for size in 1..=rows.len() {
             let (mut position, mut seen) = (Mark::default(), 0);
@@ -122,13 +122,13 @@ mod tests {
                 }
                 assert_eq!(index(position), seen);
             }
-            assert_eq!(position, Mark::behind(LogIndex(12)));
+            assert_eq!(position, Mark::behind(Revision(12)));
         }
     }
 
     #[test]
     fn a_cursor_survives_its_text_which_for_one_shard_is_the_released_one() {
-        let mark = Mark { after: LogIndex(12), skip: 3 };
+        let mark = Mark { after: Revision(12), skip: 3 };
         let text = |shards| format!("00000000000000ab{}", "-12-3".repeat(shards));
         for shards in [1, 4, SHARDS_MAX as usize] {
             let cursor = AuditCursor::new(ClusterIdentity(0xab), vec![mark; shards]);

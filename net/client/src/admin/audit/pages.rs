@@ -2,7 +2,7 @@
 
 use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, Reply, ShardId};
+use palisade_types::{AuditRow, ClusterIdentity, Refusal, Reply, Revision, ShardId};
 use tokio::task::JoinSet;
 
 use super::cursor::Mark;
@@ -21,7 +21,7 @@ pub(super) enum Miss {
     /// Only the rows behind `oldest` are kept.
     Gap {
         cluster: ClusterIdentity,
-        oldest: LogIndex,
+        oldest: Revision,
     },
     Call(CallError),
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use palisade_types::caller::ANONYMOUS;
 use palisade_types::{
-    ClusterIdentity, Cursor, Explain, LogIndex, OperatorAct, Refusal, SessionId, SessionRow, ShardId,
+    ClusterIdentity, Cursor, Explain, OperatorAct, Refusal, Revision, SessionId, SessionRow, ShardId,
 };
 use tokio::task::JoinSet;
 
@@ -24,7 +24,7 @@ const REPORTS_AT_ONCE: usize = 64;
 pub struct OwnerReport {
     /// The cutoff: the report covered only sessions opened up to this revision. Pass it when you retry the report, so
     /// that a restarted owner is not affected. With several shards, this is the sum of the shards' revisions.
-    pub as_of: LogIndex,
+    pub as_of: Revision,
     /// The sessions that the report ended. Sessions that ended for another reason in the meantime are not included.
     /// With several shards, each part of a session is listed.
     pub ended: Vec<SessionId>,
@@ -33,7 +33,7 @@ pub struct OwnerReport {
 /// How a caller has said up to where sessions are meant.
 #[derive(Clone, Copy)]
 enum Cutoff<'a> {
-    Sum(LogIndex),
+    Sum(Revision),
     Cursor(&'a Cursor),
 }
 
@@ -57,7 +57,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails for the same reasons as [`crate::Client::describe`].
-    pub async fn as_of(&self) -> Result<LogIndex, CallError> {
+    pub async fn as_of(&self) -> Result<Revision, CallError> {
         let revisions = self.revisions().await?;
         let as_of = sum(&revisions);
         if self.client.shards().await? > 1 {
@@ -97,7 +97,7 @@ impl Operator {
         &self,
         owner: &str,
         incarnation: Option<&str>,
-        as_of: LogIndex,
+        as_of: Revision,
         evidence: &str,
     ) -> Result<OwnerReport, ReportError> {
         self.report_owner(owner, incarnation, Cutoff::Sum(as_of), evidence).await
@@ -142,7 +142,7 @@ impl Operator {
         &self,
         owner: &str,
         incarnation: Option<&str>,
-        as_of: LogIndex,
+        as_of: Revision,
     ) -> Result<Vec<SessionRow>, CallError> {
         self.sessions_meant(owner, incarnation, Cutoff::Sum(as_of)).await
     }
@@ -260,7 +260,7 @@ impl Operator {
     async fn sessions_in(
         &self,
         shard: ShardId,
-        as_of: LogIndex,
+        as_of: Revision,
         is_meant: &(dyn Fn(&SessionRow) -> bool + Sync),
     ) -> Result<Vec<SessionRow>, CallError> {
         let (mut after, mut meant) = (None, Vec::new());

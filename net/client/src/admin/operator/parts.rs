@@ -2,7 +2,7 @@
 //! token.
 
 use palisade_client_core::Query;
-use palisade_types::{Cause, LogIndex, OperatorAct, Refusal, SessionId, SessionToken, ShardId};
+use palisade_types::{Cause, OperatorAct, Refusal, Revision, SessionId, SessionToken, ShardId};
 
 use super::Operator;
 use crate::errors::error::{CallError, bad, name};
@@ -15,7 +15,7 @@ pub(super) type End = fn(SessionId) -> OperatorAct;
 enum Found {
     Nothing(ShardId),
     /// With the action that has ended it, unless it had ended otherwise.
-    Part(Option<LogIndex>),
+    Part(Option<Revision>),
 }
 
 impl Operator {
@@ -24,7 +24,7 @@ impl Operator {
         session: SessionId,
         end: End,
         reason: &str,
-    ) -> Result<LogIndex, CallError> {
+    ) -> Result<Revision, CallError> {
         name("reason", reason)?;
         let end_named = || self.act(end(session), reason);
         let mut others = self.client.reach().await?;

@@ -1,7 +1,7 @@
 //! Takes pool places and jobs out of service, and returns them to service.
 
 use palisade_client_core::CallRequest;
-use palisade_types::{LogIndex, PoolSize, ServiceOrder, shard_of};
+use palisade_types::{PoolSize, Revision, ServiceOrder, shard_of};
 
 use super::Operator;
 use crate::errors::error::{CallError, bad, name};
@@ -22,7 +22,7 @@ impl Operator {
     /// # Errors
     /// Returns [`CallError::Refused`] with `BadRequest` if there is no such pool or place, or with `QuotaExceeded` if
     /// 1,000 places are already drained. Also fails for the same reasons as [`crate::Client::describe`].
-    pub async fn drain(&self, pool: &str, place: u16, reason: &str) -> Result<LogIndex, CallError> {
+    pub async fn drain(&self, pool: &str, place: u16, reason: &str) -> Result<Revision, CallError> {
         self.set_service(pool, Some(place), false, reason).await
     }
 
@@ -31,7 +31,7 @@ impl Operator {
     /// # Errors
     /// Fails with `BadRequest` if the place was drained again during this call. Also fails for the same reasons as
     /// [`Operator::drain`].
-    pub async fn undrain(&self, pool: &str, place: u16, reason: &str) -> Result<LogIndex, CallError> {
+    pub async fn undrain(&self, pool: &str, place: u16, reason: &str) -> Result<Revision, CallError> {
         self.set_service(pool, Some(place), true, reason).await
     }
 
@@ -42,7 +42,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails with `BadRequest` if the key is not a job. Also fails for the same reasons as [`Operator::drain`].
-    pub async fn pause(&self, job: &str, reason: &str) -> Result<LogIndex, CallError> {
+    pub async fn pause(&self, job: &str, reason: &str) -> Result<Revision, CallError> {
         self.set_service(job, None, false, reason).await
     }
 
@@ -50,7 +50,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails for the same reasons as [`Operator::undrain`].
-    pub async fn resume(&self, job: &str, reason: &str) -> Result<LogIndex, CallError> {
+    pub async fn resume(&self, job: &str, reason: &str) -> Result<Revision, CallError> {
         self.set_service(job, None, true, reason).await
     }
 
@@ -60,7 +60,7 @@ impl Operator {
         place: Option<u16>,
         in_service: bool,
         reason: &str,
-    ) -> Result<LogIndex, CallError> {
+    ) -> Result<Revision, CallError> {
         let (key, reason) = (name("key", key)?, name("reason", reason)?);
         if let Some(place) = place.filter(|place| *place >= PoolSize::MAX.get()) {
             return Err(bad(format!(
@@ -70,7 +70,7 @@ impl Operator {
         }
         let home = self.client.shard(shard_of(&key, self.client.shards().await?));
         let mut order =
-            ServiceOrder { key, place, in_service, as_of: LogIndex(0), by: self.by.clone(), reason };
+            ServiceOrder { key, place, in_service, as_of: Revision(0), by: self.by.clone(), reason };
         // A return that is overtaken would undo a newer order for the same place or job, so it is not sent again.
         let mut left = if in_service { 1 } else { ATTEMPTS };
         loop {

@@ -39,7 +39,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::Members(MembersError::UnderWay),
         Refusal::Members(MembersError::TooMany),
         Refusal::NotCaughtUp { node: NodeId(4), behind: 20_000, answers: true },
-        Refusal::Compacted { oldest: LogIndex(1) },
+        Refusal::Compacted { oldest: Revision(1) },
         Refusal::ClusterReset,
         Refusal::BadRequest { reason: "why".into() },
     ]
@@ -116,7 +116,7 @@ fn calls() -> Vec<CallError> {
     let others = [
         CallError::Unavailable { waited: Duration::from_secs(1), last: "refused".into() },
         CallError::Name { what: "key", error: NameError::Empty },
-        CallError::Beyond { asked: LogIndex(2), end: LogIndex(1) },
+        CallError::Beyond { asked: Revision(2), end: Revision(1) },
         CallError::Stopped,
         CallError::StillRunning { keys: vec!["k".to_owned()] },
         CallError::Authentication(rejected()),
@@ -171,7 +171,7 @@ fn every_error_that_holds_an_error_of_a_call_is_as_final_as_that() {
         check(&acquire, acquire.is_final(), side);
         let shut_down = ShutDownError::from(error.clone());
         check(&shut_down, shut_down.is_final(), side);
-        let report = ReportError { as_of: LogIndex(1), ended: Vec::new(), error: error.clone() };
+        let report = ReportError { as_of: Revision(1), ended: Vec::new(), error: error.clone() };
         check(&report, report.is_final(), side);
         let kept = NotDowngraded { guard: None, error: error.clone() };
         check(&kept, kept.is_final(), FINAL);

@@ -85,7 +85,7 @@ impl Model {
     }
 
     fn answer(&self, shard: ShardId, query: Query) -> Result<Reply, Problem> {
-        let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(REVISION) };
+        let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(REVISION) };
         let is_first = self.looked_up.borrow_mut().insert(shard);
         let is_reported = |id| self.reported.borrow().contains(id);
         let mut known = self.parts.iter().filter(|(id, part)| match part.state {
@@ -136,7 +136,7 @@ fn row(session: SessionId, part: &Part) -> SessionRow {
 }
 
 fn by_owner(revisions: &[u64]) -> Value {
-    let revisions = (0..).zip(revisions).map(|(shard, at)| (id(shard, 1).shard, LogIndex(*at))).collect();
+    let revisions = (0..).zip(revisions).map(|(shard, at)| (id(shard, 1).shard, Revision(*at))).collect();
     json!({"owner": "dead", "as_of": Cursor { cluster: CLUSTER, revisions }.to_string()})
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use palisade_client::upstream::{News, WatchFrom, WatchId};
 use palisade_client::{Listing, WatchItem};
-use palisade_types::{ClusterIdentity, Cursor, LogIndex, Rng, SHARDS_MAX, Selector, ShardId, shard_of};
+use palisade_types::{ClusterIdentity, Cursor, Revision, Rng, SHARDS_MAX, Selector, ShardId, shard_of};
 use serde_json::Value;
 
 use super::super::buffer::Position;
@@ -17,7 +17,7 @@ const SHARDS: usize = 3;
 type Counts = [usize; SHARDS];
 
 fn cursor(revisions: impl IntoIterator<Item = u64>) -> Cursor {
-    let revisions = (0..).map(ShardId).zip(revisions.into_iter().map(LogIndex)).collect();
+    let revisions = (0..).map(ShardId).zip(revisions.into_iter().map(Revision)).collect();
     Cursor { cluster: ClusterIdentity(1), revisions }
 }
 
@@ -226,7 +226,7 @@ fn the_cursor_of_the_most_shards_is_taken_and_fits_a_header() {
     assert!(
         super::super::position("cursor", &most).is_ok() && most.len() < crate::precheck::HEADER_BYTES_MAX / 8
     );
-    let twice = Cursor { revisions: vec![(ShardId(0), LogIndex(1)); 2], ..cursor([]) }.to_string();
+    let twice = Cursor { revisions: vec![(ShardId(0), Revision(1)); 2], ..cursor([]) }.to_string();
     for bad in [text(0), text(SHARDS_MAX + 1), twice] {
         assert!(super::super::position("cursor", &bad).is_err());
     }

@@ -9,7 +9,7 @@ mod tags;
 mod token;
 mod token_files;
 
-use palisade_client::{AccessReport, Caller, Client, Document, LogIndex, Need, Rule, Verb};
+use palisade_client::{AccessReport, Caller, Client, Document, Need, Revision, Rule, Verb};
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::shards::all_shards;
 use palisade_types::{Explain, Name};
@@ -38,7 +38,7 @@ pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure
 }
 
 /// Says whether an access policy is in force. Scripts may match these words, so they still call it a document.
-pub(crate) fn in_force(revision: LogIndex) -> String {
+pub(crate) fn in_force(revision: Revision) -> String {
     match revision.0 {
         0 => "no access document: every client may do everything".to_owned(),
         _ => format!("access document of revision {revision}"),
@@ -118,14 +118,14 @@ async fn apply(
         ));
     }
     let shards = client.shards().await?;
-    let expected = if_revision.map_or(before.revision, LogIndex);
+    let expected = if_revision.map_or(before.revision, Revision);
     let change = match compare(global, &client, &document, expected).await {
         Ok(change) => change,
         Err(failure) if dry_run => return Err(failure),
         // The cluster decides. It accepts a retry even if the first attempt has removed the caller's permissions.
         Err(_) => Change::default(),
     };
-    let row = |revision: LogIndex, changed| {
+    let row = |revision: Revision, changed| {
         merged(Brief::Applied { revision: revision.0, changed }, ChangeJson::new(&change))
     };
     if !global.json {
@@ -153,7 +153,7 @@ async fn compare(
     global: &Global,
     client: &Client,
     new: &Document,
-    expected: LogIndex,
+    expected: Revision,
 ) -> Result<Change, Failure> {
     let AccessReport { revision, document, .. } = client.access().await?.value;
     if revision != expected {
@@ -200,7 +200,7 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
         Ok(if allowed { 0 } else { exit::NOT_ALLOWED })
     };
     let Some(document) = document else {
-        return verdict(true, None, format!("allowed: there is {}", in_force(LogIndex(0))));
+        return verdict(true, None, format!("allowed: there is {}", in_force(Revision(0))));
     };
     if !global.json {
         remark_on_quotas(&document, &caller, args.key.as_deref());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use palisade_client::{CallError, Caller, Client, Document, LogIndex, Need, StoredToken, Verb};
+use palisade_client::{CallError, Caller, Client, Document, Need, Revision, StoredToken, Verb};
 use palisade_tls::issue::{IssueError, create_policy_token};
 use palisade_tls::{Files, token_name};
 use palisade_types::doubt::named;
@@ -42,7 +42,7 @@ fn refused(message: impl Explain) -> Failure {
 
 /// A shard's access policy.
 struct Policy {
-    revision: LogIndex,
+    revision: Revision,
     document: Arc<Document>,
 }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use palisade_client::{CallError, ClusterReport, LogIndex, MembersError, NodeId, Refusal};
+use palisade_client::{CallError, ClusterReport, MembersError, NodeId, Refusal, Revision};
 use palisade_os::clock;
 use palisade_types::time::Span;
 use palisade_types::{Explain, ShardId};
@@ -36,7 +36,7 @@ pub(super) struct Change {
 }
 
 /// The action of a shard, or the node that it does not know, for which it was left out.
-type Outcome = Result<LogIndex, NodeId>;
+type Outcome = Result<Revision, NodeId>;
 
 impl Change {
     /// Only a `--timeout` that was given limits the wait for a learner: a large state takes longer than the default.

@@ -20,15 +20,16 @@ use palisade_types::actions::Setting;
 use palisade_types::schedules::JobUpdate;
 use palisade_types::waits::HeldGrants;
 use palisade_types::{
-    Actor, Caller, DecodeError, Explain, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply,
+    Actor, Caller, DecodeError, Explain, Key, LimitChanges, PoolSize, Reader, Refusal, Reply, Revision,
     ServiceOrder, SessionId, SessionToken, Ticket, Writer,
 };
 
 use crate::command::CommandRef;
 use crate::handlers::changes::access_detail;
 use crate::handlers::operate::Order;
-use crate::machine::{Applied, Effect, Machine};
+use crate::machine::{Effect, Machine};
 use crate::records::access::InForce;
+use crate::records::past::When;
 
 /// What [`CommandRef::Named`] holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,14 +54,14 @@ pub enum Deed<'a> {
         /// The new one. Unless it has tokens of its own, it takes over those in force.
         document: Arc<Document>,
         /// Only if the one in force has this revision; 0 if there must be none.
-        if_revision: Option<LogIndex>,
+        if_revision: Option<Revision>,
     },
     /// Changes limits of the cluster.
     SetLimits {
         /// The new values.
         changes: LimitChanges,
         /// Only if the last change has this revision; 0 if there must have been none.
-        if_revision: LogIndex,
+        if_revision: Revision,
     },
     /// Changes the size of a pool.
     ResizePool {
@@ -146,10 +147,10 @@ impl<'a> Named<'a> {
                 holding: HeldGrants::decode(&mut r)?,
             },
             3 => Deed::SetAccess {
-                if_revision: r.optional(Reader::u64)?.map(LogIndex),
+                if_revision: r.optional(Reader::u64)?.map(Revision),
                 document: Arc::new(Document::decode(&mut r)?),
             },
-            4 => Deed::SetLimits { if_revision: LogIndex(r.u64()?), changes: LimitChanges::decode(&mut r)? },
+            4 => Deed::SetLimits { if_revision: Revision(r.u64()?), changes: LimitChanges::decode(&mut r)? },
             5 => Deed::ResizePool {
                 from: PoolSize::decode(&mut r)?,
                 to: PoolSize::decode(&mut r)?,
@@ -168,7 +169,7 @@ impl Machine {
     /// Judges a deed and carries it out.
     pub(crate) fn apply_named(
         &mut self,
-        at: Applied,
+        at: When,
         named: Named<'_>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), DecodeError> {
@@ -210,23 +211,23 @@ impl Machine {
 
     /// The revision of this document, if it is in force and this caller applied it. Its repetition is answered without a
     /// right, since the caller may have given that up with this very document.
-    pub fn applied_by(&self, caller: &Caller, document: &Document) -> Option<LogIndex> {
+    pub fn applied_by(&self, caller: &Caller, document: &Document) -> Option<Revision> {
         let in_force = self.access()?;
         (caller.holds(&in_force.by.name) && document.repeats(&in_force.document)).then_some(in_force.revision)
     }
 
     fn set_access(
         &mut self,
-        at: Applied,
+        at: When,
         caller: &Caller,
         document: Arc<Document>,
-        if_revision: Option<LogIndex>,
-    ) -> Result<LogIndex, Refusal> {
+        if_revision: Option<Revision>,
+    ) -> Result<Revision, Refusal> {
         if let Some(revision) = self.applied_by(caller, &document) {
             return Ok(revision);
         }
         self.must(caller, Need::All(Verb::Access))?;
-        let present = self.access().map_or(LogIndex(0), |in_force| in_force.revision);
+        let present = self.access().map_or(Revision(0), |in_force| in_force.revision);
         if let Some(expected) = if_revision.filter(|expected| *expected != present) {
             let reason = format!("the access policy has revision {present}, not {expected}")
                 .hint("check the current policy with `palisade access show`");
@@ -237,8 +238,8 @@ impl Machine {
         let detail = access_detail(before, &document);
         self.record_change(at, caller, Setting::Access, detail);
         let before =
-            self.access.in_force.replace(InForce { revision: at.index, document, by: Actor::of(caller) });
+            self.access.in_force.replace(InForce { revision: at.revision, document, by: Actor::of(caller) });
         self.recount(before.is_none());
-        Ok(at.index)
+        Ok(at.revision)
     }
 }

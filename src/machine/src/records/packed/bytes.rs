@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use palisade_types::codec::{Reader, Writer};
 use palisade_types::name::check;
-use palisade_types::{Class, Epoch, LogIndex, Name, TransitionKind};
+use palisade_types::{Class, Epoch, Name, Revision, TransitionKind};
 
 use super::By;
 use crate::records::idle::Rank;
@@ -112,9 +112,9 @@ pub(crate) fn read(bytes: &[u8], is_registered: bool, mut each: impl FnMut(Tenur
     let mut room = TENURES_KEPT;
     while r.remaining() > 0 {
         room = room.checked_sub(1)?;
-        let (epoch, session) = (Epoch(last.wrapping_sub(number(r)?)), LogIndex(number(r)?));
-        let granted = When { revision: LogIndex(number(r)?), clock_ms: number(r)? };
-        let revision = LogIndex(granted.revision.0.wrapping_add(number(r)?));
+        let (epoch, session) = (Epoch(last.wrapping_sub(number(r)?)), Revision(number(r)?));
+        let granted = When { revision: Revision(number(r)?), clock_ms: number(r)? };
+        let revision = Revision(granted.revision.0.wrapping_add(number(r)?));
         let ended = When { revision, clock_ms: granted.clock_ms.wrapping_add(number(r)?) };
         each(Tenure { session, epoch, granted, ended, how: TransitionKind::decode(r).ok()? });
     }

@@ -117,7 +117,7 @@ impl Run {
             let key = if rng.per_mille(900) { key } else { &keys[rng.below(keys.len() as u64) as usize] };
             let present = machine.get(key).map_or(0, |row| row.modified.0);
             let wrong = [0, present + 1, row.map_or(1, |row| row.created.0)][rng.below(3) as usize];
-            let modified = LogIndex(if rng.per_mille(900) { present } else { wrong });
+            let modified = Revision(if rng.per_mille(900) { present } else { wrong });
             guards.extend(rng.per_mille(600).then_some(Guard::Revision { key, modified }));
         }
         guards.truncate(8);
@@ -207,7 +207,7 @@ impl Before {
             (_, Some(holder)) if holder.mode == Mode::Shared => "written under a shared fence",
             (_, Some(holder)) if holder.session == session => "written under its own fence",
             (_, Some(_)) => "written under another session's fence",
-            (Guard::Revision { modified: LogIndex(0), .. }, _) => "written under an absence",
+            (Guard::Revision { modified: Revision(0), .. }, _) => "written under an absence",
             _ => "written under a revision",
         }));
         cases.extend(write.as_ref().changes().zip(&self.rows).map(|found| match found {

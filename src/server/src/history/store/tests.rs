@@ -30,7 +30,7 @@ fn open(dir: &TempDir, cluster: ClusterIdentity) -> Store {
 /// One grant ends at each revision after `after`, on this day.
 pub(in crate::history) fn slice(after: u64, upto: u64, day: u64) -> Slice {
     let (mut rows, key, at_ms) = (Vec::new(), Key::new("k").unwrap(), day * DAY_MS);
-    for revision in (after + 1..=upto).map(LogIndex) {
+    for revision in (after + 1..=upto).map(Revision) {
         let tenure = TenureRef {
             key: &key,
             is_place: false,
@@ -46,7 +46,7 @@ pub(in crate::history) fn slice(after: u64, upto: u64, day: u64) -> Slice {
         };
         put_row(&mut rows, &tenure);
     }
-    let (after, upto) = (LogIndex(after), LogIndex(upto));
+    let (after, upto) = (Revision(after), Revision(upto));
     Slice {
         cluster: CLUSTER,
         version: ClusterVersion::NEWEST,
@@ -222,8 +222,8 @@ fn known_damage_stays_missing_across_a_restart_until_it_is_copied() {
         if bytes.is_empty() { fs::remove_file(path) } else { fs::write(path, bytes) }.unwrap();
         store.verify(&file);
         assert_eq!((store.has_new_gap, store.disk_damage.take().is_some()), (true, is_disk_fault));
-        let lack = Lack { stream: Stream::ALL, after: LogIndex(intact), upto: LogIndex(4) };
-        assert_eq!(open(&dir, CLUSTER).catalog.lacks(LogIndex(6)), [lack]);
+        let lack = Lack { stream: Stream::ALL, after: Revision(intact), upto: Revision(4) };
+        assert_eq!(open(&dir, CLUSTER).catalog.lacks(Revision(6)), [lack]);
         let Slice { span, rows, .. } = slice(intact, 4, 1);
         assert!(store.fill(&Piece::new(Stream::ALL, span, rows)));
         // A search that began before the copy reports the file again.

@@ -17,7 +17,7 @@ fn at(ms: u64) -> Time {
 
 /// Copies one piece, if there is one.
 fn copy(from: &[File], to: &mut Node) -> Option<Stream> {
-    let lacks = to.catalog.lacks(LogIndex(to.now));
+    let lacks = to.catalog.lacks(Revision(to.now));
     let piece = Giver::default().give(&lacks, 0, &headers(from), &mut |header| load(from, header))?;
     to.write(piece.clone());
     Some(piece.stream)
@@ -77,7 +77,7 @@ fn a_copy_takes_the_most_valuable_stream_first_and_ends_with_the_same_answers() 
 fn a_large_file_is_copied_in_pieces_unless_it_is_too_old() {
     let (files, mut new) = ([file(0, &Vec::from_iter((0..3_000).map(|n| ("k", n, n + 1))))], Node::new());
     new.now = 3_000;
-    let lacks = new.catalog.lacks(LogIndex(3_000));
+    let lacks = new.catalog.lacks(Revision(3_000));
     assert_eq!(Giver::default().give(&lacks, 3_001, &headers(&files), &mut |it| load(&files, it)), None);
     assert_eq!(core::iter::from_fn(|| copy(&files, &mut new)).count(), 3);
     assert_eq!(epochs(&new.all("k")), Vec::from_iter((0..3_000).rev()));
@@ -103,7 +103,7 @@ fn a_copy_rests_between_pieces_and_ends_although_a_peer_is_silent() {
 fn a_search_merges_the_pages_of_peers_and_waits_for_a_silent_peer_only_once() {
     let [early, late] = [[file(0, &[("k", 1, 20)])], [file(10, &[("k", 1, 20), ("k", 21, 30)])]];
     let begin = |merges: &mut Merges<()>, ms| {
-        let (query, end) = (query("k", 0, 99), LogIndex(30));
+        let (query, end) = (query("k", 0, 99), Revision(30));
         let search = Search {
             conn: ConnId(1),
             id: RequestId(1),
@@ -130,7 +130,7 @@ fn a_search_merges_the_pages_of_peers_and_waits_for_a_silent_peer_only_once() {
 #[test]
 fn a_merged_page_ends_where_the_shorter_page_ends() {
     let mut page = search(&[file(0, &[("k", 1, 2), ("k", 7, 8)])], 8, query("k", 0, 9));
-    let next = Some(HistoryPosition::above(LogIndex(5)));
+    let next = Some(HistoryPosition::above(Revision(5)));
     page.merge(HistoryPage { next, ..HistoryPage::empty(CLUSTER, PEERS[0]) }, 100);
     assert_eq!((epochs(&page), page.next), (vec![7], next));
 }

@@ -21,7 +21,7 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new() -> Node {
-        let (catalog, sieve) = (Catalog::new(vec![], BYTES_MAX), Sieve::new(LogIndex(0), BYTES_MAX));
+        let (catalog, sieve) = (Catalog::new(vec![], BYTES_MAX), Sieve::new(Revision(0), BYTES_MAX));
         Node { catalog, bodies: BTreeMap::new(), sieve, now: 0 }
     }
 
@@ -186,7 +186,7 @@ fn a_search_for_a_quiet_key_reads_one_selection() {
     (0..5_000).for_each(|_| _ = node.hold("hot", 1));
     let (files, mut read) = (node.files(), vec![]);
     let question =
-        Question { query: query("backup", 0, u64::MAX), end: LogIndex(node.now), end_ms: node.now };
+        Question { query: query("backup", 0, u64::MAX), end: Revision(node.now), end_ms: node.now };
     question.answer(&mut HistoryPage::empty(CLUSTER, NodeId(1)), Some(&headers(&files)), &mut |header| {
         read.push(header.stream);
         load(&files, header)

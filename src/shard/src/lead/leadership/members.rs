@@ -10,7 +10,7 @@ use core::mem::take;
 use palisade_raft::ChangeError;
 use palisade_types::{
     ConnId, LogIndex, MemberRecord, Members, MembersError, NodeId, OperatorAct, Refusal, Reply, RequestId,
-    Time,
+    Revision, Time,
 };
 
 use crate::action::Actions;
@@ -25,7 +25,7 @@ pub(crate) struct Ordered {
     conn: ConnId,
     id: RequestId,
     /// The revision of its record.
-    action: LogIndex,
+    action: Revision,
     act: OperatorAct,
     facts: Facts,
     /// The entry that the new voters must write first. `None` once the change has begun.

@@ -130,9 +130,9 @@ impl Lead {
         }
     }
 
-    /// Proposes what is in the open block, whatever the disk and the pace say.
+    /// Proposes what is in the open block, whatever the disk and the pace say, unless a leap has to come first.
     pub(crate) fn propose_open_block(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
-        if self.open.is_empty() {
+        if self.open.is_empty() || !self.leap_if_due(replica, now) {
             return;
         }
         (self.block_has_only_waiters, self.block_passes_lock) = (true, false);

@@ -2,6 +2,7 @@
 
 pub(super) mod admission;
 pub(super) mod answers;
+pub(super) mod leaps;
 pub(super) mod pending;
 pub(super) mod stages;
 pub(super) mod upkeep;

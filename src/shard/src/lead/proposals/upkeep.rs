@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use palisade_machine::{ClaimView, CommandRef};
 use palisade_types::limits::RELEASES_PER_ENTRY;
-use palisade_types::{SessionId, Ticket, Time};
+use palisade_types::{ClusterVersion, SessionId, Ticket, Time};
 
 use crate::action::Actions;
 use crate::lead::Lead;
@@ -21,6 +21,7 @@ impl Lead {
         if !self.serving {
             return;
         }
+        self.leap_if_due(replica, now);
         self.call_roll(replica, now);
         self.begin_orders(replica, now, out);
         self.raise_version(replica);
@@ -78,6 +79,8 @@ impl Lead {
         if !self.raising
             && self.has_room()
             && let Some(version) = replica.next_version()
+            // The first leap brings its version along.
+            && (version < ClusterVersion::LEAPS || replica.machine.version() >= ClusterVersion::LEAPS)
         {
             self.raising = true;
             self.push(replica, CommandRef::RaiseVersion { version }, Origin::Raise);

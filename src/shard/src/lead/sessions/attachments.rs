@@ -107,10 +107,10 @@ impl Attachments {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use palisade_types::{LogIndex, ShardId};
+    use palisade_types::{Revision, ShardId};
 
     fn session(n: u64) -> SessionId {
-        SessionId { shard: ShardId(0), opened: LogIndex(n) }
+        SessionId { shard: ShardId(0), opened: Revision(n) }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use palisade_types::history::Outage;
 use palisade_types::time::millis;
-use palisade_types::{LogIndex, Time};
+use palisade_types::{Revision, Time};
 
 use crate::lead::Lead;
 use crate::lead::sessions::expiry::Suspect;
@@ -27,7 +27,7 @@ pub(crate) struct Ended {
     /// Its end, on session time.
     at: Time,
     /// The sessions that it can have affected were opened up to here.
-    upto: LogIndex,
+    upto: Revision,
 }
 
 impl Lead {
@@ -47,7 +47,11 @@ impl Lead {
             self.outages.pop_front();
         }
         let outage = Outage { from_ms: until_ms.saturating_sub(millis(length)), until_ms };
-        self.outages.push_back(Ended { outage, at: self.clocks.session_time(now), upto: replica.applied });
+        self.outages.push_back(Ended {
+            outage,
+            at: self.clocks.session_time(now),
+            upto: replica.machine.revision(),
+        });
     }
 
     /// The outage with which a suspect's silence began, if that was long enough to cost a healthy client its lease.

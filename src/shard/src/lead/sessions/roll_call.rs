@@ -15,7 +15,7 @@ use core::mem::take;
 use core::time::Duration;
 
 use palisade_machine::{Command, CommandRef, HEARD_MAX, Leadership};
-use palisade_types::{LogIndex, Mutant, SessionId, Time};
+use palisade_types::{Mutant, Revision, SessionId, Time};
 
 use crate::lead::Lead;
 use crate::lead::leadership::confirmation::Item;
@@ -51,7 +51,7 @@ pub(crate) struct Roll {
     began: Time,
     ages: Ages,
     /// All live sessions that were opened up to here were heard.
-    heard_upto: LogIndex,
+    heard_upto: Revision,
     /// Sessions that were heard, and are not in the open block yet.
     called: Vec<[u8; 8]>,
     /// Until then they are written only into a block that is begun already.

@@ -18,7 +18,7 @@ use core::hint::black_box;
 use core::time::Duration;
 
 use palisade_machine::Garbage;
-use palisade_types::{LogIndex, Mutant, SessionId, Time};
+use palisade_types::{Mutant, Revision, SessionId, Time};
 
 use crate::lead::Lead;
 use crate::lead::sessions::expiry::Suspect;
@@ -54,9 +54,9 @@ struct Unstarted {
     /// When the leadership began, on session time: from there they count.
     since: Time,
     /// Those of sessions opened behind this …
-    behind: LogIndex,
+    behind: Revision,
     /// … and up to this, where it began.
-    upto: LogIndex,
+    upto: Revision,
 }
 
 /// All clocks of a shard.
@@ -70,7 +70,7 @@ pub(crate) struct Clocks {
     credited: Duration,
     unstarted: Option<Unstarted>,
     /// How long before this leadership others had begun, in order.
-    before: Vec<(LogIndex, Duration)>,
+    before: Vec<(Revision, Duration)>,
 }
 
 /// The time within which a silent session is gone, as its client is told: TTL, 1 % for clock rates,
@@ -97,13 +97,13 @@ impl Clocks {
 
     /// A leadership begins, with sessions opened up to this: their clocks count from now, and what they have been silent
     /// `before`, by the leaderships that have begun, each so long ago.
-    pub(crate) fn begin(&mut self, now: Time, upto: LogIndex, before: Vec<(LogIndex, Duration)>) {
-        self.unstarted = Some(Unstarted { since: self.session_time(now), behind: LogIndex(0), upto });
+    pub(crate) fn begin(&mut self, now: Time, upto: Revision, before: Vec<(Revision, Duration)>) {
+        self.unstarted = Some(Unstarted { since: self.session_time(now), behind: Revision(0), upto });
         self.before = before;
     }
 
     /// How long a session had been silent when this leadership began, at least, that was last heard under another one.
-    fn silent_before(&self, heard: LogIndex) -> Duration {
+    fn silent_before(&self, heard: Revision) -> Duration {
         let next = self.before.iter().find(|(began, _)| *began > heard);
         next.map_or(Duration::ZERO, |(_, ago)| *ago)
     }
@@ -121,7 +121,7 @@ impl Clocks {
 
     /// Starts the clock of a session that was there when the leadership began, unless it runs already. `heard`: under which
     /// leadership it was last.
-    fn start_late(&mut self, session: SessionId, span: Duration, heard: LogIndex) {
+    fn start_late(&mut self, session: SessionId, span: Duration, heard: Revision) {
         if let Some(left) = self.unstarted {
             let rest = span.saturating_sub(self.silent_before(heard));
             self.insert(left.since + rest, session, span);
@@ -313,7 +313,7 @@ impl Lead {
         if replica.config.mutants.has(Mutant::EachLeaderGivesFullTtl) {
             before.clear();
         }
-        self.clocks.begin(now, replica.applied, before);
+        self.clocks.begin(now, replica.machine.revision(), before);
         self.start_clocks(replica);
     }
 
@@ -349,9 +349,9 @@ impl Lead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use palisade_types::{LogIndex, ShardId};
+    use palisade_types::{Revision, ShardId};
 
-    const S: SessionId = SessionId { shard: ShardId(0), opened: LogIndex(7) };
+    const S: SessionId = SessionId { shard: ShardId(0), opened: Revision(7) };
 
     fn at(ms: u64) -> Time {
         Time::from_millis(ms)
@@ -414,7 +414,7 @@ mod tests {
     #[test]
     fn the_lag_is_that_of_the_session_overdue_for_longest_and_returns_to_zero() {
         let mut c = running();
-        let other = SessionId { opened: LogIndex(8), ..S };
+        let other = SessionId { opened: Revision(8), ..S };
         c.start(at(200), other, SPAN);
         assert_eq!(c.lag(at(999)), Duration::ZERO);
         assert_eq!(c.take_due(at(1500), 10), [due_at(S, 1000), due_at(other, 1200)]);
@@ -446,11 +446,11 @@ mod tests {
     #[test]
     fn a_turn_looks_at_no_more_clocks_than_it_may_though_all_of_them_were_renewed() {
         let mut c = Clocks::default();
-        let sessions: Vec<SessionId> = (1..=25).map(|n| SessionId { opened: LogIndex(n), ..S }).collect();
+        let sessions: Vec<SessionId> = (1..=25).map(|n| SessionId { opened: Revision(n), ..S }).collect();
         for &session in &sessions {
             c.start(at(0), session, SPAN);
             assert!(
-                session.opened == LogIndex(25)
+                session.opened == Revision(25)
                     || (c.renewal_arrived(session, false) && c.renew(session, at(500), false))
             );
         }
@@ -462,14 +462,14 @@ mod tests {
     #[test]
     fn clocks_of_a_new_leadership_count_from_its_beginning_whenever_they_are_started() {
         let mut c = Clocks::default();
-        let [early, late, new] = [7, 9, 12].map(|n| SessionId { opened: LogIndex(n), ..S });
-        c.begin(at(100), LogIndex(10), Vec::new());
+        let [early, late, new] = [7, 9, 12].map(|n| SessionId { opened: Revision(n), ..S });
+        c.begin(at(100), Revision(10), Vec::new());
         assert!(c.awaits_start(early) && c.awaits_start(late) && !c.awaits_start(new));
         c.credit(Duration::from_millis(50));
-        c.start_late(late, SPAN, LogIndex(0));
+        c.start_late(late, SPAN, Revision(0));
         assert!(!c.awaits_start(late) && c.renewal_arrived(late, false) && c.renew(late, at(400), false));
-        c.start_late(late, SPAN, LogIndex(0));
-        c.start_late(early, SPAN, LogIndex(0));
+        c.start_late(late, SPAN, Revision(0));
+        c.start_late(early, SPAN, Revision(0));
         assert_eq!(c.take_due(at(1150), 10), [due_at(early, 1100)], "a full span, and the stall");
         assert_eq!(c.take_due(at(1400), 10), [due_at(late, 1350)], "and its renewal counts");
     }
@@ -477,12 +477,12 @@ mod tests {
     #[test]
     fn silence_counts_from_the_leadership_after_the_last_in_which_a_session_was_heard() {
         let mut c = Clocks::default();
-        let [first, second, third, fourth] = [1, 2, 3, 4].map(|n| SessionId { opened: LogIndex(n), ..S });
+        let [first, second, third, fourth] = [1, 2, 3, 4].map(|n| SessionId { opened: Revision(n), ..S });
         let before =
-            [(10, 5_000), (20, 700), (30, 0)].map(|(n, ms)| (LogIndex(n), Duration::from_millis(ms)));
-        c.begin(at(100), LogIndex(30), before.to_vec());
+            [(10, 5_000), (20, 700), (30, 0)].map(|(n, ms)| (Revision(n), Duration::from_millis(ms)));
+        c.begin(at(100), Revision(30), before.to_vec());
         for (session, heard) in [(first, 0), (second, 10), (third, 20), (fourth, 15)] {
-            c.start_late(session, SPAN, LogIndex(heard));
+            c.start_late(session, SPAN, Revision(heard));
         }
         assert_eq!(
             c.take_due(at(100), 10),

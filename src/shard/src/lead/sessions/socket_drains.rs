@@ -171,10 +171,10 @@ impl Drains {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use palisade_types::{LogIndex, SessionId, ShardId, Time};
+    use palisade_types::{Revision, SessionId, ShardId, Time};
 
     fn suspect(n: u64) -> Suspect {
-        Suspect { session: SessionId { shard: ShardId(0), opened: LogIndex(n) }, deadline: Time(n) }
+        Suspect { session: SessionId { shard: ShardId(0), opened: Revision(n) }, deadline: Time(n) }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! When a crowd is complete, and when a session is busy.
 
-use palisade_types::LogIndex;
+use palisade_types::Revision;
 
 use super::*;
 
@@ -10,7 +10,7 @@ const LIGHT: Bounds = Bounds { light: u32::MAX, full: 256, gap: GAP };
 const HEAVY: Bounds = Bounds { light: 0, ..LIGHT };
 
 fn arrive(pace: &mut Pace, session: u64, pending: usize) {
-    pace.arrived(Some(SessionId { opened: LogIndex(session), ..SessionId::default() }), 0, pending);
+    pace.arrived(Some(SessionId { opened: Revision(session), ..SessionId::default() }), 0, pending);
 }
 
 /// Seals blocks that have one command for each of `sessions`, among so many others that only busy sessions end a gap.

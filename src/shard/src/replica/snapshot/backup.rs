@@ -97,9 +97,8 @@ impl Replica {
         upto: LogIndex,
     ) -> Reply {
         self.snapshots.lent.until = now + LENT_FOR;
-        let oldest = self.raft.base().index;
-        if after < oldest {
-            return Reply::Refused(Refusal::Compacted { oldest });
+        if after < self.raft.base().index {
+            return Reply::Refused(Refusal::Compacted { oldest: read.revision });
         }
         let upto = if self.config.mutants.has(Mutant::BackupHoldsUncommitted) {
             upto
@@ -130,7 +129,7 @@ impl Replica {
     ) -> Result<(), Refusal> {
         // The failed read of a chunk that never existed would look like damage.
         if chunk >= id.chunks {
-            return Err(Refusal::Compacted { oldest: self.raft.base().index });
+            return Err(Refusal::Compacted { oldest: mark.revision });
         }
         let lent = &mut self.snapshots.lent;
         if lent.chunks.len() >= LENT_MAX {
@@ -153,7 +152,7 @@ impl Replica {
             Ok(chunk) => Reply::SnapshotChunk { read: loan.mark, chunk },
             Err(fault) => {
                 self.chunk_unreadable(loan.id, fault, out);
-                Reply::Refused(Refusal::Compacted { oldest: self.raft.base().index })
+                Reply::Refused(Refusal::Compacted { oldest: loan.mark.revision })
             }
         };
         out.replies.push((loan.conn, loan.request, reply));

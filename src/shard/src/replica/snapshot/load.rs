@@ -90,9 +90,9 @@ impl StateLoader {
         let last = id.last;
         let machine =
             self.restore.and_then(Restore::finish).map_err(|fault| StateError::State { last, fault })?;
-        match machine.applied() == last {
+        match machine.index() == last {
             true => Ok(machine),
-            false => Err(StateError::Other { last, found: machine.applied() }),
+            false => Err(StateError::Other { last, found: machine.index() }),
         }
     }
 }

@@ -159,10 +159,10 @@ impl Replica {
             Ok(machine) => machine,
             Err(fault) => return self.refuse_received(fault, out),
         };
-        if machine.applied() != id.last {
+        if machine.index() != id.last {
             let what = alloc::format!(
                 "the snapshot contains the state at index {}, but its ID says index {}",
-                machine.applied(),
+                machine.index(),
                 id.last
             );
             return self.refuse_received(what, out);

@@ -29,6 +29,6 @@ fn a_continued_revision_is_ended_although_its_other_events_are_not_watched() {
     for (conn, text) in keys {
         w.watch(conn, 1, key(text), From::After(w.index - 1));
         w.turns();
-        assert_eq!(w.viewer(conn, 1).upto, LogIndex(w.index), "{text}");
+        assert_eq!(w.viewer(conn, 1).upto, Revision(w.index), "{text}");
     }
 }

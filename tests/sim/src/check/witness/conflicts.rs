@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use palisade_machine::Command;
 use palisade_machine::model::Model;
-use palisade_types::{Key, LogIndex, Name, Reply, SessionId, Ticket};
+use palisade_types::{Key, Name, Reply, Revision, SessionId, Ticket};
 use palisade_wire::{ClaimConflict, Request};
 
 use crate::check::{Checked, demand};
@@ -15,7 +15,7 @@ struct Claim {
     key: Key,
     resource: Name,
     /// The keys of the resource at each answer that left the claim open.
-    answers: Vec<(LogIndex, Vec<Key>)>,
+    answers: Vec<(Revision, Vec<Key>)>,
     /// An access document may have hidden some of those keys.
     may_be_hidden: bool,
     is_warned: bool,
@@ -28,7 +28,7 @@ pub(super) struct Conflicts {
 
 impl Conflicts {
     /// The naive machine has answered a command.
-    pub(super) fn on_applied(&mut self, model: &Model, index: LogIndex, command: &Command, reply: &Reply) {
+    pub(super) fn on_applied(&mut self, model: &Model, index: Revision, command: &Command, reply: &Reply) {
         let (Reply::Granted { session, ticket, .. } | Reply::Queued { session, ticket, .. }) = *reply else {
             return;
         };

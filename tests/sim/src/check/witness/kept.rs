@@ -2,7 +2,7 @@
 
 use palisade_machine::Command;
 use palisade_types::{
-    Epoch, Fence, Happened, Key, LogIndex, Note, OperatorAct, Outcome, PoolSize, Reply, SessionId, Ticket,
+    Epoch, Fence, Happened, Key, Note, OperatorAct, Outcome, PoolSize, Reply, Revision, SessionId, Ticket,
 };
 use palisade_wire::{Push, Request};
 
@@ -155,12 +155,12 @@ impl Witness {
                 let is_offer =
                     grant.as_ref().is_some_and(|it| self.untold.contains(&(it.session, it.ticket)));
                 demand(!is_offer, "S8", || format!("{push:?} tells a fence that is only offered"))?;
-                self.kept_grant(grant, LogIndex(0))
+                self.kept_grant(grant, Revision(0))
             }
         }
     }
 
-    fn kept_grant(&mut self, grant: Option<Grant<'_>>, since: LogIndex) -> Checked {
+    fn kept_grant(&mut self, grant: Option<Grant<'_>>, since: Revision) -> Checked {
         let Some(Grant { session, ticket, fence, note }) = grant else { return Ok(()) };
         self.slots.on_granted(session, ticket, fence)?;
         self.notes.on_carried(fence, note, since)

@@ -15,7 +15,7 @@ use palisade_shard::REVOKED_WITHIN;
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::reply::Consistency;
 use palisade_types::write::Guard;
-use palisade_types::{AnyEvent, Caller, Key, LogIndex, Mutants, Refusal, Reply, Selector};
+use palisade_types::{AnyEvent, Caller, Key, Mutants, Refusal, Reply, Revision, Selector};
 use palisade_wire::{Push, Query, Request};
 
 use super::Witness;
@@ -35,7 +35,7 @@ const SLACK: Duration = Duration::from_millis(100);
 pub(crate) struct Viewer {
     pub(crate) caller: Arc<Caller>,
     /// What the node had applied before the turn, and after it.
-    pub(crate) applied: RangeInclusive<LogIndex>,
+    pub(crate) applied: RangeInclusive<Revision>,
     /// For how long the node has known no leader.
     pub(crate) leaderless: Duration,
 }
@@ -52,12 +52,12 @@ struct Page {
 pub(super) struct Rights {
     /// For P1, in runs that have documents.
     pub(super) machine: Option<Machine>,
-    pub(super) documents: BTreeMap<LogIndex, Arc<Document>>,
-    pages: BTreeMap<LogIndex, Vec<Page>>,
+    pub(super) documents: BTreeMap<Revision, Arc<Document>>,
+    pages: BTreeMap<Revision, Vec<Page>>,
 }
 
 impl Rights {
-    fn at(&self, index: LogIndex) -> Option<&Document> {
+    fn at(&self, index: Revision) -> Option<&Document> {
         self.documents.range(..=index).next_back().map(|(_, document)| &**document)
     }
 
@@ -69,7 +69,7 @@ impl Rights {
             .any(|at| allows(self.at(*at), &viewer.caller, need) == verdict)
     }
 
-    fn shown(&self, viewer: &Viewer, at: LogIndex, need: Need<'_>) -> Checked {
+    fn shown(&self, viewer: &Viewer, at: Revision, need: Need<'_>) -> Checked {
         let Viewer { caller, leaderless, .. } = viewer;
         demand(allows(self.at(at), caller, need), "P2", || {
             format!("at {at} {caller} sees what needs {need}")
@@ -80,7 +80,7 @@ impl Rights {
     }
 
     /// Such a page may be short, but it leaves out no readable key, and hidden keys do not count as more.
-    pub(super) fn compare_pages(&self, model: &Model, at: LogIndex) -> Checked {
+    pub(super) fn compare_pages(&self, model: &Model, at: Revision) -> Checked {
         for Page { caller, query, keys, more } in self.pages.get(&at).into_iter().flatten() {
             let locks = model.list_locks(None, 1_000, 0).0.into_iter().map(|row| row.key);
             let (mut all, prefix, after): (Vec<Key>, _, _) = match query {
@@ -144,8 +144,8 @@ impl Witness {
     }
 
     /// The revision of the newest committed document, or 0.
-    pub(crate) fn access_revision(&self) -> LogIndex {
-        self.model.access().map_or(LogIndex(0), |in_force| in_force.revision)
+    pub(crate) fn access_revision(&self) -> Revision {
+        self.model.access().map_or(Revision(0), |in_force| in_force.revision)
     }
 
     fn count(&mut self, what: &'static str, answer: &'static str) {
@@ -252,7 +252,7 @@ impl Witness {
         &mut self,
         viewer: &Viewer,
         query: &Query,
-        at: LogIndex,
+        at: Revision,
         reply: &Reply,
     ) -> Result<bool, Violation> {
         let need = need_of_query(query);

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use palisade_datadir::config::Security;
 use palisade_shard::CoreId;
 use palisade_tls::TokenHash;
-use palisade_types::{ConnId, LogIndex, Reply, RequestId, SessionId, SessionToken, ShardId};
+use palisade_types::{ConnId, Reply, RequestId, Revision, SessionId, SessionToken, ShardId};
 
 use super::*;
 use crate::sockets::conn::Role;
@@ -103,7 +103,7 @@ fn a_full_connection_takes_as_many_renewals_again() {
     let (mut worker, mut client, _) = full_of(16);
     send(
         &mut client,
-        &Request::Renew { sessions: vec![SessionId { shard: ShardId(0), opened: LogIndex(1) }] },
+        &Request::Renew { sessions: vec![SessionId { shard: ShardId(0), opened: Revision(1) }] },
         20,
     );
     assert_eq!(news_of_turn(&mut worker).len(), 16);

@@ -20,6 +20,7 @@ mod elections;
 mod ends;
 mod expectations;
 mod findings;
+mod leaps;
 mod limits;
 mod locks;
 mod lost;
@@ -109,6 +110,7 @@ impl World {
             Command::Sweep { .. }
                 | Command::RaiseVersion { .. }
                 | Command::Date { .. }
+                | Command::Leap { .. }
                 | Command::PinResource { .. }
                 | Command::ExpectOffer { .. }
                 | Command::WithdrawOffer { .. }
@@ -135,13 +137,14 @@ impl World {
         self.machine.apply(at, &bytes, &mut effects).unwrap();
         self.machine.swap_timings(&mut self.timings);
         self.twin.apply(at, &bytes, &mut twins).unwrap();
-        self.watcher.learn(self.index, self.machine.news());
+        self.watcher.learn(self.machine.applied.0, self.machine.news());
         assert_eq!(self.machine.news(), self.twin.news());
         self.model.apply(at, &bytes, &mut models).unwrap();
         let command = || Command::decode(&bytes);
         assert_eq!(self.machine.news(), self.model.news(), "news of {:?} at {}", command(), self.index);
         assert_eq!(self.machine.noted(), self.model.noted(), "note of {:?} at {}", command(), self.index);
         assert_eq!(effects, models, "machine and model disagree on {:?} at {}", command(), self.index);
+        assert_eq!((self.machine.index(), self.machine.revision()), (at.index, self.model.revision()));
         assert_eq!(effects, twins, "the hash seed shows at {}", self.index);
         self.compare_trailers(&effects);
         self.compare_timings();

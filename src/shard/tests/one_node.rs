@@ -6,9 +6,9 @@ use std::time::Duration;
 use palisade_shard::{Actions, CoreId, DrainId, Input, Shard, ShardConfig};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Cause, Class, ClusterId, ClusterLimits, ConnId, Epoch, Incarnation, Key, Mode, Name, NodeId, OnDeath,
-    OperatorAct, Outcome, Refusal, Reply, RequestId, Revision, SessionId, SessionToken, ShardId, Ticket,
-    Time,
+    Cause, Class, ClusterId, ClusterLimits, ConnId, Epoch, Incarnation, Key, LogIndex, Mode, Name, NodeId,
+    OnDeath, OperatorAct, Outcome, Refusal, Reply, RequestId, Revision, SessionId, SessionToken, ShardId,
+    Ticket, Time,
 };
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
 use palisade_wire::{Push, Query, Request, Wait};
@@ -40,6 +40,8 @@ mod tokens;
 
 const CONN: ConnId = ConnId(1);
 const SHARD: ShardId = ShardId(0);
+/// A leap ignores this date, so that the numbers of most tests stay small.
+const UNSET_CLOCK: Input = Input::Date { ms: 1 };
 
 /// A node and its disk, driven by hand.
 struct Node {
@@ -82,7 +84,9 @@ fn boot(
     wal.segment_bytes = 128 * 1024;
     let mut config = ShardConfig::new(identity.node, raft, wal, identity.limits);
     change(&mut config);
-    Shard::new(config, recovered, None, seed, now).expect("a valid test value")
+    let mut shard = Shard::new(config, recovered, None, seed, now).expect("a valid test value");
+    shard.handle(now, UNSET_CLOCK, &mut Actions::default());
+    shard
 }
 
 fn palisade_raft_config(identity: &Identity) -> palisade_raft::Config {
@@ -614,14 +618,14 @@ fn a_claim_to_a_resource_grows_the_log_once_and_is_answered_from_the_applied_sta
     let stranger = ConnId(77);
     let first = answer(node.ask_on(stranger, claim("k")));
     assert_eq!((first.1, &first.2), (1, &None));
-    let end = node.shard.status().last;
+    let end = node.shard.machine().revision();
     assert_eq!(first.0, end, "said by the command");
     assert_eq!(answer(node.ask(claim("k"))), first);
-    assert_eq!(node.shard.status().last, end, "what is on record grows no log");
+    assert_eq!(node.shard.machine().revision(), end, "what is on record grows no log");
     assert_eq!(answer(node.ask(claim("l"))), (end.next(), 2, Some(name("k"))));
     assert_eq!(answer(node.ask_on(stranger, claim("k"))), (end.next(), 2, Some(name("l"))));
     node.restart();
-    let end = node.shard.status().last;
+    let end = node.shard.machine().revision();
     assert_eq!(answer(node.ask(claim("k"))), (end, 2, Some(name("l"))));
     // Withdrawn, it is put on record anew.
     let act = OperatorAct::Retire { key: name("k"), epoch: Epoch(0) };

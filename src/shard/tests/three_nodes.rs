@@ -8,8 +8,8 @@ use palisade_raft::Message;
 use palisade_shard::{Actions, CoreId, Input, Shard, ShardConfig, StateReport, Stop};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{
-    Class, ClusterId, ClusterLimits, ConnId, Incarnation, Key, Mode, Name, NodeId, OnDeath, OperatorAct,
-    Refusal, Reply, RequestId, Revision, SessionId, SessionToken, ShardId, Term, Ticket, Time,
+    Class, ClusterId, ClusterLimits, ConnId, Incarnation, Key, LogIndex, Mode, Name, NodeId, OnDeath,
+    OperatorAct, Refusal, Reply, RequestId, Revision, SessionId, SessionToken, ShardId, Term, Ticket, Time,
 };
 use palisade_wal::{
     DiskOp, Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard,
@@ -40,6 +40,8 @@ mod health;
 mod holds;
 #[path = "three_nodes/hurry.rs"]
 mod hurry;
+#[path = "three_nodes/leaps.rs"]
+mod leaps;
 #[path = "three_nodes/members.rs"]
 mod members;
 #[path = "three_nodes/offers.rs"]
@@ -67,6 +69,8 @@ mod versions;
 
 const SHARD: ShardId = ShardId(0);
 const CONN: ConnId = ConnId(1);
+/// A leap ignores this date, so that the numbers of most tests stay small.
+const UNSET_CLOCK: Input = Input::Date { ms: 1 };
 
 struct Node {
     identity: Identity,
@@ -117,7 +121,8 @@ fn node(id: u32, nodes: u32, change: &dyn Fn(&mut ShardConfig), now: Time) -> No
     let wal = WalConfig::new(&identity, SHARD, u64::from(id));
     let mut config = ShardConfig::new(identity.node, raft, wal, identity.limits);
     change(&mut config);
-    let shard = Shard::new(config, recovered, None, u64::from(id), now).expect("a valid configuration");
+    let mut shard = Shard::new(config, recovered, None, u64::from(id), now).expect("a valid configuration");
+    shard.handle(now, UNSET_CLOCK, &mut Actions::default());
     Node { identity, shard, disk, replies: Vec::new(), pushes: Vec::new(), shed: Vec::new(), hung: None }
 }
 
@@ -127,9 +132,16 @@ impl Cluster {
     }
 
     fn of(nodes: u32, change: impl Fn(&mut ShardConfig)) -> Cluster {
+        let mut cluster = Cluster::unstarted(nodes, change);
+        cluster.pass_until(|c| c.leader().is_some());
+        cluster.pass(Duration::from_millis(500));
+        cluster
+    }
+
+    fn unstarted(nodes: u32, change: impl Fn(&mut ShardConfig)) -> Cluster {
         let now = Time::from_millis(1_000);
         let nodes = (1..=nodes).map(|id| node(id, nodes, &change, now)).collect();
-        let mut cluster = Cluster {
+        Cluster {
             now,
             nodes,
             wire: VecDeque::new(),
@@ -140,10 +152,7 @@ impl Cluster {
             pause: Duration::ZERO,
             next_id: 0,
             conn: CONN,
-        };
-        cluster.pass_until(|c| c.leader().is_some());
-        cluster.pass(Duration::from_millis(500));
-        cluster
+        }
     }
 
     /// Nothing passes between this node and the others.
@@ -228,8 +237,28 @@ impl Cluster {
         }
     }
 
+    /// Delivers the health reports that cannot wait for their time.
+    fn tell_dates(&mut self) {
+        while let Some(from) = self.nodes.iter().position(|it| it.shard.is_report_due()) {
+            self.tell_date(from);
+        }
+    }
+
+    fn tell_date(&mut self, from: usize) {
+        let report = self.nodes[from].shard.report_health(self.now, Vec::new());
+        for to in (0..self.nodes.len()).filter(|to| *to != from) {
+            if !self.cut.contains(&(from, to)) {
+                self.turn(
+                    to,
+                    Some(Input::Health { from: NodeId(from as u32 + 1), report: report.clone().into() }),
+                );
+            }
+        }
+    }
+
     /// Delivers all that is on the wire, and what follows from it.
     fn settle(&mut self) {
+        self.tell_dates();
         while !self.wire.is_empty() || !self.reports.is_empty() {
             if let Some((from, to, message)) = self.wire.pop_front()
                 && !self.cut.contains(&(from, to))
@@ -390,7 +419,7 @@ fn without_a_leader_reads_are_refused_and_stale_ones_answered() {
     let (leader, follower) = (c.leader().expect("a leader"), c.follower());
     c.ask(leader, acquire(session, 1));
     c.pass(Duration::from_millis(200));
-    let applied = c.nodes[follower].shard.applied();
+    let applied = c.nodes[follower].shard.machine().revision();
     // Everybody is alone.
     c.cut = (0..3).flat_map(|a| (0..3).map(move |b| (a, b))).collect();
     let waits = c.send(follower, read(Consistency::Linearizable));
@@ -461,7 +490,7 @@ fn a_leader_answers_by_its_lease_at_once_and_without_a_round() {
     let id = c.send(leader, read(Consistency::Lease));
     let (mark, _) = described(&c.take(leader, id).expect("an answer in the same turn"));
     assert_eq!(mark.consistency, Consistency::Lease);
-    assert_eq!(mark.revision, c.nodes[leader].shard.applied());
+    assert_eq!(mark.revision, c.nodes[leader].shard.machine().revision());
     assert_eq!((rounds(&c, leader), c.nodes[leader].shard.counters().lease_reads), (before, 1));
 }
 

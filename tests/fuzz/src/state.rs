@@ -76,7 +76,7 @@ fn assert_sound(machine: &mut Machine) {
 }
 
 fn apply(machine: &mut Machine, command: &[u8]) -> bool {
-    let index = machine.revision().next();
+    let index = machine.index().next();
     machine.apply(Applied { index, clock_ms: 10_000 }, command, &mut Vec::new()).is_ok()
 }
 
@@ -163,6 +163,7 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         Command::PinResource { resource: name("r"), key: name("k"), pinned: true },
         Command::PinResource { resource: name("r"), key: name("k"), pinned: false },
         Command::Date { ms: 1 << 40 },
+        Command::Leap { date_ms: 1 << 40 },
         Command::Heard { sessions: vec![a.opened.0.to_le_bytes()] },
         Command::Leaderships { began: vec![[1; 16]] },
         operate(OperatorAct::ForceRelease { key: name("e"), epoch: Epoch(1) }),
@@ -220,7 +221,7 @@ pub(crate) fn blocks(machine: &Machine) -> Vec<Block> {
         builders.push(builder);
     }
     builders.push(BlockBuilder::of_members(&members()));
-    let (mut first, mut prev_chain) = (machine.revision().next(), 0);
+    let (mut first, mut prev_chain) = (machine.index().next(), 0);
     let seal = |builder: BlockBuilder| {
         let block =
             builder.seal(Seal { shard: machine.shard(), term: Term(1), first, clock_ms: 10_000, prev_chain });
@@ -291,7 +292,7 @@ mod tests {
         let (at, mut effects) = (Applied { index: machine.index().next(), clock_ms: 10_000 }, Vec::new());
         machine.apply(at, &retry, &mut effects).unwrap();
         assert!(
-            matches!(effects[..], [Effect::Reply(Reply::Written { revision, .. })] if revision < at.index)
+            matches!(effects[..], [Effect::Reply(Reply::Written { revision, .. })] if revision < machine.revision())
         );
     }
 }

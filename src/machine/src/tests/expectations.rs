@@ -240,7 +240,7 @@ fn a_prefix_stores_no_more_schedules_of_jobs_that_never_ran_than_it_may_have_key
     let rules =
         alloc::vec![palisade_types::access::Rule::new(&["*"], palisade_types::access::Verb::ALL, &[""])];
     w.enact(rules, alloc::vec![bounds::under("a/", [Some(1), None])]);
-    let at = Applied { index: LogIndex(99), clock_ms: 0 };
+    let at = crate::records::past::When { revision: Revision(99), clock_ms: 0 };
     let mut store =
         |key, change| w.machine.update_job(at, &admin(), JobUpdate { key: name(key), change }).is_ok();
     assert!(store("a/1", announce("@daily", None, true)) && store("b/1", declare(Some("@daily"))));

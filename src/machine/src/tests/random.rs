@@ -42,6 +42,8 @@ struct Shape {
     reserves: bool,
     /// Whether policies have exceptions, placeholders in their limits, and quotas of bytes.
     accounts: bool,
+    /// Whether leaders leap, also to dates that are past.
+    leaps: bool,
 }
 
 struct Run {
@@ -309,6 +311,7 @@ fn raise_version(world: &mut World, shape: &Shape) {
         (shape.budgets, ClusterVersion::BUDGETS),
         (shape.reserves, ClusterVersion::RESERVES),
         (shape.accounts, ClusterVersion::ACCOUNTS),
+        (shape.leaps, ClusterVersion::LEAPS),
     ];
     for (_, version) in raises.into_iter().filter(|(is_needed, _)| *is_needed) {
         world.apply(&Command::RaiseVersion { version });
@@ -330,6 +333,9 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     for n in 0..shape.commands {
         if leaders.per_mille(60) {
             run.call_roll(&mut leaders);
+        }
+        if shape.leaps && leaders.per_mille(30) {
+            run.world.apply(&Command::Leap { date_ms: pools::DATE + n as u64 + leaders.below(100) });
         }
         if shape.changing && n > 200 && leaders.per_mille(40) {
             run.change_a_limit(&mut leaders);
@@ -457,7 +463,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 22] {
+fn shapes() -> [Shape; 23] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     let usual = Shape {
         limits: small(),
@@ -477,6 +483,7 @@ fn shapes() -> [Shape; 22] {
         budgets: false,
         reserves: false,
         accounts: false,
+        leaps: false,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },
@@ -527,6 +534,7 @@ fn shapes() -> [Shape; 22] {
         },
         // Only a session that expires before its first request frees its token.
         Shape { limits: roomy, tokens: 12, commands: 500, ends: 700, repeats: 50, ..usual },
+        Shape { keys: 8, kept: 150, pooled: 150, writes: 100, budgets: true, leaps: true, ..usual },
     ]
 }
 

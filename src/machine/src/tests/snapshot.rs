@@ -126,7 +126,7 @@ fn a_large_state_is_made_in_many_steps_and_is_the_one_that_is_made_at_once() {
         let (mut bytes, at) = (Vec::new(), Applied { index: old.index().next(), clock_ms: 0 });
         command.encode(&mut bytes);
         old.apply(at, &bytes, &mut Vec::new()).unwrap();
-        SessionId { shard: SHARD, opened: at.index }
+        SessionId { shard: SHARD, opened: old.revision() }
     };
     for n in 1..=20_u128 {
         let token = SessionToken(n);

@@ -102,7 +102,7 @@ fn state(disk: &SimDisk, identity: &Identity, recovered: &Recovered) -> Machine 
     let mut machine = read_state(disk, identity, &config_of(identity), id).expect("a state");
     for block in recovered.blocks.iter().filter(|block| block.first() > id.last) {
         for (place, command) in block.commands().enumerate() {
-            let index = Revision(block.first().0 + place as u64);
+            let index = LogIndex(block.first().0 + place as u64);
             let at = Applied { index, clock_ms: block.clock_ms() };
             machine.apply(at, command, &mut Vec::new()).expect("a command");
         }
@@ -122,6 +122,7 @@ fn start_again(node: &mut Node, supports: ClusterVersion, snapshot_bytes: u64) {
     config.wal.segment_bytes = 128 * 1024;
     let state = recovered.snapshot.map(|id| read_state(disk, identity, &config, id).expect("a state"));
     node.shard = Shard::new(config, recovered, state, 3, node.now).expect("a shard");
+    node.input(Some(UNSET_CLOCK));
     node.lead();
 }
 
@@ -187,7 +188,8 @@ fn lose_and_set_limits(node: &mut Node, from: u32) {
 /// A node that has done a little of everything.
 fn make(version: ClusterVersion) -> Files {
     let mut node = Node::start_with(|config| {
-        (config.snapshot_bytes, config.supports, config.serves_from) = (SNAPSHOT_BYTES, version, version)
+        config.snapshot_bytes = SNAPSHOT_BYTES;
+        (config.supports, config.serves_from, config.begins_at) = (version, version, version);
     });
     let name = |text: &str| Name::new(text).expect("a name");
     let (a, b) = (node.open(1, 0), node.open(2, 60_000));
@@ -336,6 +338,7 @@ fn goes_on(file: &str, version: ClusterVersion) {
         deaf: false,
         drain: None,
     };
+    node.input(Some(UNSET_CLOCK));
     node.lead();
     assert_eq!(node.shard.machine().version(), ClusterVersion::NEWEST);
     let session = node.open(3, 0);

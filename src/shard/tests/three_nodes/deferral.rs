@@ -118,7 +118,8 @@ fn a_retry_displaces_a_later_connection_from_a_full_queue_and_both_are_answered(
 
 /// A leader whose raise of the cluster version waits for the disks, and a request that depends on the version.
 fn raising() -> (Cluster, usize, RequestId) {
-    let mut c = Cluster::new(|config| config.serves_from = versions::OLD);
+    let mut c =
+        Cluster::new(|config| (config.serves_from, config.begins_at) = (versions::OLD, versions::OLD));
     let leader = c.leader().expect("a leader");
     c.connect(&["cn:admin"]);
     hang_disks(&mut c);

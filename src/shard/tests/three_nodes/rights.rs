@@ -163,7 +163,7 @@ fn query(what: &str, session: SessionId) -> Query {
         "PlanHeldBackup" => Query::PlanHeldBackup { hold: 1 },
         "ReadSnapshot" => Query::ReadSnapshot {
             id: SnapshotId {
-                last: start,
+                last: LogIndex(0),
                 term: Term(1),
                 chain: 0,
                 clock_ms: 0,
@@ -173,7 +173,7 @@ fn query(what: &str, session: SessionId) -> Query {
             },
             chunk: 0,
         },
-        "ReadBlocks" => Query::ReadBlocks { after: start, upto: start },
+        "ReadBlocks" => Query::ReadBlocks { after: LogIndex(0), upto: LogIndex(0) },
         "Usage" => Query::Usage { own: false, after: None, rows },
         "Limits" => Query::Limits,
         "Access" => Query::Access,

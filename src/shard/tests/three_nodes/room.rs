@@ -29,6 +29,7 @@ pub(crate) fn restart(c: &mut Cluster, at: usize, change: impl Fn(&mut ShardConf
     change(&mut config);
     let state = recovered.snapshot.map(|id| read_state(disk, identity, &config, id).expect("a state"));
     c.nodes[at].shard = Shard::new(config, recovered, state, seed, c.now).expect("a shard");
+    c.nodes[at].shard.handle(c.now, UNSET_CLOCK, &mut Actions::default());
 }
 
 fn log_bytes(c: &Cluster) -> Vec<u64> {

@@ -208,6 +208,7 @@ fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way
     let taken = |version, log_bytes_max| {
         let mut c = Cluster::new(|config| {
             small(config);
+            config.begins_at = version;
             (config.supports, config.serves_from, config.log_bytes_max) = (version, version, log_bytes_max);
             config.wal.segment_bytes = 128 << 10;
         });

@@ -1,5 +1,5 @@
 //! Older data is raised to the lowest served version before anything is served. Beyond that version, the cluster rises
-//! once every member supports the next one. No such version exists yet, so those tests serve from the one before.
+//! once every member supports the next one. `leaps.rs` tests the raise that comes with a leap.
 
 use palisade_shard::Stop;
 use palisade_types::access::Limit;
@@ -34,7 +34,7 @@ impl Cluster {
 
 #[test]
 fn the_version_rises_once_the_last_member_supports_the_next_and_only_then_is_it_let_through() {
-    let mut c = Cluster::new(|config| config.serves_from = OLD);
+    let mut c = Cluster::new(|config| (config.serves_from, config.begins_at) = (OLD, OLD));
     let leader = c.leader().expect("a leader");
     let others: Vec<usize> = (0..3).filter(|n| *n != leader).collect();
     let ids: Vec<NodeId> = others.iter().map(|n| NodeId(*n as u32 + 1)).collect();
@@ -63,7 +63,9 @@ fn the_version_rises_once_the_last_member_supports_the_next_and_only_then_is_it_
 /// A cluster of this version in which a session holds a lock. Two nodes are restarted with today's build, the third is
 /// gone, and one of the two has just won the election.
 fn elected_on_data_of(version: ClusterVersion) -> (Cluster, usize, SessionId) {
-    let mut c = Cluster::new(|config| (config.supports, config.serves_from) = (version, version));
+    let mut c = Cluster::new(|config| {
+        (config.supports, config.serves_from, config.begins_at) = (version, version, version)
+    });
     let session = c.open();
     assert!(matches!(c.ask_leader(acquire(session, 1)), Reply::Granted { .. }));
     assert_eq!(c.versions(), [version; 3]);
@@ -82,7 +84,7 @@ fn elected_on_data_of(version: ClusterVersion) -> (Cluster, usize, SessionId) {
 }
 
 /// Returns the node that the message was for.
-fn deliver_one(c: &mut Cluster) -> Option<usize> {
+pub(crate) fn deliver_one(c: &mut Cluster) -> Option<usize> {
     c.wire.retain(|(from, to, _)| !c.cut.contains(&(*from, *to)));
     let (from, to, message) = c.wire.pop_front()?;
     c.turn(to, Some(Input::Peer { from: NodeId(from as u32 + 1), message }));
@@ -91,7 +93,7 @@ fn deliver_one(c: &mut Cluster) -> Option<usize> {
 
 #[test]
 fn older_data_is_raised_with_a_member_missing_before_anything_is_proposed_or_answered() {
-    for version in (1..ClusterVersion::OLDEST_SERVED.0).map(ClusterVersion) {
+    for version in (2..ClusterVersion::OLDEST_SERVED.0).map(ClusterVersion) {
         let (mut c, leader, session) = elected_on_data_of(version);
         let first_entry = c.nodes[leader].shard.status().last;
         let open = Request::OpenSession { token: SessionToken(2), ttl_ms: 0, owner: None, incarnation: None };
@@ -158,6 +160,7 @@ fn a_node_holds_the_cluster_back_whether_it_leads_or_not_and_stops_where_that_ha
     for held in 0..3 {
         let id = NodeId(held as u32 + 1);
         let mut c = Cluster::new(|config| {
+            config.begins_at = OLD;
             (config.supports, config.serves_from) = (if config.node == id { OLD } else { NEW }, OLD)
         });
         (0..3).for_each(|node| c.say(node, Some(if node == held { OLD } else { NEW })));
@@ -181,7 +184,9 @@ fn a_node_holds_the_cluster_back_whether_it_leads_or_not_and_stops_where_that_ha
 #[test]
 fn a_version_that_is_raised_too_early_or_not_asked_for_is_found() {
     let held_back = |mutants| {
-        let mut c = Cluster::new(|config| (config.mutants, config.serves_from) = (mutants, OLD));
+        let mut c = Cluster::new(|config| {
+            (config.mutants, config.serves_from, config.begins_at) = (mutants, OLD, OLD)
+        });
         (0..3).for_each(|node| c.say(node, Some(OLD)));
         let versions = c.versions();
         let leader = c.leader().expect("a leader");

@@ -55,8 +55,7 @@ impl Raft {
             || self.led().any(|(id, peer)| id == node && peer.condition.is_full)
     }
 
-    /// Keeps this node from standing until a leader has brought its log up to this index. The node still votes. Call it
-    /// before the first tick.
+    /// Keeps this node from standing until a leader has brought its log up to this index. The node still votes.
     pub fn stand_only_from(&mut self, index: LogIndex) {
         self.stands_from = index;
     }

@@ -241,8 +241,6 @@ mutants! {
     K4: BackupHoldsUncommitted = 103,
     /// Whoever asks for a chunk of a snapshot that is gone is given one of the newest.
     K5: BackupMixesSnapshots = 104,
-    /// A restore into more shards takes each shard's floor only from the keys that it keeps.
-    K6: FloorAfterDrop = 191,
 
     // Cluster versions.
     /// The version of the cluster is raised although some members do not support the next one.

@@ -15,10 +15,6 @@ use palisade_types::{Epoch, Explain, SHARDS_MAX, explain};
 use palisade_wal::{BackupHeader, BackupReader, Identity};
 
 use crate::files::{file_of, header_of, pull_from, shards_in};
-use crate::wait::Wait;
-
-/// How far ahead of this host's clock a restore may be dated, in seconds.
-const AHEAD_MAX: u64 = 24 * 3_600;
 
 /// Why a backup was not restored.
 #[derive(Debug, thiserror::Error)]
@@ -29,20 +25,6 @@ pub enum MakeError {
         /// What is wrong with it.
         error: RestoreError,
     },
-    /// The time given lies before the backup.
-    Early {
-        /// What was given, or the time it is.
-        as_of: u64,
-        /// When the backup was taken, in seconds.
-        taken: u64,
-    },
-    /// The epochs would start higher than they need to, and every restore after it must start above them.
-    Late {
-        /// What was given.
-        as_of: u64,
-        /// What time it is.
-        now: u64,
-    },
     /// The new directory.
     #[error(transparent)]
     Format(#[from] FormatError),
@@ -50,110 +32,35 @@ pub enum MakeError {
 
 explain!(MakeError {
     Self::File { path, error } => error.context(path.display()),
-    Self::Early { as_of, taken } =>
-        format!("--as-of {as_of} is earlier than the backup, which was taken at {taken}, so the old cluster may \
-         have granted locks after that time")
-        .hint("check this host's clock, or give a later --as-of"),
-    Self::Late { as_of, now } =>
-        format!("--as-of {as_of} is more than a day ahead of this host's clock, which reads {now}")
-        .hint("give the time in seconds since 1970"),
     Self::Format(error) => error,
 });
 
 /// What must be the same for all nodes of a new cluster, beside the backup and the options of a format.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Start {
-    /// Seconds since 1970: later than any grant of the old cluster.
-    pub as_of: u64,
-    /// Higher than any epoch of the old cluster, where `as_of` does not see to that.
+    /// Every epoch of the new cluster is higher.
     pub epoch_floor: Epoch,
     /// A multiple of the backup's number of shards. `None` keeps that.
     pub shards: Option<u32>,
-    /// The new cluster raises its floors to the time at which it first has a leader. `as_of` is then only a minimum,
-    /// and may differ between the nodes.
-    pub is_provisional: bool,
 }
 
-impl Start {
-    /// At this time, with the shards of the backup.
-    pub fn at(as_of: u64) -> Start {
-        Start { as_of, epoch_floor: Epoch(0), shards: None, is_provisional: false }
-    }
-
-    /// When the new cluster first has a leader, and not before this time. Prefer this to [`Start::at`], with which a
-    /// restore that is repeated with the same time grants the same fences again.
-    pub fn not_before(as_of: u64) -> Start {
-        Start { is_provisional: true, ..Start::at(as_of) }
-    }
-}
-
-/// Makes the directory of a node of a new cluster with one shard. `spec` says which, as for [`format::format`]; its limits
-/// are replaced by those of the backup. `as_of`, in seconds since 1970, and `epoch_floor` must be the same for
-/// all nodes of the new cluster, and later, and higher, than any grant of the old one; `now` is what this host's
-/// clock says, in the same seconds.
-///
-/// The old cluster must have stopped. This blocks until its leases have ended, which takes at least the default TTL.
-/// [`restore_shards`] leaves that wait to its caller.
-///
-/// # Errors
-/// [`MakeError`]; a directory that is not empty is never touched.
-pub fn restore(
-    file: &Path,
-    dir: &Path,
-    spec: &FormatSpec,
-    as_of: u64,
-    epoch_floor: Epoch,
-    now: u64,
-) -> Result<(Identity, FirstState), MakeError> {
-    if spec.shards != 1 {
-        return Err(FormatError::Spec(
-            "`restore` creates only one shard".hint("use `restore_shards` for several shards"),
-        )
-        .into());
-    }
-    let start = Start { epoch_floor, shards: Some(1), ..Start::at(as_of) };
-    let (identity, mut first) = restore_shards(file, dir, spec, start, now, |ttl| Wait::begin(ttl).sleep())?;
-    Ok((identity, first.shards.swap_remove(0)))
-}
-
-/// The same for any number of shards, which `start` names in place of `spec`. `backup` is a file or a stream with
-/// all shards, or the directory with the files of several shards.
-///
-/// `wait` is called before the node's files are written, with the longest TTL that clients of the old cluster are assumed
-/// to have. It must not return until their TTL has passed since the old cluster stopped, or a key can have two holders.
-///
-/// # Errors
-/// As [`restore`].
-pub fn restore_shards(
-    backup: &Path,
-    dir: &Path,
-    spec: &FormatSpec,
-    start: Start,
-    now: u64,
-    wait: impl FnOnce(Duration),
-) -> Result<(Identity, FirstStates), MakeError> {
-    Prepared::read(backup, spec, start, now)?.write(dir, wait)
-}
-
-/// The two halves of [`restore_shards`], for a caller that checks the new state before it waits.
+/// The first states of a node of a new cluster, which the caller can check before they are written.
 pub struct Prepared {
     spec: FormatSpec,
     first: FirstStates,
 }
 
 impl Prepared {
-    /// Replays the backup, and writes nothing.
+    /// Replays the backup, and writes nothing. `backup` is a file or a stream with all shards, or the directory with
+    /// the files of several shards. `spec` names the node as for [`format::format`], but its limits are replaced by
+    /// those of the backup, and its shards by those of `start`.
     ///
     /// # Errors
-    /// As [`restore`], for the backup and the time.
-    pub fn read(backup: &Path, spec: &FormatSpec, start: Start, now: u64) -> Result<Prepared, MakeError> {
-        let Start { as_of, shards, .. } = start;
-        if as_of > now.saturating_add(AHEAD_MAX) {
-            return Err(MakeError::Late { as_of, now });
-        }
-        let (restoration, old) = replay(backup, shards, Some(start))?;
-        let spec = FormatSpec { limits: old.limits, shards: shards.unwrap_or(old.shards), ..spec.clone() };
+    /// [`MakeError`].
+    pub fn read(backup: &Path, spec: &FormatSpec, start: Start) -> Result<Prepared, MakeError> {
+        let (restoration, old) = replay(backup, start)?;
+        let shards = start.shards.unwrap_or(old.shards);
+        let spec = FormatSpec { limits: old.limits, shards, ..spec.clone() };
         let first = restoration.finish(spec.cluster_id()).map_err(bad(backup))?;
         Ok(Prepared { spec, first })
     }
@@ -162,10 +69,12 @@ impl Prepared {
         &self.first
     }
 
-    /// Calls `wait` as [`restore_shards`] does, and makes the directory.
+    /// Makes the directory. `wait` is called before the node's files are written, with the longest TTL that clients of
+    /// the old cluster can have. It must not return until that TTL has passed since the old cluster stopped, or a key
+    /// can have two holders.
     ///
     /// # Errors
-    /// As [`restore`], for the directory.
+    /// [`MakeError`]; a directory that is not empty is never touched.
     pub fn write(
         self,
         dir: &Path,
@@ -185,52 +94,27 @@ impl Prepared {
     }
 }
 
-/// Does all that a restore would, and writes nothing.
+/// Does all that a restore into this many shards would, and writes nothing. [`FirstStates::split_writes`] has the
+/// writes that would then fail.
 ///
 /// # Errors
-/// As [`restore`], for the file.
-pub fn verify(file: &Path) -> Result<FirstState, MakeError> {
-    Ok(verify_shards(file)?.shards.swap_remove(0))
-}
-
-/// The same, with the states of all shards.
-///
-/// # Errors
-/// As [`verify`].
-pub fn verify_shards(backup: &Path) -> Result<FirstStates, MakeError> {
-    verify_growth(backup, None)
-}
-
-/// The same for a restore into this many shards. [`FirstStates::split_writes`] has the writes that would then fail.
-///
-/// # Errors
-/// As [`verify`], and if the backup's shards cannot be split into that many.
-pub fn verify_growth(backup: &Path, shards: Option<u32>) -> Result<FirstStates, MakeError> {
-    let (restoration, old) = replay(backup, shards, None)?;
+/// [`MakeError`], also if the backup's shards cannot be split into that many.
+pub fn verify(backup: &Path, shards: Option<u32>) -> Result<FirstStates, MakeError> {
+    let (restoration, old) = replay(backup, Start { shards, ..Start::default() })?;
     restoration.finish(old.cluster).map_err(bad(backup))
 }
 
-/// Reads all files of a backup. Returns the header of the first, too. Without `start`, the time is that of the backup.
-fn replay(
-    backup: &Path,
-    shards: Option<u32>,
-    start: Option<Start>,
-) -> Result<(Restoration, BackupHeader), MakeError> {
+/// Reads all files of a backup. Returns the header of the first, too.
+fn replay(backup: &Path, start: Start) -> Result<(Restoration, BackupHeader), MakeError> {
     let mut begun = None;
     let mut add = |reader: &mut BackupReader<'_>, file: &Path| {
         let header = reader.header();
-        let Start { as_of, epoch_floor, is_provisional, .. } =
-            start.unwrap_or(Start::at(header.taken_ms / 1_000));
-        if as_of < header.taken_ms / 1_000 {
-            return Err(MakeError::Early { as_of, taken: header.taken_ms / 1_000 });
-        }
         let (restoration, _) = match &mut begun {
             Some(begun) => begun,
             None => {
-                let shards = shards.unwrap_or(header.shards);
+                let shards = start.shards.unwrap_or(header.shards);
                 check_growth(header.shards, shards).map_err(FormatError::Spec)?;
-                let begin = if is_provisional { Restoration::not_before } else { Restoration::at };
-                begun.insert((begin(as_of, epoch_floor, shards), header.clone()))
+                begun.insert((Restoration::new(start.epoch_floor, shards), header.clone()))
             }
         };
         restoration.add(reader).map_err(bad(file))

@@ -15,24 +15,8 @@ use crate::shards::ShardDir;
 /// # Errors
 /// When the system refuses.
 pub fn write_state(of: &ShardDir, id: SnapshotId, chunks: &[Vec<u8>]) -> Result<(), DirectoryError> {
-    files(of, id, chunks)?.into_iter().try_for_each(|part| write(&of.dir, part))
-}
-
-/// Adds a newer snapshot to such a shard, whose log must still be empty. After a crash, the shard begins with either the
-/// old snapshot or the new one.
-///
-/// # Errors
-/// When the system refuses.
-pub fn replace_state(of: &ShardDir, id: SnapshotId, chunks: &[Vec<u8>]) -> Result<(), DirectoryError> {
-    write(&of.dir, files(of, id, chunks)?.remove(0))
-}
-
-fn files<'a>(
-    of: &ShardDir,
-    id: SnapshotId,
-    chunks: &'a [Vec<u8>],
-) -> Result<Vec<FirstFile<'a>>, DirectoryError> {
-    Ok(first_files(&of.identity, of.shard, id, chunks, [draw()?, draw()?]))
+    let files = first_files(&of.identity, of.shard, id, chunks, [draw()?, draw()?]);
+    files.into_iter().try_for_each(|part| write(&of.dir, part))
 }
 
 fn draw() -> Result<u128, DirectoryError> {

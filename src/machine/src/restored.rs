@@ -1,9 +1,8 @@
 //! Makes the state of a new cluster from the backup of another (`docs/operate/backup.md`).
 //!
-//! A backup knows nothing of later grants. So all sessions and holds of the old cluster end, and every epoch is
-//! raised to a floor that the old cluster cannot have reached. A resource then refuses the old fences as soon
-//! as it has seen a new one. A key whose holder asked for quarantine goes into quarantine: no fence protects
-//! its resource, and the old holder may still be at work.
+//! A backup knows nothing of later grants. So all sessions and holds of the old cluster end, and the new cluster
+//! begins with a leap, which passes the numbers that the old one has used since. A key whose holder asked for
+//! quarantine goes into quarantine: no fence protects its resource, and the old holder may still be at work.
 //!
 //! A restore is also how a cluster gets more shards: each new one starts from an old one, and keeps its [`Share`].
 
@@ -12,9 +11,14 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::RELEASES_PER_ENTRY;
 use palisade_types::shards::shard_of;
-use palisade_types::{Cause, Epoch, Mutant, Name, OperatorAct, ShardId, TransitionKind, explain};
+use palisade_types::{
+    Cause, ClusterVersion, Epoch, LogIndex, Mutant, Name, OperatorAct, Revision, ShardId, TransitionKind,
+    explain,
+};
 
+use crate::command::{Command, CommandRef};
 use crate::containers::slab::{NONE, Slot};
+use crate::handlers::leaps::{TOLERANCE, number_of};
 use crate::machine::{Applied, Machine};
 use crate::records::acts::Record;
 use crate::records::claims::State;
@@ -30,7 +34,7 @@ pub enum FloorError {
 
 explain!(FloorError {
     Self::TooHigh(epoch) => format!("the epochs would start above {epoch}, which leaves too few epochs below 2^63")
-        .hint("check this host's clock and the epoch floor"),
+        .hint("check the value of --epoch-floor"),
 });
 
 /// What a restore made of a state.
@@ -48,6 +52,20 @@ pub struct Restored {
     pub waits: u64,
     /// Ephemeral keys that went with their sessions.
     pub values: u64,
+}
+
+/// How far the epochs of a state are ahead of the date. Leads can be compared without a clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lead {
+    date: u64,
+    ahead: u64,
+}
+
+impl Lead {
+    /// If `other` is further ahead, the floor with which a restore of this state is as far ahead.
+    pub fn floor_to_match(self, other: Lead) -> Option<Epoch> {
+        (other.ahead > self.ahead + TOLERANCE).then(|| Epoch(self.date.saturating_add(other.ahead)))
+    }
 }
 
 /// One shard of a new cluster.
@@ -69,10 +87,12 @@ pub const RESTORE_FLOOR_MAX: Epoch = Epoch((1 << 62) + (1 << 56));
 
 impl Machine {
     /// Makes this the first state of a new cluster, as of the next index: ends all sessions, which empties all
-    /// queues, releases all holds that did not ask for quarantine, and removes all ephemeral keys; raises
-    /// every epoch to the highest of `floor` and of all there are; and puts that on record. Keeps lasting keys, records of
-    /// keys with their classes, pasts, notes, slots and sizes, what is out of service, the registry of resources, the access document, the limits, and what
-    /// operators did. Equal states and arguments give equal states. Unlike a command it does as much work as there is state.
+    /// queues, releases all holds that did not ask for quarantine, and removes all ephemeral keys. The state gets the
+    /// version with leaps and has no birth, and every later grant is above `floor` and above all epochs there are.
+    ///
+    /// Keeps lasting keys, records of keys with their classes, pasts, notes, slots and sizes, what is out of service,
+    /// the registry of resources, the access document, the limits, and what operators did. Equal states and arguments
+    /// give equal states. Unlike a command it does as much work as there is state.
     ///
     /// # Errors
     /// [`FloorError`] when the floor would be above [`RESTORE_FLOOR_MAX`]; nothing has changed then.
@@ -102,26 +122,17 @@ impl Machine {
         reason: Name,
         share: Option<Share>,
     ) -> Result<Restored, FloorError> {
-        let at = When {
-            revision: palisade_types::Revision(at.index.0 + self.leaps.offset),
-            clock_ms: at.clock_ms,
-        };
+        let at = When { revision: Revision(at.index.0 + self.leaps.offset), clock_ms: at.clock_ms };
         assert!(at.revision > self.applied && !self.is_frozen(), "a restore comes behind everything else");
-        // Before anything is dropped: a key of the share may have no record, and live on only in the old floor.
-        let floor = match share.filter(|_| self.mutants.has(Mutant::FloorAfterDrop)) {
-            None => self.highest_epoch().max(floor),
-            Some(share) => {
-                let kept = self.locks.records.iter().filter(|(_, lock)| share.has(&lock.key));
-                kept.map(|(_, lock)| lock.epoch).fold(floor, Epoch::max)
-            }
-        };
+        let floor = self.highest_epoch().max(floor);
         if floor > RESTORE_FLOOR_MAX {
             return Err(FloorError::TooHigh(floor));
         }
         self.applied = at.revision;
         let at = When { clock_ms: self.stamp(at.clock_ms), ..at };
+        self.raise_version(ClusterVersion::LEAPS);
         // They are those of the old cluster.
-        (self.members, self.provisional_since) = (None, None);
+        (self.members, self.leaps.birth, self.leaps.shown) = (None, None, None);
         self.roll = Roll::default();
         // A record that loses its holder below is notable, and so is not packed again.
         self.locks.unpack_all();
@@ -137,7 +148,7 @@ impl Machine {
             self.keep_only(at, share);
         }
         if !self.mutants.has(Mutant::RestoreKeepsEpochs) {
-            self.raise_epochs(floor);
+            self.leaps.floor = floor;
         }
         let act = OperatorAct::Restore { floor };
         self.acts.push(Record { revision: at.revision, clock_ms: at.clock_ms, act, by, reason });
@@ -145,37 +156,42 @@ impl Machine {
         Ok(Restored { floor, sessions, released: held - quarantined, quarantined, waits, values })
     }
 
-    /// Marks a state that was just restored as provisional. Its floors are those of this time, in milliseconds since 1970.
-    pub fn make_provisional(&mut self, as_of_ms: u64) {
-        self.provisional_since = Some(as_of_ms);
+    /// The last date that this state knows, at this reading of the cluster clock.
+    pub fn last_date_ms(&self, clock_ms: u64) -> Option<u64> {
+        self.date(clock_ms).max(self.provisional_since)
     }
 
-    /// The time of this state's floors, if they are provisional. No command may be applied to such a state, because the
-    /// cluster's first leader has yet to [raise the floors](Machine::settle_floors) to its own time.
+    /// Keeps all later leaps as far ahead of their dates as this state is ahead of this date. The old cluster has gone
+    /// on counting from there, so a leap to the date alone would not pass its numbers.
+    pub fn stay_ahead(&mut self, date_ms: u64) -> Lead {
+        self.keep_lead(date_ms, self.highest_epoch());
+        Lead { date: number_of(date_ms), ahead: self.leaps.epoch_lead }
+    }
+
+    /// The time of the restore, if this state was read from a snapshot that a restore of release 0.1.5 has written. The
+    /// nodes of such a restore have different states, whose numbers are those of their times.
     pub fn provisional_since(&self) -> Option<u64> {
         self.provisional_since
     }
 
-    /// Raises the epochs and the revision of a provisional state by this much, and makes the state final. Returns the floor
-    /// of epochs.
-    ///
-    /// # Errors
-    /// As [`Machine::restore_as_new`].
-    ///
-    /// # Panics
-    /// When the state is not provisional, or a snapshot is being taken.
-    pub fn settle_floors(&mut self, by: u64) -> Result<Epoch, FloorError> {
-        assert!(self.provisional_since.is_some() && !self.is_frozen(), "floors are settled once");
-        let floor = Epoch(self.locks.epoch_floor.0.saturating_add(by));
-        if floor > RESTORE_FLOOR_MAX {
-            return Err(FloorError::TooHigh(floor));
+    /// What [`Machine::birth`] will be after these commands, which follow this state in the log.
+    pub fn birth_after<'a>(&self, log: impl Iterator<Item = (LogIndex, &'a [u8])>) -> Option<Revision> {
+        let mut bare = Machine::new(self.limits, self.shard, 0, self.mutants);
+        (bare.version, bare.applied, bare.leaps) = (self.version, self.applied, self.leaps);
+        for (index, command) in log {
+            if bare.leaps.birth.is_some() {
+                break;
+            }
+            bare.applied = Revision(index.0 + bare.leaps.offset);
+            if let Some(version) = Command::raises_to(command) {
+                bare.raise_version(version);
+            } else if Command::is_leap(command)
+                && let Ok(CommandRef::Leap { date_ms }) = CommandRef::decode(command)
+            {
+                bare.leap(date_ms);
+            }
         }
-        self.raise_epochs(floor);
-        if let Some(restore) = self.acts.0.back_mut() {
-            restore.act = OperatorAct::Restore { floor };
-        }
-        (self.applied.0, self.provisional_since) = (self.applied.0 + by, None);
-        Ok(floor)
+        bare.birth()
     }
 
     /// The longest TTL of the live sessions, and of all that were opened at a version that records it, in milliseconds.
@@ -272,16 +288,8 @@ impl Machine {
     }
 
     fn live_slots(&self) -> Vec<Slot> {
-        let ids = self.sessions.after(palisade_types::Revision(0)).map(|session| session.opened);
+        let ids = self.sessions.after(Revision(0)).map(|session| session.opened);
         ids.filter_map(|opened| self.sessions.find(opened)).collect()
-    }
-
-    fn raise_epochs(&mut self, floor: Epoch) {
-        let slots: Vec<Slot> = self.locks.records.iter().map(|(slot, _)| slot).collect();
-        for slot in slots {
-            self.locks.records[slot].epoch = floor;
-        }
-        self.locks.epoch_floor = floor;
     }
 
     /// The bug to be found.

@@ -169,8 +169,7 @@ impl Cluster {
         let is_ready = self.members.is_formed()
             && self.probe.is_none()
             && self.rejection.is_none()
-            && (now >= self.introduced || self.peers.all_linked())
-            && group.settle_floors(now, self.kin.objection(now).is_none());
+            && (now >= self.introduced || self.peers.all_linked());
         if is_ready {
             group.start(
                 now,
@@ -185,8 +184,8 @@ impl Cluster {
     pub(crate) fn problems(&self, now: Time, group: &Group) -> Vec<Problem> {
         let node = group.node();
         let objection = || self.kin.objection(now).map(|why| Reason::Forming.because(why.context("forming")));
-        let is_provisional = self.members.is_formed() && group.is_provisional();
-        let wait = is_provisional.then(|| objection().or_else(|| group.provisional_trouble(now))).flatten();
+        let is_unborn = self.members.is_formed() && group.is_unborn();
+        let wait = is_unborn.then(|| objection().or_else(|| group.provisional_trouble())).flatten();
         let wait = self.probe.as_ref().map(|_| Reason::Forming.because(probe::UNFINISHED)).or(wait);
         let wait = wait.map(|trouble| health::own(node, Severity::NotReady, trouble));
         let refusals = self.refused.iter().filter_map(|(&peer, &reason)| self.refusal(peer, reason));

@@ -1,8 +1,8 @@
 //! One Raft group: its shard and its disk. It takes inputs and hands out actions, and never sees a socket.
 
+mod birth;
 mod config;
 mod endings;
-mod floors;
 mod gauges;
 mod notes;
 mod stages;
@@ -25,8 +25,8 @@ use palisade_wal::{Identity, Recovered};
 use palisade_wire::{Query, Request};
 use tokio::sync::oneshot;
 
+use self::birth::Birth;
 use self::endings::Endings;
-use self::floors::Floors;
 use self::stages::Stages;
 use crate::disk::Disk;
 use crate::exit::fatal;
@@ -49,7 +49,7 @@ pub(crate) struct Parts {
 }
 
 enum State {
-    /// The parts are missing only while [`Group::start`] runs, and while the floors of a restore are stored.
+    /// The parts are missing only while [`Group::start`] runs.
     Forming(Option<Box<Parts>>),
     Running(Box<Shard>),
 }
@@ -59,8 +59,7 @@ pub(crate) struct Group {
     pub(crate) disk: Disk,
     pub(crate) history: Keeper,
     state: State,
-    /// Only at the first leader of a restored cluster, until it starts.
-    floors: Option<Floors>,
+    birth: Birth,
     /// What the shard has asked for in this turn.
     actions: Actions,
     identity: Identity,
@@ -98,7 +97,7 @@ impl Group {
             boot: parts.config.boot,
             lease_reads: parts.config.lease_reads,
             version_at_start: parts.version,
-            floors: Floors::of(&parts),
+            birth: Birth::of(&parts),
             state: State::Forming(Some(Box::new(parts))),
             supported: BTreeMap::new(),
             stages: Stages::new(clock::now()),
@@ -145,10 +144,6 @@ impl Group {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
         if let State::Running(shard) = &mut self.state {
             shard.handle(now, input, &mut self.actions);
-        } else if let (Some(Floors::Waiting(first)), Input::Health { from, report }) =
-            (&mut self.floors, input)
-        {
-            first.on_report(now, from, &report);
         }
     }
 
@@ -200,6 +195,7 @@ impl Group {
         let State::Running(shard) = &mut self.state else { return None };
         let report = shard.report_health(now, of_host);
         shard.set_timed(self.stages.totals());
+        self.stand_if_highest(now);
         Some(report)
     }
 

@@ -199,6 +199,12 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     shard.authenticates = view.guard().has_files();
     shard.client_cores += cores.sockets.len() as u16;
     let (version, supports) = (version_needed(state.as_ref(), &recovered.blocks), shard.supports);
+    let is_new = identity.is_founder() && directory::boot(dir, &identity)?.value().members.is_empty();
+    if is_new && supports < shard.begins_at {
+        return Err(
+            DirectoryError::HeldBack { dir: dir.to_owned(), version: shard.begins_at, supports }.into()
+        );
+    }
     if version > supports {
         return Err(DirectoryError::Ahead { dir: dir.to_owned(), version, supports }.into());
     }

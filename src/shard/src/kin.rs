@@ -2,13 +2,16 @@
 //! (`docs/internals/cluster.md`, "A cluster and its successor").
 //!
 //! Two clusters are *kin* if they descend from the same `palisade format`. A restore passes on half of the format ID, so
-//! every node and every backup knows its kin without any further record. The later of two has the higher log index,
-//! because a restore begins above all earlier revisions.
+//! every node and every backup knows its kin without any further record. The later of two has the higher
+//! [birth](Machine::birth). Revisions say nothing, because an old cluster leaps too when it returns.
 
 use core::time::Duration;
 
-use palisade_types::{ClusterId, LogIndex};
+use palisade_machine::Machine;
+use palisade_types::{Block, ClusterId, LogIndex, Revision};
 use palisade_wire::PeerExtras;
+
+use crate::config::ShardConfig;
 
 /// A cluster counts as serving for so long after it had a leader, so that an election does not hide it.
 pub const SERVING_FOR: Duration = Duration::from_secs(10);
@@ -29,13 +32,21 @@ pub(crate) fn are_kin(one: ClusterId, other: ClusterId) -> bool {
     one != other && (one.0 ^ other.0) & INHERITED == 0
 }
 
-/// Whether kin that has answered at `address`, the address of a current member, has replaced this cluster. `reached` is
-/// the highest index that this node has.
+/// The birth of the cluster, for a node that starts from this state and has not applied this log yet.
+pub fn stored_birth(config: &ShardConfig, state: Option<&Machine>, blocks: &[Block]) -> Option<Revision> {
+    let empty = Machine::new(config.limits, config.shard, 0, config.mutants);
+    let state = state.unwrap_or(&empty);
+    let log = blocks.iter().flat_map(|block| (block.first().0..).map(LogIndex).zip(block.commands()));
+    state.birth_after(log.filter(|(index, _)| *index > state.index()))
+}
+
+/// Whether kin that has answered at `address`, the address of a current member, has replaced the cluster with this
+/// birth.
 ///
-/// A node that only gets the connection, through stale DNS or a wrong route, has another address of its own. A node with
-/// an empty log has just joined, and cannot tell which cluster is the later one.
-pub fn is_successor(kin: &PeerExtras, address: &str, reached: LogIndex) -> bool {
-    kin.address.eq_ignore_ascii_case(address) && reached > LogIndex(0) && kin.serving > Some(reached)
+/// A node that only gets the connection, through stale DNS or a wrong route, has another address of its own. A node
+/// that knows no birth is new, and cannot tell which cluster is the later one.
+pub fn is_successor(kin: &PeerExtras, address: &str, birth: Option<Revision>) -> bool {
+    kin.address.eq_ignore_ascii_case(address) && birth.is_some() && kin.serving > birth
 }
 
 #[cfg(test)]
@@ -56,15 +67,15 @@ mod tests {
 
     #[test]
     fn only_later_kin_that_serves_and_owns_the_address_is_a_successor() {
-        let is = |address: &str, serving: Option<u64>, reached| {
+        let is = |address: &str, serving: Option<u64>, birth: u64| {
             let mut kin = PeerExtras::default();
-            (kin.address, kin.serving) = (address.into(), serving.map(LogIndex));
-            is_successor(&kin, "one.prod:7400", LogIndex(reached))
+            (kin.address, kin.serving) = (address.into(), serving.map(Revision));
+            is_successor(&kin, "one.prod:7400", Some(Revision(birth)).filter(|_| birth > 0))
         };
         assert!(is("one.prod:7400", Some(90), 80) && is("ONE.prod:7400", Some(90), 80));
         assert!(!is("one.drill:7400", Some(90), 80) && !is("one.prod:7401", Some(90), 80));
         assert!(!is("one.prod:7400", None, 80), "a stray node of an abandoned restore");
         assert!(!is("one.prod:7400", Some(70), 80), "the predecessor");
-        assert!(!is("one.prod:7400", Some(90), 0) && !is("one.prod:7400", Some(90), u64::MAX));
+        assert!(!is("one.prod:7400", Some(90), 0), "this node has just joined");
     }
 }

@@ -32,8 +32,6 @@ mod announcement;
 mod apply;
 mod config;
 mod counters;
-pub mod first_leader;
-mod floors;
 mod foreign;
 pub mod formation;
 mod health;
@@ -63,7 +61,6 @@ pub use action::{Actions, Deposal, Note, Passed, Stage, Stop};
 pub use announcement::Announcement;
 pub use config::{Founding, ShardConfig};
 pub use counters::Counters;
-pub use floors::floor_to_pass;
 pub use formation::{Formation, PeerDecision, Stranger};
 pub use input::{CoreId, DrainId, Input, SLOT_BITS};
 pub use palisade_machine::{Machine, Restored, timings};
@@ -76,7 +73,9 @@ pub use replica::lag::LAG_MAX;
 pub use replica::reports::{HealthReport, Stamp};
 pub use replica::snapshot::load::{StateError, StateLoader, read_state};
 pub use replica::versions::version_needed;
-pub use restored::{Contents, FirstState, FirstStates, Restoration, RestoreError, check_growth, first_state};
+pub use restored::{
+    Contents, FirstState, FirstStates, Restoration, RestoreError, check_growth, first_state, lead_of,
+};
 pub use shard::Shard;
 pub use split_writes::SplitWrites;
 pub use starts::{Astray, Showing};

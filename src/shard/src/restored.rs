@@ -7,10 +7,11 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use palisade_machine::{Applied, ApplyError, FloorError, Machine, Restore, Restored, Share, SnapshotFault};
+use palisade_machine::{
+    Applied, ApplyError, FloorError, Lead, Machine, Restore, Restored, Share, SnapshotFault,
+};
 use palisade_types::access::Document;
 use palisade_types::hash::hash128;
-use palisade_types::limits::TTL_DEFAULT;
 use palisade_types::shards::{SHARDS_MAX, all_shards};
 use palisade_types::{
     Block, ClusterId, ClusterIdentity, ClusterLimits, Diagnostic, Edge, Epoch, Explain, LogIndex, Mutants,
@@ -18,7 +19,6 @@ use palisade_types::{
 };
 use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot_of};
 
-use crate::floors::Floors;
 use crate::kin;
 use crate::split_writes::SplitWrites;
 
@@ -58,6 +58,8 @@ pub struct FirstState {
     pub digest: u128,
     /// What became of the old state.
     pub restored: Restored,
+    /// How far the new epochs will be ahead of the date.
+    pub lead: Lead,
     /// The new cluster, of which the state is.
     pub cluster: ClusterId,
     /// The name of the snapshot.
@@ -70,8 +72,7 @@ pub struct FirstState {
 pub struct FirstStates {
     /// By the numbers of the new shards. The first of them have one old shard each, and the later ones repeat these.
     pub shards: Vec<FirstState>,
-    /// For so long after the old cluster has stopped, its clients are assumed to rely on their locks. It is the longest TTL
-    /// that the backup knows, and at least the default TTL, because sessions may have been opened after the backup.
+    /// For so long after the old cluster has stopped, its clients may rely on their locks.
     pub longest_ttl_ms: u32,
     /// The old shards whose access document or limits are not those of shard 0. Their keys keep what they had.
     pub unlike: Vec<ShardId>,
@@ -105,8 +106,6 @@ impl FirstStates {
 /// Makes the first states of a new cluster from the backups of all shards of an old one.
 pub struct Restoration {
     floor: Epoch,
-    as_of: Option<u64>,
-    is_provisional: bool,
     shards: u32,
     old: Vec<OldShard>,
     settings: Option<String>,
@@ -117,48 +116,26 @@ pub struct Restoration {
 /// A backup that was read, and what has become of it.
 struct OldShard {
     header: BackupHeader,
-    floors: Floors,
-    is_provisional: bool,
+    /// The date at the end of the backup.
+    date_ms: u64,
     digest: u128,
     longest_ttl_ms: u32,
     contents: Contents,
     rules: (Option<Arc<Document>>, ClusterLimits),
     /// The new shards, with their chunks.
-    heirs: Vec<(ShardId, Restored, Vec<Vec<u8>>)>,
+    heirs: Vec<(ShardId, Restored, Lead, Vec<Vec<u8>>)>,
 }
 
 impl Restoration {
-    /// For a cluster of so many shards. Every epoch there is above `floor`. Epochs and revisions are above all in the backup.
+    /// For a cluster of so many shards. Every epoch there is above `floor`.
     pub fn new(floor: Epoch, shards: u32) -> Restoration {
         Restoration {
             floor,
-            as_of: None,
-            is_provisional: false,
             shards,
             old: Vec::new(),
             settings: None,
             identity: None,
             split_writes: SplitWrites::default(),
-        }
-    }
-
-    /// The same at this time, in seconds since 1970. Epochs and revisions are also above those used since the backup.
-    pub fn at(as_of: u64, floor: Epoch, shards: u32) -> Restoration {
-        Restoration { as_of: Some(as_of), ..Restoration::new(floor, shards) }
-    }
-
-    /// The same with provisional floors, which the new cluster's first leader [raises](crate::first_leader) to its own
-    /// time. So the nodes of one cluster may be restored with different times.
-    pub fn not_before(as_of: u64, floor: Epoch, shards: u32) -> Restoration {
-        Restoration { is_provisional: true, ..Restoration::at(as_of, floor, shards) }
-    }
-
-    fn floors(&self, taken_ms: u64) -> Floors {
-        let (asked, as_of_ms) = (self.floor, self.as_of.map(|as_of| as_of.saturating_mul(1_000)));
-        match self.is_provisional {
-            // A backup from the first second of a restored cluster must not seem to be ahead of the time.
-            true => Floors { asked, taken_ms, as_of_ms: as_of_ms.max(Some(taken_ms.saturating_add(1))) },
-            false => Floors { asked, taken_ms: taken_ms - taken_ms % 1_000, as_of_ms },
         }
     }
 
@@ -190,8 +167,8 @@ impl Restoration {
         self.settings = self.settings.take().or_else(|| reader.settings().map(String::from));
         let document = machine.access().map(|in_force| Arc::clone(&in_force.document));
         let mut old = OldShard {
-            floors: self.floors(header.taken_ms),
-            is_provisional: self.is_provisional,
+            // The clock of the host that took the backup is the last resort, because no majority has checked it.
+            date_ms: machine.last_date_ms(header.end.clock_ms).unwrap_or(header.taken_ms),
             digest: reader.digest(),
             longest_ttl_ms: machine.longest_ttl_ms(),
             contents: Contents {
@@ -204,7 +181,7 @@ impl Restoration {
             header,
         };
         if self.shards == old.header.shards {
-            old.bequeath(machine, None)?;
+            old.bequeath(machine, self.floor, None)?;
         } else {
             let whole = chunks_of(&mut machine);
             drop(machine);
@@ -212,7 +189,7 @@ impl Restoration {
             for shard in all_shards(self.shards).filter(|new| new.0 % shards == from.0) {
                 let mut copy = Restore::new(old.header.limits, from, 0, Mutants::NONE);
                 whole.iter().try_for_each(|chunk| copy.push(chunk))?;
-                old.bequeath(copy.finish()?, Some(Share { shard, shards: self.shards }))?;
+                old.bequeath(copy.finish()?, self.floor, Some(Share { shard, shards: self.shards }))?;
             }
         }
         self.old.push(old);
@@ -253,24 +230,18 @@ impl Restoration {
         };
         let unlike =
             self.old.iter().filter(|old| old.rules != first.rules).map(|old| old.header.shard).collect();
-        let longest_ttl_ms =
-            self.old.iter().map(|old| old.longest_ttl_ms).fold(TTL_DEFAULT.as_millis() as u32, u32::max);
-        let cluster = match self.is_provisional {
-            true => {
-                kin::heir_of(first.header.cluster, provisional_cluster_of(formatted, self.floor, &self.old))
-            }
-            false => cluster_of(formatted, &self.old),
-        };
+        let longest_ttl_ms = self.old.iter().map(|old| old.longest_ttl_ms).fold(0, u32::max);
+        let cluster = kin::heir_of(first.header.cluster, cluster_of(formatted, self.floor, &self.old));
         let contents = self.old.iter().map(|old| old.contents).collect();
         let mut shards = BTreeMap::new();
-        for OldShard { header, floors, digest, heirs, .. } in self.old {
+        for OldShard { header, digest, heirs, .. } in self.old {
             let end = header.end;
-            let edge = Edge { index: floors.revision(end.index), chain: chain_of(cluster, end.chain), ..end };
-            for (shard, restored, chunks) in heirs {
+            let edge = Edge { index: end.index.next(), chain: chain_of(cluster, end.chain), ..end };
+            for (shard, restored, lead, chunks) in heirs {
                 let id = snapshot_of(edge, chunks.iter().map(Vec::as_slice));
                 shards.insert(
                     shard,
-                    FirstState { header: header.clone(), digest, restored, cluster, id, chunks },
+                    FirstState { header: header.clone(), digest, restored, lead, cluster, id, chunks },
                 );
             }
         }
@@ -288,20 +259,22 @@ impl Restoration {
 
 impl OldShard {
     /// Makes a new shard of this one's state: of all of it, or of a share.
-    fn bequeath(&mut self, mut machine: Machine, share: Option<Share>) -> Result<(), RestoreError> {
+    fn bequeath(
+        &mut self,
+        mut machine: Machine,
+        floor: Epoch,
+        share: Option<Share>,
+    ) -> Result<(), RestoreError> {
         let BackupHeader { cluster, end, .. } = &self.header;
         let reason =
             format!("from a backup of cluster {cluster} up to index {} of term {}", end.index, end.term);
         let (Ok(by), Ok(reason)) = (Name::new(BY), Name::new(&reason)) else {
             return Err(RestoreError::Unfit("cannot create the audit record of the restore".into()));
         };
-        let at = Applied { index: self.floors.revision(end.index), clock_ms: end.clock_ms };
-        let floor = self.floors.epoch(machine.highest_epoch());
+        let at = Applied { index: end.index.next(), clock_ms: end.clock_ms };
         let restored = machine.restore_share(at, floor, by, reason, share)?;
-        if let Some(as_of_ms) = self.floors.as_of_ms.filter(|_| self.is_provisional) {
-            machine.make_provisional(as_of_ms);
-        }
-        self.heirs.push((machine.shard(), restored, chunks_of(&mut machine)));
+        let lead = machine.stay_ahead(self.date_ms);
+        self.heirs.push((machine.shard(), restored, lead, chunks_of(&mut machine)));
         Ok(())
     }
 }
@@ -337,7 +310,18 @@ pub fn first_state(
     Ok(restoration.finish(formatted)?.shards.swap_remove(0))
 }
 
-pub(crate) fn chunks_of(machine: &mut Machine) -> Vec<Vec<u8>> {
+/// How far the epochs of a stored shard are ahead of the date in its own log, whose last entry has this reading of the
+/// cluster clock. `None` if nothing can have been granted by such epochs, so a mistyped floor can still be corrected.
+///
+/// # Errors
+/// When a block cannot be applied.
+pub fn lead_of(mut state: Machine, blocks: &[Block], clock_ms: u64) -> Result<Option<Lead>, RestoreError> {
+    blocks.iter().try_for_each(|block| apply(&mut state, block))?;
+    let has_begun = state.birth().is_some() && !(blocks.is_empty() && state.provisional_since().is_some());
+    Ok(state.date(clock_ms).filter(|_| has_begun).map(|date_ms| state.stay_ahead(date_ms)))
+}
+
+fn chunks_of(machine: &mut Machine) -> Vec<Vec<u8>> {
     machine.freeze();
     core::iter::from_fn(|| machine.next_chunk()).collect()
 }
@@ -407,22 +391,8 @@ fn why(error: ApplyError) -> Diagnostic {
 
 /// The id of a restored cluster: nodes that were restored from other backups, or with other floors, are
 /// strangers to each other.
-fn cluster_of(formatted: ClusterId, backups: &[OldShard]) -> ClusterId {
-    let mut bytes = b"palisade restored cluster, version 2\n".to_vec();
-    let mut w = Writer(&mut bytes);
-    w.u128(formatted.0);
-    for old in backups {
-        for (_, restored, _) in &old.heirs {
-            w.u128(old.digest);
-            w.u64(restored.floor.0);
-        }
-    }
-    ClusterId(hash128(&bytes))
-}
-
-/// The same without the time of the restore, which differs between the nodes.
-fn provisional_cluster_of(formatted: ClusterId, asked: Epoch, backups: &[OldShard]) -> ClusterId {
-    let mut bytes = b"palisade restored cluster, version 3\n".to_vec();
+fn cluster_of(formatted: ClusterId, asked: Epoch, backups: &[OldShard]) -> ClusterId {
+    let mut bytes = b"palisade restored cluster, version 4\n".to_vec();
     let mut w = Writer(&mut bytes);
     w.u128(formatted.0);
     w.u64(asked.0);

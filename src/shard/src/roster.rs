@@ -279,6 +279,18 @@ impl Roster {
         })
     }
 
+    /// Why this node does not form a new cluster with a peer. Without leaps, that cluster would repeat old fences.
+    pub fn cannot_begin_with(&self, hello: &PeerHello) -> Option<Refusal> {
+        let (node, supports, needed) = (hello.node, hello.supports, ClusterVersion::LEAPS);
+        (!self.is_formed() && hello.cluster == self.identity.cluster && supports < needed).then(|| {
+            let text = format!(
+                "a new cluster begins at version {needed}, but node {node} supports only up to version {supports}"
+            );
+            let hint = format!("run release 0.2.0 or later on node {node}, without `hold_version`");
+            (RefusedReason::Version, text.hint(hint))
+        })
+    }
+
     /// Whether a member has been met with this incarnation.
     fn is_ours(&self, node: NodeId, incarnation: Incarnation) -> bool {
         self.formation.known(node) == Some(incarnation)
@@ -324,17 +336,17 @@ impl Roster {
         Roster { founders: None, ..self.clone() }.judge(hello, connected, shard).map(drop)
     }
 
-    /// Whether a hello is from another cluster with the same origin. `is_provisional` says that this node was restored,
-    /// and has not got its floors yet.
-    pub fn is_kin(&self, hello: &PeerHello, extras: &PeerExtras, is_provisional: bool) -> bool {
+    /// Whether a hello is from another cluster with the same origin. `is_unborn` says that this node was restored, and
+    /// that its cluster has not begun yet.
+    pub fn is_kin(&self, hello: &PeerHello, extras: &PeerExtras, is_unborn: bool) -> bool {
         if hello.cluster != self.identity.cluster {
             return are_kin(hello.cluster, self.identity.cluster);
         }
         // A restore that is repeated with the same backup and options has the same format ID.
         match (self.is_formed(), extras.identity) {
             (true, Some(other)) => other != self.cluster_identity(),
-            (true, None) => extras.is_provisional && !self.is_ours(hello.node, hello.incarnation),
-            (false, Some(_)) => is_provisional && hello.expects != Some(self.identity.incarnation),
+            (true, None) => extras.is_unborn && !self.is_ours(hello.node, hello.incarnation),
+            (false, Some(_)) => is_unborn && hello.expects != Some(self.identity.incarnation),
             (false, None) => false,
         }
     }

@@ -98,6 +98,14 @@ impl Shard {
         self.replica.admit_visitor(caller)
     }
 
+    /// Lets a node with a [provisional state](Machine::provisional_since) stand, once all voters are ready. The caller
+    /// knows that no voter has a higher index.
+    pub fn stand_if_all_are_ready(&mut self, now: Time) {
+        if self.replica.unready_voter(now).is_none() {
+            self.replica.raft.stand_only_from(LogIndex(0));
+        }
+    }
+
     /// Takes one thing that happened.
     pub fn handle(&mut self, now: Time, input: Input, out: &mut Actions) {
         self.pass_time(now, out);

@@ -4,7 +4,7 @@ use palisade_client::ClusterVersion;
 use serde_json::json;
 
 use crate::cluster::members::join;
-use crate::storage::backup::{lines, now, restore};
+use crate::storage::backup::{lines, restore};
 use crate::storage::snapshots::{SETTINGS, Told, client, work};
 use crate::support::asking::{all_at, eventually, run, status};
 use crate::support::shell::has;
@@ -43,10 +43,9 @@ fn changed_limits_hold_and_outlive_snapshots_a_new_node_and_a_restore() {
         cluster.prints(&format!("palisade {}", command.replace("DIR", &dir)));
     }
 
-    let as_of = now().to_string();
     for node in 1..=3 {
         std::fs::remove_dir_all(cluster.node_dir(node)).expect("the old directory");
-        lines(&restore(&cluster, &cluster.path("file"), node, &as_of));
+        lines(&restore(&cluster, &cluster.path("file"), node));
     }
     cluster.start_all();
     let limits = &cluster.object("limits")["limits"];

@@ -8,7 +8,6 @@ use palisade_client::blocking::Client;
 use palisade_client::{ClientConfig, Epoch, Standing};
 use palisade_types::shards::{all_shards, shard_of};
 
-use crate::storage::backup::now;
 use crate::support::asking::until_newest;
 use crate::support::shell::has;
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};
@@ -28,11 +27,7 @@ fn keys(kind: &str) -> Vec<String> {
 /// Restores all nodes in the place of their directories, with their settings, and starts them.
 fn restore(cluster: &mut Cluster, words: &str) {
     let peers: Vec<String> = (1..=3).map(|n| format!("{n}={}", cluster.endpoint(n))).collect();
-    let restore = format!(
-        "palisade restore {words} --no-wait --as-of {} --cluster test --peers {}",
-        now(),
-        peers.join(",")
-    );
+    let restore = format!("palisade restore {words} --no-wait --cluster test --peers {}", peers.join(","));
     for node in 1..=3 {
         cluster.prints(&format!("mv node-{node}/palisade.toml .; rm -r node-{node}"));
         cluster.prints(&format!("{restore} --node {node} node-{node}; mv palisade.toml node-{node}"));
@@ -128,7 +123,6 @@ fn no_fence_or_revision_repeats_after_a_restore_whatever_the_floor_of_epochs() {
     };
     until_newest(&cluster, 1);
     for (floor, has_new_backup) in [(0, true), (1_u64 << 60, true), (1 << 60, false), (0, true), (0, false)] {
-        let began = now();
         if has_new_backup {
             set(&cluster, "saved");
             cluster.prints("palisade backup --force file");
@@ -136,7 +130,6 @@ fn no_fence_or_revision_repeats_after_a_restore_whatever_the_floor_of_epochs() {
         let last = (0..20).map(|_| set(&cluster, "lost")).max();
         rise(&cluster, &mut epochs);
         cluster.kill_all();
-        until("this restore has another time than the last", || (now() > began).then_some(()));
         restore(&mut cluster, &format!("file --epoch-floor {floor}"));
         assert_eq!(cluster.prints("palisade --timeout 1m get kept"), "saved");
         assert!(Some(set(&cluster, "new")) > last, "{floor}");

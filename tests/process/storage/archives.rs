@@ -61,16 +61,13 @@ fn forget(row: &mut Value, field: &str) {
     row.as_object_mut().expect("an object").remove(field);
 }
 
-/// What a restore leaves of a lock: only a quarantine still holds it, and its epoch is new.
+/// What a restore leaves of a lock: only a quarantine still holds it.
 fn restored_lock(mut lock: Value) -> Value {
     let is_held = lock["key"].as_str().is_some_and(|key| key.ends_with("/quarantined"));
-    for field in ["epoch", "transitions"] {
-        forget(&mut lock, field);
-    }
+    forget(&mut lock, "transitions");
     for (name, field) in lock.as_object_mut().expect("an object") {
         match name.as_str() {
-            "holder" if is_held => forget(field, "epoch"),
-            "holders" if is_held => forget(&mut field[0], "epoch"),
+            "holder" | "holders" if is_held => {}
             "holding" | "held" => *field = json!(u8::from(is_held)),
             "holder" | "value" => *field = Value::Null,
             "holders" | "waiters" => *field = json!([]),

@@ -43,10 +43,10 @@ fn backup(dir: &Path, file: &Path, more: &[&str]) -> Finished {
 }
 
 /// Does not wait for old leases.
-pub(crate) fn restore(cluster: &Cluster, file: &Path, node: u16, as_of: &str) -> Finished {
+pub(crate) fn restore(cluster: &Cluster, file: &Path, node: u16) -> Finished {
     let peers: Vec<String> = (1..=3).map(|n| format!("{n}={}", cluster.endpoint(n))).collect();
     let mut command = palisade();
-    command.args(["--json", "restore", "--no-wait", "--as-of", as_of]).arg(file);
+    command.args(["--json", "restore", "--no-wait"]).arg(file);
     command.args(["--cluster", "test", "--node", &node.to_string(), "--peers", &peers.join(",")]);
     finish(command.arg(cluster.node_dir(node)))
 }
@@ -54,10 +54,9 @@ pub(crate) fn restore(cluster: &Cluster, file: &Path, node: u16, as_of: &str) ->
 /// Replaces the cluster by a new one from a backup in its directory.
 pub(crate) fn restore_all(cluster: &mut Cluster, name: &str) {
     cluster.kill_all();
-    let as_of = now().to_string();
     for node in 1..=3 {
         std::fs::remove_dir_all(cluster.node_dir(node)).expect("a directory");
-        lines(&restore(cluster, &cluster.path(name), node, &as_of));
+        lines(&restore(cluster, &cluster.path(name), node));
     }
     cluster.start_all();
 }
@@ -128,9 +127,7 @@ fn a_lost_cluster_is_restored_from_one_survivors_directory() {
         for node in 1..=3 {
             std::fs::rename(cluster.node_dir(node), cluster.path(&format!("old-{node}"))).expect("a rename");
         }
-        let as_of = now().to_string();
-        let made: Vec<Vec<Value>> =
-            (1..=3).map(|node| lines(&restore(&cluster, &file, node, &as_of))).collect();
+        let made: Vec<Vec<Value>> = (1..=3).map(|node| lines(&restore(&cluster, &file, node))).collect();
         for node in &made {
             assert_eq!(node[0]["cluster"], made[0][0]["cluster"], "all are of one cluster");
             assert_ne!(node[0]["cluster"], taken["cluster"], "which is not the old one");
@@ -154,6 +151,7 @@ fn a_lost_cluster_is_restored_from_one_survivors_directory() {
         let shut = new.describe("closed").await.expect("a read").value;
         assert_eq!(shut.holders[0].session, closed.session(), "it is known who held it");
         assert!(session.advisory("closed").no_wait().acquire().await.is_err(), "and it is closed");
+        assert_eq!(shut.epoch, closed.fence().epoch(), "under the epoch of its grant");
         let epoch = shut.epoch.to_string();
         let forced = ["force-release", "closed", "--epoch", &epoch, "--reason", "the host is gone"];
         assert_eq!(finish(&mut cluster.command(forced)).code, Some(0));
@@ -173,7 +171,7 @@ fn a_lost_cluster_is_restored_from_one_survivors_directory() {
 }
 
 #[test]
-fn what_is_no_backup_or_no_time_for_one_is_refused_and_leaves_nothing() {
+fn what_is_not_a_backup_is_refused_and_leaves_nothing() {
     let dir = tempfile::tempdir().expect("a directory for temporary files");
     let (node, file) = (dir.path().join("node"), dir.path().join("backup"));
     format_alone(&node);
@@ -184,15 +182,9 @@ fn what_is_no_backup_or_no_time_for_one_is_refused_and_leaves_nothing() {
     assert!(!file.exists() && !dir.path().join("backup.tmp").exists());
     std::fs::write(&file, b"PBAK, or so it says").expect("a file");
     let new = dir.path().join("new");
-    let with = |as_of: &str| {
-        let mut command = palisade();
-        command.args(["restore", "--as-of", as_of, "--cluster", "new", "--node", "1"]);
-        finish(command.args(["--peers", "1=127.0.0.1:7401"]).arg(&file).arg(&new))
-    };
-    let damaged = with(&now().to_string());
+    let words = ["restore", "--cluster", "new", "--node", "1", "--peers", "1=127.0.0.1:7401"];
+    let damaged = finish(palisade().args(words).arg(&file).arg(&new));
     assert_eq!(damaged.code, Some(78), "{}", damaged.stderr);
-    let late = with(&(now() * 1_000).to_string());
-    assert_eq!(late.code, Some(64), "{}", late.stderr);
     assert!(!new.exists(), "nothing was begun");
 }
 

@@ -12,5 +12,6 @@ mod reset;
 mod restarts;
 mod restore_again;
 mod restore_in_place;
+mod restore_released;
 mod ring;
 pub(crate) mod snapshots;

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::cluster::kill::{Ledger, WORKERS, all, work};
-use crate::storage::backup::{lines, now, restore};
+use crate::storage::backup::{lines, restore};
 use crate::support::asking::{leader, status};
 use crate::support::{Cluster, Finished, PATIENCE, Process, finish, half_the_host, palisade, until};
 
@@ -112,11 +112,10 @@ fn back_up(cluster: &mut Cluster, file: &Path) -> BTreeMap<String, Epoch> {
 /// All nodes are lost, and a new cluster is made of the backup, at their addresses. The floor of its epochs.
 fn replace(cluster: &mut Cluster, file: &Path) -> Epoch {
     cluster.kill_all();
-    let as_of = now().to_string();
     let mut floor = Epoch(0);
     for node in 1..=3 {
         std::fs::rename(cluster.node_dir(node), cluster.path(&format!("old-{node}"))).expect("a rename");
-        let made: Vec<Value> = lines(&restore(cluster, file, node, &as_of));
+        let made: Vec<Value> = lines(&restore(cluster, file, node));
         assert_eq!(made[1]["quarantined"], 1, "{}", made[1]);
         floor = Epoch(made[1]["epoch_floor"].as_u64().expect("a floor"));
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use palisade_types::shards::{all_shards, shard_of};
 
-use super::backup::now;
 use crate::support::shell::has;
 use crate::support::tls_kit::{FILES, authority, certify, until_logged};
 use crate::support::{Cluster, Process, finish, one_cluster, until};
@@ -25,10 +24,10 @@ fn restore(cluster: &Cluster, words: &str, hosts: &[u16], node: u16, dir: &str) 
     cluster.prints(&format!("rm -rf {dir}; {restore} 2>&1"))
 }
 
-/// Restores the three nodes in their places, each with its own words, and starts none.
-fn restore_in_place(cluster: &mut Cluster, words: [&str; 3]) {
+/// Restores the three nodes in their places, and starts none.
+fn restore_in_place(cluster: &mut Cluster, words: &str) {
     cluster.kill_all();
-    for (node, words) in (1..).zip(words) {
+    for node in 1..=3 {
         restore(cluster, words, &[1, 2, 3], node, &format!("node-{node}"));
     }
 }
@@ -77,17 +76,15 @@ fn exits_with(cluster: &mut Cluster, node: u16, words: &str) {
 }
 
 #[test]
-fn every_repeat_of_a_restore_has_higher_fences_and_revisions_whatever_was_typed() {
+fn every_repeat_of_a_restore_has_higher_fences_and_revisions() {
     for shards in [1, 4] {
         let _one = one_cluster();
         let mut cluster = Cluster::start_sharded(shards);
         cluster.prints("palisade --timeout 1m backup monday");
         let mut before = counters(&cluster, shards);
         cluster.prints("palisade backup tuesday");
-        let typed = ["monday", "tuesday"].map(|file| format!("{file} --as-of {}", now()));
-        let [monday, tuesday] = typed.each_ref().map(String::as_str);
-        for words in [[monday; 3], [tuesday; 3], ["monday", monday, "monday"]] {
-            restore_in_place(&mut cluster, words);
+        for file in ["monday", "tuesday", "monday"] {
+            restore_in_place(&mut cluster, file);
             cluster.prints("for n in 1 2 3; do rm -rf unused-$n; cp -a node-$n unused-$n; done");
             cluster.start_all();
             all_rise(&cluster, shards, &mut before);
@@ -103,30 +100,53 @@ fn every_repeat_of_a_restore_has_higher_fences_and_revisions_whatever_was_typed(
 }
 
 #[test]
-fn the_time_given_to_any_node_is_a_minimum_and_no_other_node_leads_before_the_first() {
+fn old_nodes_stop_although_they_have_leapt_past_the_restored_cluster() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_sharded(1);
     cluster.prints("palisade --timeout 1m backup saved");
-    restore_in_place(&mut cluster, ["saved"; 3]);
-    let later = now() + 3_600;
-    has(
-        &restore(&cluster, &format!("saved --as-of {later}"), &[1, 2, 3], 3, "node-3"),
-        "ahead of this host's clock",
-    );
+    // The old nodes' snapshots are from before their birth.
+    restore_in_place(&mut cluster, "saved");
     cluster.start_all();
-    (1..=3).for_each(|node| until_logged(&cluster, node, "the cluster is formed"));
-    cluster.kill_node(1);
-    // On a slow host, node 1 may have been quicker than the kill.
-    let mut lock = cluster.spawn("palisade --timeout 1m lock --advisory k -- printenv PALISADE_EPOCH");
-    until("node 2 waits, or serves", || {
-        (cluster.ask(2, "/readyz").contains("must be the first leader") || lock.ended().is_some())
-            .then_some(())
-    });
-    if lock.ended().is_none() {
-        cluster.ends("palisade --timeout 5s lock --advisory other -- true", 69, "");
-    }
-    cluster.start_node(1);
-    assert!(lock.line().trim().parse::<u64>().expect("an epoch") > later << 20);
+    locks_at(&cluster, &[1, 2, 3], "");
+    cluster.until_applied("");
+    cluster.kill_all();
+    let new = start_alone(&cluster, 3);
+    locks_at(&cluster, &[3], "");
+    new.signal(rustix::process::Signal::STOP);
+    [1, 2].into_iter().for_each(|node| cluster.start_node(node));
+    locks_at(&cluster, &[1, 2], "");
+    new.signal(rustix::process::Signal::CONT);
+    [1, 2].into_iter().for_each(|node| exits_with(&mut cluster, node, "a restore has replaced this cluster"));
+    locks_at(&cluster, &[3], "");
+}
+
+#[test]
+fn a_node_that_restarts_after_the_birth_needs_no_other_voter_and_no_quiet() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_sharded(1);
+    cluster.prints("palisade --timeout 1m backup saved");
+    assert!(!cluster.log_of(1).contains("checking that the old cluster has stopped"));
+    restore_in_place(&mut cluster, "saved");
+    cluster.start_all();
+    until_logged(&cluster, 1, "checking that the old cluster has stopped");
+    locks_at(&cluster, &[1, 2, 3], "");
+    cluster.until_applied("");
+    cluster.kill_all();
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    locks_at(&cluster, &[2, 3], "");
+    assert!(!cluster.log_of(2).contains("checking that the old cluster has stopped"));
+}
+
+#[test]
+fn a_new_cluster_refuses_to_be_held_at_a_version_without_leaps() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format("");
+    let held = "PALISADE_HOLD_VERSION=11 palisade serve node-1";
+    cluster.ends(held, 78, "remove `hold_version`");
+    cluster.start_all();
+    cluster.prints("palisade --timeout 1m backup saved");
+    restore_in_place(&mut cluster, "saved");
+    cluster.ends(held, 78, "remove `hold_version`");
 }
 
 #[test]
@@ -156,7 +176,7 @@ fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() 
         [2, 3]
             .into_iter()
             .for_each(|node| exits_with(&mut cluster, node, "a restore has replaced this cluster"));
-        until_status(&cluster, tls, "from before a restore");
+        until_status(&cluster, tls, "other_cluster");
         cluster.ends("palisade serve --check node-2", 78, "palisade log reinstate");
         cluster.ends("palisade log vouch node-2 >&2; palisade serve node-2", 78, "at an earlier start");
 
@@ -184,7 +204,7 @@ fn a_restore_that_was_abandoned_stops_when_it_meets_the_next_one() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_sharded(1);
     cluster.prints("palisade --timeout 1m backup saved");
-    restore_in_place(&mut cluster, ["saved"; 3]);
+    restore_in_place(&mut cluster, "saved");
     cluster.start_all();
     locks_at(&cluster, &[1, 2, 3], "");
     // These nodes have a leader, but are frozen while the next restore begins.
@@ -201,7 +221,7 @@ fn a_restore_that_is_repeated_with_the_same_options_waits_for_a_forgotten_host_a
     let _one = one_cluster();
     let mut cluster = Cluster::start_sharded(1);
     cluster.prints("palisade --timeout 1m backup saved");
-    restore_in_place(&mut cluster, ["saved"; 3]);
+    restore_in_place(&mut cluster, "saved");
     cluster.start_all();
     cluster.prints(&format!("palisade --timeout 1m member add 4={} node-4", cluster.endpoint(4)));
     cluster.start_newcomer(4);

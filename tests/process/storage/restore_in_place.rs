@@ -2,7 +2,7 @@
 
 use crate::cluster::forming::until_says;
 use crate::support::shell::has;
-use crate::support::{Cluster, one_cluster};
+use crate::support::{Cluster, finish, one_cluster};
 
 /// The variables of a node's container.
 fn variables(cluster: &Cluster, node: u16) -> String {
@@ -75,12 +75,15 @@ fn a_restore_beside_data_with_a_higher_floor_is_refused_until_it_gets_the_floor_
         // This floor is never used, so it does not count.
         cluster.prints(&restore(&cluster, 1, "--epoch-floor 4000000000000000000"));
         let seen = epoch_after(&mut cluster, "--epoch-floor 4600000000000000");
-        let (before, floor) = (cluster.prints("ls -A node-1"), format!("--epoch-floor {}", 1_u64 << 52));
-        cluster.ends(&restore(&cluster, 1, "").replace("--no-wait", "--wait 1h"), 78, &format!("{floor},"));
+        let before = cluster.prints("ls -A node-1");
+        let refused = finish(&mut cluster.shell(&restore(&cluster, 1, "").replace("--no-wait", "--wait 1h")));
+        assert_eq!(refused.code, Some(78), "{}", refused.stderr);
+        let named = refused.stderr.split_once("with --epoch-floor ").and_then(|it| it.1.split_once(','));
+        let floor = format!("--epoch-floor {}", named.expect("a floor").0);
         assert_eq!(cluster.prints("ls -A node-1"), before);
         // The data that has granted the fence is now in a subdirectory.
         cluster.prints(&restore(&cluster, 1, &floor));
-        cluster.ends(&restore(&cluster, 1, ""), 78, "node-1/before-restore-3 has reached");
+        cluster.ends(&restore(&cluster, 1, ""), 78, "node-1/before-restore-3 is further ahead");
         assert!(epoch_after(&mut cluster, &floor) > seen);
         assert!(!cluster.prints(&restore(&cluster, 1, &format!("{floor} 2>&1"))).contains("cannot read"));
         for (node, damage) in
@@ -106,7 +109,7 @@ fn one_shard_with_a_higher_floor_is_enough_to_refuse_a_restore() {
     for shard in [0, 1] {
         // As if this shard had never had a leader.
         cluster.prints(&format!("mv node-1/{shard} used; mv unused/{shard} node-1"));
-        cluster.ends(&restore(&cluster, 1, ""), 78, "node-1 has reached");
+        cluster.ends(&restore(&cluster, 1, ""), 78, "node-1 is further ahead");
         cluster.prints(&format!("rm -r node-1/{shard}; mv used node-1/{shard}"));
     }
 }

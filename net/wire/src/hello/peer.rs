@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use palisade_types::layout::{Field, take_text};
 use palisade_types::{
     Acquaintance, ClusterId, ClusterIdentity, ClusterVersion, DecodeError, Holding, Incarnation, LogIndex,
-    NodeId, Reader, RequestId, STARTS_MAX, ShardId, Start, StartNonce, Starts, Term, Writer,
+    NodeId, Reader, RequestId, Revision, STARTS_MAX, ShardId, Start, StartNonce, Starts, Term, Writer,
 };
 
 use super::{MAGIC, body, magic, put_shard, shard};
@@ -50,12 +50,12 @@ pub struct PeerExtras {
     pub token: Option<u128>,
     /// The sender only asks whether it would be admitted, so the receiver records nothing.
     pub is_probe: bool,
-    /// The sender was restored, and its cluster has had no leader yet.
-    pub is_provisional: bool,
+    /// The sender was restored, and its cluster has not taken its first leap yet.
+    pub is_unborn: bool,
     /// The ID of the sender's cluster, once that is formed.
     pub identity: Option<ClusterIdentity>,
-    /// The index that the sender has applied, if its cluster has had a leader in the last few seconds.
-    pub serving: Option<LogIndex>,
+    /// The birth of the sender's cluster, if that cluster has had a leader in the last few seconds.
+    pub serving: Option<Revision>,
     /// The sender's own address in its list of members.
     pub address: String,
 }
@@ -114,7 +114,7 @@ impl PeerHello {
         w.bool(extras.token.is_some());
         extras.token.into_iter().for_each(|token| w.u128(token));
         w.bool(extras.is_probe);
-        w.bool(extras.is_provisional);
+        w.bool(extras.is_unborn);
         extras.identity.put(&mut w);
         extras.serving.put(&mut w);
         w.name(&extras.address[..extras.address.floor_char_boundary(ADDRESS_BYTES_MAX)]);
@@ -157,7 +157,7 @@ impl PeerHello {
             let extras = PeerExtras {
                 token: r.bool("rejoin token")?.then(|| r.u128()).transpose()?,
                 is_probe: r.bool("probe")?,
-                is_provisional: r.bool("provisional")?,
+                is_unborn: r.bool("unborn")?,
                 identity: take(&mut r)?,
                 serving: take(&mut r)?,
                 address: take_text(&mut r, "address", ADDRESS_BYTES_MAX)?,

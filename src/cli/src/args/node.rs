@@ -210,22 +210,16 @@ pub(crate) struct BackupArgs {
     mut_arg("dir", |arg| arg.help("The data directory, which must be new unless you give --keep-old"))
 )]
 pub(crate) struct RestoreArgs {
-    /// Derive the new cluster's first epoch from this time at the earliest, in Unix seconds or as a date with a time zone.
-    ///
-    /// The new cluster takes its first epoch from its nodes' clocks when it first has a leader. You need this option only
-    /// if all those clocks are behind the time of the old cluster's last grant.
-    #[arg(long, value_name = "TIME", value_parser = super::when::absolute_seconds)]
-    pub(crate) as_of: Option<u64>,
     /// Grant only epochs above this value.
     ///
-    /// Use this option if a resource has seen a higher epoch than the one derived from the time. Use the same value on
-    /// all nodes.
+    /// Use this option if a resource has seen a higher epoch than the restored cluster would grant. Use the same value
+    /// on all nodes.
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epoch_floor: u64,
-    /// Wait this long for the old cluster's leases to expire [default: the longest TTL used before the backup, and at
-    /// least 30s].
+    /// Wait this long for the old cluster's leases to expire [default: the backup's limit `ttl_max`, or 1h if it has
+    /// none].
     ///
-    /// Give the longest TTL that your clients use. A TTL can be at most 1h, so 1h is always long enough.
+    /// Use this option if `ttl_max` was raised after the backup, or if you know that all clients use a shorter TTL.
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
     pub(crate) wait: Option<Duration>,
     /// Skip the wait for the old cluster's leases to expire.

@@ -24,21 +24,14 @@ pub(crate) struct When {
     pub(crate) period: Period,
     /// Present if the user may have meant another time.
     pub(crate) warning: Option<Diagnostic>,
-    /// Whether the text means the same on every host and on every day.
-    is_absolute: bool,
     /// Present if only a time of day was given.
     daily: Option<(Clock, TimeZone)>,
 }
 
 impl When {
-    fn new(start: Timestamp, length_ms: u64, is_absolute: bool) -> Option<When> {
+    fn new(start: Timestamp, length_ms: u64) -> Option<When> {
         let start = u64::try_from(start.as_millisecond()).ok()?;
-        Some(When {
-            period: start..=start + length_ms.checked_sub(1)?,
-            warning: None,
-            is_absolute,
-            daily: None,
-        })
+        Some(When { period: start..=start + length_ms.checked_sub(1)?, warning: None, daily: None })
     }
 
     /// This time as the end of a period that begins at `since_ms`.
@@ -81,13 +74,6 @@ pub(crate) fn when(text: &str) -> Result<When, String> {
     })
 }
 
-/// Reads a time that several hosts must agree on, as seconds since 1970.
-pub(super) fn absolute_seconds(text: &str) -> Result<u64, &'static str> {
-    let written = || when(text).ok().filter(|when| when.is_absolute).map(|when| when.period.start() / 1_000);
-    let seconds = text.parse().ok().or_else(written);
-    seconds.ok_or("expected Unix seconds, or a full date with a time zone, such as 2026-12-28T03:00:00Z")
-}
-
 fn timestamp(ms: u64) -> Option<Timestamp> {
     Timestamp::from_millisecond(ms.try_into().ok()?).ok()
 }
@@ -98,10 +84,10 @@ fn read(text: &str, now: Timestamp, local: &TimeZone) -> Option<When> {
         return None;
     }
     if let Some(age) = age_ms(text) {
-        return When::new(timestamp(now_ms.saturating_sub(age))?, 1, false);
+        return When::new(timestamp(now_ms.saturating_sub(age))?, 1);
     }
     if let Some((instant, length_ms)) = instant(text) {
-        return When::new(instant, length_ms, true);
+        return When::new(instant, length_ms);
     }
     let words = Words::of(text, now, local)?;
     let zone = words.zone.as_ref().unwrap_or(local);
@@ -110,13 +96,12 @@ fn read(text: &str, now: Timestamp, local: &TimeZone) -> Option<When> {
         return Some(When { daily: Some((clock, zone.clone())), ..latest });
     }
     let (day, days) = words.days(zone.to_datetime(now).date())?;
-    let is_absolute = words.zone.is_some() && words.full_date().is_some();
     if let Some(clock) = words.clock {
-        return Some(When { is_absolute, ..on_day(day, clock, zone).next()? });
+        return on_day(day, clock, zone).next();
     }
     let midnight = |day: Date| zone.to_timestamp(day.to_datetime(Time::midnight())).ok();
     let (start, end) = (midnight(day)?, midnight(day.checked_add(days.days()).ok()?)?);
-    When::new(start, end.as_millisecond().abs_diff(start.as_millisecond()), is_absolute)
+    When::new(start, end.as_millisecond().abs_diff(start.as_millisecond()))
 }
 
 /// Whether the offset in a text such as `03:00-04:00` may be the end of a range. What programs print is not: it has a `T`,
@@ -195,7 +180,7 @@ fn on_day(day: Date, clock: Clock, zone: &TimeZone) -> impl DoubleEndedIterator<
     };
     starts
         .into_iter()
-        .filter_map(move |(start, warning)| Some(When { warning, ..When::new(start, clock.unit_ms, false)? }))
+        .filter_map(move |(start, warning)| Some(When { warning, ..When::new(start, clock.unit_ms)? }))
 }
 
 /// An unambiguous time to paste into a shell, as precise as the time that was typed.

@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use palisade_backup::replaced::OldEpochs;
-use palisade_backup::restore::{MakeError, Prepared, Start, verify_growth};
+use palisade_backup::replaced::Replaced;
+use palisade_backup::restore::{self, MakeError, Prepared, Start};
 use palisade_backup::tally::READ;
 use palisade_backup::wait::Wait;
 use palisade_datadir::directory::{DirectoryError, peek_identity};
 use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_datadir::swap::Swap;
 use palisade_os::clock::wall_ms;
-use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites, floor_to_pass};
+use palisade_shard::{Contents, FirstState, FirstStates, RestoreError, Restored, SplitWrites};
 use palisade_tls::span;
 use palisade_types::time::Span;
 use palisade_types::{Diagnostic, Epoch, Explain};
@@ -32,12 +32,10 @@ use crate::output::{Output, remark};
 
 /// Files that were taken further apart than so many milliseconds may be of different backups.
 const APART_MS: u64 = 3_600_000;
-/// A restored cluster has no leader sooner than this, so such an `--as-of` value has no effect.
-const AHEAD_TOLERATED_S: u64 = palisade_shard::kin::QUIET.as_secs();
 
 pub(crate) fn verify(global: &Global, backup: &Path, shards: Option<u32>) -> Result<u8, Failure> {
     let progress = reading("verify", backup);
-    let first = verify_growth(backup, shards).map_err(|e| not_made(&e))?;
+    let first = restore::verify(backup, shards).map_err(|e| not_made(&e))?;
     drop(progress);
     warn(&first);
     let (file, mut out) = (backup.display().to_string(), Output::new(global.json));
@@ -80,9 +78,8 @@ rows! {
 
 /// Makes the directory of one node of a new cluster.
 pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure> {
-    let (spec, now) = (node::spec(&args.node)?, wall_ms() / 1_000);
-    let mut start = Start::not_before(args.as_of.unwrap_or(now));
-    (start.epoch_floor, start.shards) = (Epoch(args.epoch_floor), shards_asked(args.node.shards)?);
+    let spec = node::spec(&args.node)?;
+    let start = Start { epoch_floor: Epoch(args.epoch_floor), shards: shards_asked(args.node.shards)? };
     let given = args.settings.read()?;
     if let (true, Ok(file), Ok(dir)) = (args.keep_old, args.file.canonicalize(), args.node.dir.canonicalize())
         && file.starts_with(dir)
@@ -97,16 +94,16 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
         let ttl = args.wait.unwrap_or(assumed);
         if !args.no_wait && !ttl.is_zero() {
             drop(progress.take());
-            wait_for_old_leases(ttl, assumed, start);
+            wait_for_old_leases(ttl, assumed);
         }
     };
     let unusable = |error: DirectoryError| format_failure(&error.into());
     let swap = args.keep_old.then(|| Swap::begin(&args.node.dir)).transpose().map_err(unusable)?;
-    let prepared = Prepared::read(&args.file, &spec, start, now).map_err(|e| not_made(&e))?;
+    let prepared = Prepared::read(&args.file, &spec, start).map_err(|e| not_made(&e))?;
     let total = total(prepared.states());
     if swap.is_some() {
         warn_of_other_node(&args.node.dir, &spec);
-        check_fences_rise(&args.node.dir, total.floor, now)?;
+        check_fences_rise(&args.node.dir, prepared.states())?;
     }
     let dir = swap.as_ref().map_or_else(|| args.node.dir.clone(), Swap::stage);
     let made = prepared.write(&dir, wait);
@@ -117,15 +114,8 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     given.unwrap_or_else(|| Source::of("the backup", first.settings.as_deref())).hand_to(&args.node.dir)?;
     let mut out = Output::new(global.json);
     node::said(&mut out, &args.node, &identity)?;
-    out.line(RestoredJson::new(&first, &total, start), || made_text(&first, &total, start))?;
+    out.line(RestoredJson::new(&first, &total), || made_text(&first, &total, start))?;
     out.flush()?;
-    if start.as_of > now + AHEAD_TOLERATED_S {
-        remark(
-            "warning: --as-of is ahead of this host's clock. Until that time, another restore can \
-             grant the same fences again"
-                .hint("correct the clock and omit --as-of, or give each restore a later time"),
-        );
-    }
     if args.epoch_floor > 0 {
         remark("existing backups do not record this --epoch-floor".hint(
             "back up the new cluster when it is running. To restore an older backup, give the option again",
@@ -147,9 +137,9 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     Ok(0)
 }
 
-/// An older backup does not know that a restore has moved the epochs ahead of the time, but the old data does.
-fn check_fences_rise(dir: &Path, floor: Epoch, now: u64) -> Result<(), Failure> {
-    let OldEpochs { highest, unreadable, .. } = OldEpochs::read(dir);
+/// An older backup does not know that the epochs have moved ahead of the date, but the old data does.
+fn check_fences_rise(dir: &Path, new: &FirstStates) -> Result<(), Failure> {
+    let Replaced { ahead, unreadable } = Replaced::compare(dir, new);
     // This is no reason to refuse, because a restore is the remedy for damage.
     for old in unreadable {
         remark(
@@ -157,18 +147,16 @@ fn check_fences_rise(dir: &Path, floor: Epoch, now: u64) -> Result<(), Failure> 
                 .hint("if a restore since this backup has used --epoch-floor, give that option again"),
         );
     }
-    let Some((used, old)) = highest else { return Ok(()) };
-    let Some(needed) = floor_to_pass(used, floor, now) else { return Ok(()) };
+    let Some((needed, old)) = ahead else { return Ok(()) };
     Err(Failure::new(
         exit::CONFIG,
         format!(
-            "the old data in {} has reached epoch {used}, so the restored cluster would grant lower fences \
-             than the old one. Nothing was changed",
+            "the old data in {} is further ahead of the date than the backup, so the restored cluster would \
+             grant lower fences than the old one. Nothing was changed",
             old.display()
         )
         .hint(format!(
-            "restore all nodes with --epoch-floor {needed}, including those that are already restored. The \
-             restore adds the time to that floor"
+            "restore all nodes with --epoch-floor {needed}, including those that are already restored"
         ))
         .hint(format!(
             "if no resource has seen those fences, you can move the old data out of {} instead",
@@ -210,10 +198,10 @@ fn say_kept(kept: &[PathBuf]) {
     ));
 }
 
-fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
+fn wait_for_old_leases(ttl: Duration, assumed: Duration) {
     if ttl < assumed {
         remark(format!(
-            "warning: --wait is shorter than {}, the default for this backup",
+            "warning: --wait is shorter than {}, the longest TTL that the old cluster allowed",
             Span::from(assumed)
         ));
     }
@@ -223,14 +211,8 @@ fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
              must already be stopped",
             Span::from(ttl)
         )
-        .hint(format!(
-            "meanwhile, restore the other nodes from the same backup (--as-of {} is optional)",
-            start.as_of
-        ))
-        .hint(
-            "if a client may have a longer TTL, run the restore again with --wait TTL. If all clients are \
-             stopped, or the old cluster has been down for that long, use --no-wait",
-        ),
+        .hint("meanwhile, restore the other nodes from the same backup")
+        .hint("if all clients are stopped, or the old cluster has been down for that long, use --no-wait"),
     );
     let wait = Wait::begin(ttl);
     let _progress = Progress::show(move || format!("restore: {} s left to wait", wait.left().as_secs()));
@@ -252,7 +234,6 @@ fn not_made(error: &MakeError) -> Failure {
             Failure::new(exit::CONFIG, error.hint_instead(hint))
         }
         MakeError::Format(error) => format_failure(error),
-        MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error),
         MakeError::File { error: RestoreError::Backup(BackupError::Damaged { offset: 0, .. }), .. } => {
             Failure::new(exit::CONFIG, error.hint("if the file is compressed or encrypted, unpack it first"))
         }
@@ -339,10 +320,9 @@ fn same_options(start: Start) -> String {
 
 rows! {
     /// `index`, `term` and `digest` are those of shard 0.
-    struct RestoredJson(first: &FirstStates, total: &Restored, start: Start) {
+    struct RestoredJson(first: &FirstStates, total: &Restored) {
         from: String = first.shards[0].header.cluster.to_string(),
         from_name: String = first.shards[0].header.name.to_string(),
-        as_of: u64 = start.as_of,
         sessions_ended: u64 = total.sessions,
         released: u64 = total.released,
         quarantined: u64 = total.quarantined,
@@ -378,14 +358,12 @@ fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
         if first.shards.len() > 1 { format!(" into {} shards", first.shards.len()) } else { String::new() };
     format!(
         "restored{into} from {} (cluster {}), {reach}; later changes are not included\n\
-         every new grant has an epoch above {}\n\
          {} sessions ended, {} keys released, {} waits and {} ephemeral keys dropped\n\
          {} keys stay in quarantine; `palisade describe KEY` shows who held a key, and `report-dead` or \
          `force-release` releases it\n\
-         the other nodes of this cluster need the same {} and {} (--as-of {} is optional)",
+         the other nodes of this cluster need the same {} and {}",
         h.name,
         h.cluster,
-        r.floor,
         r.sessions,
         r.released,
         r.waits,
@@ -393,6 +371,5 @@ fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
         r.quarantined,
         if h.shards > 1 { "files" } else { "file" },
         same_options(start),
-        start.as_of
     )
 }

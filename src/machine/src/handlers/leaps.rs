@@ -18,10 +18,10 @@ const DATES_MS: Range<u64> = DATE_MIN..7_258_118_400_000;
 /// No leap goes further, so that revisions stay exact in a double, with room for years of commands.
 const REVISION_MAX: u64 = (1 << 53) - (1 << 48);
 /// Healthy clocks differ, and a number that is no further ahead of the date is not ahead.
-const TOLERANCE: u64 = 10 * PER_SECOND;
+pub(crate) const TOLERANCE: u64 = 10 * PER_SECOND;
 
 /// The number that stands for a date.
-fn number_of(date_ms: u64) -> u64 {
+pub(crate) fn number_of(date_ms: u64) -> u64 {
     u64::try_from(u128::from(date_ms) * u128::from(PER_SECOND) / 1_000).unwrap_or(u64::MAX)
 }
 

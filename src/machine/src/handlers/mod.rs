@@ -11,7 +11,7 @@ pub(crate) mod election;
 pub(crate) mod ending;
 pub(crate) mod expectations;
 pub(crate) mod grant;
-mod leaps;
+pub(crate) mod leaps;
 pub(crate) mod limits;
 pub(crate) mod lost;
 pub(crate) mod news;

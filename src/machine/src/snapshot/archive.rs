@@ -31,7 +31,6 @@ fn limits_of_keys(format: u16) -> (usize, u32) {
 
 /// What a machine that is being archived knows of it.
 pub(crate) struct Freeze {
-    provisional_since: Option<u64>,
     section: u16,
     head: Option<v1::Head>,
     /// A copy: sweeps keep it short.
@@ -67,7 +66,6 @@ impl Machine {
         let kept = (format >= 2).then(|| self.note_and_job_records());
         let access = (format >= 3).then(|| self.access_record());
         self.frozen = Some(Box::new(Freeze {
-            provisional_since: self.provisional_since,
             section,
             head: Some(head),
             due,
@@ -146,9 +144,6 @@ impl Machine {
     ///
     /// A call does bounded work: it archives at most some 96 KiB or looks at some 2,000 places.
     pub fn next_chunk(&mut self) -> Option<Vec<u8>> {
-        if let Some(as_of_ms) = self.frozen.as_mut()?.provisional_since.take() {
-            return Some(v8::provisional_chunk(as_of_ms));
-        }
         let mut freeze = self.frozen.take()?;
         while freeze.section <= section::LAST {
             if let Some(chunk) = self.chunk_of(&mut freeze) {

@@ -1,8 +1,6 @@
 //! What format 8 adds to format 7: the schedules of jobs, the changes of the access policy and the limits, and a chunk
-//! that marks a restored state as provisional.
-//!
-//! That chunk comes first, and all other chunks keep the format of the cluster's version. A build that cannot settle the
-//! floors thus refuses the snapshot, and can run the cluster again once the floors are settled.
+//! that marks a restored state as provisional. Only release 0.1.5 wrote that chunk. It comes first, and all other chunks
+//! have the format of the cluster's version.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,18 +12,13 @@ use palisade_types::{Key, Reader, Revision, Writer};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
-use super::{SnapshotFault, frame, restore, seal, section};
+use super::{SnapshotFault, restore, section};
 use crate::machine::Machine;
 use crate::records::{changes, expectations};
 
 const FORMAT: u16 = 8;
 
-/// The chunk of a state whose floors are those of this time.
-pub(super) fn provisional_chunk(as_of_ms: u64) -> Vec<u8> {
-    seal(frame(section::PROVISIONAL, 1, &as_of_ms.to_le_bytes()), FORMAT)
-}
-
-/// Reads the time from the frame of such a chunk.
+/// Reads the time from the frame of the chunk of a provisional state.
 pub(super) fn provisional_since(format: u16, count: u32, payload: &[u8]) -> Result<u64, SnapshotFault> {
     match (format, count, payload.try_into()) {
         (FORMAT, 1, Ok(bytes)) => Ok(u64::from_le_bytes(bytes)),

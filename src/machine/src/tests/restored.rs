@@ -8,7 +8,7 @@ use super::*;
 use crate::{FloorError, RESTORE_FLOOR_MAX, Restore, Restored, Share};
 use palisade_types::pool::place_key;
 use palisade_types::shards::{all_shards, shard_of};
-use palisade_types::{Epoch, Mutant, OperatorAct, Rng};
+use palisade_types::{ClusterVersion, Epoch, Mutant, OperatorAct, Rng};
 
 const FLOOR: Epoch = Epoch(1 << 50);
 
@@ -74,12 +74,15 @@ fn is_right(mutants: Mutants) -> bool {
         let sizes =
             |machine: &Machine| machine.list_pools("", None, 99).0.into_iter().map(|row| (row.key, row.size));
         let pools: Vec<_> = sizes(&machine).collect();
+        let (index, floor) = (machine.index(), machine.highest_epoch().max(FLOOR));
         let Ok(done) = restored(&mut machine, FLOOR) else { return false };
+        let is_new = machine.version() >= ClusterVersion::LEAPS && machine.birth().is_none();
+        assert!(is_new && machine.index() == index.next() && done.floor == floor);
         assert!(sizes(&machine).eq(pools));
         machine.check();
         let counts = machine.counts();
         let nobody = counts.sessions + counts.values + counts.backlog == 0;
-        if !nobody || counts.resource_claims != resources || machine.epoch_floor() < FLOOR {
+        if !nobody || counts.resource_claims != resources || machine.next_epoch(Epoch(0)) <= FLOOR {
             return false;
         }
         let now = holders(&machine);
@@ -92,7 +95,7 @@ fn is_right(mutants: Mutants) -> bool {
                 );
                 continue;
             };
-            if is.epoch != done.floor || is.waiting > 0 || is.class != was.class {
+            if machine.next_epoch(is.epoch) <= done.floor || is.waiting > 0 || is.class != was.class {
                 return false;
             }
         }
@@ -212,9 +215,10 @@ fn the_shares_of_a_state_have_all_of_it_once_and_each_its_own() {
                 assert_eq!(kept, own.collect());
                 seen += lasting(&share).len();
                 for (key, is) in holders(&share) {
-                    assert_eq!((shard_of(&key, 3), is.epoch), (shard, whole.epoch_floor()), "{key}");
+                    assert_eq!(shard_of(&key, 3), shard, "{key}");
                     assert!(is.holders.iter().all(|holder| holder.session.shard == shard));
                 }
+                assert_eq!(share.leaps.floor, whole.highest_epoch());
                 assert_eq!((share.access(), share.limits), (whole.access(), whole.limits));
                 let mut again = Restore::new(limits, shard, 9, Mutants::NONE);
                 chunks(&mut share).iter().for_each(|chunk| again.push(chunk).unwrap());
@@ -225,8 +229,8 @@ fn the_shares_of_a_state_have_all_of_it_once_and_each_its_own() {
     assert!(seen > 0);
 }
 
-/// Whether the next epoch of a key that was retired before the backup is above its last.
-fn a_forgotten_key_goes_on_above(mutants: Mutants) -> bool {
+#[test]
+fn a_key_that_was_retired_before_the_backup_continues_above_its_last_epoch() {
     let mut w = World::new();
     let a = w.open(1);
     for ticket in 1..=3 {
@@ -237,14 +241,91 @@ fn a_forgotten_key_goes_on_above(mutants: Mutants) -> bool {
     let order = Command::Operator { by: name("ops"), reason: name("unused"), act, release_now: 0 };
     assert!(matches!(w.reply(&order), Reply::OperatorDone { .. }));
     let share = Share { shard: shard_of("gone", 2), shards: 2 };
-    let share = share_of(replayed(ClusterLimits::default(), &w.log, mutants), Some(share));
-    share.describe(&name("gone"), 0).epoch >= Epoch(3)
+    let share = share_of(replayed(ClusterLimits::default(), &w.log, Mutants::NONE), Some(share));
+    assert!(share.next_epoch(Epoch(0)) > Epoch(3));
+}
+
+const DATE_MS: u64 = 1_800_000_000_000;
+const HOUR_MS: u64 = 3_600_000;
+
+fn append(machine: &mut Machine, command: &Command) {
+    let mut bytes = Vec::new();
+    command.encode(&mut bytes);
+    machine.apply(Applied { index: machine.index().next(), clock_ms: 77 }, &bytes, &mut Vec::new()).unwrap();
+}
+
+/// The state of a cluster that has leapt to this date.
+fn leapt_to(date_ms: u64) -> Machine {
+    let mut machine = new(ClusterLimits::default(), Mutants::NONE);
+    append(&mut machine, &Command::RaiseVersion { version: ClusterVersion::LEAPS });
+    append(&mut machine, &Command::Leap { date_ms });
+    machine
 }
 
 #[test]
-fn a_floor_that_is_taken_from_the_kept_keys_alone_is_found() {
-    assert!(a_forgotten_key_goes_on_above(Mutants::NONE));
-    assert!(!a_forgotten_key_goes_on_above(Mutants::only(Mutant::FloorAfterDrop)));
+fn each_later_restore_of_one_backup_has_higher_numbers_however_far_the_backup_is_ahead() {
+    let aheads_ms = [0, 20 * HOUR_MS, 365 * 24 * HOUR_MS];
+    for (ahead_ms, floor) in
+        aheads_ms.into_iter().flat_map(|ms| [0, 1 << 52, 1 << 62].map(|it| (ms, Epoch(it))))
+    {
+        // The old cluster goes on for half an hour after its backup.
+        let old = leapt_to(DATE_MS + ahead_ms + HOUR_MS / 2);
+        let mut last = (old.highest_epoch().max(floor), old.revision());
+        for hours in 1..4 {
+            let mut machine = leapt_to(DATE_MS + ahead_ms);
+            restored(&mut machine, floor).unwrap();
+            machine.stay_ahead(DATE_MS);
+            append(&mut machine, &Command::Leap { date_ms: DATE_MS + hours * HOUR_MS });
+            let next = (machine.highest_epoch(), machine.birth().unwrap());
+            assert!(next.0 > last.0 && next.1 > last.1, "{next:?} after {last:?}");
+            last = next;
+        }
+    }
+}
+
+#[test]
+fn the_floor_that_matches_a_lead_is_enough_at_the_first_attempt() {
+    let lead = |date_ms, floor| {
+        let mut machine = leapt_to(date_ms);
+        restored(&mut machine, floor).unwrap();
+        machine.stay_ahead(date_ms)
+    };
+    let (early, now) = (DATE_MS - 100 * HOUR_MS, leapt_to(DATE_MS).highest_epoch());
+    assert_eq!(lead(early, Epoch(0)).floor_to_match(lead(DATE_MS, Epoch(0))), None);
+    for ahead in (24..62).map(|bits| (1 << bits) + 12_345) {
+        let old = lead(DATE_MS, Epoch(now.0 + ahead));
+        let needed = lead(early, Epoch(0)).floor_to_match(old).expect("a floor");
+        assert_eq!(lead(early, needed).floor_to_match(old), None, "{ahead}");
+    }
+}
+
+#[test]
+fn the_birth_is_known_from_the_log_before_the_log_is_applied() {
+    let raise = |version| Command::RaiseVersion { version };
+    let (old, leaps) = (raise(ClusterVersion::OLDEST_SERVED), raise(ClusterVersion::LEAPS));
+    let [first, second] = [DATE_MS, DATE_MS + HOUR_MS].map(|date_ms| Command::Leap { date_ms });
+    let empty = || new(ClusterLimits::default(), Mutants::NONE);
+    let unborn = || share_of(leapt_to(DATE_MS - HOUR_MS), None);
+    for (mut machine, log, is_born) in [
+        (empty(), vec![], false),
+        (empty(), vec![&leaps, &first, &open(1), &second], true),
+        (empty(), vec![&old, &open(1)], true),
+        (empty(), vec![&old, &open(1), &leaps, &first, &second], true),
+        (unborn(), vec![], false),
+        (unborn(), vec![&first, &open(1), &second], true),
+        (leapt_to(DATE_MS), vec![&second], true),
+    ] {
+        let encode = |command: &&Command| {
+            let mut bytes = Vec::new();
+            command.encode(&mut bytes);
+            bytes
+        };
+        let commands: Vec<_> = log.iter().map(encode).collect();
+        let indexes = (machine.index().0 + 1..).map(LogIndex);
+        let foreseen = machine.birth_after(indexes.zip(commands.iter().map(Vec::as_slice)));
+        log.iter().for_each(|command| append(&mut machine, command));
+        assert_eq!((foreseen, foreseen.is_some()), (machine.birth(), is_born), "{log:?}");
+    }
 }
 
 fn open(token: u128) -> Command {

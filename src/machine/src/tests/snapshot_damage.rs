@@ -253,13 +253,20 @@ fn the_bytes_of_format_4_are_those_of_the_golden_file() {
 #[test]
 fn format_8_is_one_chunk_before_the_chunks_of_an_earlier_format() {
     let (first, rest) = (include_bytes!("snapshot_v8.golden"), include_bytes!("snapshot_v4.golden"));
-    let machine = read_and_write_again(&[&first[..], rest].concat());
+    let mut machine = read(&[&first[..], rest].concat());
+    assert!(chunks(&mut machine).concat() == rest, "the first chunk is only read");
     assert_eq!(machine.provisional_since(), Some(1_800_000_000_123));
     let mut twice = Restore::new(random::small(), SHARD, 3, Mutants::NONE);
     assert!(twice.push(first).is_ok() && twice.push(first).is_err());
 }
 
 pub(super) fn read_and_write_again(golden: &[u8]) -> Machine {
+    let mut machine = read(golden);
+    assert!(chunks(&mut machine).concat() == golden, "the bytes of a released format changed");
+    machine
+}
+
+fn read(golden: &[u8]) -> Machine {
     let mut restore = Restore::new(random::small(), SHARD, 3, Mutants::NONE);
     let mut rest = golden;
     while !rest.is_empty() {
@@ -267,9 +274,8 @@ pub(super) fn read_and_write_again(golden: &[u8]) -> Machine {
         restore.push(&rest[..len]).unwrap();
         rest = &rest[len..];
     }
-    let mut machine = restore.finish().unwrap();
+    let machine = restore.finish().unwrap();
     machine.check();
-    assert!(chunks(&mut machine).concat() == golden, "the bytes of a released format changed");
     machine
 }
 

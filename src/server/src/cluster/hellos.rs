@@ -180,7 +180,7 @@ impl Cluster {
             Ok(Met::In { out }) => {
                 self.let_out(out, sockets);
                 self.let_in(&hello, now, sockets, group);
-                group.on_admitted(node, hello.said.holds.last);
+                group.on_admitted(&hello.said);
                 group.set_supported(now, node, Some(hello.said.supports));
             }
             Err((reason, text)) if hello.is_answer => {
@@ -215,6 +215,7 @@ impl Cluster {
         sockets: &Sockets,
         group: &Group,
     ) -> Result<Met, Refusal> {
+        self.members.cannot_begin_with(said).map_or(Ok(()), Err)?;
         let has_another =
             self.peers.incoming(said.node).is_some_and(|id| id != *conn && sockets.get(id).is_some());
         match is_probe {
@@ -268,7 +269,7 @@ impl Cluster {
         extras.token = self.rejoin.tokens.of(node).filter(|_| may_show);
         (extras.is_probe, extras.serving) = (is_probe, self.kin.serving(now, group));
         extras.identity = self.members.is_formed().then(|| self.members.cluster_identity());
-        extras.is_provisional = group.is_provisional();
+        extras.is_unborn = group.is_unborn();
         extras.address = own.map(|own| own.address.clone()).unwrap_or_default();
         if let Some(out) = sockets.out(conn) {
             self.members.hello(node).encode_with(&extras, out);

@@ -7,7 +7,7 @@ use palisade_datadir::superseded;
 use palisade_shard::kin::{QUIET, SERVING_FOR, is_successor};
 use palisade_types::health::Reason;
 use palisade_types::problem::{Problem, Severity, Subject};
-use palisade_types::{ClusterIdentity, Diagnostic, Explain, LogIndex, NodeId, Time};
+use palisade_types::{ClusterIdentity, Diagnostic, Explain, NodeId, Revision, Time};
 use palisade_wire::{PeerExtras, PeerHello};
 
 use super::{Cluster, Verdict};
@@ -46,8 +46,8 @@ pub(crate) struct Kin {
     ignored: Option<String>,
     /// When this shard last had a leader.
     led_at: Option<Time>,
-    /// The last meeting, the other cluster, and whether that is the earlier one.
-    met: Option<(Time, Option<ClusterIdentity>, bool)>,
+    /// The last meeting, the other cluster, and whether that is the earlier one, if the hellos have shown it.
+    met: Option<(Time, Option<ClusterIdentity>, Option<bool>)>,
 }
 
 impl Kin {
@@ -63,8 +63,8 @@ impl Kin {
     }
 
     /// See [`PeerExtras::serving`].
-    pub(super) fn serving(&self, now: Time, group: &Group) -> Option<LogIndex> {
-        self.led_at.filter(|at| now.since(*at) < SERVING_FOR).and(group.shard()).map(|shard| shard.applied())
+    pub(super) fn serving(&self, now: Time, group: &Group) -> Option<Revision> {
+        self.led_at.filter(|at| now.since(*at) < SERVING_FOR).and(group.birth())
     }
 
     fn is_dialed(&self, now: Time) -> bool {
@@ -81,8 +81,11 @@ impl Kin {
     pub(super) fn problem(&self, now: Time) -> Option<Problem> {
         let (_, cluster, is_earlier) = self.met.filter(|(at, ..)| now.since(*at) < LISTED_FOR)?;
         let (which, hint) = match is_earlier {
-            true => ("from before a restore", "make sure that the old nodes are stopped and stay so"),
-            false => (
+            None => {
+                ("from before or after a restore", "stop the nodes of the cluster that you no longer use")
+            }
+            Some(true) => ("from before a restore", "make sure that the old nodes are stopped and stay so"),
+            Some(false) => (
                 "that was restored later",
                 "if that is a drill, stop it, because it can replace this cluster if it has a member's address. \
                  Otherwise stop this cluster",
@@ -97,18 +100,16 @@ impl Kin {
 }
 
 impl Cluster {
-    /// The highest index that this node has.
-    fn reached(&self, group: &Group) -> LogIndex {
-        self.members.holds().last.max(group.shard().map_or(LogIndex(0), |shard| shard.applied()))
-    }
-
     pub(super) fn is_kin(&self, (said, extras): Said<'_>, group: &Group) -> bool {
-        self.members.is_kin(said, extras, group.is_provisional())
+        self.members.is_kin(said, extras, group.is_unborn())
     }
 
     fn note_kin(&mut self, (said, extras): Said<'_>, address: &str, now: Time, group: &Group) {
-        let highest = extras.serving.unwrap_or(said.holds.last);
-        let is_earlier = group.is_provisional() || !extras.is_provisional && highest < self.reached(group);
+        let is_earlier = match (group.birth(), extras.serving) {
+            (Some(own), Some(other)) => Some(other < own),
+            _ if group.is_unborn() != extras.is_unborn => Some(group.is_unborn()),
+            _ => self.kin.met.filter(|(_, cluster, _)| *cluster == extras.identity).and_then(|(.., it)| it),
+        };
         let before = self.kin.met.replace((now, extras.identity, is_earlier));
         if before.is_none_or(|(at, ..)| now.since(at) >= LISTED_FOR) {
             tracing::warn!(peer = %said.node, address, "met a node of a cluster from before or after a restore");
@@ -124,7 +125,7 @@ impl Cluster {
         group: &Group,
     ) {
         self.note_kin((said, extras), from, now, group);
-        if extras.serving.is_some() && group.is_provisional() {
+        if extras.serving.is_some() && group.is_unborn() {
             if !self.kin.is_dialed(now) {
                 tracing::warn!(peer = %said.node, address = from, "{}", still_serves());
             }
@@ -147,10 +148,7 @@ impl Cluster {
         let member = self.logged.iter().find(|member| member.node == node && self.members.has_admitted(node));
         let Some((member, successor)) = member.zip(extras.identity) else { return };
         let is_ignored = self.kin.ignored == Some(successor.to_string());
-        if is_successor(extras, &member.address, self.reached(group))
-            && !is_ignored
-            && !group.is_provisional()
-        {
+        if is_successor(extras, &member.address, group.birth()) && !is_ignored {
             let why = format!(
                 "a restore has replaced this cluster: the address of node {node}, {}, belongs to the later \
                  cluster {successor}, which has a leader",

@@ -69,11 +69,16 @@ impl Replica {
     /// A voter without which a cluster that was just formatted or restored does not take its first leap. No stored
     /// number protects such a cluster from a clock that is behind, and any voter may still be hearing its predecessor.
     pub(crate) fn awaited_for_birth(&self, now: Time) -> Option<NodeId> {
+        self.machine.birth().is_none().then(|| self.unready_voter(now)).flatten()
+    }
+
+    /// A voter that has not told its date, or whose last report, however old, says that it is still forming.
+    pub(crate) fn unready_voter(&self, now: Time) -> Option<NodeId> {
         let is_forming = |node| {
-            self.report_of(node).is_some_and(|it| it.problems.iter().any(|it| it.reason == Reason::Forming))
+            let last = self.reports.received.get(&node).map_or(&self.reports.own, |it| &it.report);
+            last.problems.iter().any(|it| it.reason == Reason::Forming)
         };
         let voters = self.raft.membership().voters();
-        let is_awaited = |node: &NodeId| self.date_of(*node, now).is_none() || is_forming(*node);
-        self.machine.birth().is_none().then(|| voters.iter().copied().find(is_awaited)).flatten()
+        voters.iter().copied().find(|node| self.date_of(*node, now).is_none() || is_forming(*node))
     }
 }

@@ -221,19 +221,16 @@ fn an_old_copy_is_refused_by_who_saw_a_later_start_also_after_restarts_and_is_to
 
 #[test]
 fn a_second_restore_with_the_same_format_id_is_kin_and_no_member_is() {
-    let is_kin = |judge: &Roster, other: &Roster, is_provisional| {
+    let is_kin = |judge: &Roster, other: &Roster, is_unborn| {
         let mut extras = PeerExtras::default();
-        (extras.is_provisional, extras.identity) =
-            (is_provisional, other.is_formed().then(|| other.cluster_identity()));
-        judge.is_kin(&other.hello(judge.identity.node), &extras, is_provisional)
+        (extras.is_unborn, extras.identity) =
+            (is_unborn, other.is_formed().then(|| other.cluster_identity()));
+        judge.is_kin(&other.hello(judge.identity.node), &extras, is_unborn)
     };
     let (all, mut anew) = (formed(), start(identity(2, 77), BootRecord::default(), 7));
-    for is_provisional in [false, true] {
-        for (other, expected) in [(&all[1], false), (&first(2), false), (&anew, is_provisional)] {
-            assert_eq!(
-                [is_kin(&all[0], other, is_provisional), is_kin(other, &all[0], is_provisional)],
-                [expected; 2]
-            );
+    for is_unborn in [false, true] {
+        for (other, expected) in [(&all[1], false), (&first(2), false), (&anew, is_unborn)] {
+            assert_eq!([is_kin(&all[0], other, is_unborn), is_kin(other, &all[0], is_unborn)], [expected; 2]);
         }
     }
     for node in [1, 3] {

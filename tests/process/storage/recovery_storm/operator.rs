@@ -57,11 +57,11 @@ impl Operator {
         self.random = random;
         match step {
             Step::Backup(way) => self.back_up(way),
-            Step::LoseAll(procedure) => self.lose_all(procedure),
-            Step::LoseMajority(procedure) => self.lose_majority(procedure),
-            Step::Redo(procedure, first) => self.redo(procedure, first),
-            Step::FormEmpty(procedure) => self.form_empty(procedure),
-            Step::Move(procedure) => self.move_to_new_hosts(procedure),
+            Step::LoseAll(leases) => self.lose_all(leases),
+            Step::LoseMajority(leases) => self.lose_majority(leases),
+            Step::Redo(leases, first) => self.redo(leases, first),
+            Step::FormEmpty(leases) => self.form_empty(leases),
+            Step::Move(leases) => self.move_to_new_hosts(leases),
             Step::BootOldHosts => self.boot_old_hosts(),
             Step::CopyAmongAll => self.copy_among_all(),
             Step::CopyWithOneWitness => self.copy_with_one_witness(),

@@ -6,15 +6,15 @@ use palisade_types::Rng;
 pub(super) enum Step {
     Backup(Way),
     /// All nodes are lost, and the last good backup is restored.
-    LoseAll(Procedure),
+    LoseAll(Leases),
     /// Two nodes are lost, and the survivor's data is restored on the same hosts.
-    LoseMajority(Procedure),
+    LoseMajority(Leases),
     /// Clients use a restored cluster, and then the operator stops that cluster and restores again.
-    Redo(Procedure, FirstFile),
+    Redo(Leases, FirstFile),
     /// All disks are lost, the hosts form an empty cluster, and the nightly backup runs before anybody restores.
-    FormEmpty(Procedure),
+    FormEmpty(Leases),
     /// Two hosts are out of reach, and the survivor's data is restored on the survivor and two new hosts.
-    Move(Procedure),
+    Move(Leases),
     /// The two hosts that [`Step::Move`] left behind start again.
     BootOldHosts,
     /// A node starts from an old copy of its volume, while the other nodes run.
@@ -38,16 +38,6 @@ pub(super) enum Way {
 pub(super) enum FirstFile {
     Older,
     Same,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Procedure(pub(super) Manual, pub(super) Leases);
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Manual {
-    /// As in the manual of 0.1.4. The value stays in the commands when a restore is redone.
-    WithAsOf,
-    WithoutAsOf,
 }
 
 /// How the leases of the old cluster end.
@@ -74,9 +64,7 @@ fn shuffle<T>(all: &mut [T], random: &mut Rng) {
 
 /// Five consecutive values of `turn` give every kind of recovery.
 pub(super) fn plan(shards: u32, turn: u64, random: &mut Rng) -> Vec<Step> {
-    let manual = pick(&[Manual::WithAsOf, Manual::WithoutAsOf, Manual::WithoutAsOf], random);
-    let [usual, plain, redone] = [manual, Manual::WithoutAsOf, Manual::WithAsOf]
-        .map(|manual| Procedure(manual, pick(&[Leases::Awaited, Leases::Dropped], random)));
+    let [usual, plain, redone] = [(); 3].map(|()| pick(&[Leases::Awaited, Leases::Dropped], random));
     let first = pick(&[FirstFile::Older, FirstFile::Older, FirstFile::Same], random);
     let copies = [Step::CopyAmongAll, Step::CopyWithOneWitness];
     // Every seed has the two mishaps that have granted a fence twice.

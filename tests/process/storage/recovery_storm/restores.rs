@@ -8,21 +8,20 @@ use super::backups::Backup;
 use super::clients::{Role, TTL};
 use super::hosts::{HOSTS, Host};
 use super::operator::Operator;
-use super::plan::{FirstFile, Leases, Manual, Procedure, Way, pick, shuffled};
-use crate::storage::backup::now;
+use super::plan::{FirstFile, Leases, Way, pick, shuffled};
 
 impl Operator {
-    pub(super) fn lose_all(&mut self, procedure: Procedure) {
+    pub(super) fn lose_all(&mut self, leases: Leases) {
         self.end_members(Signal::KILL);
-        self.restore_last_good(procedure);
+        self.restore_last_good(leases);
     }
 
-    pub(super) fn lose_majority(&mut self, procedure: Procedure) {
+    pub(super) fn lose_majority(&mut self, leases: Leases) {
         self.save_survivor();
-        self.restore_last_good(procedure);
+        self.restore_last_good(leases);
     }
 
-    pub(super) fn redo(&mut self, procedure: Procedure, first: FirstFile) {
+    pub(super) fn redo(&mut self, leases: Leases, first: FirstFile) {
         self.back_up(Way::RunningForced);
         // Clients see fences that no backup has.
         self.until_served();
@@ -31,15 +30,14 @@ impl Operator {
             FirstFile::Older => pick(&self.archive, &mut self.random),
             FirstFile::Same => self.find_last_good(),
         };
-        let as_of = now();
-        self.restore(&first, procedure, as_of);
+        self.restore(&first, leases);
         self.until_whole();
         let good = self.back_up_wrong_cluster();
         self.end_members(Signal::TERM);
-        self.restore(&good, procedure, as_of);
+        self.restore(&good, leases);
     }
 
-    pub(super) fn form_empty(&mut self, procedure: Procedure) {
+    pub(super) fn form_empty(&mut self, leases: Leases) {
         self.back_up(Way::RunningForced);
         self.until_served();
         self.end_members(Signal::KILL);
@@ -48,16 +46,16 @@ impl Operator {
         self.hosts.form();
         self.back_up_wrong_cluster();
         self.end_members(Signal::TERM);
-        self.restore_last_good(procedure);
+        self.restore_last_good(leases);
     }
 
-    pub(super) fn move_to_new_hosts(&mut self, procedure: Procedure) {
+    pub(super) fn move_to_new_hosts(&mut self, leases: Leases) {
         let old @ [survivor, ..] = self.save_survivor();
         let spare = Vec::from_iter(HOSTS.into_iter().filter(|host| !old.contains(host)));
         self.hosts.members = [survivor, spare[0], spare[1]];
         self.hosts.members.sort_unstable();
         self.old_members = Some(old);
-        self.restore_last_good(procedure);
+        self.restore_last_good(leases);
         // The clients with the old endpoints run until the new cluster serves.
         self.until_served();
         self.start_clients();
@@ -89,17 +87,16 @@ impl Operator {
         members
     }
 
-    fn restore_last_good(&mut self, procedure: Procedure) {
+    fn restore_last_good(&mut self, leases: Leases) {
         let good = self.find_last_good();
-        self.restore(&good, procedure, now());
+        self.restore(&good, leases);
     }
 
     /// Restores and starts all members. No node of the old cluster may be running.
-    fn restore(&mut self, backup: &Backup, Procedure(manual, leases): Procedure, as_of: u64) {
+    fn restore(&mut self, backup: &Backup, leases: Leases) {
         if leases == Leases::Dropped {
             self.clients = None;
         }
-        let as_of = if manual == Manual::WithAsOf { format!("--as-of {as_of}") } else { String::new() };
         // The host that waits is not always the first, so the commands run in different seconds.
         let waiting = pick(&self.hosts.members, &mut self.random);
         for host in self.hosts.members {
@@ -107,11 +104,7 @@ impl Operator {
                 true => format!("--wait {}ms", TTL.as_millis()),
                 false => "--no-wait".to_owned(),
             };
-            self.hosts.run(&format!(
-                "{} {as_of} {wait} {}",
-                backup.read_by("restore"),
-                self.hosts.wipe(host)
-            ));
+            self.hosts.run(&format!("{} {wait} {}", backup.read_by("restore"), self.hosts.wipe(host)));
         }
         (self.created, self.inherited) = (Instant::now(), backup.entries.clone());
         self.hosts.start(&self.hosts.members.clone());

@@ -92,16 +92,6 @@ fn an_end_without_a_date_is_ambiguous_only_if_it_has_come_twice_since_the_start(
 }
 
 #[test]
-fn a_time_for_several_hosts_needs_a_date_and_a_zone() {
-    for text in ["1798423200", "2026-12-28T02:00:00Z", "28 Dec 2026 03:00 +0100"] {
-        assert_eq!(absolute_seconds(text), Ok(1_798_423_200), "{text}");
-    }
-    for text in ["now", "1h", "03:00 UTC", "today 03:00 UTC", "2026-12-28 03:00"] {
-        assert!(absolute_seconds(text).is_err(), "{text}");
-    }
-}
-
-#[test]
 fn a_range_is_not_read_as_a_time_with_an_offset() {
     for text in "03:00-04:00|3:00-04|3am-04:00|03:00:00-04:00:00|yesterday 03:00-04:00|2026-12-28 03:00-04:00"
         .split('|')

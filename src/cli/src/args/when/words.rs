@@ -56,7 +56,7 @@ impl Words {
     }
 
     /// The date, if it was given with its year.
-    pub(super) fn full_date(&self) -> Option<Date> {
+    fn full_date(&self) -> Option<Date> {
         date(&self.date)
     }
 

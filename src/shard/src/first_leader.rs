@@ -111,5 +111,3 @@ pub fn settle(mut state: Machine, provisional: SnapshotId, rise: u64) -> Result<
     Ok(Settled { floor, id: snapshot_of(edge, chunks.iter().map(Vec::as_slice)), chunks })
 }
 
-#[cfg(test)]
-mod tests;

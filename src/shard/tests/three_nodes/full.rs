@@ -248,7 +248,7 @@ fn a_claim_to_a_lock_a_place_or_a_leadership_passes_only_to_accept_its_offer() {
 
 #[test]
 fn a_delete_needs_no_allowance_only_if_it_is_certain_to_free_something() {
-    let absent = |key| Guard::Revision { key, modified: LogIndex(0) };
+    let absent = |key| Guard::Revision { key, modified: Revision(0) };
     let current = |s: &Scene| {
         let modified = s.c.nodes[0].shard.machine().get(&name("b")).expect("a value").modified;
         Guard::Revision { key: "b", modified }
@@ -256,7 +256,7 @@ fn a_delete_needs_no_allowance_only_if_it_is_certain_to_free_something() {
     passes(Always, |s| s.write(&[delete("a"), delete("absent"), delete("own")]));
     passes(Always, |s| s.guarded(&[current(s), absent("absent")], &[delete("a")]));
     passes(Rationed, |s| s.guarded(&[current(s), absent("a")], &[delete("a")]));
-    passes(Rationed, |s| s.guarded(&[Guard::Revision { key: "a", modified: LogIndex(999) }], &[delete("a")]));
+    passes(Rationed, |s| s.guarded(&[Guard::Revision { key: "a", modified: Revision(999) }], &[delete("a")]));
     passes(Rationed, |s| s.guarded(&[Guard::Held { key: "k", epoch: Epoch(2) }], &[delete("a")]));
     passes(Rationed, |s| {
         let other = s.other_session();
@@ -295,7 +295,7 @@ fn an_operators_order_passes_if_it_shrinks_the_state_or_repeats_a_retire() {
     passes(Rationed, |_| Request::ResizePool { key: key(), from: size(2), to: size(1) });
     passes(Never, |_| Request::ResizePool { key: key(), from: size(2), to: size(3) });
     passes(Rationed, |_| {
-        let (as_of, by, reason) = (LogIndex(0), name("ann"), name("a test"));
+        let (as_of, by, reason) = (Revision(0), name("ann"), name("a test"));
         Request::SetService(
             ServiceOrder { key: key(), place: None, in_service: true, as_of, by, reason }.into(),
         )

@@ -43,7 +43,7 @@ fn commands_wait_for_the_plan_and_are_not_in_it_while_renewals_and_reads_pass() 
     let (mark, epoch) = described(&c.ask(leader, read(Consistency::Linearizable)));
     assert_eq!((epoch, c.take(leader, id), c.take(leader, release)), (0, None, None));
     assert_eq!(planned_end(&mut c, leader, 2), None, "another hold");
-    assert_eq!(planned_end(&mut c, leader, 1), Some(mark.revision));
+    assert_eq!(planned_end(&mut c, leader, 1), Some(LogIndex(mark.revision.0)));
     assert!(is_granted(&mut c, leader, id));
     assert_eq!(planned_end(&mut c, leader, 1), None, "a hold ends once");
     assert_eq!(c.nodes[leader].shard.counters().deferred, 0, "that is no overload");

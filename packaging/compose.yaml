@@ -30,9 +30,20 @@ x-node: &node
     start_period: 1m
 
 services:
+  # Creates the cluster on `docker compose up`. Docker never restarts this service.
+  format:
+    <<: *node
+    entrypoint: [sh, -c]
+    # With status 78, nothing was changed: the cluster exists, or a variable is wrong, which the nodes report too.
+    command: ["palisade format --node 1 /var/lib/palisade || [ $$? = 78 ]"]
+    restart: "no"
+    healthcheck: { disable: true }
+    volumes: ["data-1:/var/lib/palisade"]
   palisade-1:
     <<: *node
     hostname: palisade-1
+    depends_on:
+      format: { condition: service_completed_successfully }
     volumes: ["data-1:/var/lib/palisade"]
   palisade-2:
     <<: *node

@@ -64,7 +64,7 @@ spec:
                   name=$(date -u +%Y%m%dT%H%M%SZ)-$id.backup
                   sync "$partial" && mv "$partial" "$name" && sync . || exit
                   echo "saved $name"
-                  # A cluster that has formed again on empty volumes has another ID, so it cannot displace the good backups.
+                  # A new cluster on empty volumes has another ID, so it cannot displace the good backups.
                   ls -r -- *Z-"$id".backup | grep -vxF "$name" | tail -n "+$KEEP" | xargs -r rm
               securityContext:
                 allowPrivilegeEscalation: false

@@ -6,7 +6,7 @@ spec:
   serviceName: palisade-nodes
   # One for each of PALISADE_PEERS. Scaling does not change the members.
   replicas: 3
-  # No node becomes ready alone, so all must start together.
+  # No node becomes ready alone, so all must start together. A new cluster also waits for `palisade format`.
   podManagementPolicy: Parallel
   # Under that policy a rolling update would take a second pod while one is down. Run `roll` after a change.
   updateStrategy: { type: OnDelete }

@@ -144,6 +144,12 @@ pub(crate) enum Verb {
     /// The nodes run as child processes and listen on loopback. The cluster keeps its data when you restart it.
     Dev(DevArgs),
     /// Create a node's data directory.
+    ///
+    /// With --cluster, --node and --peers, run the command once for each node of a new cluster.
+    ///
+    /// If the nodes start from variables (see `palisade serve --help`), run `palisade format DIR` once, on one node.
+    /// That node may already be running. The command reads the same variables, and exits with 78 if a peer already
+    /// belongs to a cluster. The other nodes then format themselves.
     Format(FormatArgs),
     /// Create a CA, certificates and tokens.
     ///
@@ -154,8 +160,9 @@ pub(crate) enum Verb {
     /// The node reads its configuration from DIR/palisade.toml.
     ///
     /// If DIR is empty, and PALISADE_PEERS (1=HOST:PORT,2=HOST:PORT,…) and PALISADE_CLUSTER_NAME are set, the node
-    /// formats DIR automatically. The node takes its ID from PALISADE_NODE, or else from the peer that has this host's
-    /// name. PALISADE_LISTEN and PALISADE_INSECURE=yes work like --listen and --insecure of `palisade format`.
+    /// waits until you run `palisade format DIR` on one of the nodes. The node takes its ID from PALISADE_NODE, or else
+    /// from the peer that has this host's name. PALISADE_LISTEN and PALISADE_INSECURE=yes work like --listen and
+    /// --insecure of `palisade format`.
     ///
     /// If DIR is empty but the cluster already exists, the node exits with 78. With PALISADE_REPLACE=yes, the node
     /// instead takes a new ID and replaces the member that has the same address.

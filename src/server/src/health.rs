@@ -68,7 +68,10 @@ pub(crate) fn successor_problems(shard: &Shard, clients: usize, guard: &Guard, n
 pub(crate) fn forming(node: NodeId, mut problems: Vec<Problem>, missing: &[NodeId]) -> Health {
     if !missing.is_empty() || problems.iter().all(|it| it.reason != Reason::Forming) {
         let text = format!("forming: waiting to connect to initial members {missing:?}");
-        problems.push(own(node, Severity::NotReady, Reason::Forming.because(text)));
+        let mut problem = own(node, Severity::NotReady, Reason::Forming.because(text));
+        // An empty node formats itself when it finds its ID here.
+        problem.awaited = missing.to_vec();
+        problems.push(problem);
     }
     problems.iter_mut().for_each(|it| it.seen_by = Some(node));
     Health::of(problems)

@@ -115,7 +115,8 @@ fn a_cluster_that_was_formed_anew_at_the_same_addresses_is_another_one() {
             ("PALISADE_NODE", "1"),
             ("PALISADE_PEERS", &format!("1={endpoint}")),
         ]);
-        let node = Process::start(serve.arg("serve").arg(dir.path().join(name)));
+        crate::cluster::forming::begin(serve.arg("serve").arg(dir.path().join(name)));
+        let node = Process::start(&mut serve);
         let ids = until("it leads, and has its IDs", || {
             let end = finish(palisade().args(["--endpoints", &endpoint, "--json", "status"]));
             let status: serde_json::Value = serde_json::from_str(&end.stdout).ok()?;

@@ -85,6 +85,10 @@ fn confined_nodes_form_a_cluster_that_outlasts_a_lost_volume_and_new_addresses()
     assert_eq!(site.image_settings(), settings_of_the_containerfile());
 
     let mut pods: Vec<Pod> = (0..3).map(|ordinal| start_node(&site, ordinal, 10 + ordinal)).collect();
+    until("the first node waits", || {
+        pods[0].run("wget -qO- http://127.0.0.1:7500/healthz").code.filter(|code| *code == 0)
+    });
+    pods[0].output("palisade format /var/lib/palisade");
     pods.iter_mut().for_each(Pod::await_ready);
     pods[0].output("grep '^Uid:.65532' /proc/1/status && grep 'locked memory *65536 *65536' /proc/1/limits");
     pods[0].output("grep '^== ring ' /usr/share/doc/palisade/NOTICES");

@@ -70,10 +70,14 @@ fn compose_reads_three_nodes_that_are_named_as_their_peers_expect() {
     let mut compose = Command::new("docker-compose");
     compose.args(["config", "--format", "json"]).current_dir(PACKAGING);
     let project: Value = serde_json::from_str(&output_of(&mut compose)).unwrap();
-    let services = project["services"].as_object().unwrap();
+    let mut services = project["services"].as_object().unwrap().clone();
+    let (format, first) = (services.remove("format").unwrap(), &services["palisade-1"]);
+    assert_eq!((&format["environment"], &format["volumes"]), (&first["environment"], &first["volumes"]));
+    assert_eq!(format["restart"], "no");
+    assert_eq!(first["depends_on"]["format"]["condition"], "service_completed_successfully");
     assert_eq!(services.len(), 3);
     let peers: Vec<String> = services.keys().zip(1..).map(|(name, n)| format!("{n}={name}:7400")).collect();
-    for (name, service) in services {
+    for (name, service) in &services {
         assert_eq!(service["hostname"], *name);
         assert_eq!(service["environment"]["PALISADE_PEERS"], peers.join(","));
     }

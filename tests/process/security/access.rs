@@ -336,6 +336,9 @@ fn a_session_is_taken_over_once_and_names_and_document_outlive_restart_and_resto
     until("the node waits for its right", || {
         empty.stderr().contains("needs the `members` permission").then_some(())
     });
+    let format =
+        format!("env PALISADE_PEERS={peers} PALISADE_CLUSTER_NAME=test palisade format --node 3 empty");
+    cluster.ends(&format, 78, "already belongs to a cluster");
     drop(empty);
 
     cluster.kill_all();

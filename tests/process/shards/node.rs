@@ -10,7 +10,7 @@ use palisade_types::shard_of;
 use palisade_wire::{ClientHello, Kind};
 use rustix::process::Signal;
 
-use crate::cluster::forming::until_says;
+use crate::cluster::forming::{begin, until_says};
 use crate::node::cores::of_thread;
 use crate::storage::snapshots::client;
 use crate::support::asking::{eventually, run};
@@ -220,6 +220,7 @@ fn empty_volumes_found_all_shards_and_a_lost_one_is_replaced_in_all() {
     let end = finish(serve(0).env("PALISADE_SHARDS", "65"));
     assert!(end.code == Some(78) && end.stderr.contains("from 1 to 64"), "{}", end.stderr);
     let [_first, _second, third] = [0, 1, 2].map(|pod| Process::start(&mut serve(pod)));
+    begin(&serve(1));
     ports.iter().for_each(|port| until_says(*port, "/readyz", " 200 "));
 
     drop(third);

@@ -63,16 +63,16 @@ pub(crate) struct DevArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct FormatArgs {
-    /// Set the cluster's name. Use the same name on all nodes.
+    /// Set the cluster's name [default: PALISADE_CLUSTER_NAME].
     ///
-    /// The name is part of the cluster's identity.
-    #[arg(long, value_name = "NAME", required = true)]
+    /// Use the same name on all nodes. The name is part of the cluster's identity.
+    #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
-    /// Set this node's ID, which must be listed in --peers.
-    #[arg(long, value_name = "ID", required = true)]
+    /// Set this node's ID, which must be listed in --peers [default: PALISADE_NODE, or the peer with this host's name].
+    #[arg(long, value_name = "ID")]
     pub(crate) node: Option<u32>,
-    /// List all initial members, including this node: 1=HOST:PORT,2=HOST:PORT,…
-    #[arg(long, value_name = "LIST", required = true)]
+    /// List all initial members, including this node: 1=HOST:PORT,2=HOST:PORT,… [default: PALISADE_PEERS].
+    #[arg(long, value_name = "LIST")]
     pub(crate) peers: Option<String>,
     /// Set the number of shards, from 1 to 64 [default: PALISADE_SHARDS, or 1].
     ///
@@ -204,9 +204,6 @@ pub(crate) struct BackupArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    mut_arg("cluster", |arg| arg.required(false)),
-    mut_arg("node", |arg| arg.required(false)),
-    mut_arg("peers", |arg| arg.required(false)),
     mut_arg("dir", |arg| arg.help("The data directory, which must be new unless you give --keep-old"))
 )]
 pub(crate) struct RestoreArgs {

@@ -21,6 +21,11 @@ use crate::{container, forming};
 /// Makes the directory of one node.
 pub(crate) fn format(global: &Global, args: &FormatArgs) -> Result<u8, Failure> {
     let spec = spec(args)?;
+    // A node from variables waits among running peers. With options alone, `format` needs no network.
+    if args.cluster.is_none() || args.node.is_none() || args.peers.is_none() {
+        forming::refuse_if_begun(&args.dir, &spec)?;
+        advice::even(spec.peers.len()).iter().for_each(remark);
+    }
     let identity = palisade_datadir::format::format(&args.dir, &spec).map_err(|e| format_failure(&e))?;
     let mut out = Output::new(global.json);
     said(&mut out, args, &identity)?;

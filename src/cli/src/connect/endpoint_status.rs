@@ -167,7 +167,9 @@ async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
                 if is_its_own { said.with_hints(last.hints()) } else { "does not answer".context(&endpoint) };
         }
     }
-    let cluster_id = cluster.as_ref().map(|report| report.charter.cluster);
+    // A node that is forming lists no members, but its handshake has the ID.
+    let of_handshake = client.known_cluster().filter(|_| answer.as_ref().is_ok_and(NodeStatus::is_forming));
+    let cluster_id = cluster.as_ref().map(|report| report.charter.cluster).or(of_handshake.map(|it| it.id));
     let seen =
         EndpointStatus { endpoint, is_extra: false, node: None, cluster_id, host, access, health, answer };
     let shards = if seen.is_silent() { None } else { client.shards().await.ok() };

@@ -32,7 +32,8 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> Option<&'static str
         "to start a cluster on this machine, run `palisade dev`. To use an existing cluster, set \
          --endpoints or PALISADE_ENDPOINTS"
     } else {
-        "check that the nodes are running, and that --endpoints or PALISADE_ENDPOINTS lists their addresses"
+        "check that the nodes are running, and that --endpoints or PALISADE_ENDPOINTS lists their addresses. \
+         A node with an empty data directory does not answer, and its log says what to run"
     })
 }
 

@@ -34,7 +34,10 @@ pub(super) struct Wanted {
 impl Wanted {
     /// Checks everything before anything is written.
     pub(super) fn read(dir: &Path, peers: &str) -> Result<Wanted, Failure> {
-        let spec = spec(peers, environment(NAME), None)?;
+        Wanted::of(dir, spec(peers, environment(NAME), None)?)
+    }
+
+    pub(super) fn of(dir: &Path, spec: FormatSpec) -> Result<Wanted, Failure> {
         let config = match NodeConfig::of_new(dir, &spec) {
             Ok(config) => Ok(config),
             Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
@@ -86,11 +89,17 @@ pub(crate) fn complete(args: &FormatArgs) -> Result<FormatSpec, Failure> {
                 .hint(format!("give --cluster, --node and --peers, or set {variable}")),
         )
     };
-    let peers = args.peers.clone().or_else(|| environment(PEERS)).ok_or_else(|| missing("--peers", PEERS))?;
+    let peers =
+        args.peers.clone().or_else(|| founders(&args.dir)).ok_or_else(|| missing("--peers", PEERS))?;
     let name =
         args.cluster.clone().or_else(|| environment(NAME)).ok_or_else(|| missing("--cluster", NAME))?;
     let spec = spec(&peers, Some(name), args.node)?;
-    Ok(FormatSpec { listen: args.listen.or(spec.listen), insecure: args.insecure || spec.insecure, ..spec })
+    Ok(FormatSpec {
+        shards: args.shards.unwrap_or(spec.shards),
+        listen: args.listen.or(spec.listen),
+        insecure: args.insecure || spec.insecure,
+        ..spec
+    })
 }
 
 /// Whether the node is to leave its directory alone.

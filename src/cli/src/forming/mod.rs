@@ -1,8 +1,9 @@
 //! `serve` prepares its own directory from the environment (docs/deploy/containers.md).
 //!
-//! A directory that has not taken part asks the peers first. If none has a cluster, it becomes a founder. That is safe
-//! even if they were only away: a founder does nothing until it has met all others, and a member rejects it.
+//! A directory that has not taken part asks the peers first. If they have a cluster, it may replace a member
+//! (`replace`). Otherwise an empty directory waits until an operator begins a cluster (`begin`).
 
+mod begin;
 mod environment;
 mod replace;
 
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use palisade_client::{ClusterReport, CredentialFiles};
 use palisade_datadir::config::{Config, NodeConfig, Security};
-use palisade_datadir::directory::peek_identity;
+use palisade_datadir::directory::{self, DirectoryError, peek_identity};
 use palisade_datadir::format::{FormatError, format};
 use palisade_datadir::volume::{self, Volume};
 use palisade_server::{Pending, ServeError, Startup};
@@ -19,13 +20,13 @@ use palisade_types::{Diagnostic, Explain, NodeId};
 use palisade_wal::{IDENTITY_FILE, Identity};
 use tokio::runtime::Runtime;
 
+pub(crate) use self::begin::refuse_if_begun;
 pub(crate) use self::environment::{INSECURE, LISTEN, PEERS, complete};
 use self::environment::{NAME, REPLACE, SHARDS, SUSPENDED, Wanted};
 use crate::args::Global;
 use crate::commands::node::serve_failure;
-use crate::connect::advice;
 use crate::connect::credentials;
-use crate::connect::endpoint_status;
+use crate::connect::endpoint_status::{self, Survey};
 use crate::exit::{self, Failure};
 use crate::output::remark;
 
@@ -93,7 +94,7 @@ pub(crate) fn shards_asked(option: Option<u32>) -> Result<Option<u32>, Failure> 
     option.map_or_else(environment::shards, |count| Ok(Some(count)))
 }
 
-/// The configuration and the number of a node that would form itself in an empty directory.
+/// The configuration and the number that a node with an empty directory would get.
 pub(crate) fn planned(dir: &Path) -> Result<Option<(NodeConfig, NodeId)>, Failure> {
     let Some(peers) = environment::founders(dir).filter(|_| !dir.join(IDENTITY_FILE).exists()) else {
         return Ok(None);
@@ -121,7 +122,7 @@ fn form(
     let pending = startup.pending();
     pending.set("forming: asking the peers whether the cluster exists");
     startup.show(listen, global.log.as_deref().unwrap_or(&log)).map_err(serve_failure)?;
-    let mut exists = volume::is_replacing(dir);
+    let mut exists = false;
     let runtime = runtime()?;
     let done = runtime.block_on(persist(&pending, async || attempt(dir, wanted, startup, &mut exists).await));
     runtime.shutdown_background();
@@ -165,21 +166,26 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
     ))
 }
 
-/// Asks the peers and acts on their answers. `exists` remembers that one of them has had a cluster.
+/// Asks the peers and acts on their answers. Sets `exists` to whether the cluster is known to exist.
 async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bool) -> Result<(), Halt> {
-    palisade_dial::look_up(&wanted.endpoints(), NAMES_WITHIN).await;
-    let survey = endpoint_status::ask_all(&wanted.endpoints(), ANSWER_WITHIN).await?;
-    let found = volume::examine(dir).map_err(unusable)?;
-    *exists |= survey.cluster.is_some() || survey.answers().any(|status| status.cluster.is_some());
-    // Only a cluster has an access document.
-    *exists |= survey.refusals().next().is_some();
+    let survey = ask_peers(wanted).await?;
+    let found = examine(dir)?;
+    match &found {
+        Volume::Empty => {}
+        Volume::Unused(identity) => check_same(dir, identity, wanted)?,
+        // It was restored meanwhile.
+        Volume::Used => return Ok(()),
+    }
+    *exists = volume::is_replacing(dir)
+        || survey.cluster.is_some()
+        || survey.answers().any(|status| status.cluster.is_some())
+        // Only a cluster has an access document.
+        || survey.refusals().next().is_some();
     if !*exists {
         if found == Volume::Empty {
-            format(dir, &wanted.spec).map_err(unusable)?;
-            tracing::info!(node = %wanted.spec.node, "no cluster found: formatted as an initial member");
-            if let Some(advice) = advice::even(wanted.spec.peers.len()) {
-                tracing::warn!("{advice}");
-            }
+            begin::invitation(dir, &wanted.spec, &survey).map_err(Halt::Wait)?;
+            format(dir, &wanted.spec).map_err(unless_written)?;
+            tracing::info!(node = %wanted.spec.node, "formatted, because an initial member is waiting for this node");
         }
         return Ok(());
     }
@@ -204,6 +210,17 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         )
         .into());
     }
+    let found = match found {
+        // It was formatted by mistake, and must not lead empty nodes into a new cluster later.
+        Volume::Unused(identity)
+            if identity.is_founder()
+                && !report.charter.founders.contains(&(identity.node, identity.incarnation)) =>
+        {
+            volume::discard(dir).map_err(unusable)?;
+            Volume::Empty
+        }
+        found => found,
+    };
     match &found {
         // The others finished forming while this founder was down.
         Volume::Unused(identity) if identity.is_founder() && is_member(report, identity) => Ok(()),
@@ -216,6 +233,32 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
                  {REPLACE}=yes, and this node replaces the old member under a new ID"
             )),
         ))),
+    }
+}
+
+async fn ask_peers(wanted: &Wanted) -> Result<Survey, Failure> {
+    palisade_dial::look_up(&wanted.endpoints(), NAMES_WITHIN).await;
+    endpoint_status::ask_all(&wanted.endpoints(), ANSWER_WITHIN).await
+}
+
+/// What the directory holds, unless `palisade format` or `palisade restore` is writing it beside this process.
+fn examine(dir: &Path) -> Result<Volume, Halt> {
+    volume::examine(dir).or_else(|_| {
+        // Files that are being written look like the remains of a node.
+        if let Err(error @ DirectoryError::InUse { .. }) = directory::lock(dir) {
+            return Err(unless_written(error.into()));
+        }
+        volume::examine(dir).map_err(unless_written)
+    })
+}
+
+/// Waits if another process is writing the directory, or has just done so.
+fn unless_written(error: FormatError) -> Halt {
+    match error {
+        FormatError::Directory(DirectoryError::InUse { .. }) | FormatError::AlreadyFormatted(_) => {
+            Halt::Wait("another process is writing the data directory".into())
+        }
+        other => unusable(other).into(),
     }
 }
 

@@ -537,7 +537,7 @@ fn a_node_replaces_itself_with_its_own_certificate_unless_that_holds_its_old_num
 fn format_as_compose(pods: &Pods) {
     let file = include_str!("../../../packaging/compose.yaml");
     let line = file.lines().find_map(|line| line.trim().strip_prefix("command: [\"")?.strip_suffix("\"]"));
-    let line = line.unwrap().replace("$$", "$").replace("/var/lib/palisade", "\"$1\"");
+    let line = line.expect("a command").replace("$$", "$").replace("/var/lib/palisade", "\"$1\"");
     let (serve, mut shell) = (pods.serve(1), Command::new("sh"));
     shell.args(["-c", &line.replacen("palisade", "\"$0\"", 1)]).arg(serve.get_program()).arg(pods.volume(1));
     output_of(shell.env_clear().envs(serve.get_envs().filter_map(|(name, value)| Some((name, value?)))));

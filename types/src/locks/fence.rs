@@ -200,7 +200,7 @@ pub struct Refused {
 explain!(Refused {
     Self { epoch, floor } =>
         format!("superseded: this grant has epoch {epoch}, but the resource requires at least {floor}; do not retry")
-        .hint("either the lock has a newer holder, or the cluster was created again"),
+        .hint("the lock has a newer holder"),
 });
 
 impl Floor {

@@ -127,10 +127,6 @@ impl Replica {
 
     fn no_leader(&self) -> Trouble {
         Reason::NoLeader.because(match self.raft.leads() {
-            true if let Some(node) = self.awaited_for_birth(self.seen) => {
-                format!("a new cluster begins only when all its nodes are ready, and node {node} is not")
-                    .hint(format!("if this persists, see the log of node {node}"))
-            }
             true => {
                 "this node was elected leader, but is not serving yet: no quorum has written its first entry"
                     .hint("check the nodes' disks")

@@ -318,7 +318,7 @@ pub fn first_state(
 pub fn lead_of(mut state: Machine, blocks: &[Block], clock_ms: u64) -> Result<Option<Lead>, RestoreError> {
     blocks.iter().try_for_each(|block| apply(&mut state, block))?;
     let has_begun = state.birth().is_some() && !(blocks.is_empty() && state.provisional_since().is_some());
-    Ok(state.date(clock_ms).filter(|_| has_begun).map(|date_ms| state.stay_ahead(date_ms)))
+    Ok(state.last_date_ms(clock_ms).filter(|_| has_begun).map(|date_ms| state.stay_ahead(date_ms)))
 }
 
 fn chunks_of(machine: &mut Machine) -> Vec<Vec<u8>> {

@@ -84,9 +84,7 @@ fn boot(
     wal.segment_bytes = 128 * 1024;
     let mut config = ShardConfig::new(identity.node, raft, wal, identity.limits);
     change(&mut config);
-    let mut shard = Shard::new(config, recovered, None, seed, now).expect("a valid test value");
-    shard.handle(now, UNSET_CLOCK, &mut Actions::default());
-    shard
+    Shard::new(config, recovered, None, seed, now).expect("a valid test value")
 }
 
 fn palisade_raft_config(identity: &Identity) -> palisade_raft::Config {
@@ -120,6 +118,7 @@ impl Node {
     }
 
     fn lead(&mut self) {
+        self.shard.handle(self.now, UNSET_CLOCK, &mut Actions::default());
         for _ in 0..100 {
             if self.shard.is_serving() {
                 return;

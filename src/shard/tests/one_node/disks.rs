@@ -130,7 +130,7 @@ fn a_leader_without_any_room_or_successor_stays_and_goes_on_when_there_is_room()
 #[test]
 fn a_disk_that_the_log_has_filled_is_freed_by_snapshots() {
     // The simulated disk counts the holes of snapshots.
-    let segment = 13 * SEGMENT;
+    let segment = 14 * SEGMENT;
     let mut node = Node::start_with(|config| config.wal.segment_bytes = segment);
     let session = node.open(1, 0);
     node.disk.set_quota(Some(node.disk.used() + segment * 11 / 4));

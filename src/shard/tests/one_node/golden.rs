@@ -122,7 +122,6 @@ fn start_again(node: &mut Node, supports: ClusterVersion, snapshot_bytes: u64) {
     config.wal.segment_bytes = 128 * 1024;
     let state = recovered.snapshot.map(|id| read_state(disk, identity, &config, id).expect("a state"));
     node.shard = Shard::new(config, recovered, state, 3, node.now).expect("a shard");
-    node.input(Some(UNSET_CLOCK));
     node.lead();
 }
 
@@ -338,7 +337,6 @@ fn goes_on(file: &str, version: ClusterVersion) {
         deaf: false,
         drain: None,
     };
-    node.input(Some(UNSET_CLOCK));
     node.lead();
     assert_eq!(node.shard.machine().version(), ClusterVersion::NEWEST);
     let session = node.open(3, 0);

@@ -105,7 +105,7 @@ fn cleanups_that_free_nothing_are_bounded_and_do_not_close_the_way_out() {
 #[test]
 fn deleting_keys_frees_the_disks_each_time_that_keys_have_filled_them() {
     // The simulated disk counts the holes of snapshots, so the smallest disk holds only one snapshot.
-    for (nodes, mib, percent) in [(1, 9, 90), (1, 32, 50), (3, 40, 50)] {
+    for (nodes, mib, percent) in [(1, 10, 90), (1, 32, 50), (3, 40, 50)] {
         let c = &mut if nodes == 1 { Cluster::of(1, settings) } else { roll::risen(settings) };
         let session = c.open_for(3_600_000);
         for _ in 0..2 {

@@ -104,7 +104,6 @@ fn old_nodes_stop_although_they_have_leapt_past_the_restored_cluster() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_sharded(1);
     cluster.prints("palisade --timeout 1m backup saved");
-    // The old nodes' snapshots are from before their birth.
     restore_in_place(&mut cluster, "saved");
     cluster.start_all();
     locks_at(&cluster, &[1, 2, 3], "");
@@ -121,20 +120,22 @@ fn old_nodes_stop_although_they_have_leapt_past_the_restored_cluster() {
 }
 
 #[test]
-fn a_node_that_restarts_after_the_birth_needs_no_other_voter_and_no_quiet() {
+fn a_node_whose_birth_is_only_in_its_log_serves_without_all_voters_and_stops_for_a_successor() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_sharded(1);
     cluster.prints("palisade --timeout 1m backup saved");
-    assert!(!cluster.log_of(1).contains("checking that the old cluster has stopped"));
     restore_in_place(&mut cluster, "saved");
     cluster.start_all();
-    until_logged(&cluster, 1, "checking that the old cluster has stopped");
     locks_at(&cluster, &[1, 2, 3], "");
     cluster.until_applied("");
     cluster.kill_all();
     [2, 3].into_iter().for_each(|node| cluster.start_node(node));
     locks_at(&cluster, &[2, 3], "");
-    assert!(!cluster.log_of(2).contains("checking that the old cluster has stopped"));
+    cluster.kill_all();
+    let _new = start_alone(&cluster, 3);
+    locks_at(&cluster, &[3], "");
+    cluster.start_node(1);
+    exits_with(&mut cluster, 1, "a restore has replaced this cluster");
 }
 
 #[test]

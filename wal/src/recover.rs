@@ -133,6 +133,9 @@ pub(crate) fn recover_into(
     let restart = join(&files, &mut log, mutants, &mut notes)?;
     log.restarts.extend(restart.map(|_| log.seq + 1));
     files.check_log_starts(&log)?;
+    if marker.is_none() {
+        repair::check_finished(source, owner, (log.edge().term, log.last()))?;
+    }
     let snapshot = files.best.map(|h| h.id);
     let mut hard_state = witness.state;
     hard_state.commit = hard_state.commit.max(log.hint).max(snapshot.map_or(LogIndex(0), |s| s.last));

@@ -8,6 +8,7 @@
 //! log was begun anew, and is removed when the repair is over.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -24,6 +25,7 @@ use crate::identity::Identity;
 use crate::op::{DiskOp, OpId};
 use crate::page::{self, Owner, PAGE, PageFault};
 use crate::recover::{self, Recovered};
+use crate::salvage;
 use crate::scan::was_used;
 use crate::segment::{segment_file, segment_number};
 use crate::source::{Source, SourceError};
@@ -178,6 +180,25 @@ pub(crate) fn aside_name(name: &str) -> Option<(u64, &str)> {
     Some((segment.parse().ok()?, earlier))
 }
 
+/// The repairs whose files are among these names, each by the segment with which it began the new log.
+pub(crate) fn aside_sets(names: &[String]) -> BTreeSet<u64> {
+    names.iter().filter_map(|name| Some(aside_name(name)?.0)).collect()
+}
+
+/// Files that were set aside and have no marker are left over from a repair that has succeeded, unless they reach beyond
+/// the log that ends at `end`. Then the marker was lost.
+pub(crate) fn check_finished(
+    source: &dyn Source,
+    owner: Owner,
+    end: (Term, LogIndex),
+) -> Result<(), RecoverError> {
+    let sets = aside_sets(&source.list(&shard_dir(owner.shard))?);
+    if salvage::furthest_aside(source, owner, sets)?.reach() > end {
+        return Err(RecoverError::Missing { file: repair_file(owner.shard) });
+    }
+    Ok(())
+}
+
 /// Reads the marker; `None` if there is none. Two unreadable copies are a marker nonetheless: it says
 /// that everything is in doubt.
 pub(crate) fn read(source: &dyn Source, owner: Owner) -> Result<Option<Repair>, RecoverError> {
@@ -267,6 +288,13 @@ pub fn prepare_shard_into(
             let why = format!("moving {} files aside to {}/{ASIDE}…", ops.len(), shard_dir(shard));
             return Ok(Preparation::Steps { why, ops });
         }
+        let remove = |name| DiskOp::Remove { id: OpId(0), file: format!("{}/{name}", shard_dir(shard)) };
+        let ops: Vec<_> = salvage::superfluous(source, owner, marker.segment)?.iter().map(remove).collect();
+        if !ops.is_empty() {
+            let why =
+                format!("deleting {} files of earlier repairs that add nothing to a salvage", ops.len());
+            return Ok(Preparation::Steps { why, ops });
+        }
     }
     match recover::recover_into(source, identity, shard, mutants, chunks) {
         Ok(recovered) if recovered.suspicion_is_new => {
@@ -354,6 +382,8 @@ fn plan(source: &dyn Source, owner: Owner, mutants: Mutants) -> Result<Repair, R
     }
     segment = files.log_starts.iter().map(|p| p.segment).fold(segment, u64::max);
     segment = old.as_ref().map_or(segment, |o| segment.max(o.segment));
+    // With the number of an earlier repair whose marker is lost, this one would rename its files over that repair's.
+    segment = aside_sets(&source.list(&shard_dir(owner.shard))?).into_iter().fold(segment, u64::max);
     let seq = hard.value().batch.max(files.durable_upto).max(old.as_ref().map_or(0, |o| o.seq));
     let keep = files.best.map_or(LogIndex(0), |h: SnapshotHeader| h.id.last);
     let (good, seen) = recover::reach(source, owner, files, mutants);
@@ -408,7 +438,7 @@ pub(crate) fn is_begun(source: &dyn Source, owner: Owner, marker: &Repair) -> Re
 }
 
 /// What is to be set aside before the log is begun anew: all segments, and all snapshots but the one that
-/// is kept. What an earlier repair has set aside goes.
+/// is kept.
 fn set_aside(source: &dyn Source, owner: Owner, marker: &Repair) -> Result<Vec<DiskOp>, RecoverError> {
     let dir = shard_dir(owner.shard);
     let mut names = source.list(&dir)?;
@@ -425,8 +455,6 @@ fn set_aside(source: &dyn Source, owner: Owner, marker: &Repair) -> Result<Vec<D
         };
         if goes {
             ops.push(DiskOp::Rename { id, file, to: format!("{dir}/{prefix}{name}") });
-        } else if is_aside(&name) && !name.starts_with(&prefix) {
-            ops.push(DiskOp::Remove { id, file });
         }
     }
     Ok(ops)

@@ -12,7 +12,7 @@ use super::damage::near_content;
 use super::{Run, SHARD, config, hard, identity};
 use crate::*;
 
-fn prepare(disk: &SimDisk) -> Result<Preparation, RecoverError> {
+pub(super) fn prepare(disk: &SimDisk) -> Result<Preparation, RecoverError> {
     prepare_shard(disk, &identity(), SHARD, Mutants::NONE)
 }
 
@@ -58,7 +58,7 @@ pub(super) fn rot(disk: &mut SimDisk) {
     assert!(disk.flip(&segment_file(SHARD, 2), (DATA_START + 300) * 8));
 }
 
-fn names(disk: &SimDisk) -> Vec<String> {
+pub(super) fn names(disk: &SimDisk) -> Vec<String> {
     disk.files().into_iter().filter_map(|f| f.strip_prefix("shard-0000/").map(ToString::to_string)).collect()
 }
 
@@ -172,9 +172,7 @@ fn damage_met_during_a_repair_begins_it_again() {
     assert!(done > 0 && second.file == file, "{second}");
     assert!(second.first_suspect <= first.first_suspect);
     assert!(second.may_have_acknowledged_upto >= first.may_have_acknowledged_upto);
-    // Of what was set aside, the last generation alone is kept.
-    let aside: Vec<String> = names(&run.disk).into_iter().filter(|n| n.starts_with("damaged-")).collect();
-    assert!(aside.iter().all(|n| n.ends_with(&segment)), "{aside:?}");
+    assert_eq!(crate::repair::aside_sets(&names(&run.disk)).len(), 2);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use palisade_types::{Block, LogIndex, Rng};
 
-use super::repair::{log, make_ready, open, rot};
+use super::repair::{log, make_ready, names, open, perform, prepare, rot};
 use super::{SHARD, identity, recover};
 use crate::*;
 
@@ -74,7 +74,7 @@ fn a_state_that_was_given_up_as_a_whole_is_salvaged_with_its_snapshot() {
     let run = log(true);
     let (mut disk, original) = (run.disk, run.log);
     for op in reseed_steps(&disk, &identity(), SHARD, "a test").unwrap() {
-        super::repair::perform(&mut disk, op);
+        perform(&mut disk, op);
     }
     let (recovered, _) = make_ready(&mut disk).unwrap();
     assert_eq!(recovered.snapshot, None);
@@ -135,4 +135,98 @@ fn a_fetched_entry_of_a_later_term_is_preferred_to_a_longer_log_from_before_the_
     run.append(2, 40);
     run.settle();
     assert_eq!(salvaged(&run.disk, &run.log), 1);
+}
+
+/// Damages a shard in repair in one of the ways that begin the repair again.
+fn harm(disk: &mut SimDisk, kind: u64) {
+    let segments: Vec<_> = disk.files().into_iter().filter(|file| file.contains("/wal-")).collect();
+    match kind {
+        0 => disk.put(&repair_file(SHARD), &[0; 2 * PAGE]),
+        1 if disk.read(&repair_file(SHARD)).is_ok() => disk.remove(&repair_file(SHARD)),
+        2 => reseed_steps(disk, &identity(), SHARD, "a test")
+            .unwrap()
+            .into_iter()
+            .for_each(|op| perform(disk, op)),
+        _ => segments.last().into_iter().for_each(|file| _ = disk.flip(file, 100)),
+    }
+}
+
+#[test]
+fn repairs_that_begin_again_and_again_lose_nothing_and_take_bounded_space() {
+    for seed in 0..60 {
+        let (mut run, mut rng) = (log(seed % 2 == 0), Rng::new(seed));
+        let last = run.disk.files().into_iter().filter(|file| file.contains("/wal-")).nth(3).unwrap();
+        assert!(run.disk.flip(&last, (DATA_START + 100) * 8));
+        let (mut disk, original) = (run.disk, run.log);
+        let (before, files) = (salvaged(&disk, &original), names(&disk).len());
+        assert!(before > 0);
+        for round in 0..25 {
+            // Some starts end in the middle of a step.
+            if round > 0 && rng.below(3) == 0 {
+                for _ in 0..=rng.below(2) {
+                    let Preparation::Steps { ops, .. } = prepare(&disk).unwrap() else { break };
+                    ops.into_iter().take(2).for_each(|op| perform(&mut disk, op));
+                }
+            } else {
+                let (recovered, _) = make_ready(&mut disk).unwrap();
+                assert!(recovered.repair.is_some(), "seed {seed}, round {round}");
+                let mut run = open(disk, recovered, round);
+                run.settle();
+                disk = run.disk;
+                assert!(names(&disk).len() <= files + 8, "seed {seed}: {:?}", names(&disk));
+                harm(&mut disk, 2 + rng.below(2));
+            }
+            harm(&mut disk, rng.below(2));
+            assert_eq!(salvaged(&disk, &original), before, "seed {seed}, round {round}");
+        }
+    }
+}
+
+#[test]
+fn the_furthest_fetch_outlasts_later_repairs_and_all_sets_go_when_one_succeeds() {
+    let mut run = log(false);
+    rot(&mut run.disk);
+    let (mut disk, original) = (run.disk, run.log);
+    let mut furthest = salvaged(&disk, &original);
+    for fetched in [1, 12, 2, 15, 0, 3, 1, 18] {
+        let (recovered, _) = make_ready(&mut disk).unwrap();
+        let mut run = open(disk, recovered, 7);
+        run.settle();
+        run.wal.append(1, None, None, original[..fetched].to_vec(), LogIndex(0));
+        run.settle();
+        furthest = furthest.max(fetched as u64);
+        assert_eq!(salvaged(&run.disk, &original), furthest);
+        if fetched == original.len() {
+            // A crash after the marker's removal leaves the files for the next start.
+            run.disk.remove(&repair_file(SHARD));
+            let (recovered, _) = make_ready(&mut run.disk).unwrap();
+            assert_eq!(recovered.repair, None);
+            let mut run = open(run.disk, recovered, 8);
+            run.settle();
+            return assert!(!names(&run.disk).iter().any(|name| name.starts_with("damaged-")));
+        }
+        disk = run.disk;
+        harm(&mut disk, 0);
+    }
+    unreachable!("the last repair fetches everything");
+}
+
+#[test]
+fn a_repair_whose_marker_has_vanished_begins_again() {
+    for with_snapshot in [false, true] {
+        let mut run = log(with_snapshot);
+        let last = run.disk.files().into_iter().filter(|file| file.contains("/wal-")).nth(4).unwrap();
+        assert!(run.disk.flip(&last, (DATA_START + 100) * 8));
+        let (mut disk, original) = (run.disk, run.log);
+        let before = salvaged(&disk, &original);
+        for seed in 0..3 {
+            let (recovered, _) = make_ready(&mut disk).unwrap();
+            assert!(recovered.repair.is_some());
+            let mut run = open(disk, recovered, seed);
+            run.settle();
+            disk = run.disk;
+            assert_eq!(salvaged(&disk, &original), before);
+            harm(&mut disk, 1);
+        }
+    }
 }

@@ -15,8 +15,10 @@ impl Wal {
         let (shard, kept) = (self.config.shard, self.snapshots.floor()..self.active.number);
         // A crash can leave a segment without batches shorter than its header area.
         let len = |used| if used > DATA_START { used } else { 1 };
-        let closed =
-            self.begins.iter().filter(|it| kept.contains(&it.segment)).map(|it| (it.segment, len(it.used)));
+        // The floor falls when the older snapshot is dropped, possibly below a segment that is being removed.
+        let going = self.background.as_ref().and_then(|(_, job)| job.lets_go());
+        let stays = |number| kept.contains(&number) && going != Some(number);
+        let closed = self.begins.iter().filter(|it| stays(it.segment)).map(|it| (it.segment, len(it.used)));
         let open = self.is_open().then_some(self.active).into_iter().chain(self.spare);
         let segments = closed.chain(open.map(|it| (it.number, it.size)));
         let snapshot = self.snapshot().map(|id| (snapshot_file(shard, id.last), id.bytes));

@@ -1,8 +1,9 @@
 //! The backup of several shards at one moment, against leaders whose every answer the test gives.
 
-use palisade_client::{Client, Consistency, ReadMark};
+use palisade_client::{BackupPiece, Client, Consistency, ReadMark};
 use palisade_types::{
-    BackupPlan, ClusterId, ClusterLimits, Edge, LogIndex, Name, NodeId, Refusal, Reply, ShardId,
+    BackupPlan, ClusterId, ClusterLimits, Edge, LogIndex, Name, NodeId, Refusal, Reply, ShardId, SnapshotId,
+    Term,
 };
 use palisade_wire::{Frames, Kind, Query, Request, ServerHello, encode_reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -124,4 +125,29 @@ async fn plans_are_made_only_when_all_shards_hold_and_all_are_made_again_if_one_
     for _ in 0..2 {
         in_both(&mut reads, "ReadBlocks").await.into_iter().for_each(|answer| give(answer, held()));
     }
+}
+
+#[tokio::test]
+async fn the_node_is_reminded_while_the_caller_stores_a_piece_and_also_after_a_reminder_has_failed() {
+    let (client, mut reads) = two_shards().await;
+    let first = tokio::spawn(async move {
+        let mut backup = client.shard(ShardId(0)).backup().await.expect("a plan");
+        assert!(matches!(backup.next().await, Ok(Some(BackupPiece::Chunk(_)))));
+        backup
+    });
+    let Reply::BackupPlanned { mut plan, .. } = planned(0, 10) else { unreachable!() };
+    let (last, term) = (LogIndex(5), Term(1));
+    plan.snapshot = Some(SnapshotId { last, term, chain: 0, clock_ms: 0, bytes: 1, chunks: 1, digest: 0 });
+    let mut reminders = 0;
+    while reminders < 3 {
+        let (_, query, answer) = reads.recv().await.expect("a read");
+        reminders += u32::from(first.is_finished());
+        let reply = match query {
+            Query::PlanBackup => Reply::BackupPlanned { read: READ, plan: plan.clone() },
+            Query::ReadSnapshot { .. } => Reply::SnapshotChunk { read: READ, chunk: vec![1].into() },
+            _ => ended(),
+        };
+        give(answer, reply);
+    }
+    first.await.expect("the first piece");
 }

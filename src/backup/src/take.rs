@@ -116,11 +116,29 @@ pub struct OfflineOptions {
 /// # Errors
 /// [`ShardsError`]; then an earlier backup is intact.
 pub async fn back_up_cluster(client: &Client, path: &Path, force: bool) -> Result<TakenShards, ShardsError> {
+    all_running(client, Shards::All, path, force).await
+}
+
+/// Like [`back_up_cluster`], but saves what the connected node has applied, and needs no leader. Nodes that have lost
+/// their files cannot elect one, and have the last copy in memory. The backup can lack acknowledged changes.
+///
+/// # Errors
+/// As [`back_up_cluster`].
+pub async fn salvage_running(client: &Client, path: &Path, force: bool) -> Result<TakenShards, ShardsError> {
+    all_running(client, Shards::Salvaged, path, force).await
+}
+
+async fn all_running(
+    client: &Client,
+    which: Shards,
+    path: &Path,
+    force: bool,
+) -> Result<TakenShards, ShardsError> {
     let (target, shards) = (Target::of(path), client.shards().await.map_err(TakeError::from)?);
     if shards > 1 && matches!(target, Target::File(_)) {
-        return take_running_shards(client, path, force).await;
+        return shards::into_directory(client, which, path, force).await;
     }
-    let (all, extents) = from_cluster(client, Shards::All, path, force).await?;
+    let (all, extents) = from_cluster(client, which, path, force).await?;
     shards::of_one_cluster(&extents, path).map(|()| all)
 }
 

@@ -16,6 +16,7 @@ use palisade_types::overview::HealthStatus;
 use palisade_types::problem::{Problem, Severity};
 use palisade_types::shards::node_address;
 use palisade_types::{ConnId, Diagnostic, Explain, NodeId, Time};
+use palisade_wal::DiskFault;
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
 use crate::clients::Clients;
@@ -45,6 +46,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 const POLLS_AFTER_PAUSE_MAX: usize = 1_000;
 /// How old a gauge may be.
 const PUBLISH_EVERY: Duration = Duration::from_millis(20);
+/// How often a busy core exchanges news with the disk probe.
+const FOLLOW_PROBE_EVERY: Duration = Duration::from_millis(50);
 /// How often a node reports its health to the other members.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// The same while the cluster is not healthy, because somebody probably waits for that to change.
@@ -90,6 +93,7 @@ pub(crate) struct Node {
     /// When the sockets were last served.
     polled: Time,
     published: Time,
+    followed_probe: Time,
     next_report: Time,
     /// As of the last turn: the leader, and whether this node serves as the leader.
     leadership: (Option<NodeId>, bool),
@@ -118,6 +122,7 @@ impl Node {
             news: Vec::new(),
             polled,
             published,
+            followed_probe: Time::ZERO,
             next_report: Time::ZERO,
             leadership: (None, false),
             journal: Journal::default(),
@@ -197,6 +202,7 @@ impl Node {
         self.cluster.peers.act(now, &mut self.sockets);
         self.start_group_if_ready(now);
         self.fitness.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
+        self.watch_files(now);
         self.compare_settings(now);
         self.share_health(now);
         self.timer.did(Work::Upkeep);
@@ -290,15 +296,9 @@ impl Node {
 
     fn take_event(&mut self, event: Event, now: Time) {
         match event {
-            Event::Disk(Done { owner, id, result }) => {
+            Event::Disk(done) => {
                 self.group.disk.ended();
-                match owner {
-                    Owner::Shard => self.group.handle(now, Input::Disk { id, result }),
-                    Owner::Boot => {
-                        self.cluster.on_boot_written(result, now, &mut self.sockets, &mut self.group);
-                        self.start_group_if_ready(now);
-                    }
-                }
+                self.group.disk.screen(now, done).into_iter().for_each(|done| self.take_done(done, now));
             }
             Event::Clients(mut news) => {
                 // What this core has said of congestion comes before the answer to it.
@@ -342,6 +342,32 @@ impl Node {
                 self.stopping.get_or_insert_with(begin);
             }
         }
+    }
+
+    fn take_done(&mut self, Done { owner, id, result }: Done, now: Time) {
+        match owner {
+            Owner::Shard => self.group.handle(now, Input::Disk { id, result }),
+            Owner::Boot => {
+                self.cluster.on_boot_written(result, now, &mut self.sockets, &mut self.group);
+                self.start_group_if_ready(now);
+            }
+        }
+    }
+
+    /// Stops the writes while the probe finds that files are lost.
+    fn watch_files(&mut self, now: Time) {
+        let snapshot = self.group.shard().and_then(|shard| shard.wal().snapshot());
+        self.group.disk.keep_open(self.group.id, snapshot.map(|id| id.last));
+        if now < self.followed_probe + FOLLOW_PROBE_EVERY {
+            return;
+        }
+        self.followed_probe = now;
+        let found = self.context.disk_probe.follow(self.group.shard().map(Shard::wal));
+        if let Some((id, file)) = snapshot.zip(found.truncated) {
+            let fault = DiskFault::Io { file, op: "checking the length", errno: libc::EIO };
+            self.group.handle(now, Input::SnapshotDamaged { id: id.into(), fault: fault.into() });
+        }
+        self.group.disk.follow_probe(found.intact_at).into_iter().for_each(|done| self.take_done(done, now));
     }
 
     /// Serves what the sleep found ready. After a pause of this process it polls as often as it needs to read all that
@@ -519,7 +545,6 @@ impl Node {
         let Node { sockets, clients, cluster, group, context, .. } = self;
         if context.settings.is_due(now, sockets.guard()) {
             clients.differences = context.settings.exchange(now, clients.capacity(), sockets, cluster, group);
-            group.shard().into_iter().for_each(|shard| context.disk_probe.follow(shard.wal()));
             context.metrics.settings_differences.set(clients.differences.len() as u64);
         }
     }

@@ -15,6 +15,7 @@ use palisade_types::Explain;
 use palisade_wal::{Identity, Scrub, ScrubFile, Source, SourceError, is_alone, scrub_files};
 use rustix::fs::{Advice, fadvise};
 
+use crate::disk::probe::DiskProbe;
 use crate::exit::start_again;
 use crate::repair::report_damage;
 use crate::views::{CoreView, Fate};
@@ -31,6 +32,7 @@ pub(super) struct Scrubbed {
     pub(super) interval: Duration,
     pub(super) view: CoreView,
     pub(super) log: Arc<LogTraffic>,
+    pub(super) probe: DiskProbe,
 }
 
 /// Starts the thread; it ends with its shard.
@@ -76,7 +78,7 @@ impl Scrubbed {
             self.view.metrics.scrub_damage.one();
             report_damage(&self.dir, &self.view.metrics, &fault.to_string());
             let alone = is_alone(&DirectorySource::new(&self.dir), &self.identity);
-            if alone || matches!(file, ScrubFile::Snapshot(_, false)) {
+            if alone || self.probe.has_lost_files() || matches!(file, ScrubFile::Snapshot(_, false)) {
                 let text = "the scrub has found damage that will not be repaired from another node"
                     .hint("take a backup now, and check the disk");
                 tracing::error!(

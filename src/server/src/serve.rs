@@ -21,7 +21,7 @@ use palisade_proxy::Overflow;
 use palisade_shard::roster::{Roster, holding};
 use palisade_shard::{Announcement, Machine, ShardConfig, StateLoader, version_needed};
 use palisade_types::{Block, NodeId, ShardId, Term};
-use palisade_wal::{BOOT_FILE, Identity, Recovered};
+use palisade_wal::{BOOT_FILE, IDENTITY_FILE, Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
 use crate::check::{check_members, pass_trials, place, verdict_on_node};
@@ -217,12 +217,16 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         "starting"
     );
     let members = Roster::new(id, identity.clone(), boot, holding(&recovered), supports, Some(founders));
+    let of_node = dir.parent().filter(|_| identity.shards > 1);
+    let of_node = of_node.and_then(|node| node.canonicalize().ok()).map(|node| node.join(IDENTITY_FILE));
     // Whatever names it, in the log too, means the same from everywhere.
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;
-    start_scrub(&dir, config, &identity, &disk, view)?;
-    let disk_probe = DiskProbe::start(&dir, siblings.len(), view.clone())
-        .map_err(|error| ServeError::Host { what: "cannot start the thread that probes the disk", error })?;
+    let disk_probe =
+        DiskProbe::start(&dir, of_node.filter(|file| file.exists()), siblings.len(), view.clone()).map_err(
+            |error| ServeError::Host { what: "cannot start the thread that probes the disk", error },
+        )?;
+    start_scrub(&dir, config, &identity, &disk, &disk_probe, view)?;
     let redial = Redial::start(view.clone())
         .map_err(|error| ServeError::Host { what: "cannot start the thread that probes the links", error })?;
     let history = start_history(&dir, all, &disk, view)?;
@@ -355,6 +359,7 @@ fn start_scrub(
     config: &Config,
     identity: &Identity,
     disk: &Disk,
+    probe: &DiskProbe,
     view: &CoreView,
 ) -> Result<(), ServeError> {
     if config.scrub_interval.is_zero() {
@@ -366,6 +371,7 @@ fn start_scrub(
         interval: config.scrub_interval,
         view: view.clone(),
         log: disk.traffic(),
+        probe: probe.clone(),
     };
     scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "cannot start the scrub thread", error })
 }

@@ -5,8 +5,8 @@ use alloc::sync::Arc;
 
 use palisade_raft::Message;
 use palisade_types::overview::Overview;
-use palisade_types::{Caller, ClusterVersion, ConnId, NodeId, RequestId};
-use palisade_wal::{DiskResult, OpId};
+use palisade_types::{Caller, ClusterVersion, ConnId, NodeId, RequestId, SnapshotId};
+use palisade_wal::{DiskFault, DiskResult, OpId};
 use palisade_wire::Request;
 
 use crate::replica::agreement::StateReport;
@@ -71,6 +71,8 @@ pub enum Input {
     Overview(Box<Overview>),
     /// Something that bears on whether this node is fit to lead.
     Fact(Fact),
+    /// The driver has found that the file of this snapshot is damaged.
+    SnapshotDamaged { id: Box<SnapshotId>, fault: Box<DiskFault> },
     /// The disk is done with an operation.
     Disk {
         id: OpId,

@@ -162,6 +162,7 @@ impl Shard {
             }
             Input::HandOver => self.hand_over(now, out),
             Input::Fact(fact) => self.replica.take_fact(now, fact),
+            Input::SnapshotDamaged { id, fault } => self.replica.chunk_unreadable(*id, *fault, out),
             Input::Disk { id, result } => {
                 if let Err(fault) = self.replica.wal.on_done(now, id, result) {
                     out.stop.get_or_insert(Stop::Disk(fault));

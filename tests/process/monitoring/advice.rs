@@ -44,7 +44,6 @@ fn a_node_whose_log_was_deleted_is_neither_restarted_nor_counted_on_and_can_be_b
 
     cluster.prints(&format!("rm node-{hurt}/shard-0000/wal-*"));
     until_advised(&cluster, other, "cannot count on");
-    cluster.prints(&format!("palisade member remove {other} --force"));
     cluster
         .prints("rm node-?/shard-0000/wal-* && palisade backup rescued && palisade backup --verify rescued");
 }

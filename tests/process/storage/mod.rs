@@ -5,6 +5,7 @@ pub(crate) mod backup;
 mod backup_checks;
 mod backup_places;
 mod identity;
+mod lost_files;
 mod recovery;
 mod recovery_storm;
 pub(crate) mod repair;

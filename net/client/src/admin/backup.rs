@@ -5,12 +5,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use palisade_client_core::{CallRequest, Query, ReadFrom};
+use palisade_client_core::{CallRequest, Query};
 use palisade_types::{BackupPlan, Block, Explain, LogIndex, Refusal, Reply};
 use tokio::task::JoinHandle;
 
 use crate::cluster::client::{Client, unexpected};
 use crate::errors::error::CallError;
+use crate::queries::readers::StaleReader;
 
 /// Chunks asked for ahead of the one that is handed out: so a disk is read while another is written.
 const AHEAD: usize = 8;
@@ -70,7 +71,12 @@ impl Client {
     /// Returns [`CallError::Unavailable`] during an outage. Returns [`CallError::Refused`] if the cluster rejects the
     /// request, or if the cluster has several shards and none is selected.
     pub async fn backup(&self) -> Result<Backup, CallError> {
-        match self.call(CallRequest::Read { query: Query::PlanBackup, from: ReadFrom::Any }).await? {
+        self.read_anywhere().0.plan_backup().await.map(Backup::reminding)
+    }
+
+    /// The plan and the blocks are read with this client's consistency level.
+    pub(super) async fn plan_backup(&self) -> Result<Backup, CallError> {
+        match self.query(Query::PlanBackup).await? {
             Reply::BackupPlanned { plan, .. } if plan.shards > 1 && self.named_shard().is_none() => {
                 let reason = format!("a backup covers one shard, but the cluster has {} shards", plan.shards)
                     .hint("back up each shard with `Client::shard`");
@@ -82,18 +88,32 @@ impl Client {
     }
 }
 
+impl StaleReader {
+    /// Like [`Client::backup`], but includes only what the connected node has applied, and needs no leader.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Client::backup`].
+    pub async fn backup(&self) -> Result<Backup, CallError> {
+        self.0.plan_backup().await.map(Backup::reminding)
+    }
+}
+
 impl Backup {
     pub(super) fn new(client: Client, plan: BackupPlan) -> Backup {
         let (chunks, blocks) = (VecDeque::new(), VecDeque::new());
         Backup { client, next_chunk: 0, chunks, after: plan.start(), blocks, plan, reminder: None }
     }
 
-    /// Keeps the node from compacting its log until the first piece is fetched.
-    pub(super) fn queued(mut self) -> Backup {
+    /// Keeps the node from compacting its log until the last piece is fetched, however slowly the caller stores them.
+    pub(super) fn reminding(mut self) -> Backup {
         let (client, end) = (self.client.clone(), self.plan.end.index);
         self.reminder = Some(self.client.shared.runtime.spawn(async move {
             let query = Query::ReadBlocks { after: end, upto: end };
-            while client.call(CallRequest::ReadStale { query: query.clone() }).await.is_ok() {
+            // Another failure may pass. If it does not, the next piece reports it.
+            while !matches!(
+                client.call(CallRequest::ReadStale { query: query.clone() }).await,
+                Err(CallError::Stopped)
+            ) {
                 tokio::time::sleep(REMIND_EVERY).await;
             }
         }));
@@ -112,7 +132,6 @@ impl Backup {
     /// Fails with [`Refusal::Compacted`] if no reachable node still has the rest of the backup. Start a new backup in
     /// that case. Also fails for the same reasons as [`Client::backup`]. The backup cannot continue after an error.
     pub async fn next(&mut self) -> Result<Option<BackupPiece>, CallError> {
-        self.reminder.take().iter().for_each(JoinHandle::abort);
         self.ask_ahead();
         if let Some(answer) = self.chunks.pop_front() {
             return match answer.await.map_err(|_| CallError::Stopped)?? {
@@ -122,6 +141,9 @@ impl Backup {
         }
         if self.blocks.is_empty() && self.after < self.plan.end.index {
             self.ask_for_blocks().await?;
+        }
+        if self.after >= self.plan.end.index {
+            self.reminder.take().iter().for_each(JoinHandle::abort);
         }
         Ok(self.blocks.pop_front().map(BackupPiece::Block))
     }
@@ -139,8 +161,8 @@ impl Backup {
 
     async fn ask_for_blocks(&mut self) -> Result<(), CallError> {
         let query = Query::ReadBlocks { after: self.after, upto: self.plan.end.index };
-        // Linearizable, so that a node which is behind catches up first.
-        let reply = self.client.call(CallRequest::Read { query, from: ReadFrom::Any }).await?;
+        // If the plan was linearizable so is this, so that a node which is behind catches up first.
+        let reply = self.client.query(query).await?;
         let Reply::Blocks { blocks, .. } = reply else { return Err(unexpected(&reply)) };
         let damaged = |what: String| CallError::Refused(Refusal::BadRequest { reason: what.into() });
         for bytes in blocks {

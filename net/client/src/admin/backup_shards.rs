@@ -47,12 +47,13 @@ impl Client {
     /// Returns [`CallError::Unavailable`] during an outage. Returns [`CallError::Refused`] if the cluster rejects the
     /// request.
     pub async fn backup_shards(&self) -> Result<ShardBackups, CallError> {
-        let clients: Vec<Client> = all_shards(self.shards().await?).map(|shard| self.shard(shard)).collect();
+        let clients: Vec<Client> =
+            all_shards(self.shards().await?).map(|shard| self.shard(shard).read_anywhere().0).collect();
         let (shards, is_one_moment) = match plan_one_moment(&clients).await? {
             Some(shards) => (shards, true),
-            None => (try_join_all(clients.iter().map(Client::backup)).await?, clients.len() == 1),
+            None => (try_join_all(clients.iter().map(Client::plan_backup)).await?, clients.len() == 1),
         };
-        Ok(ShardBackups { shards: shards.into_iter().map(Backup::queued).collect(), is_one_moment })
+        Ok(ShardBackups { shards: shards.into_iter().map(Backup::reminding).collect(), is_one_moment })
     }
 
     async fn ask_leader(&self, query: Query) -> Result<Reply, CallError> {

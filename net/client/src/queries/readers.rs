@@ -59,7 +59,7 @@ macro_rules! reader {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, Debug)]
-        pub struct $name(Client);
+        pub struct $name(pub(crate) Client);
 
         impl $name {
             with_reads!(forward);

@@ -2,6 +2,7 @@
 
 use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
 use palisade_os::clock;
+use palisade_types::shards::all_shards;
 use palisade_types::{ClusterIdentity, Diagnostic, Explain};
 use palisade_wal::{BackupHeader, BackupWriter};
 
@@ -15,6 +16,8 @@ const ATTEMPTS: u32 = 10;
 #[derive(Clone, Copy)]
 pub(super) enum Shards {
     All,
+    /// All, as far as the connected node has applied them. That needs no leader.
+    Salvaged,
     /// The only one, or the one that the client names.
     One,
 }
@@ -40,16 +43,31 @@ impl Attempts {
         }
         self.made += 1;
         // This can move the connection to the leader, so it comes before the plan, which names one node's snapshot.
-        self.identity = match client.members().await {
+        let members = match self.shards {
+            Shards::Salvaged => client.read_stale().members().await,
+            Shards::All | Shards::One => client.members().await,
+        };
+        self.identity = match members {
             Ok(members) => Some(members.value.charter.identity()),
             // The nodes run an early release.
             Err(CallError::Refused(_)) => None,
             Err(error) => return Err(error.into()),
         };
-        let Shards::All = self.shards else { return Ok(vec![client.backup().await?]) };
-        let all = client.backup_shards().await?;
-        self.is_one_moment = all.is_one_moment;
-        Ok(all.shards)
+        match self.shards {
+            Shards::One => Ok(vec![client.backup().await?]),
+            Shards::All => {
+                let all = client.backup_shards().await?;
+                self.is_one_moment = all.is_one_moment;
+                Ok(all.shards)
+            }
+            Shards::Salvaged => {
+                let mut all = Vec::new();
+                for shard in all_shards(client.shards().await?) {
+                    all.push(client.shard(shard).read_stale().backup().await?);
+                }
+                Ok(all)
+            }
+        }
     }
 
     /// What the operator should know about the last attempt.

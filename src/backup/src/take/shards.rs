@@ -102,10 +102,19 @@ pub async fn take_running_shards(
     backup: &Path,
     force: bool,
 ) -> Result<TakenShards, ShardsError> {
+    into_directory(client, Shards::All, backup, force).await
+}
+
+pub(super) async fn into_directory(
+    client: &Client,
+    which: Shards,
+    backup: &Path,
+    force: bool,
+) -> Result<TakenShards, ShardsError> {
     let shards = client.shards().await.map_err(TakeError::from)?;
     let backup = directory_named(backup, shards)?;
     let staging = Staging::begin(&backup, force)?;
-    let mut attempts = Attempts::new(Shards::All);
+    let mut attempts = Attempts::new(which);
     'attempt: loop {
         let (mut all, mut extents) =
             (TakenShards { is_directory: true, ..TakenShards::default() }, Vec::new());

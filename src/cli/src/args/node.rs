@@ -174,10 +174,13 @@ pub(crate) struct BackupArgs {
     /// data.
     #[arg(long, value_name = "DIR")]
     pub(crate) offline: Option<PathBuf>,
-    /// If the node is damaged, back up the data before the damage, instead of failing.
+    /// Back up what one node still has, instead of failing.
+    ///
+    /// With --offline, that is the data before any damage. Otherwise it is the data of the running node that --endpoints
+    /// names, even if the cluster has no leader.
     ///
     /// The backup can then lack changes that the cluster has acknowledged. Use this option only if no intact node is left.
-    #[arg(long, requires = "offline", conflicts_with = "verify")]
+    #[arg(long, conflicts_with = "verify")]
     pub(crate) salvage: bool,
     /// Overwrite FILE if it exists.
     ///

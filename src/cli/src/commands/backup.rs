@@ -5,6 +5,7 @@ use std::path::Path;
 
 use palisade_backup::take::{
     OfflineOptions, SetAside, ShardsError, TakeError, Taken, TakenShards, back_up_cluster, back_up_node,
+    salvage_running,
 };
 use palisade_backup::tally::{READ, WRITTEN};
 use palisade_datadir::directory::DirectoryError;
@@ -41,6 +42,7 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
     let text: Text = match args.offline {
         Some(_) if args.salvage => |file, taken| taken_text(file, taken, "the intact data"),
         Some(_) => |file, taken| taken_text(file, taken, "all data"),
+        None if args.salvage => |file, taken| taken_text(file, taken, "the applied data"),
         None => acknowledged_text,
     };
     let all = taken?;
@@ -81,7 +83,10 @@ async fn take(global: &Global, args: &BackupArgs) -> Result<TakenShards, Failure
             if !force && file.is_file() && file.read_link().is_err() && file != Path::new("-") {
                 return Err(failure(&TakeError::Exists(file.clone())));
             }
-            back_up_cluster(&client, file, *force).await
+            match args.salvage {
+                true => salvage_running(&client, file, *force).await,
+                false => back_up_cluster(&client, file, *force).await,
+            }
         }
     };
     taken.map_err(|error| match &error {

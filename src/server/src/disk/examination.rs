@@ -15,17 +15,23 @@ use super::room;
 /// What a start needs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Needs {
-    /// Each with its least length.
+    /// The files of the log, each with its least length.
     pub(super) files: Vec<(String, u64)>,
     pub(super) free_bytes: u64,
+}
+
+/// What has happened to a needed file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    Missing,
+    Replaced,
+    Truncated,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Defect {
     /// The disk has returned this error.
     Failed(String),
-    /// A file, and what has happened to it.
-    Lost(PathBuf, &'static str),
     Forbidden(PathBuf),
     NoRoom,
 }
@@ -33,28 +39,64 @@ pub(super) enum Defect {
 pub(super) struct Directory {
     path: PathBuf,
     identity: File,
+    /// The needed files that do not belong to the log.
+    fixed: Vec<String>,
     /// The inode of each needed file when it was first seen, or `None` once the file has been too short. The node keeps
     /// writing to a file that it has open, so putting a copy in its place repairs nothing.
     inodes: BTreeMap<String, Option<u64>>,
 }
 
 impl Directory {
-    pub(super) fn open(path: &Path) -> io::Result<Directory> {
-        Ok(Directory {
+    /// `of_node` is the identity file of the whole node, if that has a directory for each shard.
+    pub(super) fn open(path: &Path, of_node: Option<PathBuf>) -> io::Result<Directory> {
+        let of_node = of_node.and_then(|file| file.into_os_string().into_string().ok());
+        let mut directory = Directory {
             path: path.to_owned(),
             identity: File::open(path.join(IDENTITY_FILE))?,
+            fixed: [IDENTITY_FILE, BOOT_FILE].map(String::from).into_iter().chain(of_node).collect(),
             inodes: BTreeMap::new(),
-        })
+        };
+        directory.losses(&Needs::default());
+        Ok(directory)
     }
 
-    /// Checks names, permissions and free space, which the kernel usually knows without reading the disk.
-    pub(super) fn check(&mut self, needs: &Needs) -> Result<(), Defect> {
-        let fixed = [(BOOT_FILE, 1), (IDENTITY_FILE, 1)];
-        let files: BTreeMap<&str, u64> =
-            needs.files.iter().map(|(file, len)| (&**file, *len)).chain(fixed).collect();
-        self.inodes.retain(|file, _| files.contains_key(&**file));
-        let checked: Vec<_> = files.into_iter().map(|(file, len)| self.check_file(file, len)).collect();
-        checked.into_iter().collect::<Result<(), _>>()?;
+    fn all_files(&self, needs: &Needs) -> BTreeMap<String, u64> {
+        self.fixed.iter().map(|file| (file.clone(), 1)).chain(needs.files.iter().cloned()).collect()
+    }
+
+    /// The needed files that are lost. The kernel usually knows that without reading the disk.
+    pub(super) fn losses(&mut self, needs: &Needs) -> Vec<(String, Loss)> {
+        let files = self.all_files(needs);
+        self.inodes.retain(|file, _| files.contains_key(file));
+        files.into_iter().filter_map(|(file, len)| self.loss(&file, len).map(|loss| (file, loss))).collect()
+    }
+
+    fn loss(&mut self, file: &str, len: u64) -> Option<Loss> {
+        let seen = match self.path.join(file).metadata() {
+            Ok(seen) => seen,
+            Err(error) => return error.raw_os_error().is_some_and(means_missing).then_some(Loss::Missing),
+        };
+        match self.inodes.entry(file.to_owned()).or_insert(Some(seen.ino())) {
+            Some(inode) if *inode != seen.ino() => Some(Loss::Replaced),
+            Some(_) if seen.len() >= len => None,
+            known => {
+                *known = None;
+                Some(Loss::Truncated)
+            }
+        }
+    }
+
+    /// Checks permissions and free space.
+    pub(super) fn check(&self, needs: &Needs) -> Result<(), Defect> {
+        for file in self.all_files(needs).into_keys() {
+            let (path, both) = (self.path.join(&file), Access::READ_OK | Access::WRITE_OK);
+            if file.ends_with(IDENTITY_FILE) {
+                permits(&path, Access::READ_OK)?;
+            } else {
+                permits(&path, both)?;
+                permits(path.parent().unwrap_or(&self.path), both)?;
+            }
+        }
         // A start creates this file if it is missing.
         if let forbidden @ Err(Defect::Forbidden(_)) = permits(&self.path.join(LOCK_FILE), Access::WRITE_OK) {
             return forbidden;
@@ -62,23 +104,6 @@ impl Directory {
         let lacks_inodes = statvfs(&self.path).is_ok_and(|seen| seen.f_files > 0 && seen.f_favail == 0);
         let lacks_bytes = room::free(&self.path).is_some_and(|free| free < needs.free_bytes);
         if lacks_inodes || lacks_bytes { Err(Defect::NoRoom) } else { Ok(()) }
-    }
-
-    fn check_file(&mut self, file: &str, len: u64) -> Result<(), Defect> {
-        let path = self.path.join(file);
-        permits(
-            &path,
-            if file == IDENTITY_FILE { Access::READ_OK } else { Access::READ_OK | Access::WRITE_OK },
-        )?;
-        permits(path.parent().unwrap_or(&self.path), Access::READ_OK | Access::WRITE_OK)?;
-        let Ok(seen) = path.metadata() else { return Ok(()) };
-        let known = self.inodes.entry(file.to_owned()).or_insert(Some(seen.ino()));
-        *known = known.filter(|_| seen.len() >= len);
-        match *known {
-            Some(inode) if inode == seen.ino() => Ok(()),
-            Some(_) => Err(Defect::Lost(path, "was replaced")),
-            None => Err(Defect::Lost(path, "was truncated")),
-        }
     }
 
     /// Reads past the page cache and syncs once, because a sync alone need not reach a device without a write cache.
@@ -97,15 +122,18 @@ impl Directory {
     }
 }
 
+pub(super) fn means_missing(errno: i32) -> bool {
+    matches!(errno, libc::ENOENT | libc::ENOTDIR)
+}
+
 fn permits(path: &Path, what: Access) -> Result<(), Defect> {
     classify(path, access(path, what).map_err(io::Error::from))
 }
 
-/// Other errors say nothing about the disk, such as a lack of memory or an interrupted call.
+/// Other errors say nothing about the disk, such as a missing file, a lack of memory or an interrupted call.
 fn classify(path: &Path, result: io::Result<()>) -> Result<(), Defect> {
     let Err(error) = result else { return Ok(()) };
     Err(match error.raw_os_error() {
-        Some(libc::ENOENT | libc::ENOTDIR) => Defect::Lost(path.to_owned(), "is missing"),
         Some(libc::EACCES) => Defect::Forbidden(path.to_owned()),
         Some(libc::ENOSPC | libc::EDQUOT) => Defect::NoRoom,
         Some(
@@ -133,28 +161,31 @@ mod tests {
         let (dir, all) = (tempfile::tempdir().unwrap(), [IDENTITY_FILE, BOOT_FILE, "log"]);
         let path = |file| dir.path().join(file);
         all.iter().for_each(|file| fs::write(path(*file), "x").unwrap());
-        let (mut directory, needs) =
-            (Directory::open(dir.path()).unwrap(), Needs { files: vec![("log".into(), 1)], free_bytes: 1 });
+        let (mut directory, needs) = (
+            Directory::open(dir.path(), None).unwrap(),
+            Needs { files: vec![("log".into(), 1)], free_bytes: 1 },
+        );
         assert_eq!(
             directory.check(&needs).and(directory.exercise(false)).and(directory.exercise(true)),
             Ok(())
         );
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), all.len());
         assert_eq!(directory.check(&Needs { free_bytes: u64::MAX, ..needs.clone() }), Err(Defect::NoRoom));
+        assert_eq!(directory.losses(&needs), []);
         for file in all {
             fs::rename(path(file), path("aside")).unwrap();
-            assert_eq!(directory.check(&needs), Err(Defect::Lost(path(file), "is missing")));
+            assert_eq!(directory.losses(&needs), [(file.to_owned(), Loss::Missing)]);
             fs::copy(path("aside"), path(file)).unwrap();
-            assert_eq!(directory.check(&needs), Err(Defect::Lost(path(file), "was replaced")));
+            assert_eq!(directory.losses(&needs), [(file.to_owned(), Loss::Replaced)]);
             fs::rename(path("aside"), path(file)).unwrap();
-            assert_eq!(directory.check(&needs), Ok(()));
+            assert_eq!(directory.losses(&needs), []);
         }
         // Later writes make a truncated file long again.
         for content in ["", "x"] {
             fs::write(path("log"), content).unwrap();
-            assert_eq!(directory.check(&needs), Err(Defect::Lost(path("log"), "was truncated")));
+            assert_eq!(directory.losses(&needs), [("log".to_owned(), Loss::Truncated)]);
         }
-        assert_eq!(directory.check(&Needs::default()).and(directory.check(&needs)), Ok(()));
+        assert!(directory.losses(&Needs::default()).is_empty() && directory.losses(&needs).is_empty());
     }
 
     #[test]

@@ -112,8 +112,20 @@ impl Files {
         Ok(Bytes::new())
     }
 
-    pub(super) fn read(&self, file: &str, offset: u64, len: usize, pages: &mut Pages) -> DiskResult {
-        let open = self.options().read(true).open(self.dir.join(file)).map_err(fault(file, "open"))?;
+    pub(super) fn open_to_read(&self, file: &str) -> Result<File, DiskFault> {
+        self.options().read(true).open(self.dir.join(file)).map_err(fault(file, "open"))
+    }
+
+    /// Opens the file, unless it is `open` already.
+    pub(super) fn read(
+        &self,
+        file: &str,
+        open: Option<Arc<File>>,
+        offset: u64,
+        len: usize,
+        pages: &mut Pages,
+    ) -> DiskResult {
+        let open = open.map_or_else(|| self.open_to_read(file).map(Arc::new), Ok)?;
         read(&open, offset, len, pages).map_err(fault(file, "read"))
     }
 

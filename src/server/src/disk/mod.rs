@@ -9,7 +9,7 @@
 //!
 //! Whoever makes the operations decides which may run side by side. A failed write or sync ends the process: what the
 //! disk holds is then unknown, and a second sync would only claim success. A lack of space for a snapshot and a failed
-//! read are told to the log, which goes on.
+//! read are told to the log, which goes on. If files are lost, the writes [`halt`].
 
 mod background;
 mod batch;
@@ -17,6 +17,7 @@ mod earlier;
 mod examination;
 mod executor;
 mod files;
+mod halt;
 pub(crate) mod probe;
 mod progress;
 mod ring;
@@ -44,6 +45,7 @@ use batch::{Batch, OpenFiles};
 pub(crate) use earlier::await_earlier_writes;
 use executor::Executor;
 use files::Files;
+use halt::Halt;
 use ring::RingWriter;
 use threads::{Pool, ThreadWriter};
 
@@ -100,6 +102,7 @@ pub(crate) struct Disk {
     /// Why this kind of writer was chosen.
     why: String,
     open: OpenFiles,
+    halt: Halt,
     files: Arc<Files>,
     inbox: Arc<Inbox>,
     metrics: Arc<Metrics>,
@@ -156,6 +159,7 @@ impl Disk {
             snapshot_reads,
             why,
             open: OpenFiles::default(),
+            halt: Halt::default(),
             files,
             inbox,
             metrics,
@@ -184,12 +188,19 @@ impl Disk {
 
     /// Starts an operation. Its end is reported to the inbox.
     pub(crate) fn start(&mut self, owner: Owner, op: DiskOp) {
+        let Some(op) = self.halt.admit(owner, op) else { return };
         self.in_flight += 1;
         let (bytes, sync) = (op.bytes(), matches!(op, DiskOp::Write { .. }));
         let (DiskOp::Write { id, file: name, parts } | DiskOp::Fill { id, file: name, parts }) = op else {
             return self.start_on_file(owner, op);
         };
-        let file = self.open.get(&self.files, &name).unwrap_or_else(|fault| failed(&fault));
+        let file = match self.open.get(&self.files, &name) {
+            Ok(file) => file,
+            Err(fault) if halt::is_missing(&fault) => {
+                return self.inbox.send(Event::Disk(Done { owner, id, result: Err(fault) }));
+            }
+            Err(fault) => failed(&fault),
+        };
         let batch = Batch { owner, id, name, file, bytes, sync, since: clock::now() };
         if is_snapshot(&batch.name) {
             return self.write_snapshot(batch, parts);
@@ -217,8 +228,9 @@ impl Disk {
         }
         let (files, inbox) = (Arc::clone(&self.files), Arc::clone(&self.inbox));
         if let DiskOp::Read { id, file, offset, len } = op {
+            let open = self.halt.open_snapshot(&file);
             return self.snapshot_reads.run(move |pace, pages| {
-                let result = pace.step(len, || files.read(&file, offset, len, pages));
+                let result = pace.step(len, || files.read(&file, open.clone(), offset, len, pages));
                 inbox.send(Event::Disk(Done { owner, id, result }));
             });
         }

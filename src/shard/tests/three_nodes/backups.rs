@@ -177,3 +177,34 @@ fn no_snapshot_replaces_one_that_a_backup_is_made_of() {
     c.pass(Duration::from_millis(300));
     assert_ne!(c.nodes[at].shard.snapshot(), taken, "who asks no more holds up nothing");
 }
+
+#[test]
+fn a_backup_outlasts_a_snapshot_that_was_being_written_when_it_was_planned() {
+    // With the first snapshot of all, and with a later one.
+    for (earlier, at) in [(1, 0), (1, 1), (1, 2), (60, 0), (60, 1), (60, 2)] {
+        let mut c = Cluster::new(small);
+        let session = c.open_for(600_000);
+        work(&mut c, session, 1..earlier);
+        c.pass(Duration::from_millis(300));
+        c.put_off = Some(Vec::new());
+        work(&mut c, session, earlier..120);
+        let plans = [at, (at + 1) % 3, (at + 2) % 3].map(|at| plan(&mut c, at, Consistency::Linearizable));
+        for (at, op) in c.put_off.take().expect("a list") {
+            let id = op.id();
+            c.nodes[at].disk.begin(op);
+            let result = c.nodes[at].disk.complete(id);
+            c.turn(at, Some(Input::Disk { id, result }));
+        }
+        c.pass_until(|c| c.nodes.iter().all(|node| node.shard.raft().base().index > plans[0].start()));
+        let file = fetch(&mut c, &plans[0]).expect("all pieces");
+        assert!(restored(&file).is_ok());
+
+        c.pass(Duration::from_secs(6));
+        let query = Query::ReadBlocks { after: plans[0].start(), upto: plans[0].end.index };
+        let reply = c.ask(at, ask_for(Consistency::Linearizable, query));
+        assert!(
+            matches!(reply, Reply::Refused(Refusal::Compacted { .. })),
+            "the blocks are freed: {reply:?}"
+        );
+    }
+}

@@ -44,12 +44,26 @@ pub(crate) struct Lent {
     /// Until then no other snapshot is taken, lest a backup begin anew.
     until: Time,
     chunks: BTreeMap<u64, Loan>,
+    /// The blocks between the two newest snapshots, if the newer one was finished during a backup.
+    blocks: Vec<Block>,
 }
 
 impl Lent {
     /// Whether a backup is under way, for all that is known.
     pub(crate) fn is_in_use(&self, now: Time) -> bool {
         now < self.until
+    }
+
+    pub(crate) fn forget_if_unused(&mut self, now: Time) {
+        if !self.is_in_use(now) {
+            self.blocks = Vec::new();
+        }
+    }
+
+    /// Empty unless all blocks after this index are kept.
+    fn blocks_after(&self, index: LogIndex) -> &[Block] {
+        let rest = &self.blocks[self.blocks.partition_point(|block| block.last() <= index)..];
+        if rest.first().is_some_and(|block| block.first() <= index.next()) { rest } else { &[] }
     }
 }
 
@@ -88,6 +102,15 @@ impl Replica {
         Reply::BackupPlanned { read, plan: plan.into() }
     }
 
+    /// Call it before Raft learns of a new snapshot and drops the blocks in it. A backup that was planned while that
+    /// snapshot was being written needs them. The disk keeps the snapshot before it anyway.
+    pub(crate) fn keep_lent_blocks(&mut self, now: Time, newest: SnapshotId) {
+        if self.snapshots.lent.is_in_use(now) {
+            let blocks = self.raft.blocks_after(self.raft.snapshot().map_or(LogIndex(0), |id| id.last));
+            self.snapshots.lent.blocks = blocks.take_while(|it| it.last() <= newest.last).cloned().collect();
+        }
+    }
+
     /// The next blocks behind an index. All that was applied is committed, and nothing else is given.
     pub(crate) fn lend_blocks(
         &mut self,
@@ -98,7 +121,9 @@ impl Replica {
     ) -> Reply {
         self.snapshots.lent.until = now + LENT_FOR;
         let oldest = self.raft.base().index;
-        if after < oldest {
+        let kept = self.snapshots.lent.blocks_after(after);
+        let in_log = kept.last().map_or(after, Block::last);
+        if kept.is_empty() && after < oldest {
             return Reply::Refused(Refusal::Compacted { oldest });
         }
         let upto = if self.config.mutants.has(Mutant::BackupHoldsUncommitted) {
@@ -108,7 +133,8 @@ impl Replica {
         };
         let mut blocks: Vec<Bytes> = Vec::new();
         let mut room = BACKUP_BLOCKS_BYTES;
-        for block in self.raft.blocks_after(after).take_while(|block| block.last() <= upto) {
+        let later = self.raft.blocks_after(in_log).take_while(|_| in_log >= oldest);
+        for block in kept.iter().chain(later).take_while(|block| block.last() <= upto) {
             let bytes = block.bytes();
             if bytes.len() > room && !blocks.is_empty() {
                 break;

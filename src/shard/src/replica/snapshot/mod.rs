@@ -292,6 +292,7 @@ impl Replica {
             }
         }
         self.drop_outrun();
+        self.snapshots.lent.forget_if_unused(now);
         let has_room = !self.wal.is_out_of_space() && !self.snapshots.shortage.has_begun();
         self.wal.keep_for_transfer(self.raft.snapshots_in_transfer().filter(|_| has_room));
         moved
@@ -318,6 +319,7 @@ impl Replica {
             _ => {
                 self.counters.snapshots_taken += 1;
                 out.notes.push(Note::SnapshotTaken(id));
+                self.keep_lent_blocks(now, id);
                 self.raft.set_catch_up_bytes(self.hold_bytes(self.mark_every()));
                 self.raft.on_snapshot_durable(now, id);
                 // One that a leader has sent, and the log outran, says nothing of the state here.

@@ -9,7 +9,7 @@
  * @typedef {{
  *   name: string, verdict: string, summary: string, trouble?: string, node: number, members: Member[],
  *   sees_cluster: boolean, problems: HealthProblem[],
- *   clock_ms: number, revision: string, sessions: number, held: number, waiters: number, longest_wait_ms: number,
+ *   clock_ms: number, commands: number, sessions: number, held: number, waiters: number, longest_wait_ms: number,
  *   quarantined: number, failed_jobs: number, timed: number, timed_us: number,
  * }} Glance
  * @typedef {{ shard: number, overview?: Glance, unknown?: string }} Shard

@@ -26,7 +26,7 @@ export function record(cluster) {
     const then = before.get(shard);
     // The counters of two nodes cannot be compared, nor those of two starts of one.
     if (then?.node === now.node && now.clock_ms > then.clock_ms && now.timed >= then.timed) {
-      const commands = Math.max(Number(BigInt(now.revision) - BigInt(then.revision)), 0);
+      const commands = Math.max(now.commands - then.commands, 0);
       before.set(shard, { ...now, rate: (commands * 1000) / (now.clock_ms - then.clock_ms) });
       [isNews, timed, timedUs] = [true, timed + now.timed - then.timed, timedUs + now.timed_us - then.timed_us];
     } else if (then?.clock_ms !== now.clock_ms) {

@@ -95,12 +95,20 @@ export function keyLink(key) {
 
 /** @param {Owned} owned */
 export function sessionLink({ session_id, owner }) {
-  return element("a.name", { href: address("session", session_id) }, owner ?? `session ${session_id}`);
+  return element("a.name", { href: address("session", session_id) }, owner ?? sessionName(session_id));
+}
+
+/**
+ * A browser would break the ID at its hyphen.
+ * @param {string} id
+ */
+export function sessionName(id) {
+  return tag("span", "session ", tag("span.whole", id));
 }
 
 /** @param {Owned} owned */
 export function who(owned) {
-  return owned.owner === undefined ? sessionLink(owned) : stacked(sessionLink(owned), `session ${owned.session_id}`);
+  return owned.owner === undefined ? sessionLink(owned) : stacked(sessionLink(owned), sessionName(owned.session_id));
 }
 
 /**

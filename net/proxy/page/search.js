@@ -5,7 +5,7 @@ import { element, tag } from "./dom.js";
 import { JOBS, jobPage } from "./jobs.js";
 import { HELD } from "./lists.js";
 import { hasRows, listing, position } from "./pages.js";
-import { address, badge, byKey, count, holderOf, keyLink, since, span, stacked, writerOf } from "./parts.js";
+import { address, badge, byKey, count, holderOf, keyLink, sessionName, since, span, stacked, writerOf } from "./parts.js";
 import { renewSoon } from "./renewal.js";
 
 /** @import { Lock, Overview, Step } from "./api.js" */
@@ -109,7 +109,7 @@ function lockColumns(text, age) {
       const { matched, holder, holding } = lock;
       if (!matched || matched.waits) return HELD.Holder(lock);
       if (matched.session_id !== holder?.session_id) return stacked(ownerOf(lock), `one of ${count(holding)} holders`);
-      return holderOf(holder, holding, stacked(ownerOf(lock), `session ${holder.session_id}`));
+      return holderOf(holder, holding, stacked(ownerOf(lock), sessionName(holder.session_id)));
     },
     "Held for": ({ holder }) => holder && since(holder.held_ms + age),
     Waiters: (lock) => (lock.matched?.waits ? tag("div", HELD.Waiters(lock), lock.waiting > 1 ? ", including " : ": ", ownerOf(lock)) : HELD.Waiters(lock)),

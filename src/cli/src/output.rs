@@ -394,7 +394,7 @@ pub(crate) fn lock_text(row: &LockRow, role: Role) -> String {
         Some(h) => format!("held by {}", holder_text(h)),
     };
     format!(
-        "{:<32} {:<8} epoch {:<8} waiting {:<4} {holder}",
+        "{:<32} {:<8} epoch {:<16} waiting {:<4} {holder}",
         row.key.as_str(),
         class_name(row.class, role),
         row.epoch,
@@ -424,7 +424,7 @@ pub(crate) fn session_text(row: &SessionRow) -> String {
     let owner = row.owner.as_deref().unwrap_or("-");
     let incarnation = row.incarnation.as_deref().map(|i| format!(" ({i})")).unwrap_or_default();
     format!(
-        "{:<14} {ttl} holds {:<5} waits for {:<5} has put {:<5} {owner}{incarnation}",
+        "{:<19} {ttl} holds {:<5} waits for {:<5} has put {:<5} {owner}{incarnation}",
         row.session.to_string(),
         row.held,
         row.waiting,

@@ -10,8 +10,9 @@ const CUTOFFS_KEPT: usize = 1_024;
 /// A revision of each shard that is meant. Those of two shards say nothing about each other.
 pub(crate) type Revisions = Vec<(ShardId, Revision)>;
 
+/// A number that names these revisions, and changes when any of them rises. It wraps around, to stay exact in a double.
 pub(crate) fn sum(revisions: &Revisions) -> Revision {
-    Revision(revisions.iter().fold(0, |sum, (_, revision)| revision.0.saturating_add(sum)))
+    Revision(revisions.iter().fold(0, |sum, (_, revision)| revision.0.wrapping_add(sum)) % (1 << 53))
 }
 
 /// The revisions behind the sums that a client has handed out, the oldest first.
@@ -38,5 +39,24 @@ impl Cutoffs {
         let kept = self.lock();
         let all = kept.iter().filter(|revisions| sum(revisions) == as_of).flatten();
         all.filter(|(of, _)| *of == shard).map(|(_, revision)| *revision).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cutoffs_of_many_shards_fit_a_double_and_keep_the_revision_of_each_shard() {
+        const TODAY: u64 = 1_800_000_000 << 20;
+        let (cutoffs, last) = (Cutoffs::default(), ShardId(63));
+        let with_last =
+            |revision| (0..63).map(|n| (ShardId(n), Revision(TODAY + 9))).chain([(last, revision)]);
+        let all = [TODAY, TODAY + 1].map(|revision| Revisions::from_iter(with_last(Revision(revision))));
+        all.iter().for_each(|revisions| cutoffs.keep(revisions.clone()));
+        for revisions in all {
+            assert!(sum(&revisions).0 < 1 << 53);
+            assert_eq!(cutoffs.find(sum(&revisions), last), Some(revisions[63].1));
+        }
     }
 }

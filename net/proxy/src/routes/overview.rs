@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use palisade_types::overview::{HealthStatus, MemberState, Overview as Word, headline};
 use palisade_types::problem::Severity;
 use palisade_types::reply::Consistency::Stale;
@@ -84,8 +84,11 @@ struct Glance {
     members: Vec<Member>,
     /// The cluster's clock, in milliseconds. Use it to calculate rates between two overviews.
     clock_ms: u64,
-    /// The revision of the last applied command.
-    revision: Digits,
+    /// The number of commands that have been applied.
+    commands: u64,
+    /// The current revision, or the highest revision of several shards. Absent if the node cannot serve reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<Digits>,
     /// The number of sessions.
     sessions: u64,
     /// The number of held locks, leaderships, jobs and places.
@@ -156,7 +159,8 @@ impl Glance {
             node: word.node.0,
             members: word.members.iter().map(|member| Member::of(word, member)).collect(),
             clock_ms: word.load.clock_ms,
-            revision: Digits(word.load.applied.0),
+            commands: word.load.applied.0,
+            revision: None,
             sessions: word.load.sessions,
             held: word.load.held,
             waiters: word.load.waiters,
@@ -169,7 +173,7 @@ impl Glance {
     }
 
     fn add_load(mut self, other: Glance) -> Glance {
-        self.revision.0 = self.revision.0.saturating_add(other.revision.0);
+        self.commands += other.commands;
         self.sessions += other.sessions;
         self.held += other.held;
         self.waiters += other.waiters;
@@ -363,15 +367,34 @@ async fn word_of(reader: &Reader, shard: ShardId) -> Result<Box<Word>, Problem> 
     }
 }
 
+/// A node's overview has only the position in the log, but every read has a revision.
+async fn revision_of(reader: &Reader, shard: ShardId) -> Option<u64> {
+    match within_patience(shard, reader.ask(shard, Stale, Query::WhoAmI)).await {
+        Ok(Reply::Access { read, .. }) => Some(read.revision.0),
+        _ => None,
+    }
+}
+
 async fn overview(reader: Reader, _: Nothing) -> Result<Json<Overview>, Problem> {
     let (shards, reader) = (reader.shards().await?, &reader);
+    let revisions = join_all(all_shards(shards).map(|shard| revision_of(reader, shard)));
+    let (overview, revisions) = join(of_shards(reader, shards), revisions).await;
+    let mut overview = overview?;
+    overview.whole.revision = revisions.iter().flatten().copied().max().map(Digits);
+    for (shard, revision) in overview.shards.iter_mut().flatten().zip(revisions) {
+        shard.overview.iter_mut().for_each(|it| it.revision = revision.map(Digits));
+    }
+    Ok(Json(overview))
+}
+
+async fn of_shards(reader: &Reader, shards: u32) -> Result<Overview, Problem> {
     if shards == 1 {
-        return Ok(Json(Overview { whole: Glance::of(&*word_of(reader, ShardId(0)).await?), shards: None }));
+        return Ok(Overview { whole: Glance::of(&*word_of(reader, ShardId(0)).await?), shards: None });
     }
     let ask = |shard| within_patience(shard, word_of(reader, shard));
     let host = if let Reader::Node(host, _) = reader { Some(host) } else { None };
     let words = join_all(all_shards(shards).map(ask)).await;
-    Words { each: all_shards(shards).zip(words).collect(), host }.overview().map(Json)
+    Words { each: all_shards(shards).zip(words).collect(), host }.overview()
 }
 
 #[cfg(test)]

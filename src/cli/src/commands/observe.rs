@@ -93,5 +93,5 @@ fn as_text(name: &str, told: &Observed) -> String {
     };
     let left_out = if told.coalesced { "  (earlier changes left out)" } else { "" };
     let cursor = told.cursor.as_ref().map(|cursor| format!("  (cursor {cursor})")).unwrap_or_default();
-    format!("{:>8}  {gap}{state}{left_out}{cursor}", told.revision)
+    format!("{:>16}  {gap}{state}{left_out}{cursor}", told.revision)
 }

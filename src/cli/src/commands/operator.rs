@@ -405,7 +405,7 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
     if !global.json && terminal::shows_stdout() {
         let skipped = usize::from(shards == 1);
         let cells = all.iter().map(|(shard, row)| columns::act(*shard, row).split_off(skipped));
-        out.lines(Table::new(&columns::ACTS[skipped..]).lines(cells.collect()))?;
+        out.lines(Table::fitted(&columns::ACTS[skipped..]).lines(cells.collect()))?;
     } else {
         for (shard, row) in &all {
             let label = if shards > 1 { format!("shard {shard}, ") } else { String::new() };

@@ -87,7 +87,7 @@ struct Listing {
 
 impl Listing {
     fn new(global: &Global, paging: Paging, headings: &'static [&'static str]) -> Listing {
-        let table = Listing::is_table(global).then(|| Table::new(headings));
+        let table = Listing::is_table(global).then(|| Table::fitted(headings));
         Listing { paging, table, shown: 0, said: None, out: Output::new(global.json) }
     }
 
@@ -482,7 +482,7 @@ fn show_part(
     let text = || {
         let life = if row.quarantined { "has ended, and its keys are in quarantine" } else { "lives" };
         let put = keys.values.iter().map(|key| vec![key.to_string(), "put".to_owned(), String::new()]);
-        let table = Table::new(columns::SESSION_KEYS)
+        let table = Table::fitted(columns::SESSION_KEYS)
             .lines(keys.claims.iter().map(columns::claim).chain(put).collect());
         let nested = nested.iter().map(|wait| {
             let (key, time) = (output::word(&wait.key), output::span(wait.waited_ms));

@@ -221,7 +221,7 @@ fn note_text(item: &NoteItem, name: &str) -> String {
     };
     let value = if note.value.is_empty() { String::new() } else { format!(": {}", bytes_text(&note.value)) };
     let left_out = if item.coalesced { "  (earlier changes left out)" } else { "" };
-    format!("{revision:>8}  {key} {}: {who}epoch {}{value}{left_out}", item.event.word(), note.epoch)
+    format!("{revision:>16}  {key} {}: {who}epoch {}{value}{left_out}", item.event.word(), note.epoch)
 }
 
 fn item_text(item: &WatchItem, name: &str) -> String {
@@ -241,31 +241,31 @@ fn event_text(event: &Event, name: &str) -> String {
     let owner = event.owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
     let who = format!("{owner}session {}{name}", event.session);
     let Event { revision, what, .. } = event;
-    let Some(key) = &event.key else { return format!("{revision:>8}  {who} {what}") };
+    let Some(key) = &event.key else { return format!("{revision:>16}  {who} {what}") };
     match what {
         _ if event.is_lasting() => {
             let modified = if let Happened::Stands { modified, .. } = what { modified } else { revision };
             let value = what.value().map(|value| format!(": {}", bytes_text(value))).unwrap_or_default();
-            format!("{revision:>8}  lasting {key} {what}: {owner}revision {modified}{name}{value}")
+            format!("{revision:>16}  lasting {key} {what}: {owner}revision {modified}{name}{value}")
         }
         Happened::Free { epoch } | Happened::Retired { epoch } => {
-            format!("{revision:>8}  {key} {what}, epoch {epoch}")
+            format!("{revision:>16}  {key} {what}, epoch {epoch}")
         }
         Happened::Held { epoch, barrier, .. } | Happened::Granted { epoch, barrier } => {
-            format!("{revision:>8}  {key} {what}: {who}, fence {key}@{epoch}/{barrier}")
+            format!("{revision:>16}  {key} {what}: {who}, fence {key}@{epoch}/{barrier}")
         }
-        Happened::Released { epoch, .. } => format!("{revision:>8}  {key} {what}: {who}, epoch {epoch}"),
+        Happened::Released { epoch, .. } => format!("{revision:>16}  {key} {what}: {who}, epoch {epoch}"),
         Happened::Leads { epoch, value, .. }
         | Happened::Elected { epoch, value }
         | Happened::Proclaimed { epoch, value } => {
-            format!("{revision:>8}  {key} {what}: {who}, fence {key}@{epoch}/{epoch}: {}", bytes_text(value))
+            format!("{revision:>16}  {key} {what}: {who}, fence {key}@{epoch}/{epoch}: {}", bytes_text(value))
         }
         Happened::Stands { value, .. } | Happened::Put { value, .. } => {
-            format!("{revision:>8}  ephemeral {key} {what}: {who}: {}", bytes_text(value))
+            format!("{revision:>16}  ephemeral {key} {what}: {who}: {}", bytes_text(value))
         }
         Happened::Deleted | Happened::Vanished { .. } => {
-            format!("{revision:>8}  ephemeral {key} {what}: {who}")
+            format!("{revision:>16}  ephemeral {key} {what}: {who}")
         }
-        _ => format!("{revision:>8}  {key} {what}: {who}"),
+        _ => format!("{revision:>16}  {key} {what}: {who}"),
     }
 }

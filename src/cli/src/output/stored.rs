@@ -234,7 +234,7 @@ rows! {
 }
 
 pub(crate) fn note_text(row: &NoteRow) -> String {
-    format!("{:<32} epoch {:<8} {}", row.key.as_str(), row.note.epoch.0, bytes_text(&row.note.value))
+    format!("{:<32} epoch {:<16} {}", row.key.as_str(), row.note.epoch.0, bytes_text(&row.note.value))
 }
 
 /// Only the reason is free text, and it ends the line.

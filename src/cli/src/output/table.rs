@@ -5,16 +5,27 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 /// The most columns of a line. Some characters take two.
 pub(crate) const WIDTH: usize = 100;
 const GAP: &str = "  ";
+/// The width of the longest session ID, in brackets and with a comma.
+const NUMBER_MAX: usize = 25;
+/// No column shrinks so far that it cuts a word of this width.
+const SHORT_WORD: usize = 10;
 
 /// Its columns are as wide as its first rows need, so that a long listing can be printed page by page.
 pub(crate) struct Table {
     headings: &'static [&'static str],
+    width: usize,
     widths: Option<Vec<usize>>,
 }
 
 impl Table {
     pub(crate) fn new(headings: &'static [&'static str]) -> Table {
-        Table { headings, widths: None }
+        Table { headings, width: WIDTH, widths: None }
+    }
+
+    /// A table as wide as the terminal, which would otherwise break the lines in the middle of a long number.
+    pub(crate) fn fitted(headings: &'static [&'static str]) -> Table {
+        let columns = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| size.ws_col.into());
+        Table { width: if columns == 0 { WIDTH } else { columns }, ..Table::new(headings) }
     }
 
     /// The lines of these rows, and of the headings before the first.
@@ -25,24 +36,38 @@ impl Table {
         if self.widths.is_none() {
             rows.insert(0, self.headings.iter().map(|heading| (*heading).to_owned()).collect());
         }
-        let widths = self.widths.get_or_insert_with(|| widths(&rows));
+        let widths = self.widths.get_or_insert_with(|| widths(&rows, self.width));
         rows.iter().flat_map(|row| lines_of(row, widths)).collect()
     }
 }
 
-fn widths(rows: &[Vec<String>]) -> Vec<usize> {
+fn widths(rows: &[Vec<String>], width: usize) -> Vec<usize> {
     let widest = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
     let mut widths: Vec<usize> = (0..rows[0].len()).map(widest).collect();
-    let room = WIDTH - GAP.len() * (widths.len() - 1);
+    let room = width.saturating_sub(GAP.len() * (widths.len() - 1));
+    let least = |column: usize| {
+        let words = rows.iter().flat_map(|row| row[column].split(' '));
+        words
+            .map(|word| if is_number(word) { word.len() } else { word.width().min(SHORT_WORD) })
+            .fold(1, usize::max)
+    };
+    let least: Vec<usize> = (0..widths.len()).map(least).collect();
     while widths.iter().sum::<usize>() > room
-        && let Some(widest) = widths.iter_mut().max()
+        && let Some((widest, _)) =
+            widths.iter_mut().zip(&least).filter(|(width, least)| **width > **least).max()
     {
         *widest -= 1;
     }
     // Later rows may need more.
-    let spare = room - widths.iter().sum::<usize>();
+    let spare = room.saturating_sub(widths.iter().sum());
     *widths.last_mut().expect("a table has columns") += spare;
     widths
+}
+
+/// An epoch, a revision or a session ID, perhaps in brackets. Users copy these, so they stay on one line.
+fn is_number(word: &str) -> bool {
+    let is_plain = word.bytes().all(|byte| byte.is_ascii_digit() || b"-(),;:".contains(&byte));
+    is_plain && word.len() <= NUMBER_MAX && word.contains(|c: char| c.is_ascii_digit())
 }
 
 fn lines_of(row: &[String], widths: &[usize]) -> Vec<String> {
@@ -62,6 +87,13 @@ pub(crate) fn wrap(mut text: &str, width: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     while let Some((end, next)) = overflow(text, width) {
         let blank = if next == ' ' { Some(end) } else { text[..end].rfind(' ').filter(|at| *at > 0) };
+        // On a later page, a number can be wider than its column.
+        let word = text.split(' ').next().filter(|word| blank.is_none() && is_number(word));
+        let blank = match word {
+            Some(word) if word == text => break,
+            Some(word) => Some(word.len()),
+            None => blank,
+        };
         lines.push(&text[..blank.unwrap_or(end)]);
         text = &text[blank.map_or(end, |at| at + 1)..];
     }
@@ -81,6 +113,37 @@ fn overflow(text: &str, width: usize) -> Option<(usize, char)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_number_is_never_cut() {
+        let (epoch, holder) = ("1886666666666669", "(12-1886666666666667)");
+        let long = "k".repeat(300);
+        let row =
+            [&long, epoch, &long, &long, &long, &format!("{long} {holder} and 2 more")].map(str::to_owned);
+        let headings = &["A", "B", "C", "D", "E", "F"];
+        let first_page = Table::new(headings).lines(vec![row.to_vec()]);
+        assert!(first_page.iter().all(|line| line.width() <= WIDTH), "{first_page:#?}");
+        let mut table = Table::new(headings);
+        table.lines(vec![[&long, "0", "", "", "", ""].map(str::to_owned).to_vec()]);
+        for lines in [first_page, table.lines(vec![row.to_vec()])] {
+            assert!(
+                [epoch, holder].iter().all(|it| lines.iter().any(|line| line.contains(it))),
+                "{lines:#?}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_locks_fit_a_terminal_of_80_columns() {
+        let holder = "worker-7f9c4d-x2k8p:4711 (0-1886545759560533)";
+        let row = ["billing/invoices/export", "advisory", "1886545759560537", "1", "2.6 s", holder];
+        let mut table = Table { width: 80, ..Table::new(crate::output::columns::LOCKS) };
+        let lines = table.lines(vec![row.map(str::to_owned).to_vec()]);
+        assert!(lines.iter().all(|line| line.width() <= 80), "{lines:#?}");
+        for whole in ["WAITING", "advisory", "1886545759560537", "(0-1886545759560533)"] {
+            assert!(lines.iter().any(|line| line.contains(whole)), "{lines:#?}");
+        }
+    }
 
     #[test]
     fn every_line_fits_and_every_character_is_shown() {

@@ -23,7 +23,7 @@ const REPORTS_AT_ONCE: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerReport {
     /// The cutoff: the report covered only sessions opened up to this revision. Pass it when you retry the report, so
-    /// that a restarted owner is not affected. With several shards, this is the sum of the shards' revisions.
+    /// that a restarted owner is not affected. With several shards, this number only names the cutoff.
     pub as_of: Revision,
     /// The sessions that the report ended. Sessions that ended for another reason in the meantime are not included.
     /// With several shards, each part of a session is listed.
@@ -52,7 +52,7 @@ impl Operator {
 
     /// Reads the cutoff for [`Operator::report_owner_dead`], as a single number. See also [`Operator::cutoff`].
     ///
-    /// With several shards, the number is the sum of the shards' revisions. Only this client and its clones accept that
+    /// With several shards, the number is not a revision of any shard. Only this client and its clones accept that
     /// number, and they remember only the last 1,024 cutoffs.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 //! exchange their lists (`replica/reports.rs`), and the overview is the union.
 
 mod cluster;
+mod dates;
 mod limits;
 mod node;
 mod overview;
@@ -39,6 +40,7 @@ impl Shard {
         problems.extend(replica.cluster_problems());
         problems.extend(self.limit_problems());
         problems.extend(replica.recurring_problems());
+        problems.extend(self.date_problems());
         let since_report = millis(now.since(Time::from_millis(self.replica.reports.own.sent.ms)));
         for problem in &mut problems {
             let earlier = self.replica.reports.own.problems.iter().find(|it| it.key() == problem.key());

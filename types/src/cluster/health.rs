@@ -176,6 +176,8 @@ reasons! {
     Expiries = 35, "expiries", "sessions expire unusually often";
     Duplicate = 36, "duplicate", "a second process uses the identity of a member";
     NewConnections = 37, "new_connections", "a link between two nodes works, but new connections fail";
+    AheadOfDate = 38, "ahead_of_date", "the revisions and epochs are ahead of the date";
+    RolledBack = 39, "rolled_back", "a client has seen changes that the cluster no longer has";
 }
 
 impl Reason {

@@ -127,10 +127,10 @@ impl Replica {
 
     fn no_leader(&self) -> Trouble {
         Reason::NoLeader.because(match self.raft.leads() {
-            true => {
-                "this node was elected leader, but is not serving yet: no quorum has written its first entry"
-                    .hint("check the nodes' disks")
-            }
+            true => self
+                .awaited_dates()
+                .unwrap_or_else(|| "no quorum has written its first entry".hint("check the nodes' disks"))
+                .context("this node was elected leader, but is not serving yet"),
             false => "no leader is known".hint("run `palisade status` to see which nodes are missing"),
         })
     }

@@ -59,11 +59,14 @@ impl Replica {
     /// The latest date that the clocks of a majority of the voters have reached. One wrong clock never decides it, unless
     /// that clock is behind and another voter is missing.
     pub(crate) fn majority_date_ms(&self, now: Time) -> Option<u64> {
-        let reached =
-            |unknown| self.raft.membership().reached(|node| self.date_of(node, now).unwrap_or(unknown));
-        let (least, most) = (reached(0), reached(u64::MAX));
+        let (least, most) = (self.majority_date_or(0, now), self.majority_date_or(u64::MAX, now));
         let is_settled = most - least <= GAP_MS || now >= self.reports.gaps.last + PATIENCE;
         (most < u64::MAX && is_settled).then_some(least)
+    }
+
+    /// The majority's date, if the clocks that this node has not heard show `unknown_ms`.
+    pub(crate) fn majority_date_or(&self, unknown_ms: u64, now: Time) -> u64 {
+        self.raft.membership().reached(|node| self.date_of(node, now).unwrap_or(unknown_ms))
     }
 
     /// A voter without which a cluster that was just formatted or restored does not take its first leap. No stored

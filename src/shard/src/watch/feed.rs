@@ -316,6 +316,7 @@ impl Watches {
         let (watch, oldest) =
             (watcher.id, self.resumes_from(watcher.upto).unwrap_or(self.history.compacted()));
         turn.pushes.push((watcher.conn, Push::WatchEnded { watch, why: WatchEnd::Resync, oldest }));
+        self.note_cursor(turn.now, watcher.upto);
         self.remove(number);
     }
 

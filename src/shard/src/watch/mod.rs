@@ -188,6 +188,8 @@ pub(crate) struct Watches {
     dates: dates::Dates,
     /// The revisions that leaps have left out, in order. No client has got one of them from this history.
     skipped: VecDeque<Range<Revision>>,
+    /// When a watch last came with such a revision.
+    pub(crate) saw_rollback_at: Option<Time>,
     turn: u64,
     counters: WatchCounters,
 }
@@ -213,6 +215,7 @@ impl Watches {
             ended: Vec::new(),
             dates: dates::Dates::default(),
             skipped: VecDeque::new(),
+            saw_rollback_at: None,
             turn: 0,
             counters: WatchCounters::default(),
         }
@@ -299,9 +302,22 @@ impl Watches {
         skipped.max(Some(self.history.compacted())).filter(|oldest| revision < *oldest)
     }
 
+    fn note_cursor(&mut self, now: Time, revision: Revision) {
+        // The first range of a full list may be a merged one, which includes revisions that clients did get.
+        let merged = usize::from(self.skipped.len() == SKIPS_KEPT);
+        let next = self.skipped.partition_point(|it| it.end <= revision).max(merged);
+        if self.skipped.get(next).is_some_and(|it| it.contains(&revision)) {
+            self.saw_rollback_at = Some(now);
+        }
+    }
+
     /// Begins a watch. `applied` is the revision of this node's state.
     pub(crate) fn watch(&mut self, now: Time, applied: Revision, conn: ConnId, wish: Wish) -> Reply {
         let Wish { watch, selector, present, cursor, visibility } = wish;
+        let own = cursor.as_ref().filter(|it| it.cluster == self.config.cluster);
+        if let Some(revision) = own.and_then(|it| it.revision(self.shard)) {
+            self.note_cursor(now, revision);
+        }
         let from = match self.admit(conn, watch, cursor.as_ref(), present) {
             Ok(from) => from,
             Err(refusal) => return Reply::Refused(refusal),

@@ -280,7 +280,11 @@ fn limit_is(words: &str, value: impl Display) {
 fn every_limit_that_can_change_has_a_row_with_its_bounds() {
     let page = read("docs/reference/limits.md");
     for &limit in ClusterLimit::ALL {
-        let shown = |value| if limit == ClusterLimit::StateBytes { size(value) } else { count(value) };
+        let shown = |value| match limit {
+            ClusterLimit::StateBytes => size(value),
+            ClusterLimit::TtlMax => limit.spell(value),
+            _ => count(value),
+        };
         let bounds = format!("| {} | {} |", shown(*limit.bounds().start()), shown(*limit.bounds().end()));
         let row = page.lines().find(|row| row.starts_with(&format!("| `{limit}` |")));
         assert!(row.is_some_and(|row| row.ends_with(&bounds)), "{limit}: {bounds}");
@@ -310,8 +314,8 @@ fn every_limit_of_a_cluster_is_that_of_its_row() {
     limit_is("Keys per session", count(cluster.keys_per_session));
     limit_is("Force-released locks", count(limits::LOST_KEPT));
     limit_is("Finished tickets", limits::OUTCOMES_KEPT);
-    let (shortest, longest) = (limits::TTL_MIN.as_millis(), limits::TTL_MAX.as_secs_f64() / 3_600.0);
-    limit_is("Session TTL", format!("{shortest} ms to {longest} h"));
+    let (shortest, longest) = (limits::TTL_MIN.as_millis(), limits::TTL_MAX_DEFAULT.as_secs() / 60);
+    limit_is("Session TTL", format!("{shortest} ms to {longest} min"));
     limit_is("Length of a key", format!("1 to {NAME_BYTES_MAX} bytes"));
     limit_is("Size of a key", size(limits::VALUE_BYTES_MAX as u64));
     limit_is("[Lasting (persistent) keys]", count(limits::LASTING_KEYS_DEFAULT));

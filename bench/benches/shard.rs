@@ -128,7 +128,7 @@ impl Server {
         server.introduce();
         let open = |n| Request::OpenSession {
             token: SessionToken(n as u128),
-            ttl_ms: 3_600_000,
+            ttl_ms: 300_000,
             owner: None,
             incarnation: None,
         };
@@ -265,7 +265,7 @@ fn accounts(names: u64) -> Server {
         let input = Input::Identified { conn: server.conn, caller: Arc::new(caller) };
         server.shard.handle(server.now, input, &mut Actions::default());
         let token = SessionToken(u128::MAX - u128::from(n));
-        let open = Request::OpenSession { token, ttl_ms: 3_600_000, owner: None, incarnation: None };
+        let open = Request::OpenSession { token, ttl_ms: 300_000, owner: None, incarnation: None };
         let [Reply::Opened { session, .. }] = server.turn(vec![open], BETWEEN_TURNS).1[..] else {
             panic!("no session")
         };

@@ -147,7 +147,7 @@ impl World {
         let token = |n: u64| SessionToken(u128::from(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
         let replies = self.ask((first..first + count).map(|n| Request::OpenSession {
             token: token(n),
-            ttl_ms: 3_600_000,
+            ttl_ms: 300_000,
             owner: None,
             incarnation: None,
         }));

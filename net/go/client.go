@@ -52,7 +52,7 @@ type Config struct {
 	// not set, the ports of "palisade dev".
 	URL string
 	// TTL is how long a session and its locks last without a renewal. The TTL must be between 500 ms and 1 h. The
-	// default is 30 s.
+	// default is 30 s. The cluster refuses a TTL above its limit ttl-max, which is 5 minutes by default.
 	TTL time.Duration
 	// Owner is the name that other clients see for this client. The default is HOST:PID.
 	Owner string

@@ -70,7 +70,7 @@ func TestWithALeaseARenewalNeedsBoth(t *testing.T) {
 	check(t, both.Update(background, heldBy("a")))
 	leading, cancel := lock.Context(background)
 	defer cancel()
-	renewal, cancel := context.WithTimeout(background, 20*time.Minute)
+	renewal, cancel := context.WithTimeout(background, 100*time.Second)
 	defer cancel()
 
 	lease.err = errConflict

@@ -54,19 +54,19 @@ type elector struct {
 }
 
 func newLock(t *testing.T, cluster *palisadetest.Cluster, identity string) *Lock {
-	lock, err := New(cluster.NewClient(t, palisade.Config{TTL: time.Hour}), key, identity)
+	lock, err := New(cluster.NewClient(t, palisade.Config{TTL: 5 * time.Minute}), key, identity)
 	check(t, err)
 	lock.recheck = time.Hour // Only the watch can tell of a vacancy.
 	return lock
 }
 
 func heldBy(identity string) resourcelock.LeaderElectionRecord {
-	return resourcelock.LeaderElectionRecord{HolderIdentity: identity, LeaseDurationSeconds: 1800}
+	return resourcelock.LeaderElectionRecord{HolderIdentity: identity, LeaseDurationSeconds: 150}
 }
 
 // patient has times that no test can wait out.
 var patient = leaderelection.LeaderElectionConfig{
-	LeaseDuration: 30 * time.Minute, RenewDeadline: 20 * time.Minute, RetryPeriod: 10 * time.Millisecond,
+	LeaseDuration: 150 * time.Second, RenewDeadline: 100 * time.Second, RetryPeriod: 10 * time.Millisecond,
 }
 
 // hasty gives up after a second.

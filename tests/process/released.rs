@@ -4,6 +4,7 @@
 use rustix::process::Signal;
 
 use crate::cluster::forming::until_says;
+use crate::support::asking::until_newest;
 use crate::support::releases::last_release;
 use crate::support::shell::has;
 use crate::support::{Cluster, finish, half_the_host, until};
@@ -49,6 +50,28 @@ fn certificates_tokens_and_permissions_hold_during_the_upgrade() {
     }
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn an_upgrade_admits_the_ttl_of_one_shard_in_all_and_old_programs_understand_the_limit() {
+    let Some(release) = last_release() else { return };
+    let _half = half_the_host();
+    let mut cluster = Cluster::format_released(&release, 2, "");
+    (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
+    until_succeeds(&cluster, "./old lock --advisory --ttl 20m a -- true");
+    cluster.ends("palisade limits set ttl-max=30m", 1, "cluster version 12");
+    for node in 1..=3 {
+        cluster.stop_node(node);
+        cluster.start_node(node);
+        until_says(cluster.port(node), "/readyz", " 200 ");
+    }
+    until_newest(&cluster, 2);
+    for shard in cluster.object("limits")["shards"].as_array().expect("shards") {
+        assert_eq!(shard["limits"]["ttl_max"]["value"], 1_200_000);
+    }
+    cluster.ends("./old lock --advisory --ttl 21m --timeout 1h a -- true", 64, "limits set ttl-max=21m");
+    has(&cluster.prints("./old limits set sessions=77; ./old limits; ./old status"), " 77 ");
 }
 
 fn until_succeeds(cluster: &Cluster, line: &str) {

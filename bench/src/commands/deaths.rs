@@ -16,7 +16,7 @@ use crate::measure::{Histogram, Monitor, cpu, metrics};
 use crate::report::{latency_ms, report};
 
 /// Of sessions that do not fall silent. Only a slow set-up lasts until their first renewal.
-const TTL: Duration = Duration::from_secs(600);
+const TTL: Duration = Duration::from_secs(300);
 /// How long until all is free, at most.
 const FREE_TIME: u64 = 120 * SECOND;
 /// Between two readings of the keys that wait for their release. A node publishes them sooner than that.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use palisade_types::limits::TTL_MAX;
+use palisade_types::limits::TTL_MAX_DEFAULT;
 use palisade_wire::RENEW_SESSIONS_MAX;
 
 use crate::error::{BenchError, Result};
@@ -114,9 +114,10 @@ pub(crate) struct Cohort {
 }
 
 impl Cohort {
-    /// Sessions that outlive any run without a renewal.
+    /// Sessions that a new cluster accepts, and that a short run never renews.
     pub(crate) fn new(sessions: u32, connections: Range<u32>) -> Cohort {
-        Cohort { sessions, connections, ttl: TTL_MAX, renewal: None, owner: None }
+        let renewal = Some(RenewalPlan { spread: false, ..RenewalPlan::every(TTL_MAX_DEFAULT / 3) });
+        Cohort { sessions, connections, ttl: TTL_MAX_DEFAULT, renewal, owner: None }
     }
 }
 

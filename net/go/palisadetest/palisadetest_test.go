@@ -58,7 +58,7 @@ func TestRevokeEndsEveryKindOfHoldBeforeItReturns(t *testing.T) {
 	needProgram(t)
 	ctx, cluster := context.Background(), Start(t)
 	// The fixture has not made this client, which will not renew during the test.
-	client, err := palisade.New(palisade.Config{URL: cluster.URL, TTL: time.Hour, IgnoreEnvironment: true})
+	client, err := palisade.New(palisade.Config{URL: cluster.URL, TTL: 5 * time.Minute, IgnoreEnvironment: true})
 	if err != nil {
 		t.Fatal(err)
 	}

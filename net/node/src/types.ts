@@ -12,7 +12,10 @@ export interface ClientOptions {
    * or, if that variable is not set, the ports of `palisade dev`.
    */
   url?: string | readonly string[] | undefined;
-  /** How long the session and its locks last without a renewal: 500 to 3,600,000 ms. The default is 30,000. */
+  /**
+   * How long the session and its locks last without a renewal: 500 to 3,600,000 ms. The default is 30,000. The cluster
+   * refuses a TTL above its limit `ttl-max`, which is 5 minutes by default.
+   */
   ttlMs?: number | undefined;
   /** The name that other clients see for this client. The default is `HOST:PID`. */
   owner?: string | undefined;

@@ -3,7 +3,7 @@
 import uuid
 
 import pytest
-from members import HOUR
+from members import TTL
 from palisade import manual
 from palisade.testing import Cluster
 from patroni.dcs import get_dcs
@@ -18,11 +18,11 @@ def cluster():
 
 @pytest.fixture
 def member(cluster):
-    """Makes the store of a member. With a TTL of an hour, whatever is freed during a test was deleted."""
+    """Makes the store of a member. With a TTL of five minutes, whatever is freed during a test was deleted."""
     scope, stores = uuid.uuid4().hex, []
 
     def member(name, section=None, **settings):
-        defaults = {"scope": scope, "name": name, "ttl": HOUR, "retry_timeout": PATIENCE}
+        defaults = {"scope": scope, "name": name, "ttl": TTL, "retry_timeout": PATIENCE}
         stores.append(get_dcs({**defaults, "palisade": dict(section or {"url": cluster.url}), **settings}))
         return stores[-1]
 

@@ -7,6 +7,7 @@ from patroni.version import __version__
 from support import PATIENCE
 
 HOUR = 3600
+TTL = 300
 IS_PATRONI_3 = __version__.startswith("3.")
 
 

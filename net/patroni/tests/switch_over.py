@@ -18,7 +18,7 @@ from test_failover import two_hosts
 
 PAGE = Path(__file__).parents[3] / "docs/clients/patroni.md"
 # No key expires and no request times out, however slow the machine is.
-TIMES = {"ttl": 3600, "loop_wait": 1, "retry_timeout": PATIENCE}
+TIMES = {"ttl": 300, "loop_wait": 1, "retry_timeout": PATIENCE}
 KEYS = "/service/{orders}/"
 
 

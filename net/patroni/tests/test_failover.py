@@ -119,7 +119,7 @@ def test_the_primary_outlives_a_restart_and_a_reload_and_is_replaced_after_its_d
 
     # On a busy machine, a restart takes longer than the shortest TTL.
     config = json.loads(a.config.read_text())
-    config["bootstrap"]["dcs"].update(ttl=3600, retry_timeout=PATIENCE)
+    config["bootstrap"]["dcs"].update(ttl=300, retry_timeout=PATIENCE)
     a.config.write_text(json.dumps(config))
     a.start()
     first = until(leader)

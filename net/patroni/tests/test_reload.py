@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from urllib.request import urlopen
 
 import pytest
-from members import HOUR, renew
+from members import HOUR, TTL, renew
 from palisade.testing import Cluster
 from stores import PALISADE, Palisade
 from support import PATIENCE, until
@@ -24,7 +24,7 @@ def reload(caplog):
 
     def reload(store, section, outcome=ADOPTED, retry_timeout=PATIENCE):
         caplog.clear()
-        store.reload_config({"ttl": HOUR, "loop_wait": 0.1, "retry_timeout": retry_timeout, "palisade": section})
+        store.reload_config({"ttl": TTL, "loop_wait": 0.1, "retry_timeout": retry_timeout, "palisade": section})
         until(lambda: outcome in caplog.text)
 
     return reload

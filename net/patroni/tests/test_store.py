@@ -9,7 +9,7 @@ from pathlib import Path
 import palisade
 import pytest
 import yaml
-from members import HOUR, evict, renew, write_sync
+from members import HOUR, TTL, evict, renew, write_sync
 from patroni.exceptions import DCSError, PatroniFatalException
 from support import until
 
@@ -72,14 +72,14 @@ def test_a_takeover_fails_only_if_another_member_leads(member, before_write, eve
 def test_only_the_process_that_wrote_the_leader_key_acquires_it_again(member):
     a, namesake = member("a"), member("a")
     assert a.attempt_to_acquire_leader() and not namesake.attempt_to_acquire_leader()
-    a.set_ttl(HOUR - 1)
+    a.set_ttl(TTL - 1)
     assert a.attempt_to_acquire_leader()
 
 
 def test_a_longer_ttl_outlasts_the_old_one_and_a_shorter_one_ends_first(member):
     a, witness = member("a", ttl=4), member("witness", ttl=5)
     until(a.take_leader)
-    a.set_ttl(HOUR)
+    a.set_ttl(TTL)
     assert a.watch(None, HOUR)
     assert renew(a)
     until(lambda: witness.touch_member({}))
@@ -153,6 +153,8 @@ def test_what_palisade_cannot_keep_is_refused_with_the_cause(member, caplog):
     a = member("a")
     assert not a.set_config_value(json.dumps({"ttl": HOUR + 1}))
     assert "at most 3600" in caplog.text
+    assert not a.set_config_value(json.dumps({"ttl": TTL + 1}))
+    assert "palisade limits set ttl-max=301s" in caplog.text
     assert not a.set_config_value(json.dumps({"padding": "x" * 3_000_000}))
     assert "the limit is 2 MiB" in caplog.text
     assert a.get_cluster().config is None

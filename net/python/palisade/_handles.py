@@ -74,6 +74,7 @@ class BaseClient:
             url: The URL of a proxy, or several URLs as a list or separated by commas. Defaults to `PALISADE_URL`, or
                 else to the addresses of `palisade dev`.
             ttl: How long the client's locks stay held after its last renewal, from 0.5 to 3,600 seconds.
+                The cluster refuses a TTL above its limit `ttl-max`, which is 5 minutes by default.
             owner: The name that other clients see for this client. Defaults to `HOST:PID`.
             tied: Free the locks immediately if this process dies. This needs a `unix:` URL.
             token: A bearer token for authentication. Cannot be combined with `token_file`.

@@ -125,6 +125,7 @@ class Session:
             client: The client whose connections and settings the session uses.
             key: A key that selects the shard. The session can write only keys in that shard.
             ttl: How long the session lasts without a renewal, from 0.5 to 3,600 seconds.
+                The cluster refuses a TTL above its limit `ttl-max`, which is 5 minutes by default.
             timeout: How many seconds to wait for the cluster. The call then raises `Unavailable`.
         """
         if not 0.5 <= seconds("ttl", ttl) <= 3600:

@@ -37,11 +37,11 @@ def namespace():
 
 @pytest.fixture
 def start(url, namespace):
-    """Starts a member. Its TTL is an hour, so whatever is freed during a test was released."""
+    """Starts a member. Its TTL is five minutes, so whatever is freed during a test was released."""
     started = []
 
     def start(member_id=b"a", url=url, **options):
-        driver = coordination.get_coordinator(url, member_id, **{"namespace": namespace, "timeout": 3600, **options})
+        driver = coordination.get_coordinator(url, member_id, **{"namespace": namespace, "timeout": 300, **options})
         driver.start()
         started.append(driver)
         return driver

@@ -20,7 +20,7 @@ signal.signal(signal.SIGTERM, lambda *_: stopped.set())
 config = configparser.ConfigParser()
 config.read("cinder.conf")
 host, url = Path.cwd().name, config["coordination"]["backend_url"]
-coordinator = coordination.get_coordinator(url, host.encode(), timeout=3600)
+coordinator = coordination.get_coordinator(url, host.encode(), timeout=300)
 coordinator.start(start_heart=True)
 # No hash ring: on any backend, tooz's ring can miss a member that joins concurrently, and raises when that one leaves.
 coordinator.join_group_create(b"workers")

@@ -22,7 +22,7 @@ def sessions_never_expire(monkeypatch):
     create = Session.__init__
 
     def for_an_hour(session, proxies, lanes, opening, *rest):
-        create(session, proxies, lanes, {**opening, "ttl_ms": 3_600_000}, *rest)
+        create(session, proxies, lanes, {**opening, "ttl_ms": 300_000}, *rest)
 
     monkeypatch.setattr(Session, "__init__", for_an_hour)
 

@@ -20,7 +20,7 @@ use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, Me
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
-pub const VERSION: u16 = 12;
+pub const VERSION: u16 = 13;
 /// The oldest version this build speaks.
 pub const VERSION_MIN: u16 = 12;
 /// The newest version this build speaks.

@@ -1,11 +1,13 @@
 //! What a server answers.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::layout::{Boxed, Custom, Field, List, Variants};
 use palisade_types::{
-    LimitsReport, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, Signature, Writer, block,
-    variants,
+    ClusterVersion, LimitsReport, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, Signature,
+    Writer, block, variants,
 };
 
 use crate::frame::{Frame, begin};
@@ -120,6 +122,18 @@ const REFUSED_SESSION: Custom<(SessionId, Refusal)> = Custom(
     },
     |r| Ok((r.session()?, take_refusal(r)?)),
 );
+
+/// The reply without the parts that a client of this protocol version cannot decode.
+#[inline]
+pub fn reply_in_version(reply: &Reply, version: u16) -> Cow<'_, Reply> {
+    match reply {
+        Reply::Limits { read, report } if version < 13 => {
+            let report = Box::new(report.clone().in_version(ClusterVersion::SCHEDULES));
+            Cow::Owned(Reply::Limits { read: *read, report })
+        }
+        _ => Cow::Borrowed(reply),
+    }
+}
 
 /// Appends a reply as one frame that answers request `id`. A grant has the signature behind it, if one is given. A page of a
 /// listing that does not fit a frame ends early and says that there are more rows.

@@ -78,3 +78,16 @@ fn a_reason_of_a_later_release_is_read_as_degraded_and_passed_on_unchanged() {
     let trouble = palisade_types::health::Trouble::take(&mut Reader::new(&[200, 0, 0]), "trouble");
     assert_eq!(trouble.map(|it| it.reason), Ok(Reason::Degraded));
 }
+
+#[test]
+fn a_client_of_version_12_gets_the_limits_that_it_knows() {
+    let reply = |wanted: &str| match all().into_iter().find(|(name, _)| name == wanted) {
+        Some((_, Message::Reply(_, reply))) => reply,
+        other => panic!("{other:?}"),
+    };
+    let (old, new) = (reply("reply limits, with lasting keys"), reply("reply limits, with the TTL"));
+    assert_eq!(
+        [12, 13].map(|version| palisade_wire::reply_in_version(&new, version).into_owned()),
+        [old, new]
+    );
+}

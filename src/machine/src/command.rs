@@ -234,6 +234,11 @@ commands! {
         /// The latest date that a majority of the voters' clocks has reached, since 1970.
         date_ms: u64,
     },
+    /// Tells the longest TTL that any shard saw before the cluster had a limit on TTLs. Clients use one TTL in all
+    /// shards, so this shard admits that TTL too, unless an operator has set the limit.
+    SeenTtl {
+        ttl_ms: u32,
+    },
     /// A command that names its caller.
     Named {
         /// See [`crate::Named`]. A [`CommandRef`] has not checked these bytes yet.

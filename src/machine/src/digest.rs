@@ -119,6 +119,7 @@ impl Machine {
             let Leaps { offset, floor, revision_lead, epoch_lead, birth, shown } = self.leaps;
             let [birth, shown] = [birth, shown].map(|it| it.map_or(u64::MAX, |it| it.0));
             [offset, floor.0, revision_lead, epoch_lead, birth, shown].into_iter().for_each(|n| d.u64(n));
+            d.u64(self.ttl_max_set_ms.unwrap_or(0).into());
         }
         if let Some((at, members)) = &self.members {
             d.u64(at.0);
@@ -177,7 +178,7 @@ impl Machine {
             }
         }
         if self.version >= ClusterVersion::REPEATS {
-            d.u64(self.longest_ttl_opened_ms.into());
+            d.u64(self.seen_ttl_ms.into());
             self.digest_writes(&mut d);
             self.digest_service(&mut d);
         }

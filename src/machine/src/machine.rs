@@ -200,8 +200,10 @@ pub struct Machine {
     /// Those in force.
     pub(crate) limits: ClusterLimits,
     pub(crate) limits_past: LimitsPast,
-    /// The one limit that [`ClusterLimits`] lacks.
+    /// The limits that [`ClusterLimits`] lacks.
     pub(crate) lasting_keys_max: u64,
+    /// `None` until an operator sets it.
+    pub(crate) ttl_max_set_ms: Option<u32>,
     pub(crate) shard: ShardId,
     pub(crate) mutants: Mutants,
     /// The revision of the last command applied.
@@ -213,8 +215,8 @@ pub struct Machine {
     pub(crate) provisional_since: Option<u64>,
     pub(crate) sessions: Sessions,
     pub(crate) ended: Ended,
-    /// Of the sessions that were opened from [`ClusterVersion::REPEATS`] on.
-    pub(crate) longest_ttl_opened_ms: u32,
+    /// See [`Machine::seen_ttl_ms`]. It is recorded from [`ClusterVersion::REPEATS`] on.
+    pub(crate) seen_ttl_ms: u32,
     pub(crate) locks: Locks,
     pub(crate) claims: Claims,
     pub(crate) holders: Holders,
@@ -270,6 +272,7 @@ impl Machine {
             limits,
             limits_past: LimitsPast { formatted: limits, highest: limits, changed: Revision(0) },
             lasting_keys_max: LASTING_KEYS_DEFAULT,
+            ttl_max_set_ms: None,
             shard,
             mutants,
             applied: Revision(0),
@@ -278,7 +281,7 @@ impl Machine {
             provisional_since: None,
             sessions: Sessions::new(hasher),
             ended: Ended::new(hasher),
-            longest_ttl_opened_ms: 0,
+            seen_ttl_ms: 0,
             locks: Locks::new(hasher, limits.idle_keys),
             claims: Claims::new(),
             holders: Holders::new(),
@@ -455,6 +458,7 @@ impl Machine {
             CommandRef::PinResource { resource, key, pinned } => self.pin_resource(resource, key, pinned),
             CommandRef::Date { ms } => self.calendar.set(at.clock_ms, ms),
             CommandRef::Leap { date_ms } => self.leap(date_ms),
+            CommandRef::SeenTtl { ttl_ms } => self.see_ttl(ttl_ms),
             CommandRef::Heard { sessions } => self.hear(sessions),
             CommandRef::Leaderships { began } => self.learn_leaderships(began, effects),
         }

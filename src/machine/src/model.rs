@@ -176,6 +176,9 @@ pub struct Model {
     limits: ClusterLimits,
     limits_changed: Revision,
     lasting_keys: u64,
+    ttl_max: Option<u64>,
+    /// The TTLs that an upgrade must go on admitting.
+    seen_ttls: Vec<u32>,
     shard: ShardId,
     version: ClusterVersion,
     sessions: Vec<Session>,
@@ -238,6 +241,8 @@ impl Model {
             limits,
             limits_changed: Revision(0),
             lasting_keys: 100_000,
+            ttl_max: None,
+            seen_ttls: Vec::new(),
             shard,
             version: ClusterVersion(1),
             sessions: Vec::new(),
@@ -422,9 +427,15 @@ impl Model {
                 if version > ClusterVersion::NEWEST {
                     return Err(ApplyError::Newer { index: self.index(), version });
                 }
+                if self.version.0 < 12 && version.0 >= 12 {
+                    self.seen_ttls.extend(self.sessions.iter().map(|session| session.ttl_ms));
+                }
                 self.version = self.version.max(version);
             }
             Command::Leap { date_ms } => self.leap(date_ms),
+            Command::SeenTtl { ttl_ms } => {
+                self.seen_ttls.extend((self.version.0 >= 12).then_some(ttl_ms.min(3_600_000)))
+            }
             Command::Heard { sessions } => self.hear(&sessions),
             Command::Leaderships { began } => self.learn_leaderships(&began, effects),
         }

@@ -178,16 +178,6 @@ impl Machine {
         Ok(floor)
     }
 
-    /// The longest TTL of the live sessions, and of all that were opened at a version that records it, in milliseconds.
-    /// A client that has used it before may be using it again when the cluster is lost.
-    pub fn longest_ttl_ms(&self) -> u32 {
-        self.sessions
-            .records
-            .iter()
-            .map(|(_, session)| session.ttl_ms())
-            .fold(self.longest_ttl_opened_ms, u32::max)
-    }
-
     /// Drops what other shards keep. Only keys in quarantine are held by now. A session that has such keys in several
     /// shares is in each, with one token: a report of its death finds all, as it finds the parts of any session.
     fn keep_only(&mut self, at: When, share: Share) {

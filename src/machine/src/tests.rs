@@ -49,6 +49,7 @@ mod snapshot;
 mod snapshot_damage;
 mod tickets;
 mod timings;
+mod ttl;
 mod values;
 mod waits;
 mod writes;
@@ -111,6 +112,7 @@ impl World {
                 | Command::RaiseVersion { .. }
                 | Command::Date { .. }
                 | Command::Leap { .. }
+                | Command::SeenTtl { .. }
                 | Command::PinResource { .. }
                 | Command::ExpectOffer { .. }
                 | Command::WithdrawOffer { .. }

@@ -53,7 +53,7 @@ fn no_text_of_a_user_becomes_a_hint() {
 }
 
 fn in_an_owner_a_key_and_a_resource(cluster: &Cluster, proxy: &Proxy) {
-    let claim = json!({"key": TEXT, "resource": TEXT, "open": {"ttl_ms": 3_600_000, "owner": TEXT}});
+    let claim = json!({"key": TEXT, "resource": TEXT, "open": {"ttl_ms": 300_000, "owner": TEXT}});
     let session = proxy.post("/v1/locks/acquire", &claim).ok()["session"].take();
     has(&said(cluster, TEXT, r#"lock -n --resource "$T" "$T" -- true"#, 1), TEXT);
     has(&said(cluster, TEXT, r#"lock -w 1ms --resource "$T" "$T" -- true"#, 1), TEXT);

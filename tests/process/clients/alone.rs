@@ -39,6 +39,19 @@ impl Alone {
         alone
     }
 
+    pub(super) fn allow_long_ttls(&self) {
+        let endpoint = self.endpoint.to_string();
+        succeeds(palisade().args([
+            "--endpoints",
+            &endpoint,
+            "--timeout",
+            "1m",
+            "limits",
+            "set",
+            "ttl-max=1h",
+        ]));
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }

@@ -94,6 +94,7 @@ impl Stage {
         cluster.prints("palisade certs token narrow narrow > tokens");
         cluster.start_all();
         until_newest(&cluster, shards);
+        cluster.prints("palisade limits set ttl-max=1h");
         cluster.prints("palisade access apply access.toml");
         let proxies = vec![cluster.endpoint(5), cluster.endpoint(6)];
         let socket = format!("unix:{}", cluster.path("proxy.sock").display());

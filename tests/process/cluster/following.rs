@@ -35,7 +35,7 @@ fn proxies_watches_commands_and_restarted_nodes_know_the_new_members() {
          ! palisade --endpoints {} --timeout 100ms get k && palisade lock --advisory inner -- printenv PALISADE_ENDPOINTS",
         cluster.endpoint(1)
     );
-    let mut job = cluster.spawn(&format!("palisade lock --ttl 10m --advisory job -- sh -c '{script}'"));
+    let mut job = cluster.spawn(&format!("palisade lock --ttl 5m --advisory job -- sh -c '{script}'"));
     assert_eq!(job.line(), "held");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let mut config = ClientConfig::new(cluster.endpoints());

@@ -74,3 +74,23 @@ fn a_full_state_names_its_limit_and_is_left_by_deleting() {
     assert_eq!(shown.matches("raise `state-bytes`").count(), 1, "{shown}");
     cluster.prints("palisade delete report && palisade lock -n --advisory k -- true");
 }
+
+#[test]
+fn a_ttl_above_the_limit_is_refused_without_waiting_until_the_command_in_the_hint_is_run() {
+    let _half = half_the_host();
+    let cluster = Cluster::start_sharded(2);
+    let raise = "palisade limits set ttl-max=10m";
+    let commands =
+        ["lock --advisory a", "lock --advisory d", "elect e --value v", "once j --slot 1", "put p v"];
+    for command in commands {
+        cluster.ends(&format!("palisade {command} --ttl 10m --timeout 1h -- true"), 64, raise);
+    }
+    has(&cluster.prints("palisade limits"), " 5m ");
+    has(&cluster.prints(&format!("{raise} 2>&1")), "take a new backup");
+    for command in commands {
+        cluster.prints(&format!("palisade {command} --ttl 10m -- true"));
+    }
+    has(&cluster.prints("palisade audit"), "ttl-max from 5m to 10m");
+    assert!(!cluster.prints("palisade limits set ttl-max=90 2>&1").contains("backup"));
+    assert_eq!(cluster.object("limits")["limits"]["ttl_max"]["value"], 90_000);
+}

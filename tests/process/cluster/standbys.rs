@@ -19,7 +19,7 @@ fn patient(cluster: &Cluster, node: u16) -> Client {
 }
 
 async fn session(client: &Client) -> Session {
-    client.session().ttl(Duration::from_secs(600)).open().await.expect("a session")
+    client.session().ttl(Duration::from_secs(300)).open().await.expect("a session")
 }
 
 async fn grants(watch: &mut Watch, count: usize) {

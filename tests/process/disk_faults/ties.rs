@@ -17,7 +17,7 @@ fn a_broken_tie_lifts_no_quarantine_at_a_leader_that_does_not_serve_yet() {
     run(all_at(&machines.cluster, ClusterVersion::NEWEST));
     // With its shorter log, this node never becomes a candidate.
     machines.cluster.kill_node(2);
-    let claim = json!({"key": "k", "advisory": true, "quarantine": true, "open": {"ttl_ms": 3_600_000}});
+    let claim = json!({"key": "k", "advisory": true, "quarantine": true, "open": {"ttl_ms": 300_000}});
     let (session, mut tie) = (post("/v1/locks/acquire", claim)["session"].take(), proxy.unix());
     assert_eq!(tie.post("/v1/sessions/tie", &json!({"session": session})).status, 200);
 

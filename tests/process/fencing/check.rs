@@ -111,7 +111,7 @@ fn a_wrapper_that_is_stopped_leaves_it_open_and_one_that_was_killed_has_lost_the
     let _one = one_cluster();
     let cluster = Cluster::start();
     let mut checker =
-        Checker::start(&cluster, &["lock", "--advisory", "--ttl", "10m", "--kill-after", "60s", "k"]);
+        Checker::start(&cluster, &["lock", "--advisory", "--ttl", "5m", "--kill-after", "60s", "k"]);
     assert_eq!(checker.check().0, "0");
     checker.process.signal(Signal::STOP);
     let (status, said) = checker.check();
@@ -121,7 +121,7 @@ fn a_wrapper_that_is_stopped_leaves_it_open_and_one_that_was_killed_has_lost_the
     assert_eq!(checker.check().0, "0", "nothing was lost meanwhile");
 
     checker.process.signal(Signal::KILL);
-    // The cluster believes in the session for ten minutes more; nobody renews it. The command has been told
+    // The cluster believes in the session for five minutes more; nobody renews it. The command has been told
     // to end, but does not heed it.
     let (status, said) = checker.check();
     assert_eq!(status, "84", "{said}");
@@ -133,7 +133,7 @@ fn without_a_quorum_it_is_unknown_unless_the_wrapper_says_that_it_is_lost() {
     let _one = one_cluster();
     let mut cluster = Cluster::start();
     let mut checker =
-        Checker::start(&cluster, &["lock", "--advisory", "--ttl", "10m", "--kill-after", "60s", "k"]);
+        Checker::start(&cluster, &["lock", "--advisory", "--ttl", "5m", "--kill-after", "60s", "k"]);
     assert_eq!(checker.check().0, "0");
     for node in 1..=3 {
         cluster.kill_node(node);

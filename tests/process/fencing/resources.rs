@@ -94,7 +94,7 @@ fn a_proxy_sends_one_request_for_a_new_key_and_counts_each_conflict_once() {
     let _one = one_cluster();
     let cluster = registering();
     let proxy = Proxy::start(&cluster, "a", "");
-    let session = proxy.post("/v1/sessions/open", &json!({"ttl_ms": 600_000})).ok()["session"].clone();
+    let session = proxy.post("/v1/sessions/open", &json!({"ttl_ms": 300_000})).ok()["session"].clone();
     let before = proxy.tcp().metric("upstream_requests_total");
     for ticket in (1..=KEYS).chain([KEYS]) {
         let acquire =
@@ -116,7 +116,7 @@ fn an_http_caller_is_told_of_a_conflict_until_the_other_key_is_retired() {
     let _one = one_cluster();
     let cluster = registering();
     let proxy = Proxy::start(&cluster, "a", "");
-    let session = proxy.post("/v1/sessions/open", &json!({"ttl_ms": 600_000})).ok()["session"].clone();
+    let session = proxy.post("/v1/sessions/open", &json!({"ttl_ms": 300_000})).ok()["session"].clone();
     let claim =
         |ticket: u64, key: &str| json!({"session": session, "ticket": ticket, "key": key, "resource": "db"});
     let with = |other: &str| json!({"resource": "db", "other": other, "keys": 2});

@@ -125,7 +125,7 @@ fn a_limited_wait_ends_in_an_outage_however_long_its_session_lives() {
         assert_eq!(holder.line(), "up");
         processes.push((holder, key, command));
     }
-    let wait = |command| cluster.spawn(&format!("palisade {command} -w 8s --timeout 3s --ttl 1h -- true"));
+    let wait = |command| cluster.spawn(&format!("palisade {command} -w 8s --timeout 3s --ttl 5m -- true"));
     let waiters: Vec<Process> = processes.iter().map(|(_, _, command)| wait(command)).collect();
     processes.iter().for_each(|(_, key, _)| cluster.until_waiting(key, 1));
     cluster.kill_all();

@@ -93,7 +93,7 @@ fn a_killed_process_leaves_its_key_until_its_ttl_or_a_death_report() {
     let _half = half_the_host();
     let cluster = Cluster::start_steady("");
     let (mut silent, _) = put(&cluster, &["--ttl", "1s", "silent", "v"]);
-    let (mut reported, line) = put(&cluster, &["--ttl", "10m", "reported", "v"]);
+    let (mut reported, line) = put(&cluster, &["--ttl", "5m", "reported", "v"]);
     silent.kill();
     reported.kill();
     until("its session expires", || get(&cluster, "silent").is_none().then_some(()));

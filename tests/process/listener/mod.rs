@@ -43,7 +43,7 @@ fn bearer(cluster: &Cluster) -> String {
 }
 
 fn lock(key: &str) -> Value {
-    json!({"key": key, "advisory": true, "open": {"ttl_ms": 3_600_000}})
+    json!({"key": key, "advisory": true, "open": {"ttl_ms": 300_000}})
 }
 
 /// A gate with few descriptors, and the addresses of its two ports.

@@ -100,7 +100,7 @@ fn a_note_that_waits_for_the_cluster_does_not_hold_up_the_wrapper() {
     let script =
         "trap \"echo signalled\" USR1; export -p | grep PALISADE_ > held; echo up; while :; do sleep 1; done";
     let mut holder =
-        cluster.spawn(&format!("palisade lock --advisory --ttl 1h --timeout 1h k -- sh -c '{script}'"));
+        cluster.spawn(&format!("palisade lock --advisory --ttl 5m --timeout 1h k -- sh -c '{script}'"));
     assert_eq!(holder.line(), "up");
     cluster.kill_all();
     cluster.ends(". ./held; palisade --timeout 300ms note set one", 69, "may still be written");

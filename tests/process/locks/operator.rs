@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::support::{Cluster, Process, finish, note, one_cluster, until};
 
 /// Far longer than a test takes: whatever ends sooner was not ended by silence.
-const LONG_TTL: &str = "10m";
+const LONG_TTL: &str = "5m";
 
 fn hold(cluster: &Cluster, owner: &str, key: &str) -> (Process, Value) {
     let flags = ["lock", "--ttl", LONG_TTL, "--owner", owner, "--advisory", "--hold", key];

@@ -78,7 +78,7 @@ impl Raw {
     fn open(&mut self, token: u128) -> SessionId {
         let open = Request::OpenSession {
             token: SessionToken(token),
-            ttl_ms: 600_000,
+            ttl_ms: 300_000,
             owner: None,
             incarnation: None,
         };
@@ -186,9 +186,9 @@ fn a_try_that_is_given_up_at_any_moment_keeps_neither_lock_nor_session() {
     run(async || {
         // This client lives on, and renews whatever it believes to have.
         let client = client(&cluster);
-        let kept = client.session().near("k").ttl(Duration::from_secs(600)).open().await.expect("a session");
+        let kept = client.session().near("k").ttl(Duration::from_secs(300)).open().await.expect("a session");
         for polls in 0..40_u32 {
-            let session = client.session().ttl(Duration::from_secs(600));
+            let session = client.session().ttl(Duration::from_secs(300));
             let mut tried = Box::pin(async {
                 let session = session.open().await.expect("a session");
                 // Granted or not: given up with whatever it has.

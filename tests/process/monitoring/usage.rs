@@ -85,7 +85,7 @@ fn every_page_of_every_shard_is_read_and_the_output_is_bounded() {
     let proxy = Proxy::start(&cluster, "p", "");
     for batch in 0..21 {
         let open = |n: u32| {
-            let body = json!({ "ttl_ms": 600_000, "owner": format!("o{batch}-{n}"), "key": format!("k{n}") });
+            let body = json!({ "ttl_ms": 300_000, "owner": format!("o{batch}-{n}"), "key": format!("k{n}") });
             json!({ "path": "/v1/sessions/open", "body": body })
         };
         proxy.post("/v1/batch", &json!({ "calls": (0..100).map(open).collect::<Vec<_>>() })).ok();

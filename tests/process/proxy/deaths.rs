@@ -15,7 +15,7 @@ pub(super) const REPORT: &str = "/v1/sessions/report-dead";
 
 /// Opens a session that has a part in every shard.
 fn open(proxy: &Proxy, owner: &str, incarnation: &str) -> Value {
-    let request = json!({"owner": owner, "incarnation": incarnation, "ttl_ms": 3_600_000});
+    let request = json!({"owner": owner, "incarnation": incarnation, "ttl_ms": 300_000});
     proxy.post("/v1/sessions/open", &request).ok()["session"].take()
 }
 
@@ -71,7 +71,7 @@ fn a_report_by_owner_spares_namesakes_and_successors(proxy: &Proxy) {
 }
 
 fn a_report_lifts_a_quarantine(cluster: &Cluster, proxy: &Proxy) {
-    let open = json!({"owner": "tape", "incarnation": "robot", "ttl_ms": 3_600_000});
+    let open = json!({"owner": "tape", "incarnation": "robot", "ttl_ms": 300_000});
     let claim = json!({"key": "tape", "advisory": true, "quarantine": true, "open": open});
     proxy.post("/v1/locks/acquire", &claim).ok();
     cluster.prints(&format!("palisade evict {} --reason test", parts_of(proxy, "robot")[0]));

@@ -46,7 +46,7 @@ impl Proxy {
 
     /// A new session that holds this key under ticket 1, and will not expire in a test.
     pub(crate) fn holder(&self, key: &str) -> Value {
-        let request = json!({"key": key, "advisory": true, "open": {"ttl_ms": 3_600_000}});
+        let request = json!({"key": key, "advisory": true, "open": {"ttl_ms": 300_000}});
         self.post("/v1/locks/acquire", &request).ok()["session"].clone()
     }
 }
@@ -65,7 +65,7 @@ pub(crate) fn request(path: &str, headers: &str, body: &str) -> String {
 
 /// A claim to an advisory lock that waits as long as it may.
 pub(crate) fn waiting_for(key: &str) -> Value {
-    json!({"key": key, "advisory": true, "wait_ms": 60_000, "open": {"ttl_ms": 3_600_000}})
+    json!({"key": key, "advisory": true, "wait_ms": 60_000, "open": {"ttl_ms": 300_000}})
 }
 
 /// One connection.

@@ -1,4 +1,4 @@
-//! Quarantine and forced releases over HTTP. An eviction stands in for the expiry, because the TTL is an hour.
+//! Quarantine and forced releases over HTTP. An eviction stands in for the expiry, because the TTL is 5 minutes.
 
 use std::net::TcpStream;
 
@@ -15,7 +15,7 @@ const CAMPAIGN: &str = "/v1/elections/campaign";
 const FORCE: &str = "/v1/locks/force-release";
 
 fn claim(key: &str) -> Value {
-    json!({"key": key, "advisory": true, "quarantine": true, "open": {"ttl_ms": 3_600_000}})
+    json!({"key": key, "advisory": true, "quarantine": true, "open": {"ttl_ms": 300_000}})
 }
 
 fn claim_in(session: &Value, ticket: u64, key: &str) -> Value {
@@ -130,7 +130,7 @@ fn only_a_waiter_that_asks_for_it_gets_an_offer_between_polls(proxy: &Proxy) {
             ["k", "other", "later"].map(|name| format!("{{{path}{offer}{then}}}{name}"));
         let mut request = match path {
             ACQUIRE => claim(&key),
-            _ => json!({"key": key, "open": {"ttl_ms": 3_600_000}}),
+            _ => json!({"key": key, "open": {"ttl_ms": 300_000}}),
         };
         let first = proxy.post(path, &request).ok()["session"].take();
         request.as_object_mut().expect("a request").remove("open");

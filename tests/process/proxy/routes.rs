@@ -21,18 +21,18 @@ impl Both {
     }
 
     fn session(&self, owner: &str) -> Value {
-        self.once("/v1/sessions/open", json!({"owner": owner, "ttl_ms": 3_600_000})).ok()["session"].clone()
+        self.once("/v1/sessions/open", json!({"owner": owner, "ttl_ms": 300_000})).ok()["session"].clone()
     }
 }
 
 pub(super) fn sessions_are_opened_renewed_and_closed(cluster: &Cluster, both: &Both) {
-    let open = json!({"secret": "ab".repeat(16), "ttl_ms": 600_000, "owner": "me", "incarnation": null});
+    let open = json!({"secret": "ab".repeat(16), "ttl_ms": 300_000, "owner": "me", "incarnation": null});
     let opened = both.twice("/v1/sessions/open", open.clone());
     let (session, id) = (&opened["session"], &opened["session_id"]);
     let listed = both.once("/v1/sessions/list", json!({"consistency": "lease"})).ok();
     includes(
         &listed,
-        json!({"items": [{"session_id": id, "owner": "me", "ttl_ms": 600_000}], "more": false}),
+        json!({"items": [{"session_id": id, "owner": "me", "ttl_ms": 300_000}], "more": false}),
     );
     assert!(!listed.to_string().contains("abab"));
     assert_eq!(both.twice("/v1/sessions/renew", json!({"session": session})), json!({"lost_tickets": []}));
@@ -141,7 +141,7 @@ pub(super) fn an_acquire_opens_its_session(cluster: &Cluster, proxy: &Proxy) {
     proxy.holder("taken");
     let before = sessions();
     proxy
-        .post("/v1/locks/acquire", &json!({"key": "taken", "advisory": true, "open": {"ttl_ms": 3_600_000}}))
+        .post("/v1/locks/acquire", &json!({"key": "taken", "advisory": true, "open": {"ttl_ms": 300_000}}))
         .is(409, "held");
     let mut impatient = proxy.tcp();
     impatient.send("/v1/locks/acquire", &waiting_for("taken"));

@@ -32,7 +32,7 @@ const DOCUMENT: &str = r#"allow = [
 const ACQUIRE: &str = "/v1/locks/acquire";
 
 fn lock(key: &str) -> Value {
-    json!({"key": key, "advisory": true, "open": {"ttl_ms": 3_600_000}})
+    json!({"key": key, "advisory": true, "open": {"ttl_ms": 300_000}})
 }
 
 pub(super) fn bearer(cluster: &Cluster, name: &str) -> String {
@@ -87,7 +87,7 @@ fn a_conflict_names_only_a_key_that_the_caller_may_read() {
     for (key, field, value) in [("bob/shared", "shared", json!(true)), ("bob/pool", "of", json!(100))] {
         let (hidden, resource) = (format!("hidden/{field}"), format!("db/{field}"));
         alice.post(ACQUIRE, &json!({"key": hidden, "resource": resource})).ok();
-        let mut claim = json!({"key": key, "resource": resource, "open": {"ttl_ms": 3_600_000}});
+        let mut claim = json!({"key": key, "resource": resource, "open": {"ttl_ms": 300_000}});
         claim[field] = value;
         let session = alice.post(ACQUIRE, &claim).ok()["session"].take();
         let mut repeat = json!({"session": session, "ticket": 1, "key": key, "resource": resource});
@@ -201,7 +201,7 @@ fn only_operators_report_deaths(
     mut reader: Caller<UnixStream>,
     mut locker: Caller<UnixStream>,
 ) {
-    let open = json!({"owner": "dead", "ttl_ms": 3_600_000});
+    let open = json!({"owner": "dead", "ttl_ms": 300_000});
     let id = locker.post("/v1/sessions/open", &open).ok()["session_id"].take();
     locker.post("/v1/sessions/cutoff", &json!({})).is(403, "not_allowed");
     let as_of = reader.post("/v1/sessions/cutoff", &json!({})).ok()["as_of"].take();
@@ -242,7 +242,7 @@ fn no_write_that_was_applied_is_refused_when_its_token_is_revoked() {
     let as_ = |name: &str| proxy.unix().with(&bearer(&cluster, name));
     let read = |key: u8| as_("bob").retrying().post("/v1/keys/get", &json!({"key": key.to_string()})).ok();
     let start = |key: u8| {
-        let open = json!({"key": key.to_string(), "ttl_ms": 3_600_000});
+        let open = json!({"key": key.to_string(), "ttl_ms": 300_000});
         let session = as_("alice").retrying().post("/v1/sessions/open", &open).ok()["session"].take();
         let mut caller = as_("alice");
         let is_refused = move |ticket: &u32| {

@@ -35,7 +35,7 @@ fn caller(cluster: &Cluster, socket: &str, token: &str) -> Caller<UnixStream> {
 }
 
 fn lock(key: &str) -> Value {
-    json!({"key": key, "advisory": true, "open": {"ttl_ms": 3_600_000}})
+    json!({"key": key, "advisory": true, "open": {"ttl_ms": 300_000}})
 }
 
 /// Connects clients without sessions until this port rejects one.
@@ -60,7 +60,7 @@ fn a_full_node_serves_the_sessions_of_a_new_proxy_and_not_its_reads() {
     until_newest(&cluster, 2);
     let mut proxies = vec![Proxy::start(&cluster, "first", "")];
     let mut first = proxies[0].tcp().retrying();
-    let session = first.post("/v1/sessions/open", &json!({"ttl_ms": 3_600_000})).ok()["session"].take();
+    let session = first.post("/v1/sessions/open", &json!({"ttl_ms": 300_000})).ok()["session"].take();
     let of_session = |mut body: Value| {
         body["session"] = session.clone();
         body

@@ -1,4 +1,4 @@
-//! Sessions that are tied to a connection. Their TTL is an hour, so only a close ends them.
+//! Sessions that are tied to a connection. Their TTL is 5 minutes, so only a close ends them.
 
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;

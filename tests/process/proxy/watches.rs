@@ -126,7 +126,7 @@ fn a_watch_lists_follows_and_goes_on_at_another_proxy_and_another_node() {
     let api = json!({ "prefix": "api/" });
     let mut early = first.watch("", &api);
     early.lists_nothing("asked");
-    let member = cluster.spawn("palisade put --owner w --ttl 1h api/1 'a\n\nevent: b'");
+    let member = cluster.spawn("palisade put --owner w --ttl 5m api/1 'a\n\nevent: b'");
     let put = early.next("change");
     assert_eq!((&put["what"], &put["value"]), (&json!("put"), &json!("a\n\nevent: b")));
 

@@ -18,7 +18,7 @@ mod protected_writer;
 const ENDPOINTS: &str = "TEST_CANDIDATE_ENDPOINTS";
 const NAME: &str = "TEST_CANDIDATE_NAME";
 /// Longer than this test may take.
-const TTL: Duration = Duration::from_secs(600);
+const TTL: Duration = Duration::from_secs(300);
 
 /// Not a test by itself: a candidate's process.
 #[test]

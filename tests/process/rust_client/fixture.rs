@@ -21,7 +21,7 @@ fn an_attached_test_cluster_revokes_every_kind_of_grant_and_stops_nothing() {
         let cluster = TestCluster::attach(owned.endpoints());
         let client = Client::connect(cluster.config()).unwrap();
         // No renewal is due during the test, so only a notification can report a loss.
-        let session = client.session().ttl(Duration::from_secs(3_600)).open().await.unwrap();
+        let session = client.session().ttl(Duration::from_secs(300)).open().await.unwrap();
         let other = session.advisory("other").acquire().await.unwrap();
         assert_eq!(cluster.revoke("lock").unwrap_err().kind(), ErrorKind::NotFound);
 

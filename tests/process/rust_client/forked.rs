@@ -32,7 +32,7 @@ fn in_a_forked_child_every_call_says_at_once_that_the_client_has_stopped_and_the
     let mut config = ClientConfig::new(cluster.endpoints());
     config.call_timeout = PATIENCE;
     let client = Client::connect(config).expect("a client");
-    let session = client.session().ttl(Duration::from_secs(600)).open().expect("a session");
+    let session = client.session().ttl(Duration::from_secs(300)).open().expect("a session");
     let guard = session.advisory("k").acquire().expect("a lock");
     let began = Instant::now();
     let child = fork(|| wrong(&client, &session, &guard));

@@ -105,7 +105,7 @@ fn a_limit_of_the_document_refuses_commands_that_would_wait_and_they_leave_no_se
     let refused = |line: &str, what: &str| {
         let limit = format!("by the access document, the number of {what}");
         // A command that asked again until its timeout would outlast the test.
-        cluster.ends(&format!("./as {line} --timeout 1h --ttl 1h -- echo ran"), 69, &limit);
+        cluster.ends(&format!("./as {line} --timeout 1h --ttl 5m -- echo ran"), 69, &limit);
     };
     for command in
         ["lock --advisory k", "lock -w 3 --resource r k", "once k --slot s", "elect k --value v", "put k v"]
@@ -299,7 +299,7 @@ fn a_session_is_taken_over_once_and_names_and_document_outlive_restart_and_resto
     let _one = one_cluster();
     let mut cluster = secured();
     let (alice, bob, token) = (token(&cluster, "alice"), token(&cluster, "bob"), SessionToken(77));
-    let open = Request::OpenSession { token, ttl_ms: 600_000, owner: None, incarnation: None };
+    let open = Request::OpenSession { token, ttl_ms: 300_000, owner: None, incarnation: None };
     let Reply::Opened { session, .. } = over_the_wire(&cluster, "", &[&open]) else { panic!("no session") };
     let attach = Request::Attach { token, session };
     let key = Name::new("k").expect("a name");

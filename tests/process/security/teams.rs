@@ -64,7 +64,7 @@ fn a_team_that_has_all_its_connections_keeps_its_locks_and_shuts_nobody_else_out
     config.credentials = Some(Credentials::from_dir(cluster.path("a")).expect("a certificate"));
     config.standbys = false;
     let holder = Client::connect(config).expect("a client");
-    let session = holder.session().ttl(std::time::Duration::from_secs(3_600)).open().expect("a session");
+    let session = holder.session().ttl(std::time::Duration::from_secs(300)).open().expect("a session");
     let guard = session.advisory("teams/a/k").acquire().expect("a lock");
     let command = "--timeout 3s lock --advisory teams/TEAM/other -- true";
     let of_team = |team| format!("palisade --credentials {team} {}", command.replace("TEAM", team));

@@ -78,7 +78,7 @@ fn from_one_shard_to_two_and_four_every_fence_rises_no_slot_runs_again_and_quara
     cluster.kill_all();
     restore(&mut cluster, &format!("first --epoch-floor {}", 1_u64 << 60));
     rise(&cluster, &mut epochs);
-    let holder = client(&cluster).session().ttl(Duration::from_secs(3_600)).open().expect("a session");
+    let holder = client(&cluster).session().ttl(Duration::from_secs(300)).open().expect("a session");
     let closed = |key: &String| holder.advisory(key.as_str()).quarantine().acquire().expect("a grant");
     let _guards: Vec<_> = keys("closed").iter().map(closed).collect();
     for pool in keys("pool") {
@@ -150,7 +150,7 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     let mut cluster = Cluster::start_sharded(2);
     let mut epochs = BTreeMap::new();
     rise(&cluster, &mut epochs);
-    let _session = client(&cluster).session().ttl(Duration::from_secs(3_600)).open().expect("a session");
+    cluster.prints("palisade limits set ttl-max=1h");
     has(&cluster.prints("palisade backup saved/"), "has a file for every shard");
     assert_eq!(cluster.prints("ls -d saved* saved/*"), "saved\nsaved/shard-0.backup\nsaved/shard-1.backup");
     has(&cluster.prints("palisade backup --verify saved"), "can be restored: shard 1 of test");

@@ -143,7 +143,7 @@ fn a_dead_shard_is_named_and_stops_only_those_who_use_it() {
     let failing = [
         slow(RENEW, json!({"session": sessions[1], "parts": [sessions[0]]})),
         slow(OPEN, json!({"key": keys[0]})),
-        slow(OPEN, json!({"owner": "whole", "ttl_ms": 3_600_000})),
+        slow(OPEN, json!({"owner": "whole", "ttl_ms": 300_000})),
         slow("/v1/locks/list", json!({})),
     ];
     let mut many = slow("/v1/sessions/renew-many", json!({"sessions": sessions}));
@@ -194,7 +194,7 @@ fn form_again(cluster: &mut Cluster, shards: u32) {
 fn a_proxy_that_has_missed_a_growth_refuses_no_renewal_of_the_new_cluster() {
     let _one = one_cluster();
     let mut cluster = four_shards("");
-    let claim = json!({"key": keys("k")[3], "advisory": true, "open": {"ttl_ms": 3_600_000}});
+    let claim = json!({"key": keys("k")[3], "advisory": true, "open": {"ttl_ms": 300_000}});
     form_again(&mut cluster, 1);
     let idle = Proxy::start(&cluster, "a", "");
     insist(&idle, ACQUIRE, &claim);
@@ -270,7 +270,7 @@ fn the_page_shows_every_shard_and_loads_without_one() {
     let (proxy, keys) = (Proxy::start(&cluster, "a", ""), keys("pool"));
     for key in &keys {
         proxy
-            .post(ACQUIRE, &json!({"key": key, "advisory": true, "of": 2, "open": {"ttl_ms": 3_600_000}}))
+            .post(ACQUIRE, &json!({"key": key, "advisory": true, "of": 2, "open": {"ttl_ms": 300_000}}))
             .ok();
     }
     let (key, pools) = (&self::keys("forced")[3], "section[aria-label='Pools']");

@@ -14,12 +14,12 @@ const LOCKS: usize = 10_000;
 const PHONE: u32 = 390;
 
 fn open(owner: &str) -> Value {
-    json!({"ttl_ms": 3_600_000, "owner": owner})
+    json!({"ttl_ms": 300_000, "owner": owner})
 }
 
 /// Takes the keys, which are of one shard, in a new session.
 fn hold(proxy: &Proxy, owner: &str, keys: &[String]) {
-    let request = json!({"key": keys[0], "ttl_ms": 3_600_000, "owner": owner});
+    let request = json!({"key": keys[0], "ttl_ms": 300_000, "owner": owner});
     let session = proxy.post("/v1/sessions/open", &request).ok()["session"].clone();
     let call = |(ticket, key): (u32, &String)| json!({"path": ACQUIRE, "body": {"session": session, "ticket": ticket, "key": key, "advisory": true}});
     for calls in (1..).zip(keys).map(call).collect::<Vec<_>>().chunks(250) {
@@ -94,7 +94,7 @@ fn among_ten_thousand_locks_all_can_be_found_and_no_view_is_wider_than_a_phone()
     fill(&proxy);
     // One session holds a key in shard 0, and awaits one in shard 3.
     let ([held, _, _, awaited], secret) = (keys("accounts/"), "5ec7e75ec7e75ec7e75ec7e75ec7e75e");
-    let ledger = json!({"ttl_ms": 3_600_000, "owner": "ledger-close", "secret": secret});
+    let ledger = json!({"ttl_ms": 300_000, "owner": "ledger-close", "secret": secret});
     let first = proxy.post(ACQUIRE, &json!({"key": held, "advisory": true, "open": ledger})).ok();
     proxy.holder(&awaited);
     queue(&proxy, &awaited, &ledger);

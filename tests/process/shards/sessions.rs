@@ -56,7 +56,7 @@ fn the_end_of_one_part_loses_all_locks_and_frees_the_others_only_by_expiry() {
     let _one = one_cluster();
     let cluster = Cluster::start_sharded(SHARDS);
     let client = connect(&cluster);
-    let session = client.session().ttl(Duration::from_secs(600)).open().expect("a session");
+    let session = client.session().ttl(Duration::from_secs(300)).open().expect("a session");
     let [first, second] = [1, 3].map(|shard| hold(&session, shard));
     // An operator's client that names a shard reaches no other part.
     let evict = async |client: &palisade_client::Client| {
@@ -177,9 +177,9 @@ fn a_dead_shard_ends_only_sessions_that_hold_something_there_and_serves_the_othe
 fn a_wait_with_a_limit_ends_in_an_outage_although_its_session_lasts() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_sharded(1);
-    let session = connect(&cluster).session().ttl(Duration::from_secs(3_600)).open().expect("a session");
+    let session = connect(&cluster).session().ttl(Duration::from_secs(300)).open().expect("a session");
     let _held = session.advisory("k").acquire().expect("a grant");
-    let waiter = connect(&cluster).session().ttl(Duration::from_secs(3_600)).open().expect("a session");
+    let waiter = connect(&cluster).session().ttl(Duration::from_secs(300)).open().expect("a session");
     let (tell, queued) = std::sync::mpsc::channel();
     let request = waiter.advisory("k").wait(Duration::from_secs(3)).on_queued(move |_| _ = tell.send(()));
     let waiting = std::thread::spawn(move || request.acquire().map(drop));

@@ -21,13 +21,10 @@ struct Naive<'a> {
 
 impl Naive<'_> {
     fn open(proxies: &[Proxy; 2], secret: u8) -> Naive<'_> {
-        let open = json!({"secret": format!("{secret:032x}"), "ttl_ms": 3_600_000});
+        let open = json!({"secret": format!("{secret:032x}"), "ttl_ms": 300_000});
         let [opened, again] = proxies.each_ref().map(|proxy| proxy.post("/v1/sessions/open", &open).ok());
         assert_eq!(opened, again);
-        includes(
-            &opened,
-            json!({"shard": null, "session_id": opened["session_ids"][0], "ttl_ms": 3_600_000}),
-        );
+        includes(&opened, json!({"shard": null, "session_id": opened["session_ids"][0], "ttl_ms": 300_000}));
         Naive { proxies, opened }
     }
 
@@ -210,11 +207,11 @@ fn a_part_that_has_expired_unused_can_be_opened_again(cluster: &Cluster, proxy: 
     until("it has expired", || {
         (!cluster.prints("palisade sessions").split_whitespace().any(|it| it == name)).then_some(())
     });
-    let part = open(3_600_000).ok();
+    let part = open(300_000).ok();
     assert_ne!(part["session"], stray["session"]);
     proxy.post(RENEW, &json!({"session": stray["session"]})).is(410, "session_ended");
     proxy.post("/v1/sessions/close", &json!({"session": part["session"]})).ok();
-    open(3_600_000).is(410, "session_ended");
+    open(300_000).is(410, "session_ended");
 }
 
 fn losses_are_told_and_the_end_of_a_part_closes_no_other(cluster: &Cluster, me: &Naive) {

@@ -220,12 +220,13 @@ fn every_restore_waits_for_the_old_leases_and_leaves_no_node_if_it_is_ended_befo
     let _half = half_the_host();
     let mut cluster = Cluster::start();
     cluster.prints(
-        "palisade --timeout 1m backup empty; palisade lock --advisory --ttl 10m k -- palisade backup held",
+        "palisade --timeout 1m backup empty; palisade limits set ttl-max=10m
+        palisade lock --advisory --ttl 10m k -- palisade backup held",
     );
     cluster.kill_all();
     let restore = "palisade restore --cluster test --node 1 --peers 1=127.0.0.1:7401";
     for (words, time) in [
-        ("empty new", "30.0 s"),
+        ("empty new", "5 min"),
         ("held new", "10 min"),
         ("- new <held", "10 min"),
         ("held new --shards 2", "10 min"),

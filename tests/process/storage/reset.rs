@@ -21,7 +21,7 @@ const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
 /// Values that the state is made of, so that a backup takes a while.
 const VALUES: usize = 300;
 /// Nobody is to find out by himself.
-const TTL: Duration = Duration::from_secs(600);
+const TTL: Duration = Duration::from_secs(300);
 
 fn config(cluster: &Cluster) -> ClientConfig {
     let mut config = ClientConfig::new(cluster.endpoints());
@@ -146,8 +146,7 @@ fn a_backup_of_a_working_cluster_is_restored_and_old_clients_are_told() {
             break cursor;
         }
     };
-    let by_hand =
-        ["lock", "--advisory", "--ttl", "10m", "by hand", "--", "sh", "-c", "echo runs; sleep 1000"];
+    let by_hand = ["lock", "--advisory", "--ttl", "5m", "by hand", "--", "sh", "-c", "echo runs; sleep 1000"];
     let mut lock = Process::start(&mut cluster.command(by_hand));
     assert_eq!(lock.line(), "runs");
     let mut printed = Process::start(&mut cluster.command(["watch", "--key", "held"]));

@@ -16,9 +16,9 @@ fn whatever_ends_the_parent_ends_what_is_kept_long_before_its_ttl() {
     let _one = one_cluster();
     let cluster = Cluster::start();
     for (line, key) in [
-        ("lock --ttl 10m --with-parent --advisory --hold k", "k"),
-        ("elect --ttl 10m --with-parent --value v e", "e"),
-        ("lock --ttl 10m --with-parent --advisory j -- sh -c 'echo up; exec sleep 1000'", "j"),
+        ("lock --ttl 5m --with-parent --advisory --hold k", "k"),
+        ("elect --ttl 5m --with-parent --value v e", "e"),
+        ("lock --ttl 5m --with-parent --advisory j -- sh -c 'echo up; exec sleep 1000'", "j"),
     ] {
         let mut parent = Command::new("sh");
         parent.args(["-c", &format!("\"$0\" {line} & wait"), our_program()]);
@@ -38,7 +38,7 @@ fn a_helper_holds_on_through_the_signals_of_others_and_lets_go_at_its_parents() 
         [("lock --with-parent --advisory --hold k", "k"), ("elect --with-stdin --value v e", "e")]
     {
         let mut parent = cluster.spawn(&format!(
-            "sh -c 'mkfifo {key}; palisade {line} --ttl 10m <>{key} & trap \"kill $!\" USR1; echo $!; wait; wait $!'"
+            "sh -c 'mkfifo {key}; palisade {line} --ttl 5m <>{key} & trap \"kill $!\" USR1; echo $!; wait; wait $!'"
         ));
         let lines = [parent.line(), parent.line()];
         let helper =
@@ -60,7 +60,7 @@ fn a_helper_holds_on_through_the_signals_of_others_and_lets_go_at_its_parents() 
 fn the_end_of_stdin_ends_what_is_kept() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let hold = ["lock", "--ttl", "10m", "--with-stdin", "--advisory", "--hold", "k"];
+    let hold = ["lock", "--ttl", "5m", "--with-stdin", "--advisory", "--hold", "k"];
     let mut held =
         cluster.command(hold).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("a process");
     until("it is held", || (!is_free(&cluster, "k")).then_some(()));
@@ -114,7 +114,7 @@ fn a_daemon_that_a_command_leaves_runs_on_if_that_is_asked_for() {
     kill_process(daemon, Signal::KILL).expect("it runs on");
 
     // But not when the lock is lost while the command runs.
-    let lock = ["lock", "-o", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "k", "--", "sh", "-c"];
+    let lock = ["lock", "-o", "--ttl", "5m", "--kill-after", "200ms", "--advisory", "k", "--", "sh", "-c"];
     let script = "trap '' TERM; setsid sleep 1000 & echo $!; wait";
     let mut job = Process::start(cluster.command(lock).arg(script));
     let daemon = job.line().parse().ok().and_then(Pid::from_raw).expect("a process id");

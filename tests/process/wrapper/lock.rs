@@ -191,7 +191,7 @@ fn when_the_wrapper_is_killed_nothing_renews_its_lock_and_its_command_ends() {
 fn when_the_command_is_killed_its_lock_is_free_at_once() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let (mut job, command) = job(&cluster, "10m");
+    let (mut job, command) = job(&cluster, "5m");
     rustix::process::kill_process(command, Signal::KILL).expect("it runs");
     assert_eq!(job.wait().code(), Some(128 + 9));
     assert_eq!(epoch_of_next(&cluster), "2");

@@ -33,7 +33,7 @@ fn a_command_that_stays_stopped_is_replaced_unless_its_lock_has_quarantine() {
 fn a_stopped_command_acts_on_a_forwarded_sigterm() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let (mut wrapper, _) = stopped(&cluster, "lock --ttl 10m --advisory k");
+    let (mut wrapper, _) = stopped(&cluster, "lock --ttl 5m --advisory k");
     // The wrapper has learned of the stop by the time that another command has run.
     cluster.ends("palisade lock -n --advisory k -- true", 1, "held by");
     wrapper.signal(Signal::TERM);

@@ -193,11 +193,11 @@ fn a_wrapper_that_is_killed_takes_everything_with_it() {
         tree.nobody_ran_when(&end_of(&mut waiter));
     }
     // Neither the cluster nor the lease has to do with it.
-    let lock = ["lock", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "long"];
+    let lock = ["lock", "--ttl", "5m", "--kill-after", "200ms", "--advisory", "long"];
     let mut tree = Tree::stubborn(&cluster, "long", &lock);
     tree.wrapper.kill();
     until("nothing is left", || tree.running().is_empty().then_some(()));
-    let put = ["put", "--ttl", "10m", "--kill-after", "200ms", "p", "v"];
+    let put = ["put", "--ttl", "5m", "--kill-after", "200ms", "p", "v"];
     let mut tree = Tree::stubborn(&cluster, "put", &put);
     tree.wrapper.kill();
     until("nothing is left", || tree.running().is_empty().then_some(()));
@@ -207,7 +207,7 @@ fn a_wrapper_that_is_killed_takes_everything_with_it() {
 fn a_supervisor_that_is_killed_or_stopped_leaves_nothing_behind() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let lock = ["lock", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "k"];
+    let lock = ["lock", "--ttl", "5m", "--kill-after", "200ms", "--advisory", "k"];
     let mut tree = Tree::stubborn(&cluster, "killed", &lock);
     let mut waiter = next(&cluster, &tree, &WAIT);
     rustix::process::kill_process(tree.supervisor(), Signal::KILL).expect("it runs");
@@ -262,7 +262,7 @@ fn a_waiter_that_is_ended_runs_nothing_and_leaves_nothing_behind() {
 
 /// A holder of `k`, and somebody in its queue.
 fn holder_and_waiter(cluster: &Cluster) -> (Process, Tree) {
-    let lock = ["lock", "--ttl", "10m", "--advisory", "k"];
+    let lock = ["lock", "--ttl", "5m", "--advisory", "k"];
     let mut holder = Process::start(cluster.command(lock).arg("--hold"));
     holder.line();
     let mark = format!("waiter-{}", holder.pid().as_raw_pid());
@@ -280,7 +280,7 @@ fn who_flees_by_forking_and_ending_all_the_time_is_caught() {
     // Each generation starts the next and ends; without its file the last one ends too.
     let flee = cluster.path("flee");
     std::fs::write(&flee, "trap '' TERM; sh \"$0\" &\n").expect("a script");
-    let lock = ["lock", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "k"];
+    let lock = ["lock", "--ttl", "5m", "--kill-after", "200ms", "--advisory", "k"];
     let script = format!("( setsid sh '{}' & ); echo up; exec sleep 1000", flee.display());
     let mut tree = Tree::start(&cluster, "fleeing", &lock, &script);
     until("they are on the run", || (tree.running().len() > 3).then_some(()));
@@ -294,7 +294,7 @@ fn who_flees_by_forking_and_ending_all_the_time_is_caught() {
 fn a_forced_release_ends_the_command_with_all_it_started() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let lock = ["lock", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "k"];
+    let lock = ["lock", "--ttl", "5m", "--kill-after", "200ms", "--advisory", "k"];
     let mut tree = Tree::stubborn(&cluster, "forced", &lock);
     let end = finish(&mut cluster.command(["force-release", "k", "--epoch", "1", "--reason", "a drill"]));
     assert_eq!(end.code, Some(0), "{}", end.stderr);
@@ -306,7 +306,7 @@ fn a_forced_release_ends_the_command_with_all_it_started() {
 fn nothing_is_left_either_where_the_system_gives_no_handles_of_processes() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let lock = ["lock", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "k"];
+    let lock = ["lock", "--ttl", "5m", "--kill-after", "200ms", "--advisory", "k"];
     let script = format!("trap '' TERM HUP; {DAEMON}; {WORK}");
     let mut tree = Tree::start_as(&cluster, "refused", &lock, &script, without_pidfds);
     tree.both_are_known();
@@ -320,7 +320,7 @@ fn nothing_is_left_either_where_the_system_gives_no_handles_of_processes() {
 fn a_signal_that_ends_the_command_ends_its_daemons_before_the_next_one_starts() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let lock = ["lock", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "k"];
+    let lock = ["lock", "--ttl", "5m", "--kill-after", "200ms", "--advisory", "k"];
     for (name, signal) in
         [("term", Signal::TERM), ("int", Signal::INT), ("hup", Signal::HUP), ("quit", Signal::QUIT)]
     {

@@ -1,13 +1,17 @@
 //! The limits of a cluster one by one: their names and bounds, changes of them, and how much of each is in use.
 
 use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::RangeInclusive;
 
 use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::Revision;
-use crate::capacity::limits::{ClusterLimits, LASTING_KEYS_DEFAULT, LOST_KEPT};
+use crate::base::time::millis;
+use crate::capacity::limits::{
+    ClusterLimits, LASTING_KEYS_DEFAULT, LOST_KEPT, TTL_DEFAULT, TTL_MAX, TTL_MAX_DEFAULT,
+};
 use crate::cluster::version::ClusterVersion;
 use crate::explain;
 
@@ -37,6 +41,9 @@ pub enum ClusterLimit {
     /// The number of lasting keys. This limit is not in [`ClusterLimits`], because those fields are part of a cluster's
     /// identity.
     LastingKeys,
+    /// The longest TTL of a new session, in milliseconds. A restore waits this long. This limit is not in
+    /// [`ClusterLimits`] either.
+    TtlMax,
 }
 
 impl ClusterLimit {
@@ -51,6 +58,7 @@ impl ClusterLimit {
         ClusterLimit::StateBytes,
         ClusterLimit::ResourceClaims,
         ClusterLimit::LastingKeys,
+        ClusterLimit::TtlMax,
     ];
 
     /// The limit's name on the command line.
@@ -65,12 +73,28 @@ impl ClusterLimit {
             ClusterLimit::StateBytes => "state-bytes",
             ClusterLimit::ResourceClaims => "resource-claims",
             ClusterLimit::LastingKeys => "lasting-keys",
+            ClusterLimit::TtlMax => "ttl-max",
         }
+    }
+
+    /// A value of this limit, exactly and as `palisade limits set` accepts it.
+    pub fn spell(self, value: u64) -> String {
+        if self != ClusterLimit::TtlMax {
+            return value.to_string();
+        }
+        let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+        let whole = units.into_iter().find(|(ms, _)| value >= *ms && value.is_multiple_of(*ms));
+        let (ms, unit) = whole.unwrap_or((1, "ms"));
+        format!("{}{unit}", value / ms)
     }
 
     /// The lowest cluster version in which the limit can be changed.
     pub fn min_version(self) -> ClusterVersion {
-        if self == ClusterLimit::LastingKeys { ClusterVersion::WRITES } else { ClusterVersion::LIMITS }
+        match self {
+            ClusterLimit::LastingKeys => ClusterVersion::WRITES,
+            ClusterLimit::TtlMax => ClusterVersion::TTL_LIMIT,
+            _ => ClusterVersion::LIMITS,
+        }
     }
 
     /// The range of values that the limit accepts. Every member checks this range when it reads the log, so a wider
@@ -82,6 +106,8 @@ impl ClusterLimit {
             // The end of a run answers all waiters of its slot in one step.
             ClusterLimit::WaitersPerKey => 1..=100_000,
             ClusterLimit::StateBytes => (16 << 10)..=(64 << 30),
+            // A client that names no TTL always gets a session.
+            ClusterLimit::TtlMax => millis(TTL_DEFAULT)..=millis(TTL_MAX),
             _ => 1..=RECORDS_MAX,
         }
     }
@@ -94,7 +120,7 @@ impl fmt::Display for ClusterLimit {
 }
 
 impl ClusterLimits {
-    /// The value of one limit. For [`ClusterLimit::LastingKeys`] it is the default.
+    /// The value of one limit. For [`ClusterLimit::LastingKeys`] and [`ClusterLimit::TtlMax`] it is the default.
     pub fn get(&self, limit: ClusterLimit) -> u64 {
         match limit {
             ClusterLimit::Sessions => self.sessions.into(),
@@ -106,6 +132,7 @@ impl ClusterLimits {
             ClusterLimit::StateBytes => self.state_bytes,
             ClusterLimit::ResourceClaims => self.resource_claims.into(),
             ClusterLimit::LastingKeys => LASTING_KEYS_DEFAULT,
+            ClusterLimit::TtlMax => millis(TTL_MAX_DEFAULT),
         }
     }
 
@@ -124,7 +151,7 @@ impl ClusterLimits {
                 ClusterLimit::EndedSessions => self.ended_sessions = count,
                 ClusterLimit::StateBytes => self.state_bytes = value,
                 ClusterLimit::ResourceClaims => self.resource_claims = count,
-                ClusterLimit::LastingKeys => {}
+                ClusterLimit::LastingKeys | ClusterLimit::TtlMax => {}
             }
         }
         self
@@ -140,8 +167,9 @@ pub struct OutOfBounds {
 }
 
 explain!(OutOfBounds {
-    Self { limit, value } => format!("{limit} cannot be {value}")
-        .hint(format!("choose a value from {} to {}", limit.bounds().start(), limit.bounds().end())),
+    Self { limit, value } => format!("{limit} cannot be {}", limit.spell(*value)).hint(format!(
+        "choose a value from {} to {}", limit.spell(*limit.bounds().start()), limit.spell(*limit.bounds().end())
+    )),
 });
 
 /// New values for some cluster limits. Each value is within the bounds of its limit.
@@ -290,7 +318,7 @@ mod tests {
                 let changes = LimitChanges::new([(limit, most), (limit, value)]).unwrap();
                 assert_eq!(read(&[(number, value)]).as_ref(), Ok(&changes));
                 for &other in ClusterLimit::ALL {
-                    let is_changed = other == limit && limit != ClusterLimit::LastingKeys;
+                    let is_changed = other == limit && limit.min_version() == ClusterVersion::LIMITS;
                     let expected = if is_changed { value } else { before.get(other) };
                     assert_eq!(before.with(&changes).get(other), expected);
                 }
@@ -305,7 +333,7 @@ mod tests {
     #[test]
     fn changes_that_are_unknown_repeated_or_out_of_order_are_not_read() {
         assert!(read(&[(0, 5), (1, 5)]).is_ok());
-        for pairs in [[(0, 5), (9, 5)], [(1, 5), (1, 5)], [(1, 5), (0, 5)]] {
+        for pairs in [[(0, 5), (10, 5)], [(1, 5), (1, 5)], [(1, 5), (0, 5)]] {
             assert!(read(&pairs).is_err(), "{pairs:?}");
         }
     }

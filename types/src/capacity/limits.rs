@@ -12,6 +12,8 @@ pub const THE_LOG: &str = "the log";
 pub const TTL_MIN: Duration = Duration::from_millis(500);
 /// See [`TTL_MIN`].
 pub const TTL_MAX: Duration = Duration::from_secs(3600);
+/// The longest TTL that a new cluster accepts, until [`crate::ClusterLimit::TtlMax`] is changed.
+pub const TTL_MAX_DEFAULT: Duration = Duration::from_secs(300);
 /// The TTL a session gets that does not ask for one.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(30);
 /// How many finished tickets of a session keep their outcome.

@@ -40,7 +40,10 @@ pub fn differing_limits(all: &[(ShardId, LimitsReport)]) -> Vec<Problem> {
         let values =
             grouped(rows().filter(|(_, row)| row.limit == limit).map(|(shard, row)| (shard, row.value)));
         (values.len() > 1).then(|| {
-            let each: Vec<_> = values.iter().map(|(value, of)| format!("{value} in {}", named(of))).collect();
+            let each: Vec<_> = values
+                .iter()
+                .map(|(value, of)| format!("{} in {}", limit.spell(*value), named(of)))
+                .collect();
             let hint = "run `palisade limits set` again to give all shards the same value";
             problem(format!("the limit {limit} is {}", each.join(", and ")), hint)
         })

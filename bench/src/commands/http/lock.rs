@@ -14,7 +14,7 @@ pub(crate) struct Lock {
 
 impl Lock {
     pub(crate) async fn open(caller: &mut Caller, number: u32) -> Result<Lock> {
-        let session = json!(caller.open(3_600_000).await?).to_string();
+        let session = json!(caller.open(300_000).await?).to_string();
         Ok(Lock { session, key: format!("lock{number}"), ticket: 0 })
     }
 

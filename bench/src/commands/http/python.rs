@@ -87,7 +87,7 @@ pub(super) async fn tied(cluster: &mut Cluster, options: &Options) -> Result<(Re
     cluster.start_all()?;
     let (holders, waiters) = (Proxy::local(cluster)?, Proxy::start(cluster)?);
     let mut waiter = Caller::connect(&waiters.address).await?;
-    let (session, mut micros) = (waiter.open(3_600_000).await?, Vec::new());
+    let (session, mut micros) = (waiter.open(300_000).await?, Vec::new());
     for ticket in 1..=options.rounds {
         let mut holder = options.start(HOLDER, &holders.address)?;
         holder.read_line()?;

@@ -41,9 +41,9 @@ pub(super) async fn run(
     let (proxy, mut opening) = (Proxy::start(cluster)?, JoinSet::new());
     for _ in 0..callers {
         let mut caller = Caller::connect(&proxy.address).await?;
-        opening.spawn(async move {
-            Ok((json!({ "session": caller.open(3_600_000).await? }).to_string(), caller))
-        });
+        opening.spawn(
+            async move { Ok((json!({ "session": caller.open(300_000).await? }).to_string(), caller)) },
+        );
     }
     let opened = gather(opening).await?;
     let (period, start, mut tasks) =

@@ -39,7 +39,7 @@ pub(super) async fn run(cluster: &mut Cluster, options: &Options) -> Result<Repo
         });
     }
     let (mut watchers, mut writer) = (gather(joining).await?, Caller::connect(&proxy.address).await?);
-    let (session, before, mut micros) = (writer.open(3_600_000).await?, proxy.cpu_seconds(), Vec::new());
+    let (session, before, mut micros) = (writer.open(300_000).await?, proxy.cpu_seconds(), Vec::new());
     for ticket in 1..=options.changes {
         let value = format!("value-{ticket}.");
         let reading = watchers.into_iter().map(|caller| read_until(caller, value.clone())).collect();

@@ -46,6 +46,8 @@ impl SessionBuilder {
 
     /// Sets how long the session lives without a renewal. The TTL can be 500 ms to 1 h, and the default is 30 s.
     ///
+    /// The cluster refuses a TTL above its limit `ttl-max`, which is 5 minutes by default.
+    ///
     /// A shorter TTL frees the locks of a dead process sooner. With a TTL below three election timeouts (6 s), a leader
     /// change may end the session of a healthy process.
     pub fn ttl(mut self, ttl: Duration) -> SessionBuilder {

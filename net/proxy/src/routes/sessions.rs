@@ -67,7 +67,8 @@ pub(super) fn operations() -> Vec<Operation> {
 pub(super) struct Open {
     /// The secret of the session. If absent, the proxy generates a secret, and a retry opens a second session.
     pub(super) secret: Option<Secret>,
-    /// How long the session lives without a renewal, in milliseconds. The default is 30,000.
+    /// How long the session lives without a renewal, in milliseconds. The default is 30,000. The cluster refuses a
+    /// TTL above its limit `ttl-max`, which is 5 minutes by default.
     pub(super) ttl_ms: Option<Whole<{ TTL_MIN.as_millis() as u64 }, { TTL_MAX.as_millis() as u64 }>>,
     /// A free-form tag that identifies the client, such as a host name.
     pub(super) owner: Option<Name>,

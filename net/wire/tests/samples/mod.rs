@@ -30,6 +30,7 @@ mod shards;
 pub(crate) mod shared_history;
 mod standbys;
 mod tokens;
+pub(crate) mod ttl_max;
 mod waits;
 mod writes;
 
@@ -163,6 +164,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         version_10(),
         version_11(),
         version_12(),
+        ttl_max::all(),
     ]
     .concat()
 }

@@ -14,7 +14,7 @@ const WAITING: &str = "Waiting (default: wait until the key is free)";
 /// The session that holds the key.
 #[derive(Args, Debug)]
 pub(crate) struct SessionArgs {
-    /// Set the session's time to live (TTL), from 500ms to 1h.
+    /// Set the session's time to live (TTL), from 500ms to the cluster's `ttl-max`, which is 5m by default.
     ///
     /// If this process is killed, its locks and ephemeral keys are released shortly after the TTL expires.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration, help_heading = "Session")]

@@ -2,6 +2,8 @@
 
 use clap::{Args, Subcommand};
 use palisade_client::{ClusterLimit, LimitChanges};
+use palisade_datadir::duration::duration;
+use palisade_types::time::millis;
 use palisade_types::{Diagnostic, Explain};
 
 #[derive(Args, Debug)]
@@ -16,7 +18,7 @@ pub(crate) enum LimitsVerb {
     ///
     /// Lowering a limit does not remove anything that already exists.
     Set {
-        /// The name of a limit, as `palisade limits` prints it, and a value such as 1000000, 1M or 4GiB.
+        /// The name of a limit, as `palisade limits` prints it, and a value such as 1000000, 1M, 4GiB or 10m.
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = change)]
         values: Vec<(ClusterLimit, u64)>,
         /// Change the limits only if they have this revision [default: their current revision].
@@ -33,9 +35,11 @@ fn change(text: &str) -> Result<(ClusterLimit, u64), Diagnostic> {
         let words: Vec<&str> = ClusterLimit::ALL.iter().map(|limit| limit.word()).collect();
         return Err(format!("unknown limit; use one of {}", words.join(", ")).into());
     };
-    let is_size = limit == ClusterLimit::StateBytes;
-    let example = if is_size { "a size such as 512MiB or 4GiB" } else { "a number such as 1000000 or 1M" };
-    let value = amount(value, is_size).ok_or_else(|| format!("expected {example}"))?;
+    let value = match limit {
+        ClusterLimit::TtlMax => millis(duration(value)?),
+        ClusterLimit::StateBytes => amount(value, true).ok_or("expected a size such as 512MiB or 4GiB")?,
+        _ => amount(value, false).ok_or("expected a number such as 1000000 or 1M")?,
+    };
     LimitChanges::new([(limit, value)]).map_err(|error| error.explain())?;
     Ok((limit, value))
 }
@@ -91,6 +95,17 @@ mod tests {
     }
 
     #[test]
+    fn a_ttl_is_read_as_a_duration_and_every_shown_ttl_is_read_back() {
+        for text in ["10m", "600", "600s", "10 minutes", "PT10M", "600000ms"] {
+            assert_eq!(change(&format!("ttl_max={text}")), Ok((ClusterLimit::TtlMax, 600_000)), "{text}");
+        }
+        for ms in ClusterLimit::TtlMax.bounds().step_by(997).chain([90_000, 300_000, 3_600_000]) {
+            let text = format!("ttl-max={}", ClusterLimit::TtlMax.spell(ms));
+            assert_eq!(change(&text), Ok((ClusterLimit::TtlMax, ms)), "{text}");
+        }
+    }
+
+    #[test]
     fn what_is_unclear_or_out_of_bounds_is_refused_with_what_to_write() {
         for (text, advice) in [
             ("sessions", "NAME=VALUE"),
@@ -108,6 +123,10 @@ mod tests {
             ("sessions=0", "from 1 to 20000000"),
             ("sessions=4294967297", "from 1 to 20000000"),
             ("state-bytes=4", "from 16384 to"),
+            ("ttl-max=soon", "a duration such as"),
+            ("ttl-max=10M", "write m for minutes"),
+            ("ttl-max=10", "from 30s to 1h"),
+            ("ttl-max=2h", "from 30s to 1h"),
         ] {
             assert!(
                 change(text).is_err_and(|said| said.to_string().contains(advice)),

@@ -83,8 +83,14 @@ async fn set(
     let revision = revision.map_err(|error| connect::change_failure(&error, "", &retry))?;
     let mut values = Vec::new();
     for (limit, value) in changes.iter() {
-        let used = before.rows.iter().find(|row| row.limit == limit).and_then(|row| row.used);
-        if let Some(used) = used.filter(|used| *used > value) {
+        let row = before.rows.iter().find(|row| row.limit == limit);
+        if limit == ClusterLimit::TtlMax && row.is_some_and(|row| row.value < value || were_unlike) {
+            remark(
+                "a restore of an earlier backup would not wait for the longer leases"
+                    .hint("take a new backup now with `palisade backup`"),
+            );
+        }
+        if let Some(used) = row.and_then(|row| row.used).filter(|used| *used > value) {
             remark(format!("{limit}: {} in use, which is above the new limit", shown(limit, used)));
         }
         values.push(format!("{limit} {}", shown(limit, value)));
@@ -125,5 +131,5 @@ fn table(report: &LimitsReport) -> String {
 
 /// A value as `limits set` takes it.
 fn shown(limit: ClusterLimit, value: u64) -> String {
-    if limit == ClusterLimit::StateBytes { output::size(value) } else { value.to_string() }
+    if limit == ClusterLimit::StateBytes { output::size(value) } else { limit.spell(value) }
 }

@@ -49,6 +49,7 @@ layout! {
         31 => ExpectOffer { session, ticket },
         32 => WithdrawOffer { session, ticket },
         LEAP => Leap { date_ms },
+        34 => SeenTtl { ttl_ms },
     }
     except Acquire;
 }

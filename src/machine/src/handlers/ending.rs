@@ -54,6 +54,9 @@ impl Machine {
             let reason = "the TTL must be between 500 ms and 1 h";
             return effects.push(Effect::Reply(Reply::Refused(Refusal::bad_request(reason))));
         }
+        if let Some(refusal) = self.refuse_ttl(ttl_ms) {
+            return effects.push(Effect::Reply(Reply::Refused(refusal)));
+        }
         if self.sessions.live() >= self.limits.sessions as usize {
             let refusal = LimitKind::Sessions.exceeded(self.limits.sessions);
             return effects.push(Effect::Reply(Reply::Refused(refusal)));
@@ -76,8 +79,8 @@ impl Machine {
             owner,
             incarnation,
         });
-        if self.version >= ClusterVersion::REPEATS {
-            self.longest_ttl_opened_ms = self.longest_ttl_opened_ms.max(ttl_ms);
+        if (ClusterVersion::REPEATS..ClusterVersion::TTL_LIMIT).contains(&self.version) {
+            self.seen_ttl_ms = self.seen_ttl_ms.max(ttl_ms);
         }
         self.access.assign(slot, caller);
         self.join_account(slot);

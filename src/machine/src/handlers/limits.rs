@@ -36,7 +36,9 @@ impl Machine {
         }
         let told: Vec<String> = changes
             .iter()
-            .map(|(limit, value)| format!("{limit} from {} to {value}", self.limit(limit)))
+            .map(|(limit, value)| {
+                format!("{limit} from {} to {}", limit.spell(self.limit(limit)), limit.spell(value))
+            })
             .collect();
         self.record_change(at, caller, Setting::Limits, told.join(", "));
         let highest = self.limits_past.highest;
@@ -44,8 +46,12 @@ impl Machine {
         self.limits_past.highest = highest.with(&raised.expect("some of those that are within bounds"));
         self.limits_past.changed = at.revision;
         self.limits = self.limits.with(changes);
-        if let Some((_, value)) = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys) {
-            self.lasting_keys_max = value;
+        for (limit, value) in changes.iter() {
+            match limit {
+                ClusterLimit::LastingKeys => self.lasting_keys_max = value,
+                ClusterLimit::TtlMax => self.ttl_max_set_ms = Some(value as u32),
+                _ => {}
+            }
         }
         Ok(at.revision)
     }

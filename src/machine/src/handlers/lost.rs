@@ -19,7 +19,12 @@ impl Machine {
     pub(crate) fn raise_version(&mut self, version: ClusterVersion) {
         let kept_lost = self.keeps_lost();
         let birth = self.birth();
+        let had_ttl_limit = self.version >= ClusterVersion::TTL_LIMIT;
         self.version = self.version.max(version);
+        if !had_ttl_limit {
+            // Sessions can be older than the record of TTLs.
+            self.see_ttl(self.longest_live_ttl_ms());
+        }
         if self.version >= ClusterVersion::LEAPS {
             self.leaps.birth = birth;
         }

@@ -29,5 +29,6 @@ pub(crate) mod resources;
 pub(crate) mod roll;
 pub(crate) mod service;
 pub(crate) mod service_acts;
+pub(crate) mod ttl;
 pub(crate) mod wish;
 pub(crate) mod write;

@@ -33,19 +33,35 @@ impl Model {
                 .hint("check the current limits with `palisade limits`");
             return Reply::Refused(Refusal::BadRequest { reason });
         }
-        let told =
-            changes.iter().map(|(limit, value)| format!("{limit} from {} to {value}", self.limit(limit)));
+        let told = changes.iter().map(|(limit, value)| {
+            format!("{limit} from {} to {}", limit.spell(self.limit(limit)), limit.spell(value))
+        });
         let detail = told.collect::<Vec<_>>().join(", ");
         self.record_change(at, caller, Setting::Limits, &detail);
         (self.limits, self.limits_changed) = (self.limits.with(changes), self.now);
         let lasting_keys = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys);
         self.lasting_keys = lasting_keys.map_or(self.lasting_keys, |(_, value)| value);
+        let ttl_max = changes.iter().find(|(limit, _)| *limit == ClusterLimit::TtlMax);
+        self.ttl_max = ttl_max.map(|(_, value)| value).or(self.ttl_max);
         Reply::OperatorDone { action: self.now }
+    }
+
+    pub(super) fn ttl_too_long(&self, ttl_ms: u32) -> Option<Refusal> {
+        let (ttl_ms, limit) = (u64::from(ttl_ms), self.limit(ClusterLimit::TtlMax));
+        let [asked, most] = [ttl_ms, limit].map(|ms| ClusterLimit::TtlMax.spell(ms));
+        let reason = format!("a TTL of {asked} is longer than the cluster's limit of {most}").hint(format!(
+            "use a shorter TTL, or raise the limit with `palisade limits set ttl-max={asked}`"
+        ));
+        (ttl_ms > limit).then_some(Refusal::BadRequest { reason })
     }
 
     fn limit(&self, limit: ClusterLimit) -> u64 {
         match limit {
             ClusterLimit::LastingKeys => self.lasting_keys,
+            ClusterLimit::TtlMax if self.version.0 < 12 => 3_600_000,
+            ClusterLimit::TtlMax => {
+                self.ttl_max.unwrap_or(self.seen_ttls.iter().fold(300_000, |a, b| a.max(u64::from(*b))))
+            }
             _ => self.limits.get(limit),
         }
     }
@@ -66,6 +82,7 @@ impl Model {
             Some(count as u64)
         });
         report.rows.retain(|row| row.limit != ClusterLimit::LastingKeys || self.version.0 >= 7);
+        report.rows.retain(|row| row.limit != ClusterLimit::TtlMax || self.version.0 >= 12);
         report.rows.iter_mut().for_each(|row| row.value = self.limit(row.limit));
         report
     }

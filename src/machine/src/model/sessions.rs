@@ -20,6 +20,8 @@ impl Model {
             Some(refusal)
         } else if !(500..=3_600_000).contains(&ttl_ms) {
             Some(Refusal::bad_request("the TTL must be between 500 ms and 1 h"))
+        } else if let Some(refusal) = self.ttl_too_long(ttl_ms) {
+            Some(refusal)
         } else if self.sessions.len() >= self.limits.sessions as usize {
             let what = "the number of live sessions".to_string();
             Some(Refusal::QuotaExceeded { what, limit: self.limits.sessions.into() })
@@ -31,6 +33,7 @@ impl Model {
         }
         self.tell(None, session, fresh.owner.as_ref(), Happened::SessionOpened { ttl_ms });
         self.sessions.push(fresh);
+        self.seen_ttls.extend((7..12).contains(&self.version.0).then_some(ttl_ms));
         self.callers.extend((!caller.is_anonymous()).then(|| (session, caller.clone())));
         self.hear(&[session.opened.0.to_le_bytes()]);
         effects.push(Effect::Reply(Reply::Opened { session, ttl_ms, gone_within_ms: 0, short_ttl: false }));

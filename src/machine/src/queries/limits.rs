@@ -13,7 +13,11 @@ impl Machine {
     }
 
     pub(crate) fn limit(&self, limit: ClusterLimit) -> u64 {
-        if limit == ClusterLimit::LastingKeys { self.lasting_keys_max } else { self.limits.get(limit) }
+        match limit {
+            ClusterLimit::LastingKeys => self.lasting_keys_max,
+            ClusterLimit::TtlMax => self.ttl_max_ms().into(),
+            _ => self.limits.get(limit),
+        }
     }
 
     /// Only the limits in force.

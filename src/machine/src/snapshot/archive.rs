@@ -77,7 +77,7 @@ impl Machine {
             kept,
             access,
             limits: (format >= 4).then(|| self.limits_record()),
-            longest_ttl_ms: (format >= 5).then_some(self.longest_ttl_opened_ms),
+            longest_ttl_ms: (format >= 5).then_some(self.seen_ttl_ms),
             writes: (format >= 5).then(|| self.writes_record()),
             service: (format >= 5).then(|| self.service_record()),
             service_acts: (format >= 6).then(|| self.service.acts.len() as u32),

@@ -350,7 +350,7 @@ fn take_uncounted(
         }),
         section::POOLS => to.all("a pool does not match its key", v4::pool, |pool| m.restore_pool(pool)),
         section::LONGEST_TTL => to.all(FIELD, v5::longest_ttl, |ms| {
-            m.longest_ttl_opened_ms = ms;
+            m.seen_ttl_ms = ms;
             true
         }),
         section::WRITES => to.all(FIELD, v5::writes, |(lasting_keys_max, counts)| {

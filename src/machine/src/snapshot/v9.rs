@@ -1,6 +1,6 @@
-//! What format 9 adds to format 8: what leaps have left in the state.
+//! What format 9 adds to format 8: what leaps have left in the state, and the limit on TTLs.
 
-use palisade_types::{Epoch, Revision};
+use palisade_types::{ClusterLimit, Epoch, Revision};
 use rkyv::{Archive, Serialize};
 
 use crate::machine::Machine;
@@ -19,35 +19,37 @@ pub(crate) struct Leaps {
     /// One more than the revision, or 0 for none. So is the next.
     birth: u64,
     shown: u64,
+    /// 0 unless an operator has set it.
+    ttl_max_ms: u64,
 }
 
 impl Machine {
     pub(super) fn leaps_record(&self) -> Leaps {
         let leaps::Leaps { offset, floor, revision_lead, epoch_lead, birth, shown } = self.leaps;
         let [birth, shown] = [birth, shown].map(|it| it.map_or(0, |it| it.0 + 1));
-        Leaps { offset, floor: floor.0, revision_lead, epoch_lead, birth, shown }
+        let ttl_max_ms = self.ttl_max_set_ms.map_or(0, u64::from);
+        Leaps { offset, floor: floor.0, revision_lead, epoch_lead, birth, shown, ttl_max_ms }
     }
 
     /// False if the record is newer than the snapshot.
-    pub(super) fn restore_leaps(&mut self, leaps: leaps::Leaps) -> bool {
-        self.leaps = leaps;
+    pub(super) fn restore_leaps(&mut self, (leaps, ttl_max_ms): (leaps::Leaps, Option<u32>)) -> bool {
+        (self.leaps, self.ttl_max_set_ms) = (leaps, ttl_max_ms);
         leaps.offset <= self.applied.0 && leaps.birth.max(leaps.shown) <= Some(self.applied)
     }
 }
 
-pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<leaps::Leaps> {
+pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u32>)> {
     let [birth, shown] =
         [archived.birth, archived.shown].map(|it| it.to_native().checked_sub(1).map(Revision));
     let [offset, floor, revision_lead, epoch_lead] =
         [archived.offset, archived.floor, archived.revision_lead, archived.epoch_lead]
             .map(|it| it.to_native());
     let is_in_range = revision_lead.max(epoch_lead) <= LEAD_MAX && floor <= LEAD_MAX + (1 << 53);
-    is_in_range.then_some(leaps::Leaps {
-        offset,
-        floor: Epoch(floor),
-        revision_lead,
-        epoch_lead,
-        birth,
-        shown,
-    })
+    let ttl_max_ms = match archived.ttl_max_ms.to_native() {
+        0 => None,
+        ms if ClusterLimit::TtlMax.bounds().contains(&ms) => Some(ms as u32),
+        _ => return None,
+    };
+    let leaps = leaps::Leaps { offset, floor: Epoch(floor), revision_lead, epoch_lead, birth, shown };
+    is_in_range.then_some((leaps, ttl_max_ms))
 }

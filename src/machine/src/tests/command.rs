@@ -107,6 +107,7 @@ fn samples_up_to_version_8() -> Vec<Command> {
         pools::resize(&caller, "gpus", 8, 10_000),
         Command::Date { ms: pools::DATE },
         Command::Leap { date_ms: pools::DATE },
+        Command::SeenTtl { ttl_ms: 600_000 },
         writes::write(session, 9, &[], &[writes::set("k")]),
         longest_write(session),
         Command::Cancel { session, ticket, timeout: true },

@@ -240,6 +240,26 @@ impl Run {
         *self.reached.entry("above a limit".into()).or_insert(0) += u64::from(is_above);
     }
 
+    /// Opens a session with a TTL near the limit, which another shard or an operator may have just changed.
+    fn try_a_ttl(&mut self, rng: &mut Rng) {
+        let ttl_ms = rng.between(1, 12) * 60_000;
+        let revision = self.world.machine.limits().revision.0;
+        match rng.below(10) {
+            0 => self.world.apply(&set_limits::set(
+                &rights::admin(),
+                &[(ClusterLimit::TtlMax, ttl_ms)],
+                revision,
+            )),
+            1..4 => self.world.apply(&Command::SeenTtl { ttl_ms: ttl_ms as u32 }),
+            _ => Vec::new(),
+        };
+        let (token, ttl_ms) =
+            (SessionToken(rng.next_u64().into()), self.world.machine.ttl_max_ms() + rng.below(2) as u32);
+        let effects =
+            self.world.apply(&Command::OpenSession { token, ttl_ms, owner: None, incarnation: None });
+        self.note(&effects);
+    }
+
     /// Takes a key from its holder, and now and then lets an owner release what it has lost.
     fn lose_a_claim(&mut self, rng: &mut Rng) {
         let key = self.keys[rng.below(self.keys.len() as u64) as usize].clone();
@@ -333,6 +353,9 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     for n in 0..shape.commands {
         if leaders.per_mille(60) {
             run.call_roll(&mut leaders);
+        }
+        if shape.leaps && leaders.per_mille(30) {
+            run.try_a_ttl(&mut leaders);
         }
         if shape.leaps && leaders.per_mille(30) {
             run.world.apply(&Command::Leap { date_ms: pools::DATE + n as u64 + leaders.below(100) });

@@ -234,7 +234,7 @@ const GOLDEN_KINDS: [usize; 6] = [0, 5, 6, 8, 14, 15];
 #[test]
 fn the_golden_file_of_format_5_knows_its_repeats_its_longest_ttl_and_its_lasting_keys() {
     let mut machine = snapshot_damage::read_and_write_again(include_bytes!("snapshot_v5.golden"));
-    assert_eq!(machine.longest_ttl_ms(), 600_000);
+    assert_eq!(machine.seen_ttl_ms(), 600_000);
     let a = machine.session_by_token(SessionToken(1)).unwrap().session;
     let row = machine.get(&name("lasting")).filter(|row| row.is_lasting()).unwrap();
     let written = Reply::Written { session: a, ticket: Ticket(14), revision: row.modified };
@@ -252,5 +252,5 @@ fn the_golden_file_of_format_5_knows_its_repeats_its_longest_ttl_and_its_lasting
 
 #[test]
 fn the_longest_ttl_outlasts_its_session() {
-    assert_eq!(some_of_everything().machine.longest_ttl_ms(), 600_000);
+    assert_eq!(some_of_everything().machine.seen_ttl_ms(), 600_000);
 }

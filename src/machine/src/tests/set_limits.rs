@@ -62,7 +62,11 @@ fn a_raised_limit_makes_room_and_a_lowered_one_takes_nothing_away() {
         w.take(sessions[0], ticket, &key);
         sessions[1..4].iter().for_each(|session| _ = w.queue(*session, ticket, &key));
     }
-    let least: Vec<_> = ClusterLimit::ALL.iter().map(|&limit| (limit, *limit.bounds().start())).collect();
+    let least: Vec<_> = ClusterLimit::ALL
+        .iter()
+        .filter(|it| **it != ClusterLimit::TtlMax)
+        .map(|&limit| (limit, *limit.bounds().start()))
+        .collect();
     w.set_limits(&least);
     assert_eq!((w.used(ClusterLimit::Sessions), w.used(ClusterLimit::Claims)), (8, 8));
     assert_eq!(w.refusal(&one_more), LimitKind::Sessions.exceeded(1_u32));

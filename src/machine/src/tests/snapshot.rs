@@ -72,7 +72,7 @@ fn same_after_restores(mutants: Mutants) -> bool {
             };
             b.check();
             if a.digest() != b.digest()
-                || a.longest_ttl_ms() != b.longest_ttl_ms()
+                || (a.seen_ttl_ms(), a.longest_ttl_ms()) != (b.seen_ttl_ms(), b.longest_ttl_ms())
                 || a.counts() != b.counts()
                 || a.note_and_job_counts() != b.note_and_job_counts()
             {

@@ -66,7 +66,7 @@ fn a_turn_in_which_nobody_is_due_asks_for_no_mark() {
 /// U32: a TTL means what it says.
 #[test]
 fn the_next_waiter_is_granted_between_the_ttl_and_the_bound_told_in_the_reply() {
-    for ttl_ms in [500, 1_000, 2_000, 5_000, 30_000, 3_600_000] {
+    for ttl_ms in [500, 1_000, 2_000, 5_000, 30_000, 300_000] {
         let mut node = Node::start();
         let token = SessionToken(1);
         let open = Request::OpenSession { token, ttl_ms, owner: None, incarnation: None };
@@ -76,7 +76,7 @@ fn the_next_waiter_is_granted_between_the_ttl_and_the_bound_told_in_the_reply() 
         assert_eq!((granted, short_ttl), (ttl_ms, ttl_ms < 6_000), "three election timeouts are 6 s");
         assert_eq!(gone_within_ms, u64::from(ttl_ms) + u64::from(ttl_ms) / 100 + 1_000);
         node.epoch(session, 1, "k");
-        let waiter = node.open_on(ConnId(2), 2, 3_600_000);
+        let waiter = node.open_on(ConnId(2), 2, 300_000);
         node.ask_on(ConnId(2), acquire(waiter, 1, "k", Wait::Forever));
         node.ask(Request::Renew { sessions: vec![session] });
         // Silent from here on.
@@ -127,7 +127,7 @@ fn one_release_before_thousands_of_waiters_sends_one_answer_and_one_grant() {
     let mut sessions = Vec::new();
     for n in 0..waiters {
         let conn = ConnId(10 + n);
-        let session = node.open_in_time(conn, 10 + u128::from(n), 3_600_000);
+        let session = node.open_in_time(conn, 10 + u128::from(n), 300_000);
         node.hand(conn, acquire(session, 1, "k", Wait::Forever));
         sessions.push((conn, session));
     }

@@ -81,7 +81,7 @@ impl Host {
 fn the_resource_of_a_lock_is_remembered_until_the_lock_is_released() {
     for shard in [0, 1] {
         let mut host = Host::start();
-        let session = host.0[0].open(1, 600_000);
+        let session = host.0[0].open(1, 300_000);
         let pairs = host.hold(session, shard);
         let before = host.0[shard].shard.applied();
         host.settle();
@@ -105,7 +105,7 @@ fn the_resource_of_a_lock_is_remembered_until_the_lock_is_released() {
 #[test]
 fn a_forgotten_resource_of_a_held_lock_comes_back() {
     let mut host = Host::start();
-    let session = host.0[0].open(1, 600_000);
+    let session = host.0[0].open(1, 300_000);
     let [(resource, key), _] = host.hold(session, 1);
     (0..40).for_each(|_| host.claim_another(1));
     assert!(!host.knows(1, &resource, &key));
@@ -117,7 +117,7 @@ fn a_forgotten_resource_of_a_held_lock_comes_back() {
 #[test]
 fn a_leader_goes_on_pinning_claims_however_many_it_has_pinned_before() {
     let mut host = Host::start();
-    let session = host.0[0].open(1, 600_000);
+    let session = host.0[0].open(1, 300_000);
     for number in 1..=300 {
         let (key, resource) = (name_in(0, &format!("key {number}")), name_in(1, &format!("db {number}")));
         let (ticket, class, mode, wait, on_death) =

@@ -159,7 +159,7 @@ fn a_snapshot_that_is_gone_is_refused_and_never_replaced_by_another() {
 #[test]
 fn no_snapshot_replaces_one_that_a_backup_is_made_of() {
     let mut c = Cluster::new(small);
-    let session = c.open_for(600_000);
+    let session = c.open_for(300_000);
     work(&mut c, session, 1..60);
     let at = c.follower();
     let plan = plan(&mut c, at, Consistency::Linearizable);

@@ -64,7 +64,7 @@ fn trouble(c: &Cluster) -> Option<Reason> {
 #[test]
 fn full_disks_pass_what_shrinks_the_state_and_the_sessions_for_it() {
     let c = &mut Cluster::of(1, settings);
-    let (session, holds) = (c.open_for(3_600_000), Ticket(c.next_id));
+    let (session, holds) = (c.open_for(300_000), Ticket(c.next_id));
     let put = |len: usize| {
         let key = Key::new("ephemeral").expect("a key");
         move |ticket| Request::Put { session, ticket, key, value: VALUE[..len].into() }
@@ -88,7 +88,7 @@ fn full_disks_pass_what_shrinks_the_state_and_the_sessions_for_it() {
 #[test]
 fn cleanups_that_free_nothing_are_bounded_and_do_not_close_the_way_out() {
     let c = &mut Cluster::of(1, settings);
-    let session = c.open_for(3_600_000);
+    let session = c.open_for(300_000);
     fill(c, session, 10);
     let (guard, delete) =
         (Guard::Revision { key: "0", modified: palisade_types::Revision(0) }, [Change::Delete { key: "0" }]);
@@ -107,7 +107,7 @@ fn deleting_keys_frees_the_disks_each_time_that_keys_have_filled_them() {
     // The simulated disk counts the holes of snapshots, so the smallest disk holds only one snapshot.
     for (nodes, mib, percent) in [(1, 10, 90), (1, 32, 50), (3, 40, 50)] {
         let c = &mut if nodes == 1 { Cluster::of(1, settings) } else { roll::risen(settings) };
-        let session = c.open_for(3_600_000);
+        let session = c.open_for(300_000);
         for _ in 0..2 {
             let keys = fill(c, session, mib);
             c.pass(Duration::from_secs(35));
@@ -129,7 +129,7 @@ fn deleting_keys_frees_the_disks_each_time_that_keys_have_filled_them() {
 #[test]
 fn a_node_restarts_without_its_older_snapshot_and_resumes_on_a_larger_disk() {
     let c = &mut Cluster::of(1, settings);
-    let session = c.open_for(3_600_000);
+    let session = c.open_for(300_000);
     let keys = fill(c, session, 32);
     let snapshots =
         |c: &Cluster| c.nodes[0].disk.files().iter().filter(|file| file.contains("/snap-")).count();
@@ -149,7 +149,7 @@ fn a_node_restarts_without_its_older_snapshot_and_resumes_on_a_larger_disk() {
 #[test]
 fn a_retire_can_be_repeated_on_full_disks() {
     let c = &mut Cluster::of(1, settings);
-    let (session, ticket) = (c.open_for(3_600_000), Ticket(c.next_id));
+    let (session, ticket) = (c.open_for(300_000), Ticket(c.next_id));
     let Request::Acquire { key, .. } = acquire(session, ticket.0) else { panic!("an acquire") };
     assert!(passes(c, |_| acquire(session, ticket.0)) && passes(c, |_| Request::Release { session, ticket }));
     fill(c, session, 10);

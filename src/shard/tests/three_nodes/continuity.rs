@@ -130,7 +130,7 @@ fn a_leader_that_stays_with_a_hung_disk_keeps_no_more_than_the_limit_of_the_log_
         members::founded(config);
         (config.wal.segment_bytes, config.log_bytes_max) = (LIMIT / 4, LIMIT);
     });
-    let (leader, session) = (c.leader().expect("a leader"), c.open_for(600_000));
+    let (leader, session) = (c.leader().expect("a leader"), c.open_for(300_000));
     let [a, b] = [1, 2].map(|n| (leader + n) % 3);
     c.cut.extend([(a, b), (b, a)]);
     c.report_for(3);

@@ -58,7 +58,7 @@ impl Scene {
             Cluster::of(1, |config| (config.wal.segment_bytes, config.log_bytes_max) = (bytes, 4 * bytes));
         let caller = Caller::new(vec![name("cn:a")], None).expect("one name").with_admins(&[name("cn:a")]);
         c.turn(0, Some(Input::Identified { conn: CONN, caller: Arc::new(caller) }));
-        let mut s = Scene { session: c.open_for(3_600_000), c, full };
+        let mut s = Scene { session: c.open_for(300_000), c, full };
         s.run(acquire(s.session, HOLDS.0));
         s.run(s.write(&[set("a", 9), set("b", 9), set("spare", 0)]));
         s.run(s.put(s.session, "own", 9));
@@ -87,7 +87,7 @@ impl Scene {
 
     fn open(&self, incarnation: &str) -> Request {
         let token = SessionToken(self.ticket().0.into());
-        Request::OpenSession { token, ttl_ms: 3_600_000, owner: None, incarnation: Some(name(incarnation)) }
+        Request::OpenSession { token, ttl_ms: 300_000, owner: None, incarnation: Some(name(incarnation)) }
     }
 
     fn other_session(&mut self) -> SessionId {

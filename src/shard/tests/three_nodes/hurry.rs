@@ -17,7 +17,7 @@ impl Busy {
             (config.snapshot_bytes, config.log_bytes_max) = (700 << 10, log_bytes_max);
             (config.wal.segment_bytes, config.wal.pace_scale) = (segment_bytes, 100_000);
         });
-        let mut busy = Busy { session: c.open_for(3_600_000), c };
+        let mut busy = Busy { session: c.open_for(300_000), c };
         assert!(busy.next_snapshot_rests());
         busy
     }

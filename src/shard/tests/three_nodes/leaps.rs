@@ -1,5 +1,6 @@
 //! When a leader leaps, and to whose date.
 
+use palisade_types::health::Reason;
 use palisade_types::{ClusterVersion, Cursor, Selector};
 use palisade_wire::WatchEnd;
 
@@ -180,5 +181,88 @@ fn a_watch_goes_on_from_every_revision_that_was_shown_and_from_none_that_was_ski
         assert_eq!(c.watch_from(follower, after), refused);
         let query = Query::Audit { after, skip: 0, rows: 1 };
         assert_eq!(c.ask(follower, Request::Read { consistency: Consistency::Stale, query }), refused);
+    }
+}
+
+#[test]
+fn a_ttl_that_another_shard_has_seen_is_admitted_from_the_upgrade_on_or_as_soon_as_it_is_told() {
+    let mut c = Cluster::new(|config| config.begins_at = ClusterVersion::OLDEST_SERVED);
+    let leader = c.leader().expect("a leader");
+    c.turn(leader, Some(Input::SeenTtl { ttl_ms: 600_000 }));
+    for node in (1..=3).map(NodeId) {
+        c.turn(leader, Some(Input::Supports { node, version: Some(ClusterVersion::NEWEST) }));
+    }
+    c.open_for(600_000);
+    c.turn(leader, Some(Input::SeenTtl { ttl_ms: 900_000 }));
+    c.tell_date(c.follower());
+    c.pass(SECOND);
+    let applied = c.nodes[leader].shard.applied();
+    (0..3).for_each(|at| c.tell_date(at));
+    c.pass(SECOND);
+    assert!(c.nodes.iter().all(|it| it.shard.machine().longest_ttl_ms() == 900_000));
+    assert_eq!(c.nodes[leader].shard.applied(), applied, "it is proposed once");
+}
+
+impl Cluster {
+    fn problem_at(&self, at: usize, reason: Reason) -> Option<String> {
+        let problems = self.nodes[at].shard.health().problems;
+        problems.iter().find(|it| it.reason == reason).map(|it| it.text.to_string())
+    }
+}
+
+#[test]
+fn numbers_that_followed_fast_clocks_are_listed_from_the_correction_until_the_date_catches_up() {
+    let mut c = Cluster::today();
+    let leader = c.leader().expect("a leader");
+    for (hours, is_listed) in
+        [([0, 9, 0], false), ([9, 9, 0], false), ([0, 9, 0], true), ([0, 0, 0], true), ([10, 0, 10], false)]
+    {
+        (0..3).for_each(|n| c.set_clock((leader + n) % 3, hours[n]));
+        c.pass(SECOND);
+        let text = c.problem_at(leader, Reason::AheadOfDate);
+        assert_eq!(text.is_some(), is_listed, "{hours:?}");
+        assert!(text.is_none_or(|it| it.contains("repeat fences") && it.contains("palisade backup")));
+    }
+}
+
+#[test]
+fn one_slow_clock_does_not_make_the_numbers_ahead_while_a_voter_is_missing() {
+    let mut c = Cluster::today();
+    (0..3).for_each(|at| c.set_clock(at, 9));
+    c.pass(SECOND);
+    let leader = c.leader().expect("a leader");
+    c.isolate(c.follower());
+    c.set_clock(leader, 0);
+    c.pass(SECOND);
+    assert_eq!((c.hour(), c.problem_at(leader, Reason::AheadOfDate)), (9, None));
+}
+
+#[test]
+fn a_leader_that_waits_for_a_voter_names_it() {
+    let mut c = Cluster::unstarted(3, |_| ());
+    c.isolate(2);
+    c.pass(10 * SECOND);
+    let leader = c.nodes.iter().position(|it| it.shard.is_leading()).expect("a leader");
+    let text = c.problem_at(leader, Reason::NoLeader).expect("a problem");
+    assert!(text.contains("waits for node 3"), "{text}");
+}
+
+#[test]
+fn a_cursor_that_a_leap_has_skipped_is_listed_as_a_rollback_for_a_while() {
+    for comes_before_the_leap in [true, false] {
+        let mut c = Cluster::today();
+        let (leader, at) = (c.leader().expect("a leader"), c.follower());
+        let shown = c.nodes[at].shard.machine().revision();
+        let undone = Revision(shown.0 + 50);
+        comes_before_the_leap.then(|| c.watch_from(at, undone));
+        c.turn(leader, Some(Input::HandOver));
+        c.pass(SECOND);
+        c.watch_from(at, shown);
+        assert_eq!(c.problem_at(at, Reason::RolledBack).is_some(), comes_before_the_leap);
+        c.watch_from(at, undone);
+        assert!(c.problem_at(at, Reason::RolledBack).is_some());
+        c.now = c.now + 16 * 60 * SECOND;
+        c.turn(at, None);
+        assert_eq!(c.problem_at(at, Reason::RolledBack), None);
     }
 }

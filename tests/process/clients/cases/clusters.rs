@@ -14,6 +14,7 @@ for_each_client!(
     a_pinned_client_passes_over_another_cluster_and_says_so,
     a_client_without_a_pin_stays_with_its_first_cluster_while_that_is_down,
     an_answer_that_names_another_cluster_counts_for_nothing,
+    a_ttl_above_the_limit_of_a_new_cluster_fails_a_wait_without_a_timeout,
 );
 
 /// Longer than a client waits before it follows a restore.
@@ -61,6 +62,11 @@ fn a_client_without_a_pin_stays_with_its_first_cluster_while_that_is_down(scene:
     assert!(waiter.done().is_valid() && first.is_valid());
     assert_eq!(scene.describe(&key)["holders"][0]["owner"], client.owner);
     was_never_granted(&stranger, &key);
+}
+
+fn a_ttl_above_the_limit_of_a_new_cluster_fails_a_wait_without_a_timeout(scene: &Scene) {
+    let client = scene.client_at(&scene.stage.stranger().0, HOUR);
+    has(&client.wait_for(&scene.key("k")).fails("other"), "palisade limits set ttl-max=1h");
 }
 
 /// A balancer has dropped the header that would have made the other cluster's proxy refuse.

@@ -118,7 +118,7 @@ struct Play<'a> {
 
 fn connect(endpoint: &str) -> Client {
     let mut config = ClientConfig::new([endpoint]);
-    (config.ttl, config.call_timeout) = (Some(Duration::from_secs(3600)), PATIENCE);
+    (config.ttl, config.call_timeout) = (Some(Duration::from_secs(300)), PATIENCE);
     Client::connect(config).unwrap()
 }
 

@@ -67,6 +67,7 @@ impl Node {
         let alone = Alone::hidden();
         // A new cluster takes writes only when it has raised its version.
         Rival::at(&alone.http).set([("ready", "")]);
+        alone.allow_long_ttls();
         Arc::new(Node { alone: Mutex::new(alone), _permit: permit })
     }
 }

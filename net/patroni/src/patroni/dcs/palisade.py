@@ -487,7 +487,7 @@ class Palisade(AbstractDCS):
     def set_config_value(self, value: str, version: int | None = None) -> bool:
         """Writes the dynamic configuration. If `version` is given, the key must have that revision.
 
-        The write fails if the configuration has a `ttl` of more than 3,600 seconds.
+        The write fails if the configuration has a `ttl` above the cluster's limit.
         """
         if problem := _ttl_problem((_json(value) or {}).get("ttl")):
             logger.error("cannot write %s: %s", self.config_path, problem)
@@ -498,6 +498,9 @@ class Palisade(AbstractDCS):
         """Writes the parts first and the `config` key last, so that readers see one whole configuration."""
         path, text, parts = self.client_path(""), self._pack(client, left, value, may_split=True), {}
         before = _list(client, path, left)
+        if (ttl := parse_int((_json(value) or {}).get("ttl")) or 0) > self._ttl:
+            # If the cluster refuses this TTL, no member could renew its keys, or correct the configuration.
+            manual.Session(client, self.config_path, ttl=ttl, timeout=left())
         if not _fits(text):
             if version is None:
                 version = before[self._CONFIG].modified if self._CONFIG in before else 0

@@ -4,6 +4,7 @@
 //! A leap has a block of its own, which overtakes the open block. So no command follows a leap that is due.
 
 use palisade_machine::CommandRef;
+use palisade_types::limits::TTL_MAX_DEFAULT;
 use palisade_types::time::millis;
 use palisade_types::{BlockBuilder, ClusterVersion, Time};
 
@@ -20,6 +21,8 @@ pub(in crate::lead) struct Leaps {
     date: (Time, u64),
     /// How many readings of clocks it had then.
     readings: u64,
+    /// The highest TTL of another shard that this leader has proposed.
+    seen_ttl_ms: u32,
     /// A leap is due, but the voters have not told the date yet.
     pub(in crate::lead) is_awaited: bool,
 }
@@ -46,13 +49,25 @@ impl Lead {
             return !self.leaps.is_awaited;
         };
         let (at, before_ms) = self.leaps.date;
-        if is_due || date_ms > before_ms.saturating_add(millis(now.since(at)) + GAP_MS) {
+        if is_due
+            || self.ttl_news(replica).is_some()
+            || date_ms > before_ms.saturating_add(millis(now.since(at)) + GAP_MS)
+        {
             let block = self.leap_block(replica, now, raise, date_ms);
             let Ok(block) = replica.raft.propose(block, replica.clock.now_ms(now)) else { return false };
             self.proposed = block.last();
         }
-        self.leaps = Leaps { gaps: Some(gaps), date: (now, date_ms), readings, is_awaited: false };
+        let seen_ttl_ms = replica.seen_ttl_ms;
+        self.leaps =
+            Leaps { gaps: Some(gaps), date: (now, date_ms), readings, seen_ttl_ms, is_awaited: false };
         true
+    }
+
+    /// A TTL that another shard saw before the upgrade, and that this shard would refuse. It travels with a leap, so
+    /// that no session is opened between the raise of the version and this news.
+    fn ttl_news(&self, replica: &Replica) -> Option<u32> {
+        let known = replica.machine.seen_ttl_ms().max(self.leaps.seen_ttl_ms);
+        Some(replica.seen_ttl_ms).filter(|ms| *ms > known && u64::from(*ms) > millis(TTL_MAX_DEFAULT))
     }
 
     /// The leap comes last, so that its revision is the only one of the block that clients see.
@@ -69,6 +84,7 @@ impl Lead {
         self.date_due = self.date_due.max(now + DATE_EVERY);
         let commands = [
             raise.map(|version| CommandRef::RaiseVersion { version }),
+            self.ttl_news(replica).map(|ttl_ms| CommandRef::SeenTtl { ttl_ms }),
             date.map(|ms| CommandRef::Date { ms }),
             Some(CommandRef::Leap { date_ms }),
         ];

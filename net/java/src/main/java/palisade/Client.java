@@ -574,6 +574,7 @@ public final class Client extends Reads implements AutoCloseable {
 
         /**
          * Sets how long the session, and therefore each lock, lasts after the last renewal. The default is 30 s.
+         * The cluster refuses a TTL above its limit {@code ttl-max}, which is 5 minutes by default.
          *
          * @throws IllegalArgumentException unless the TTL is between 500 ms and 1 h
          */

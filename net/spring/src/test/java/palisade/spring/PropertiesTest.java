@@ -76,7 +76,7 @@ final class PropertiesTest extends NodeTest {
     @Test
     void propertiesCompleteABuilderBeanAndCustomizersComeLast() throws Exception {
         var application = application(Map.of("palisade.url", url + "/other", "palisade.prefix", prefix,
-                "palisade.ttl", "1h", "palisade.owner", "property"));
+                "palisade.ttl", "5m", "palisade.owner", "property"));
         application.registerBean(Client.Builder.class, () -> Client.builder().url(url));
         application.registerBean(PalisadeClientCustomizer.class, () -> builder -> builder.owner("customizer"));
         application.refresh();

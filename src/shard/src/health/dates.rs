@@ -32,8 +32,8 @@ impl Replica {
     /// Only the leader has the readings of the clocks that led to its leap. A follower's readings may be older.
     fn ahead_problem(&self) -> Option<Problem> {
         // A voter that is missing may have the right date, so one slow clock is never enough.
-        let date_ms = self.majority_date_or(u64::MAX, self.seen);
-        let ahead = self.machine.ahead_of(date_ms).filter(|_| self.raft.leads())?;
+        let date_ms = self.raft.leads().then(|| self.majority_date_or(u64::MAX, self.seen))?;
+        let ahead = self.machine.ahead_of(date_ms)?;
         let text = format!(
             "revisions and epochs are {} ahead of the clocks of most voters. Until the date catches up, a \
              rollback of the nodes' data would repeat fences",

@@ -2,6 +2,7 @@
 //! was in quarantine stays there.
 
 use alloc::collections::BTreeSet;
+use alloc::vec;
 
 use super::snapshot::{chunks, new, restore};
 use super::*;

@@ -216,10 +216,10 @@ pub(crate) struct RestoreArgs {
     /// on all nodes.
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epoch_floor: u64,
-    /// Wait this long for the old cluster's leases to expire [default: the backup's limit `ttl_max`, or 1h if it has
+    /// Wait this long for the old cluster's leases to expire [default: the backup's limit `ttl-max`, or 1h if it has
     /// none].
     ///
-    /// Use this option if `ttl_max` was raised after the backup, or if you know that all clients use a shorter TTL.
+    /// Use this option if `ttl-max` was raised after the backup, or if you know that all clients use a shorter TTL.
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
     pub(crate) wait: Option<Duration>,
     /// Skip the wait for the old cluster's leases to expire.

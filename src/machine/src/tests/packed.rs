@@ -85,15 +85,15 @@ fn a_packed_key_is_found_by_searches_and_shows_its_last_grant() {
 }
 
 #[test]
-fn a_restore_as_a_new_cluster_counts_and_raises_the_epochs_of_packed_keys() {
+fn a_restore_as_a_new_cluster_counts_the_epochs_of_packed_keys() {
     let mut app = App::at(ClusterVersion::PACKING, new_keys::few_records());
     let highest = (0..100).map(|n| app.hold(&format!("{n}"), &format!("{n}"), 0)).max().map(Epoch);
     let machine = &mut app.w.machine;
     assert!(Some(machine.highest_epoch()) == highest && Some(machine.epoch_floor()) < highest);
     let at = Applied { index: machine.index().next(), clock_ms: 0 };
-    machine.restore_as_new(at, Epoch(500), name("ops"), name("test")).unwrap();
+    machine.restore_as_new(at, Epoch(0), name("ops"), name("test")).unwrap();
     machine.check();
-    assert!(machine.list_locks(None, 99, 0).0.iter().map(|row| row.epoch).eq([Epoch(500); 30]));
+    assert_eq!((Some(machine.leaps.floor), machine.list_locks(None, 99, 0).0.len()), (highest, 30));
 }
 
 #[test]

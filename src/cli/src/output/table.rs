@@ -37,7 +37,7 @@ impl Table {
             rows.insert(0, self.headings.iter().map(|heading| (*heading).to_owned()).collect());
         }
         let widths = self.widths.get_or_insert_with(|| widths(&rows, self.width));
-        rows.iter().flat_map(|row| lines_of(row, widths)).collect()
+        rows.iter().flat_map(|row| lines_of(row, &widened(row, widths))).collect()
     }
 }
 
@@ -70,6 +70,16 @@ fn is_number(word: &str) -> bool {
     is_plain && word.len() <= NUMBER_MAX && word.contains(|c: char| c.is_ascii_digit())
 }
 
+/// On a later page, a number can be wider than its column. The last column then gives way.
+fn widened(row: &[String], widths: &[usize]) -> Vec<usize> {
+    let least =
+        |cell: &String| cell.split(' ').filter(|word| is_number(word)).map(str::len).fold(1, usize::max);
+    let mut wider: Vec<usize> = row.iter().zip(widths).map(|(cell, width)| least(cell).max(*width)).collect();
+    let (excess, last) = (wider.iter().sum::<usize>() - widths.iter().sum::<usize>(), wider.len() - 1);
+    wider[last] = wider[last].saturating_sub(excess).max(least(&row[last]));
+    wider
+}
+
 fn lines_of(row: &[String], widths: &[usize]) -> Vec<String> {
     let cells: Vec<Vec<&str>> = row.iter().zip(widths).map(|(cell, width)| wrap(cell, *width)).collect();
     let line = |n: usize| {
@@ -87,13 +97,6 @@ pub(crate) fn wrap(mut text: &str, width: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     while let Some((end, next)) = overflow(text, width) {
         let blank = if next == ' ' { Some(end) } else { text[..end].rfind(' ').filter(|at| *at > 0) };
-        // On a later page, a number can be wider than its column.
-        let word = text.split(' ').next().filter(|word| blank.is_none() && is_number(word));
-        let blank = match word {
-            Some(word) if word == text => break,
-            Some(word) => Some(word.len()),
-            None => blank,
-        };
         lines.push(&text[..blank.unwrap_or(end)]);
         text = &text[blank.map_or(end, |at| at + 1)..];
     }

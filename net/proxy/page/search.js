@@ -5,7 +5,9 @@ import { element, tag } from "./dom.js";
 import { JOBS, jobPage } from "./jobs.js";
 import { HELD } from "./lists.js";
 import { hasRows, listing, position } from "./pages.js";
-import { address, badge, byKey, count, holderOf, keyLink, sessionName, since, span, stacked, writerOf } from "./parts.js";
+import {
+  address, badge, byKey, count, holderOf, keyLink, sessionName, since, span, stacked, writerOf,
+} from "./parts.js";
 import { renewSoon } from "./renewal.js";
 
 /** @import { Lock, Overview, Step } from "./api.js" */

@@ -92,7 +92,9 @@ func TestTheContextOfACallBoundsOnlyTheWait(t *testing.T) {
 	is(t, held.Unlock(cancelled()), context.Canceled)
 	is(t, context.Cause(held.Context()), ErrReleased)
 	equal(t, held.Remaining(), 0)
-	equal(t, lock(t, client, key).Epoch, held.Epoch+1)
+	// No grant went to the waits that ended. An election in between makes the epoch leap.
+	next := lock(t, client, key).Epoch
+	equal(t, next == held.Epoch+1 || next > held.Epoch+100, true)
 }
 
 func TestCloseFreesAllThatAClientHolds(t *testing.T) {

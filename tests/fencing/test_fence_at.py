@@ -571,7 +571,7 @@ def test_sqlite_says_how_to_prepare_it_and_how_to_adopt_the_cluster(lock, stack)
     with pytest.raises(palisade.Error, match=r"not prepared.*palisade sql"):
         lock(db).acquire()
     palisade.sql.create_tables(db)
-    db.execute("INSERT INTO palisade_take_over VALUES ('k@999999/999999', ?)", ["a" * 16])
+    db.execute("INSERT INTO palisade_take_over VALUES (?, ?)", [f"k@{2**62}/{2**62}", "a" * 16])
     with pytest.raises(palisade.Error, match="another cluster") as caught:
         lock(db).acquire()
     db.execute(re.search(r"INSERT INTO palisade_adopt VALUES \('\w+'\)", str(caught.value))[0])

@@ -54,8 +54,9 @@ def test_it_writes_until_it_is_superseded(guide, empty, cluster, project):
     shell(GUIDES[guide], project, **variables)
     assert empty.value("SELECT body FROM report") == "new"
     assert empty.value("SELECT id FROM palisade_cluster") == cluster.id()
-    empty.execute(f"CALL palisade_take_over('{key}@9/9', '{cluster.id()}')")
-    empty.execute(f"SELECT palisade_admit('{key}@9/9'); UPDATE report SET body = 'newer'")
+    newer = f"{key}@{2**62}/{2**62}"
+    empty.execute(f"CALL palisade_take_over('{newer}', '{cluster.id()}')")
+    empty.execute(f"SELECT palisade_admit('{newer}'); UPDATE report SET body = 'newer'")
     assert "is superseded" in shell(GUIDES[guide], project, False, **variables)
     assert empty.value("SELECT body FROM report") == "newer"
 

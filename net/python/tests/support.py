@@ -131,6 +131,13 @@ class WithCluster(Programs):
         seen = self.rival.describe(key or self.key)
         return seen.holding, seen.waiting
 
+    def last_epoch(self, key=None):
+        return self.rival.describe(key or self.key).epoch
+
+    def assert_next(self, epoch, before):
+        """No grant lies between the two. An election in between makes the epoch leap."""
+        self.assertTrue(epoch == before + 1 or epoch > before + 100, f"{epoch} after {before}")
+
     def until_claims(self, holding, waiting):
         until(lambda: self.claims() == (holding, waiting))
 

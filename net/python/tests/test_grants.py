@@ -75,9 +75,10 @@ class SharedObjects(WithCluster, unittest.TestCase):
         shared = self.lock()
         with contextlib.suppress(TimeoutError), shared:
             inherited = contextvars.copy_context()
-            self.assertEqual(elsewhere(getattr, shared, "fence"), shared.fence)
+            first = shared.fence
+            self.assertEqual(elsewhere(getattr, shared, "fence"), first)
             raise TimeoutError
-        self.assertEqual(elsewhere(next_holder).epoch, 2)
+        self.assert_next(elsewhere(next_holder).epoch, first.epoch)
 
     def test_each_block_of_a_pool_ends_its_own_grant_on_whichever_thread(self):
         def dependency():
@@ -128,7 +129,7 @@ class SharedObjects(WithCluster, unittest.TestCase):
             return await asyncio.gather(*(work() for _ in range(4)))
 
         shared = self.lock()
-        self.assertEqual(sorted(asyncio.run(main())), [1, 2, 3, 4])
+        self.assertEqual(len(set(asyncio.run(main()))), 4)
 
     def test_a_task_that_acquired_through_a_thread_gets_no_later_fence_after_a_loss(self):
         shared = self.lock()
@@ -141,8 +142,8 @@ class SharedObjects(WithCluster, unittest.TestCase):
         self.assertRaisesRegex(RuntimeError, "several callers", elsewhere, getattr, shared, "fence")
         elsewhere(shared.release)
         self.assertEqual(self.claims(), (0, 0))
-        elsewhere(shared.acquire)
-        self.assertEqual(shared.fence.epoch, 3)
+        third = elsewhere(shared.acquire)
+        self.assertEqual((shared.fence, third.epoch), (third.fence, self.last_epoch()))
 
     def test_a_finished_lock_is_not_kept_alive(self):
         with (lock := self.lock(on_lost=print)):
@@ -217,7 +218,7 @@ class Decorators(WithCluster, unittest.TestCase):
             return (number for number in [lock.epoch])
 
         lock = self.lock()
-        self.assertEqual(list(lock(functools.wraps(body)(lambda: asyncio.run(body())))()), [1])
+        self.assertEqual(list(lock(functools.wraps(body)(lambda: asyncio.run(body())))()), [self.last_epoch()])
 
     def test_a_blocking_wrapper_cancels_and_refuses_a_task(self):
         async def main():

@@ -27,9 +27,9 @@ class Greenlets(WithCluster):
                     time.sleep(0)
                     return lock.fence == mine.fence and mine.epoch
 
-            print(sorted(map(result, [spawn(work) for _ in range(5)])), lock.acquire())
+            print(len(set(map(result, [spawn(work) for _ in range(5)])) - {False}), lock.acquire())
         """
-        self.assertEqual(self.output(self.patched(source)), "[1, 2, 3, 4, 5] True\n")
+        self.assertEqual(self.output(self.patched(source)), "5 True\n")
         self.until_claims(0, 0)
 
     def test_a_crowd_waits_together_and_outlasts_the_timeouts_of_some(self):
@@ -68,7 +68,7 @@ class Greenlets(WithCluster):
         """
         program = self.patched(source)
         self.assertEqual(program.stdout.readline(), "True\n")
-        operate("force-release", self.key, "--epoch", 1)
+        operate("force-release", self.key, "--epoch", self.last_epoch())
         self.assertEqual(self.output(program, "lost .*: .*"), "True True\n")
 
     def test_the_longest_hold_ends_the_lock_of_a_greenlet_that_never_yields(self):
@@ -97,9 +97,9 @@ class Greenlets(WithCluster):
                     time.sleep(0)
                     return outer.fences[KEY] == inner.fence and inner.epoch
 
-            print(sorted(map(result, [spawn(work) for _ in range(3)])))
+            print(len(set(map(result, [spawn(work) for _ in range(3)])) - {False}))
         """
-        self.assertEqual(self.output(self.patched(source)), "[1, 2, 3]\n")
+        self.assertEqual(self.output(self.patched(source)), "3\n")
 
 
 class Gevent(Greenlets, unittest.TestCase):

@@ -54,8 +54,10 @@ class LongestHold(WithCluster, unittest.TestCase):
 
     def test_a_lock_that_is_left_to_run_out_is_forgotten_unless_a_block_is_open(self):
         lock = self.lock(max_hold=0.01, reentrant=True)
-        for epoch in (1, 2):
-            self.assertEqual((lock.acquire().epoch, lock.lost.wait(PATIENCE)), (epoch, True))
+        for _ in range(2):
+            before = self.last_epoch()
+            self.assert_next(lock.acquire().epoch, before)
+            self.assertTrue(lock.lost.wait(PATIENCE))
         self.client._core().review()
         self.assertEqual(self.client._core().claims, {})
         with self.assertRaises(palisade.LockLost), lock:
@@ -126,9 +128,9 @@ class Reentrance(WithCluster, unittest.TestCase):
         waiter = in_thread(self.again().acquire)
         first.release()
         with self.again() as third:
-            self.assertEqual((third.epoch, second.valid, waiter.done()), (1, True, False))
+            self.assertEqual((third.epoch, second.valid, waiter.done()), (first.epoch, True, False))
         second.release()
-        self.assertEqual(waiter.result(PATIENCE).epoch, 2)
+        self.assert_next(waiter.result(PATIENCE).epoch, first.epoch)
 
     def test_holds_that_end_on_several_threads_release_the_key(self):
         for _ in range(5):
@@ -203,7 +205,7 @@ class Reentrance(WithCluster, unittest.TestCase):
         for step in (lock.acquire, lock.release, lock.acquire, lock.release):
             self.assertRaisesRegex(palisade.LockLost, "by force", step)
         with lock:
-            self.assertEqual(lock.epoch, 2)
+            self.assert_next(lock.epoch, inner.epoch)
 
     def test_a_loss_cancels_a_task_once_through_all_levels(self):
         async def main(client):
@@ -212,7 +214,7 @@ class Reentrance(WithCluster, unittest.TestCase):
                     self.force(inner)
                     await asyncio.Event().wait()
             async with self.again(client) as lock:
-                self.assertEqual(lock.epoch, 2)
+                self.assert_next(lock.epoch, inner.epoch)
 
         self.run_with(main, ttl=3)
 
@@ -273,4 +275,4 @@ class Decorator(WithCluster, unittest.TestCase):
 
             return await descend(self.key, 2)
 
-        self.assertEqual(self.run_with(main), [None, 1, 1, 1])
+        self.assertEqual(self.run_with(main), [None, *[self.last_epoch()] * 3])

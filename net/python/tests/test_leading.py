@@ -15,16 +15,17 @@ class Lead(WithCluster, unittest.TestCase):
     def test_it_campaigns_again_after_a_loss_and_a_resignation_until_the_work_fails(self):
         def work(leadership):
             steps.append(leadership.epoch)
-            if leadership.epoch == 1:
+            if len(steps) == 1:
                 self.force(leadership)
                 leadership.set_note("too late")
-            if leadership.epoch == 3:
+            if len(steps) == 4:
                 raise ZeroDivisionError
 
         steps = []
         with self.assertRaises(ZeroDivisionError):
             self.client.lead(self.key, "v", work, on_lost=lambda leadership: steps.append(-leadership.epoch))
-        self.assertEqual(steps, [1, -1, 2, 3])
+        first, loss, second, third = steps
+        self.assertTrue(-loss == first < second < third, steps)
         self.until_claims(0, 0)
 
     def test_the_loss_of_another_lock_is_an_error_of_the_work(self):
@@ -116,8 +117,10 @@ class Lead(WithCluster, unittest.TestCase):
 
     def test_an_outage_that_the_work_has_wrapped_does_not_end_it(self):
         def work(leadership):
-            raise KeyError(leadership.epoch) from (palisade.Unavailable() if leadership.epoch == 1 else None)
+            epochs.add(leadership.epoch)
+            raise KeyError(len(epochs)) from (palisade.Unavailable() if len(epochs) == 1 else None)
 
+        epochs = set()
         with mock.patch("palisade._candidate.PAUSE", 0.01):
             self.assertRaisesRegex(KeyError, "2", self.client.lead, self.key, "v", work)
 
@@ -146,8 +149,9 @@ class Lead(WithCluster, unittest.TestCase):
     def test_a_loss_cancels_the_work_of_a_task_and_a_cancellation_resigns(self):
         async def main(client):
             async def work(leadership):
-                await steps.put(leadership.epoch)
-                if leadership.epoch == 1:
+                epochs.append(leadership.epoch)
+                await steps.put(len(epochs))
+                if len(epochs) == 1:
                     self.force(leadership)
                 try:
                     await asyncio.Event().wait()
@@ -159,12 +163,13 @@ class Lead(WithCluster, unittest.TestCase):
                 await leaders.put(leader and leader.epoch)
                 raise ZeroDivisionError
 
-            steps, leaders, tasks = asyncio.Queue(), asyncio.Queue(), asyncio.all_tasks()
+            epochs, steps, leaders, tasks = [], asyncio.Queue(), asyncio.Queue(), asyncio.all_tasks()
             leading = asyncio.create_task(
                 client.lead(self.key, "v", work, on_lost=lambda _: steps.put("lost"), on_leader=on_leader)
             )
             self.assertEqual([await steps.get() for _ in range(4)], [1, "stopped", "lost", 2])
-            while await leaders.get() != 2:
+            self.assertLess(*epochs)
+            while await leaders.get() != epochs[1]:
                 pass
             leading.cancel()
             await asyncio.wait(asyncio.all_tasks() - tasks)

@@ -44,12 +44,13 @@ class LockAll(WithCluster, unittest.TestCase):
         def work(client, keys):
             for _ in range(5):
                 with client.lock_all(keys, advisory=True) as locks:
-                    epochs.append({fence.epoch for fence in locks.fences.values()})
+                    epochs.append((locks[self.a].epoch, locks[self.b].epoch))
 
         epochs, orders = [], ([self.a, self.b], [self.b, self.a])
         for worker in [in_thread(work, client, keys) for client in (self.client, self.rival) for keys in orders]:
             worker.result(PATIENCE)
-        self.assertEqual(epochs, [{epoch} for epoch in range(1, 21)])
+        for of_one_key in zip(*epochs):
+            self.assertEqual((len(of_one_key), list(of_one_key)), (20, sorted(set(of_one_key))))
 
     def test_shared_holders_hold_together(self):
         with self.all(shared=True), self.all(self.rival, shared=True, timeout=0):
@@ -110,10 +111,11 @@ class LockAll(WithCluster, unittest.TestCase):
             self.until_states((1, 0), (1, 0), (1, len(others) or 1))
             epoch = self.rival.describe(self.b).epoch
             operate("force-release", self.a, "--epoch", self.rival.describe(self.a).epoch)
-            until(lambda epoch=epoch: self.rival.describe(self.b).epoch == epoch + 1)
+            until(lambda epoch=epoch: self.last_epoch(self.b) > epoch)
             blocker.release()
             with waiting.result(PATIENCE) as locks:
-                self.assertEqual((locks[self.b].epoch, told.empty()), (epoch + 1, True))
+                self.assert_next(locks[self.b].epoch, epoch)
+                self.assertTrue(told.empty())
 
     def pass_through(self, client):
         with client.lock(self.c, advisory=True):
@@ -142,13 +144,14 @@ class LockAll(WithCluster, unittest.TestCase):
         async def main(client):
             task = asyncio.create_task(hold(client))
             await asyncio.to_thread(self.until_states, (1, 0), (1, 0), (1, 1))
+            epoch = self.last_epoch(self.a)
             timer = await client.lock(self.key, advisory=True, max_hold=0.1).acquire()
             await timer.lost.wait()
             blocker.release()
             with self.assertRaisesRegex(palisade.LockLost, "maximum hold time"):
                 await task
             await asyncio.to_thread(self.until_states, (0, 0), (0, 0), (0, 0))
+            self.assertEqual(self.last_epoch(self.a), epoch)
 
         blocker = self.block(self.c)
         self.run_with(main)
-        self.assertEqual(self.rival.describe(self.a).epoch, 1)

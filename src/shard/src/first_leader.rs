@@ -110,4 +110,3 @@ pub fn settle(mut state: Machine, provisional: SnapshotId, rise: u64) -> Result<
     let (edge, chunks) = (Edge { index: state.index(), ..provisional.edge() }, chunks_of(&mut state));
     Ok(Settled { floor, id: snapshot_of(edge, chunks.iter().map(Vec::as_slice)), chunks })
 }
-

@@ -1,5 +1,6 @@
 //! `palisade demo`: the story is told to its end, fits a terminal, and leaves nothing behind.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
@@ -7,9 +8,11 @@ use std::time::Instant;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::{Process, finish, marked, palisade, the_demo, until};
 
 const MARK: &str = "TEST_DEMO_MARK";
+const KEY: &str = "accounts/7";
 
 /// The demo with a directory of its own for what is temporary, and a mark that all its processes bear.
 fn demo(dir: &Path, mark: &str) -> Command {
@@ -28,6 +31,15 @@ fn unique(name: &str) -> String {
     format!("{name}-{}", std::process::id())
 }
 
+/// The text with `#1` in place of its lowest epoch, `#2` in place of the next, and so on.
+fn with_ranks(text: &str) -> String {
+    let epochs = text.match_indices(KEY).filter(|(at, _)| text[at + KEY.len()..].starts_with('@'));
+    let epochs = BTreeSet::from_iter(epochs.map(|(at, _)| epoch_in(&text[at..], KEY)));
+    let rank =
+        |text: String, (epoch, rank): (&u64, u32)| text.replace(&epoch.to_string(), &format!("#{rank}"));
+    epochs.iter().zip(1..).fold(text.to_owned(), rank)
+}
+
 #[test]
 fn the_late_write_is_refused_with_the_fence_and_taken_without_it() {
     let _one = the_demo();
@@ -44,31 +56,32 @@ fn the_late_write_is_refused_with_the_fence_and_taken_without_it() {
     }
     // What is told does not depend on where lines are broken.
     let told = end.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    let told = with_ranks(&told);
     let mut rest = &told[..];
     for part in [
         "three nodes",
         "WITH THE FENCE",
         "INSERT INTO palisade_take_over",
         "INSERT INTO palisade_fence",
-        "A acquires the lock with fence accounts/7@1/1",
+        "A acquires the lock with fence accounts/7@#1/#1",
         "A reads the balance 100, and checks its lock: still valid.",
         "A is PAUSED",
         "B waits for the lock, which worker A holds",
-        "B acquires the lock with fence accounts/7@2/2",
-        "B writes 70 with fence accounts/7@2/2: accepted.",
+        "B acquires the lock with fence accounts/7@#2/#2",
+        "B writes 70 with fence accounts/7@#2/#2: accepted.",
         "B leaves the note \"B is done\" on the lock: accepted.",
         "A is RESUMED",
-        "A writes 150 with fence accounts/7@1/1: REFUSED. Epoch 1 is below the floor of 2",
+        "A writes 150 with fence accounts/7@#1/#1: REFUSED. Epoch #1 is below the floor of #2",
         "A leaves the note \"A is done\" on the lock: REFUSED.",
-        "A acquires the lock with fence accounts/7@3/3",
+        "A acquires the lock with fence accounts/7@#3/#3",
         "A receives the note \"B is done\"",
-        "A writes 120 with fence accounts/7@3/3: accepted.",
+        "A writes 120 with fence accounts/7@#3/#3: accepted.",
         "Final balance: 120. Expected: 100 -30 +50 = 120. CORRECT.",
         "WITHOUT THE FENCE",
         "A is PAUSED",
-        "B writes 70 without sending its fence accounts/7@5/5: accepted.",
+        "B writes 70 without sending its fence accounts/7@#5/#5: accepted.",
         "A is RESUMED",
-        "A writes 150 without sending its fence accounts/7@4/4: accepted.",
+        "A writes 150 without sending its fence accounts/7@#4/#4: accepted.",
         "Final balance: 150. Expected: 100 -30 +50 = 120. CORRUPTED.",
         "WHAT YOU SAW",
         "docs/fencing/overview.md",
@@ -96,10 +109,9 @@ fn the_story_is_told_in_json_too() {
     };
     let refused = of("with the fence", "refused");
     assert_eq!(refused.len(), 1);
-    assert_eq!(
-        (&refused[0]["who"], &refused[0]["epoch"], &refused[0]["floor"]),
-        (&"A".into(), &1.into(), &2.into())
-    );
+    let number = |value: &Value| value.as_u64().expect("an epoch");
+    assert_eq!(refused[0]["who"], "A");
+    assert!(is_next(number(&refused[0]["epoch"]), number(&refused[0]["floor"])), "{}", refused[0]);
     let right = of("with the fence", "found");
     assert_eq!((&right[0]["balance"], &right[0]["correct"]), (&120.into(), &true.into()));
     assert!(of("without the fence", "refused").is_empty());
@@ -108,9 +120,13 @@ fn the_story_is_told_in_json_too() {
         (&wrong[0]["balance"], &wrong[0]["should_be"], &wrong[0]["correct"]),
         (&150.into(), &120.into(), &false.into())
     );
-    let epochs: Vec<&Value> =
-        wrong[0]["entries"].as_array().expect("entries").iter().map(|entry| &entry["epoch"]).collect();
-    assert_eq!(epochs, [5, 4], "the older wrote last");
+    let epochs: Vec<u64> = wrong[0]["entries"]
+        .as_array()
+        .expect("entries")
+        .iter()
+        .map(|entry| number(&entry["epoch"]))
+        .collect();
+    assert!(matches!(epochs[..], [newer, older] if older < newer), "the older wrote last: {epochs:?}");
     nothing_is_left(dir.path(), &mark);
 }
 

@@ -70,7 +70,7 @@ fn every_node_serves_the_http_api_and_with_tls_only_to_a_token() {
     let with_token = format!(r#"{trusting} -H "Authorization: Bearer $(cat "$PALISADE_TOKEN_FILE")""#);
     for answers in [by_curl(&[], "curl"), by_curl(&["--tls"], &with_token)] {
         assert!(
-            answers.iter().filter(|answer| answer.contains(r#""fence":"k@1/1""#)).count() == 1,
+            answers.iter().filter(|answer| answer.contains(r#""fence":"k@"#)).count() == 1,
             "{answers:?}"
         );
         assert!(
@@ -136,7 +136,7 @@ fn temporary_clusters_run_side_by_side_and_leave_nothing() {
             finish(Command::new("curl").args(["-sS", &format!("{url}{path}"), "-d", body])).stdout
         };
         // Pools need a newer version of the cluster than the first. No attempt is repeated.
-        has(&post("/v1/locks/acquire", r#"{"key": "k", "resource": "r", "of": 2}"#), r#""epoch":"1""#);
+        has(&post("/v1/locks/acquire", r#"{"key": "k", "resource": "r", "of": 2}"#), r#""fence":"k#0@"#);
         has(&post("/v1/keys/shard", r#"{"key": "k"}"#), &format!(r#""shards":{shards}"#));
         has(
             &finish(palisade().args(["--endpoints", endpoints, "--json", "pool", "list"])).stdout,

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::readme::examples;
 use crate::proxy::kit::Proxy;
+use crate::support::numbers::epoch_in;
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster};
 
@@ -49,6 +50,9 @@ fn the_requests_of_the_http_reference_succeed() {
     let curl = r#"curl() { command curl --noproxy '*' --fail "$@" || echo "curl $*" >>refused; }"#;
     let script = script("docs/reference/http.md").replace("localhost:7701", &proxy.address);
     let plain = Vec::from_iter(script.lines().filter(|line| !line.contains("https://"))).join("\n");
-    has(&cluster.prints(&format!("{curl}\n: >refused\n{plain}")), r#""fence":"report@2/2""#);
+    let said = cluster.prints(&format!("{curl}\n: >refused\n{plain}"));
+    let (first, last) = (epoch_in(&said, r#""fence":"report"#), cluster.last_epoch("report"));
+    assert!(first < last, "the page takes the lock twice: {said}");
+    has(&said, &format!(r#""fence":"report@{last}/{last}""#));
     assert_eq!(cluster.prints("cat refused"), "");
 }

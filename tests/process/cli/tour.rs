@@ -6,6 +6,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
+use crate::support::numbers::is_next;
 use crate::support::{Finished, Process, finish, free_ports, one_cluster, palisade, until};
 
 fn dev(dir: &Path, base: u16) -> Command {
@@ -45,8 +46,8 @@ fn the_epoch_rises_also_after_dev_and_its_nodes_were_killed() {
     let base = free_ports();
     let mut first = Process::start(&mut dev(dir.path(), base));
     ready(&mut first, base);
-    assert_eq!(epoch(base), 1);
-    assert_eq!(epoch(base), 2);
+    let before = [epoch(base), epoch(base)];
+    assert!(is_next(before[0], before[1]), "{before:?}");
 
     let nodes = children(first.pid().as_raw_pid().unsigned_abs());
     assert_eq!(nodes.len(), 3);
@@ -57,7 +58,7 @@ fn the_epoch_rises_also_after_dev_and_its_nodes_were_killed() {
 
     let mut second = Process::start(&mut dev(dir.path(), base));
     ready(&mut second, base);
-    assert_eq!(epoch(base), 3);
+    assert!(epoch(base) > before[1]);
     second.signal(Signal::TERM);
     assert_eq!(second.wait().code(), Some(0));
 }

@@ -51,7 +51,8 @@ fn every_refusal_says_what_to_do_next() {
     let mut holder = Process::start(&mut cluster.command(hold));
     let line: Value = serde_json::from_str(&holder.line()).expect("one line of JSON");
     let session = line["session"].as_str().expect("a session");
-    let whose = ["first comer", session, "epoch 1", "for "];
+    let epoch = format!("epoch {}", line["epoch"]);
+    let whose = ["first comer", session, &epoch, "for "];
     says(&cluster, &["lock", "-n", "--advisory", "k", "--", "true"], 1, &whose);
     says(&cluster, &["lock", "-w", "200ms", "-E", "7", "--advisory", "k", "--", "true"], 7, &whose);
     let mismatch = ["lock", "-n", "--resource", "db", "k", "--", "true"];

@@ -12,6 +12,7 @@ use super::lies::{foreign, in_turn, lie_to};
 use super::meddler::{ACQUIRE, Call, RELEASE, RENEW, opens};
 use super::scene::Scene;
 use super::stage::post;
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::shell::has;
 use crate::support::{Process, finish, program, shards, until};
 
@@ -54,13 +55,15 @@ fn it_queues_holds_and_notices_a_forced_release(example: &Example) {
         assert!(first.ended().is_none(), "{}", first.last_words());
         (scene.describe(&key)["waiting"] == 1).then_some(())
     });
+    let rivals = epoch_of(&scene.describe(&key));
     rival.release(ticket);
-    has(&first.line(), "k@2/2");
+    let epoch = epoch_in(&first.line(), &key);
+    assert!(is_next(rivals, epoch));
     assert_eq!((first.line(), first.wait().code()), ("released".into(), Some(0)));
     assert_eq!(scene.describe(&key)["holding"], 0);
 
     let mut second = Process::start(&mut example.hold(&key, 15_000, 3600));
-    has(&second.line(), "k@3/3");
+    assert!(is_next(epoch, epoch_in(&second.line(), &key)));
     scene.force_release(&key, epoch_of(&scene.describe(&key)));
     assert_eq!(second.wait().code(), Some(84));
     has(&second.last_words(), "released the lock by force");
@@ -75,7 +78,8 @@ fn it_keeps_its_pin_and_its_path_prefix(example: &Example) {
     };
     let _strays = scene.meddler.trap(|call: &Call| call.request.prefix != "/prod/eu");
     let end = pinned(&format!("{stranger},{}/prod/eu/", scene.meddler.url(0)));
-    assert_eq!((end.code, epoch_of(&scene.describe(&key))), (Some(0), 1), "{}", end.stderr);
+    assert_eq!(end.code, Some(0), "{}", end.stderr);
+    assert_eq!(epoch_in(&end.stdout, &key), epoch_of(&scene.describe(&key)));
     let end = pinned(&stranger);
     assert_eq!(end.code, Some(69), "{}", end.stderr);
     has(&end.stderr, &its_id);
@@ -104,7 +108,7 @@ fn no_foreign_or_replayed_answer_renews_its_lease(example: &Example) {
     let lies = vec![Answer::new(200, json!({ "status": "ok" })), Answer::page(200), unnamed, replayed];
     let _liar = meddler.rule(RENEW, in_turn(Call::answer, lies));
     let end = finish(&mut example.hold(&key, 6000, 3600));
-    has(&end.stdout, "not-renewed@1/1");
+    assert_eq!(epoch_in(&end.stdout, &key), epoch_of(&example.scene.describe(&key)));
     assert_eq!(end.code, Some(84), "{}", end.stderr);
 }
 

@@ -13,6 +13,7 @@ use palisade_types::Rng;
 use rustix::fs::{major, minor};
 
 use crate::support::asking::{eventually, leader, status};
+use crate::support::numbers::is_next;
 use crate::support::{Cluster, PATIENCE, half_the_host};
 
 const ROUNDS: &str = "PALISADE_KILL_ROUNDS";
@@ -138,7 +139,7 @@ fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
         for (key, epoch) in epochs {
             let seen = client.describe(&key).await.expect("a read").value.epoch;
             // The worker may have been stopped between a grant and its record.
-            assert!(seen >= epoch && seen.0 <= epoch.0 + 1, "{key}: {seen:?}, acknowledged {epoch:?}");
+            assert!(seen == epoch || is_next(epoch.0, seen.0), "{key}: {seen:?}, acknowledged {epoch:?}");
         }
     });
 }

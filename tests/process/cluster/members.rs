@@ -6,6 +6,7 @@ use rustix::process::Signal;
 
 use crate::cluster::kill::{Ledger, WORKERS, all, work};
 use crate::support::asking::eventually;
+use crate::support::numbers::is_next;
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, note, one_cluster, until};
 
 /// Runs `palisade member` and returns what it says.
@@ -87,7 +88,7 @@ fn all_three_members_are_replaced_one_by_one_under_load_and_nothing_is_lost() {
                     let seen = fresh.describe(&key).await.expect("a read").value.epoch;
                     // The worker may have been stopped between a grant and its record.
                     assert!(
-                        seen >= epoch && seen.0 <= epoch.0 + 1,
+                        seen == epoch || is_next(epoch.0, seen.0),
                         "{key}: {seen:?}, acknowledged {epoch:?}"
                     );
                 }

@@ -99,11 +99,10 @@ fn a_lock_that_an_operator_took_is_lost_although_the_session_lives() {
     let lock = ["lock", "--advisory", "--kill-after", "60s", "k"];
     let mut checker = Checker::start(&cluster, &lock);
     assert_eq!(checker.check().0, "0");
-    let end = finish(&mut cluster.command(["force-release", "k", "--epoch", "1", "--reason", "a drill"]));
-    assert_eq!(end.code, Some(0), "{}", end.stderr);
+    cluster.force_release("k");
     let (status, said) = checker.check();
     assert_eq!(status, "84", "{said}");
-    assert!(said.contains("lost k under epoch 1"), "{said}");
+    assert!(said.contains(&format!("lost k under epoch {}", cluster.last_epoch("k"))), "{said}");
 }
 
 #[test]

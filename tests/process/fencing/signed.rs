@@ -9,6 +9,7 @@ use palisade_fence::{PublicKey, Verifier};
 use rustix::process::Signal;
 
 use crate::fencing::gate::{Resource, answer, send_with, start_with, take_over, take_over_with};
+use crate::support::numbers::epoch_in;
 use crate::support::{
     Cluster, PATIENCE, Process, finish, format, free_ports, one_cluster, palisade, shards, until,
 };
@@ -109,7 +110,7 @@ fn a_gate_that_wants_signatures_refuses_an_invented_epoch_and_follows_when_the_k
     write(&new, NEW[1]);
     let mut cluster = Cluster::start_with(&format!("fence_signing_key = \"{}\"", private.display()));
     let first = lock(&cluster, "k");
-    assert_eq!((first.fence.as_str(), first.signature.len()), ("k@1/1", 128));
+    assert_eq!((epoch_in(&first.fence, "k"), first.signature.len()), (cluster.last_epoch("k"), 128));
     let kept = lock(&cluster, "kept");
     let cluster_id = identity(&cluster);
     let [old, new] = [&old, &new].map(|path| path.to_str().unwrap());
@@ -128,7 +129,7 @@ fn a_gate_that_wants_signatures_refuses_an_invented_epoch_and_follows_when_the_k
     assert_eq!(gate.status(&first), 200);
     assert_eq!(gate.resource.came.recv_timeout(PATIENCE).unwrap(), "x");
     let second = lock(&cluster, "k");
-    assert_eq!((second.fence.as_str(), gate.status(&second), gate.status(&first)), ("k@2/2", 200, 412));
+    assert_eq!((gate.status(&second), gate.status(&first)), (200, 412));
 
     // The new key: first every resource accepts it, then the nodes sign with it, one after the other, then the old one goes.
     gate.restart(&["--cluster", &cluster_id, "--require-signed", old, "--require-signed", new]);

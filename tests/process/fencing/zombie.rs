@@ -10,6 +10,7 @@ use std::time::Duration;
 use palisade_client::{Client, ClientConfig, Epoch, Fence, Floor, LostReason, Refused};
 use rustix::process::Signal;
 
+use crate::support::numbers::epoch_in;
 use crate::support::{Cluster, PATIENCE, Process, half_the_host};
 
 const ENDPOINTS: &str = "TEST_ZOMBIE_ENDPOINTS";
@@ -82,7 +83,7 @@ fn the_late_write_of_a_stopped_holder_is_refused() {
             return rest.to_owned();
         }
     };
-    assert_eq!(line(&mut zombie, "holding "), "job@1/1");
+    let epoch = epoch_in(&line(&mut zombie, "holding "), "job");
     zombie.signal(Signal::STOP);
 
     let fence = runtime().block_on(async {
@@ -91,7 +92,7 @@ fn the_late_write_of_a_stopped_holder_is_refused() {
         // Waits in the queue until the zombie's session has expired.
         let next = session.fenced("job", "ledger").acquire();
         let guard = tokio::time::timeout(PATIENCE, next).await.expect("granted in time").unwrap();
-        assert!(guard.fence().epoch() > Epoch(1));
+        assert!(guard.fence().epoch() > Epoch(epoch));
         let mut resource = Resource::open(&path);
         resource.write(guard.fence(), "second").unwrap();
         let fence = guard.fence().clone();
@@ -103,7 +104,7 @@ fn the_late_write_of_a_stopped_holder_is_refused() {
     assert_eq!(line(&mut zombie, "lost "), "true");
     assert_eq!(line(&mut zombie, "valid "), "false");
     let floor = fence.barrier().0;
-    assert_eq!(line(&mut zombie, "late "), format!("Err(Refused {{ epoch: 1, floor: {floor} }})"));
+    assert_eq!(line(&mut zombie, "late "), format!("Err(Refused {{ epoch: {epoch}, floor: {floor} }})"));
     assert!(zombie.wait().success());
     assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("{floor}\nfirst\nsecond\n"));
 }

@@ -34,7 +34,9 @@ fn one_host_runs_a_slot_and_waiting_or_late_hosts_succeed_in_silence() {
     }
     cluster.ends("palisade once j --slot s -v -- echo again", 0, "slot s is done (");
     let job = cluster.object("describe j");
-    assert_eq!(json!([job["class"], job["epoch"], job["slots"][0]["state"]]), json!(["once", 1, "done"]));
+    assert_eq!(json!([job["class"], job["slots"][0]["state"]]), json!(["once", "done"]));
+    assert_eq!(job["epoch"], job["slots"][0]["epoch"], "no waiter got a grant");
+    assert_eq!(job["slots"][0]["tries"], 1);
     has(&cluster.prints("palisade describe j"), "last slots, newest first\n  s done (");
     cluster.prints("palisade lock --resource r k -- true; palisade once l --slot s -- palisade check");
     assert_eq!(cluster.prints("palisade locks --page 2 | awk '{print $2}'"), "once\nfenced\nonce");
@@ -69,7 +71,7 @@ fn a_slot_that_has_had_its_tries_is_given_up_with_its_last_status() {
     );
     has(&third.last_words(), "--tries 3");
     let mut taken = running(&cluster, "--tries 3");
-    cluster.prints("palisade force-release j --epoch 3 --reason drill");
+    cluster.force_release("j");
     assert_eq!(taken.wait().code(), Some(84));
     cluster.ends(
         "palisade once j --slot s -- echo ran",

@@ -55,9 +55,11 @@ fn blocking_calls_count_tries_pass_notes_on_and_run_the_example_once() {
     assert_eq!(session.job("j", "1").tries(3).run(|run| run.set_note("n")), Ok(Once::Ran(())));
     assert!(matches!(fail(), Ok(Once::AlreadyDone(_))));
 
-    session.advisory("k").acquire().unwrap().release_with_note("last").unwrap();
+    let writer = session.advisory("k").acquire().unwrap();
+    let epoch = writer.fence().epoch();
+    writer.release_with_note("last").unwrap();
     let note = session.advisory("k").no_wait().acquire().unwrap().note().unwrap();
-    assert_eq!((&note.value[..], note.epoch.0), (&b"last"[..], 1));
+    assert_eq!((&note.value[..], note.epoch), (&b"last"[..], epoch));
 
     let file = cluster.path("report");
     for day in ["monday", "monday", "tuesday"] {

@@ -38,8 +38,8 @@ fn a_follower_shows_what_was_acknowledged_before_it_was_asked() {
         let session = writer.session().owner("writer").open().await.expect("a session");
         let follower = cluster.leader_of("k") % 3 + 1;
         let reader = client(vec![cluster.endpoint(follower)]).read_anywhere();
-        for wanted in 1..=20 {
-            assert_eq!(grant(&session, "k").await, wanted);
+        for _ in 0..20 {
+            let wanted = grant(&session, "k").await;
             let seen = reader.describe("k").await.expect("a read");
             assert_eq!((seen.value.epoch.0, seen.read.consistency), (wanted, Consistency::Linearizable));
         }
@@ -56,9 +56,10 @@ fn a_node_without_a_quorum_shows_the_past_to_who_asks_for_it_and_nothing_to_othe
     run(async || {
         let writer = client(cluster.endpoints());
         let session = writer.session().owner("writer").open().await.expect("a session");
-        assert_eq!(grant(&session, "k").await, 1);
+        grant(&session, "k").await;
         session.close().await.expect("a close");
     });
+    let epoch = cluster.last_epoch("k");
     let survivor = cluster.leader_of("k") % 3 + 1;
     let endpoint = cluster.endpoint(survivor);
     let ask = |cluster: &Cluster, words: &[&str]| {
@@ -69,7 +70,7 @@ fn a_node_without_a_quorum_shows_the_past_to_who_asks_for_it_and_nothing_to_othe
         let end = ask(&cluster, &["describe", "k", "--stale", "--json"]);
         let seen: Value = serde_json::from_str(&end.stdout).expect("JSON");
         assert_eq!(seen["consistency"], "stale");
-        (seen["epoch"] == 1 && seen["holder"].is_null()).then_some(())
+        (seen["epoch"] == epoch && seen["holder"].is_null()).then_some(())
     });
     for node in (1..=3).filter(|n| *n != survivor) {
         cluster.kill_node(node);
@@ -77,7 +78,7 @@ fn a_node_without_a_quorum_shows_the_past_to_who_asks_for_it_and_nothing_to_othe
     let seen = ask(&cluster, &["describe", "k", "--stale"]);
     assert_eq!(seen.code, Some(0), "{}", seen.stderr);
     assert!(
-        seen.stdout.contains("epoch     1") && seen.stdout.contains("(stale, revision "),
+        seen.stdout.contains(&format!("epoch     {epoch}")) && seen.stdout.contains("(stale, revision "),
         "{}",
         seen.stdout
     );
@@ -177,7 +178,7 @@ fn a_leader_that_was_stopped_shows_nothing_old_by_its_lease() {
         let writer = client(cluster.endpoints());
         let session =
             writer.session().owner("writer").ttl(Duration::from_secs(60)).open().await.expect("a session");
-        assert_eq!(grant(&session, "k").await, 1);
+        let first = grant(&session, "k").await;
         let led = cluster.leader_of("k");
         let reader = client(vec![cluster.endpoint(led)]).read_by_lease();
         let deadline = Instant::now() + PATIENCE;
@@ -187,14 +188,15 @@ fn a_leader_that_was_stopped_shows_nothing_old_by_its_lease() {
 
         cluster.signal_node(led, Signal::STOP);
         // Another leads by now, and more was granted.
-        assert_eq!(grant(&session, "k").await, 2);
+        let second = grant(&session, "k").await;
+        assert!(second > first);
         // The question waits in the socket of the old one when it goes on.
         let mut asked = std::pin::pin!(reader.describe("k"));
         let early = tokio::time::timeout(Duration::from_millis(100), &mut asked).await;
         assert!(early.is_err(), "a stopped process answers nobody");
         cluster.signal_node(led, Signal::CONT);
         let seen = asked.await.expect("a read");
-        assert_eq!(seen.value.epoch.0, 2, "{:?}", seen.read);
+        assert_eq!(seen.value.epoch.0, second, "{:?}", seen.read);
         assert!(seen.read.revision > Revision(0));
     });
 }

@@ -9,6 +9,7 @@ use palisade_client::{
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::support::numbers::is_next;
 use crate::support::{Cluster, PATIENCE, Process, finish, one_cluster, until};
 
 const KEYS: [&str; 3] = ["jobs/a", "jobs/b", "jobs/c"];
@@ -44,8 +45,8 @@ impl Seen {
                 };
                 // One grant after the other, each released before the next: an event that is missing or
                 // comes twice breaks this.
-                let next = if before.1 { (before.0, false) } else { (Epoch(before.0.0 + 1), true) };
-                assert_eq!(now, next, "{key} after {before:?}");
+                let follows = if before.1 { now.0 == before.0 } else { is_next(before.0.0, now.0.0) };
+                assert!(follows && now.1 != before.1, "{key} has {now:?} after {before:?}");
                 self.keys.insert(key, now);
             }
         }
@@ -131,7 +132,7 @@ fn the_command_prints_changes_and_goes_on_from_a_cursor_after_everything_was_res
     lock(&cluster, "{jobs}/1");
     let (granted, released) = (json(&mut watch), json(&mut watch));
     assert_eq!((&granted["what"], &granted["key"]), (&"granted".into(), &"{jobs}/1".into()));
-    assert_eq!((&granted["owner"], &granted["epoch"]), (&"w".into(), &1.into()));
+    assert_eq!((&granted["owner"], &granted["epoch"]), (&"w".into(), &cluster.last_epoch("{jobs}/1").into()));
     assert_eq!((&released["what"], &released["cause"]), (&"released".into(), &"released".into()));
     watch.kill();
 
@@ -152,13 +153,14 @@ fn the_command_prints_changes_and_goes_on_from_a_cursor_after_everything_was_res
             (text("what"), text("key"), line["epoch"].as_u64().unwrap_or_default())
         })
         .collect();
+    let [one, two] = ["{jobs}/1", "{jobs}/2"].map(|key| cluster.last_epoch(key));
     assert_eq!(
         told,
         [
-            ("granted", "{jobs}/2", 1),
-            ("released", "{jobs}/2", 1),
-            ("granted", "{jobs}/1", 2),
-            ("released", "{jobs}/1", 2)
+            ("granted", "{jobs}/2", two),
+            ("released", "{jobs}/2", two),
+            ("granted", "{jobs}/1", one),
+            ("released", "{jobs}/1", one)
         ]
     );
     watch.kill();

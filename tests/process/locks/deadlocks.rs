@@ -66,10 +66,9 @@ fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_com
     has(&cluster.prints(&format!("palisade sessions {}", links[0]["session"])), " for usd");
     until("the metric", || (cluster.metric(1, "palisade_deadlocks") == 1).then_some(()));
     // The two grants are about equally old, so each read may choose another as the newest.
-    has(
-        &read(&cluster, "deadlocks/list", json!({}))["items"][0]["command"].to_string(),
-        "--epoch 1 --reason deadlock",
-    );
+    let command = read(&cluster, "deadlocks/list", json!({}))["items"][0]["command"].to_string();
+    let key = if command.contains(" eur ") { "eur" } else { "usd" };
+    has(&command, &format!("{key} --epoch {} --reason deadlock", cluster.last_epoch(key)));
     assert_eq!(read(&cluster, "locks/why", json!({ "key": "usd" }))["steps"][1]["key"], "eur");
     let session =
         read(&cluster, "sessions/describe", json!({ "session_id": links[0]["session"], "nested": true }));

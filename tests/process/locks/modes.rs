@@ -7,6 +7,7 @@ use palisade_client::{ClientConfig, Mode};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, until};
 
 fn describe(cluster: &Cluster, key: &str) -> Value {
@@ -28,20 +29,22 @@ fn readers_share_a_writer_excludes_them_and_nobody_overtakes_it() {
     let reader = ["lock", "-s", "--advisory", "--hold", "k"];
     let (mut first, a) = start(&cluster, &reader);
     let (mut second, b) = start(&cluster, &reader);
-    assert_eq!((&a["epoch"], &a["barrier"], &a["mode"]), (&1.into(), &1.into(), &"shared".into()));
-    assert_eq!((&b["epoch"], &b["barrier"]), (&2.into(), &1.into()), "they do not shut each other out");
+    let epochs = [&a, &b].map(|grant| grant["epoch"].as_u64().expect("an epoch"));
+    assert!(is_next(epochs[0], epochs[1]), "{epochs:?}");
+    assert_eq!((&a["barrier"], &a["mode"]), (&a["epoch"], &"shared".into()));
+    assert_eq!(b["barrier"], a["epoch"], "they do not shut each other out");
     let writer = ["lock", "--advisory", "k", "--", "sh", "-c", "echo $PALISADE_FENCE"];
     let mut writer = Process::start(&mut cluster.command(writer));
     until("the writer waits", || (describe(&cluster, "k")["waiting"] == 1).then_some(()));
     let late = finish(&mut cluster.command(["lock", "-n", "-s", "--advisory", "k", "--", "true"]));
     assert_eq!(late.code, Some(1), "a reader that comes later stands behind the writer: {}", late.stderr);
     let seen = describe(&cluster, "k");
-    assert_eq!((&seen["holding"], &seen["holders"][1]["epoch"]), (&2.into(), &2.into()));
+    assert_eq!((&seen["holding"], &seen["holders"][1]["epoch"]), (&2.into(), &b["epoch"]));
     first.signal(Signal::TERM);
     assert_eq!(first.wait().code(), Some(0));
     second.signal(Signal::TERM);
     assert_eq!(second.wait().code(), Some(0));
-    assert_eq!(writer.line(), "k@3/3");
+    assert!(is_next(epochs[1], epoch_in(&writer.line(), "k")));
     assert_eq!(writer.wait().code(), Some(0));
 }
 

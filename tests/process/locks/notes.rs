@@ -55,10 +55,10 @@ fn notes_are_shown_escaped_and_with_their_epoch() {
     let cluster = Cluster::start();
     cluster.prints(r"printf 'a\n\033\377' | palisade lock --advisory k -- palisade note set -");
     cluster.prints("palisade lock --resource r plain -- true");
-    let escaped = r"a\n\x1b\xff";
-    has(&cluster.prints("palisade describe k"), &format!("note      epoch 1: {escaped}"));
+    let (escaped, epoch) = (r"a\n\x1b\xff", cluster.last_epoch("k"));
+    has(&cluster.prints("palisade describe k"), &format!("note      epoch {epoch}: {escaped}"));
     has(&cluster.prints("palisade locks --notes"), escaped);
-    let row = json!({ "key": "k", "value": null, "hex": "610a1bff", "epoch": 1 });
+    let row = json!({ "key": "k", "value": null, "hex": "610a1bff", "epoch": epoch });
     assert_eq!([cluster.object("locks --notes"), cluster.object("note get k")], [row.clone(), row]);
     assert_eq!(cluster.object("describe k")["note"]["hex"], "610a1bff");
     let plain = cluster.object("describe plain");
@@ -66,12 +66,13 @@ fn notes_are_shown_escaped_and_with_their_epoch() {
     cluster.until_applied("");
     let (mut text, mut objects) =
         (cluster.spawn("palisade watch k"), cluster.spawn("palisade --json watch k"));
-    has(&line_with(&mut text, "k note: epoch 1"), escaped);
+    has(&line_with(&mut text, &format!("k note: epoch {epoch}")), escaped);
     line_with(&mut objects, "listed");
     cluster.prints("palisade lock --advisory --owner me k -- palisade note set two");
-    has(&line_with(&mut text, "k noted: me, "), "epoch 2: two");
+    let epoch = cluster.last_epoch("k");
+    has(&line_with(&mut text, "k noted: me, "), &format!("epoch {epoch}: two"));
     let change: Value = serde_json::from_str(&line_with(&mut objects, "noted")).expect("JSON");
-    assert!(change["value"] == "two" && change["epoch"] == 2 && change["cursor"].is_string(), "{change}");
+    assert!(change["value"] == "two" && change["epoch"] == epoch && change["cursor"].is_string(), "{change}");
     has(&cluster.prints("palisade retire k"), "removed its note: two");
     line_with(&mut text, "k note-removed");
 }

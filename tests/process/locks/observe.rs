@@ -6,6 +6,7 @@ use std::time::Duration;
 use palisade_client::{Client, ClientConfig, Listing, Observed, Observer};
 use serde_json::Value;
 
+use crate::support::numbers::is_next;
 use crate::support::{Cluster, PATIENCE, Process, finish, half_the_host, one_cluster, until};
 
 fn json(process: &mut Process) -> Value {
@@ -22,6 +23,14 @@ fn brief(line: &Value) -> (&str, u64, &str) {
     (text("what"), line["epoch"].as_u64().unwrap_or(u64::MAX), text("value"))
 }
 
+/// The epoch in a line that must show the next leader after the epoch `before`, with this value.
+#[track_caller]
+fn next_leader(line: &Value, before: u64, value: &str) -> u64 {
+    let (what, epoch, shown) = brief(line);
+    assert!(what == "leader" && shown == value && is_next(before, epoch), "{line} after {before}");
+    epoch
+}
+
 fn candidate(cluster: &Cluster, value: &str) -> Process {
     Process::start(&mut cluster.command(["--json", "elect", "--ttl", "1s", "--value", value, "e"]))
 }
@@ -35,7 +44,7 @@ fn a_killed_leader_leaves_a_vacancy_or_its_successor_and_a_cursor_goes_on_after_
     let first = json(&mut seen);
     assert_eq!((brief(&first), &first["present"]), (("vacant", 0, ""), &"asked".into()));
     let mut one = candidate(&cluster, "one");
-    assert_eq!(brief(&json(&mut seen)), ("leader", 1, "one"));
+    let epoch = next_leader(&json(&mut seen), 0, "one");
     let mut two = candidate(&cluster, "two");
     until("the second waits", || {
         let described = finish(&mut cluster.command(["--json", "describe", "e"]));
@@ -43,11 +52,11 @@ fn a_killed_leader_leaves_a_vacancy_or_its_successor_and_a_cursor_goes_on_after_
         (described["waiting"] == 1).then_some(())
     });
     one.kill();
-    assert_eq!(brief(&json(&mut seen)), ("vacant", 1, ""), "until the second has accepted");
-    assert_eq!(brief(&json(&mut seen)), ("leader", 2, "two"));
+    assert_eq!(brief(&json(&mut seen)), ("vacant", epoch, ""), "until the second has accepted");
+    let epoch = next_leader(&json(&mut seen), epoch, "two");
     two.kill();
     let vacant = json(&mut seen);
-    assert_eq!(brief(&vacant), ("vacant", 2, ""));
+    assert_eq!(brief(&vacant), ("vacant", epoch, ""));
     seen.kill();
 
     let mut three = candidate(&cluster, "three");
@@ -61,19 +70,23 @@ fn a_killed_leader_leaves_a_vacancy_or_its_successor_and_a_cursor_goes_on_after_
     let flags = ["--json", "--timeout", "60s", "observe", "e", "--from", cursor];
     let mut seen = Process::start(&mut cluster.command(flags));
     let line = json(&mut seen);
-    assert_eq!((brief(&line), &line["present"]), (("leader", 3, "three"), &Value::Null));
+    let epoch = next_leader(&line, epoch, "three");
+    assert_eq!(line["present"], Value::Null);
     // There is no vacancy if the turn of the fourth came before it had asked for an offer.
     let mut line = json(&mut seen);
     if line["what"] == "vacant" {
-        assert_eq!(brief(&line), ("vacant", 3, ""));
+        assert_eq!(brief(&line), ("vacant", epoch, ""));
         line = json(&mut seen);
     }
-    assert_eq!(brief(&line), ("leader", 4, "four"));
+    let fence = format!("e@{0}/{0}", next_leader(&line, epoch, "four"));
     let mut human = Process::start(&mut cluster.command(["observe", "e"]));
     // It may be asked of a node that comes back and is a little behind: then that is what it begins with.
-    let text = std::iter::repeat_with(|| human.line()).find(|line| line.contains("e@4/4"));
+    let text = std::iter::repeat_with(|| human.line()).find(|line| line.contains(&fence));
     let text = text.expect("lines go on");
-    assert!(text.contains("e is led by") && text.contains("fence e@4/4: four  (cursor "), "{text}");
+    assert!(
+        text.contains("e is led by") && text.contains(&format!("fence {fence}: four  (cursor ")),
+        "{text}"
+    );
 }
 
 #[test]

@@ -53,14 +53,18 @@ fn a_forced_release_hands_over_and_the_old_holder_stops() {
     // Repeated, it is done; meant for a grant that never was, it is refused and changes nothing.
     let again = finish(&mut cluster.command(force));
     assert_eq!((again.code, again.stdout), (Some(0), end.stdout), "{}", again.stderr);
-    let wrong = ["force-release", "k", "--epoch", "77", "--reason", "stuck"];
+    let last = cluster.last_epoch("k");
+    let wrong = ["force-release", "k", "--epoch", &(last + 77).to_string(), "--reason", "stuck"];
     let wrong = finish(&mut cluster.command(wrong));
     assert_eq!(wrong.code, Some(1));
-    assert!(wrong.stderr.contains("last epoch granted is 2"), "{}", wrong.stderr);
+    assert!(wrong.stderr.contains(&format!("last epoch granted is {last}")), "{}", wrong.stderr);
 
     let acts = finish(&mut cluster.command(["--json", "acts"]));
     let act: Value = serde_json::from_str(&acts.stdout).expect("one line of JSON: one action was done");
-    assert_eq!((&act["what"], &act["key"], &act["epoch"]), (&"force-release".into(), &"k".into(), &1.into()));
+    assert_eq!(
+        (&act["what"], &act["key"], &act["epoch"]),
+        (&"force-release".into(), &"k".into(), &line["epoch"])
+    );
     assert_eq!((&act["by"], &act["reason"]), (&"tester".into(), &"stuck".into()));
 }
 
@@ -90,7 +94,8 @@ fn a_death_report_frees_the_locks_of_a_killed_owner_and_spares_its_successor() {
         assert!(survivor.ended().is_none(), "{}", survivor.stderr());
     }
 
-    let early = ["report-dead", "--owner", "worker-3", "--as-of", "99999999", "--evidence", "kill -9"];
+    let early =
+        ["report-dead", "--owner", "worker-3", "--as-of", "9007199254740991", "--evidence", "kill -9"];
     let early = finish(&mut cluster.command(early));
     assert_eq!(early.code, Some(64), "{}", early.stderr);
     assert!(early.stderr.contains("beyond the end of the log"), "{}", early.stderr);
@@ -122,19 +127,21 @@ fn an_evicted_owner_learns_it_and_an_idle_key_can_change_its_class() {
     let end = finish(&mut cluster.command(retire));
     assert_eq!(end.code, Some(0), "{}", end.stderr);
     assert_eq!(finish(&mut cluster.command(fenced)).code, Some(0));
+    let between = cluster.last_epoch("k").to_string();
     // The same retirement again: it spares the record that has come since, and adds nothing to the record.
     let acts = |cluster: &Cluster| finish(&mut cluster.command(["--json", "acts"])).stdout;
     let before = acts(&cluster);
     let retired = before.lines().last().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
     let retired = retired.expect("an action");
-    assert_eq!((&retired["what"], &retired["epoch"]), (&"retire".into(), &1.into()));
-    let late = finish(&mut cluster.command(["retire", "k", "--epoch", "1"]));
+    assert_eq!((&retired["what"], &retired["epoch"]), (&"retire".into(), &line["epoch"]));
+    let late = finish(&mut cluster.command(["retire", "k", "--epoch", &line["epoch"].to_string()]));
     assert_eq!(late.code, Some(0), "{}", late.stderr);
     assert!(late.stdout.ends_with(&format!("(action {})", retired["action"])), "{}", late.stdout);
     assert_eq!(finish(&mut cluster.command(fenced)).code, Some(0), "the fenced record is still there");
-    let wrong = finish(&mut cluster.command(["retire", "k", "--epoch", "2"]));
+    let wrong = finish(&mut cluster.command(["retire", "k", "--epoch", &between]));
     assert_eq!(wrong.code, Some(1), "{}", wrong.stderr);
-    assert!(wrong.stderr.contains("last epoch granted is 3"), "{}", wrong.stderr);
+    let last = cluster.last_epoch("k");
+    assert!(wrong.stderr.contains(&format!("last epoch granted is {last}")), "{}", wrong.stderr);
     assert_eq!(acts(&cluster).lines().count(), before.lines().count());
     let closed = finish(&mut cluster.command(["evict", "0-999999", "--reason", "none such"]));
     assert_eq!(closed.code, Some(1), "{}", closed.stderr);

@@ -36,7 +36,7 @@ fn a_pool_names_its_places_keeps_its_size_and_changes_it_for_an_operator() {
     let show = "sh -c 'palisade check && echo $PALISADE_PLACE $PALISADE_FENCE'";
     assert_eq!(
         cluster.prints(&format!("palisade lock --resource gpus --of 2 gpus -- {show}")),
-        "0 gpus#0@1/1"
+        format!("0 gpus#0@{0}/{0}", cluster.last_epoch("gpus#0"))
     );
     let mut watch = cluster.spawn("palisade watch gpus");
     line_with(&mut watch, "changes:");

@@ -40,17 +40,18 @@ fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
     let cluster = newest_cluster();
     let seen = ["key", "owner", "ended", "by", "reason"];
     for (key, command, act, ended) in [
-        ("k", "lock --advisory --hold", "force-release k --epoch 1 --reason", "forced"),
+        ("k", "lock --advisory --hold", "force-release k --epoch $EPOCH --reason", "forced"),
         ("e", "elect --value v", "evict $SESSION --reason", "session-ended"),
         ("j", "once --slot s", "report-dead --session $SESSION --evidence", "session-ended"),
-        ("p#0", "lock --advisory --of 2 --hold", "force-release p --epoch 1 --reason", "forced"),
+        ("p#0", "lock --advisory --of 2 --hold", "force-release p --epoch $EPOCH --reason", "forced"),
     ] {
         let (asked, job) = (&key[..1], if key == "j" { "-- sh -c 'echo; sleep 600'" } else { "" });
         let mut loser = cluster.spawn(&format!("palisade {command} --owner loser {asked} {job}"));
         loser.line();
         let held = cluster.object(&format!("history {asked}"));
         assert_eq!(json!([held["key"], held["owner"], held["until"]]), json!([key, "loser", null]));
-        cluster.prints(&format!("SESSION={}; palisade {act} 'INC 42' --by ann", held["session"]));
+        let (session, epoch) = (&held["session"], &held["epoch"]);
+        cluster.prints(&format!("SESSION={session} EPOCH={epoch}; palisade {act} 'INC 42' --by ann"));
         has(&loser.last_words(), "taken away by ann: INC 42");
         has(&cluster.prints(&format!("palisade describe {asked}")), "owner loser; taken away by ann: INC 42");
         let listed = fields(&cluster, &format!("history {asked} --since 1h"), &seen);
@@ -92,7 +93,7 @@ fn the_history_outlasts_restarts_and_a_node_with_a_gap_copies_it() {
         for node in 1..=3 {
             let page = until("the node has all grants", || {
                 let page = read_at(cluster, node, "locks/history", json!({"key": "k", "limit": 250}));
-                (page["items"][0]["epoch"] == count.to_string().as_str()
+                (page["items"][0]["owner"] == format!("host-{count}").as_str()
                     && page["items"][0]["ended"].is_string()
                     && page["gaps"] == json!([]))
                 .then_some(page)

@@ -132,12 +132,18 @@ fn a_node_changes_its_form_at_a_start_and_keeps_its_epochs() {
         let end = finish(palisade().args(["--endpoints", &endpoint, "--json"]).args(words));
         serde_json::from_str(&end.stdout).unwrap()
     };
-    for (epoch, io) in (1..).zip(["threads", "io_uring", "threads"]) {
+    let mut epochs = Vec::new();
+    for io in ["threads", "io_uring", "threads"] {
         std::fs::write(path.join("palisade.toml"), format!("io = \"{io}\"\n{config}")).unwrap();
         let mut node = Process::start(serve(&path).env_remove("PALISADE_IO"));
         gives_lock(&mut node, &endpoint);
         assert_eq!(asks(&["status"])["io"], io);
-        assert_eq!(asks(&["describe", "k"])["epoch"], epoch);
+        let seen = asks(&["describe", "k"]);
+        epochs.insert(0, seen["epoch"].clone());
+        let mut kept =
+            Vec::from_iter(seen["transitions"].as_array().unwrap().iter().map(|it| it["epoch"].clone()));
+        kept.dedup();
+        assert_eq!(kept, epochs, "the grants that were made with the other kind of I/O");
     }
     refused(&finish(serve(&path).env("PALISADE_IO", "aio")), 78, &["PALISADE_IO", "\"threads\""]);
 }

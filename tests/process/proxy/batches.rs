@@ -63,9 +63,9 @@ fn each_call_gets_the_answer_of_a_single_request(both: &[Proxy; 2]) {
     ]);
     let alone = json!({"status": 400, "body": {"code": "bad_request", "field": "path"}});
     // The second time is a retry.
-    for proxy in both {
+    let epochs = both.each_ref().map(|proxy| {
         let answers = json!([
-            {"status": 200, "body": {"state": "granted", "ticket": 2, "epoch": "1"}},
+            {"status": 200, "body": {"state": "granted", "ticket": 2}},
             {"status": 202, "body": {"state": "queued", "ticket": 3, "place": 0}},
             {"status": 400, "body": {"status": 400, "field": "resource"}},
             {"status": 200, "body": {"outcome": "released"}},
@@ -74,8 +74,11 @@ fn each_call_gets_the_answer_of_a_single_request(both: &[Proxy; 2]) {
             alone, alone, alone,
             {"status": 404, "body": {"code": "no_route"}},
         ]);
-        includes(&proxy.post("/v1/batch", &calls).ok()["answers"], answers);
-    }
+        let answered = proxy.post("/v1/batch", &calls).ok();
+        includes(&answered["answers"], answers);
+        answered["answers"][0]["body"]["epoch"].clone()
+    });
+    assert!(epochs[0].is_string() && epochs[0] == epochs[1], "{epochs:?}");
     assert_eq!(both[1].tcp().metric(r#"requests_total{route="/v1/release",status="200"}"#), 1);
 }
 
@@ -113,7 +116,8 @@ fn one_wait_hears_of_claims_that_another_proxy_has_queued([a, b]: &[Proxy; 2]) {
             a.post("/v1/batch", &batch([release(&holder, ticket)])).ok();
         });
         let key = format!("{{w}}{ticket}");
-        let grant = json!({"state": "granted", "ticket": ticket, "key": key, "epoch": "2"});
+        let epoch = a.post("/v1/locks/describe", &json!({"key": key})).ok()["epoch"].take();
+        let grant = json!({"state": "granted", "ticket": ticket, "key": key, "epoch": epoch});
         includes(&ended.recv().expect("an answer"), json!({"granted": [grant], "ask_again": []}));
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use palisade_client::{Client, ClientConfig};
 use rustix::process::Signal;
 
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::{Cluster, Process, finish, one_cluster, until};
 
 #[allow(dead_code, reason = "its main is not run here")]
@@ -55,14 +56,15 @@ fn a_leader_that_is_told_to_end_resigns_and_the_next_leads_long_before_the_ttl()
     let _one = one_cluster();
     let cluster = Cluster::start();
     let mut first = start(&cluster, "first");
-    assert_eq!(line(&mut first, "leading under "), "e@1/1");
+    let before = epoch_in(&line(&mut first, "leading under "), "e");
     let mut second = start(&cluster, "second");
     until("the second stands in the queue", || {
         let seen = finish(&mut cluster.command(["describe", "--json", "e"])).stdout;
         seen.contains(r#""waiting":1"#).then_some(())
     });
     first.signal(Signal::TERM);
-    assert_eq!(line(&mut second, "leading under "), "e@2/2");
+    let epoch = epoch_in(&line(&mut second, "leading under "), "e");
+    assert!(is_next(before, epoch));
     assert_eq!(line(&mut first, "stopped: "), "the session is being shut down by this program");
     assert!(first.wait().success());
     let sessions = finish(&mut cluster.command(["sessions", "--json"])).stdout;
@@ -74,7 +76,7 @@ fn a_leader_that_is_told_to_end_resigns_and_the_next_leads_long_before_the_ttl()
     let end = finish(&mut cluster.command(["evict", session, "--reason", "a drill"]));
     assert_eq!(end.code, Some(0), "{}", end.stderr);
     assert!(line(&mut second, "no longer the leader: ").contains("evicted"));
-    assert_eq!(line(&mut second, "leading under "), "e@3/3");
+    assert!(is_next(epoch, epoch_in(&line(&mut second, "leading under "), "e")));
     second.signal(Signal::INT);
     assert!(second.wait().success());
     assert_eq!(finish(&mut cluster.command(["sessions", "--json"])).stdout, "");
@@ -107,6 +109,6 @@ fn the_protected_writer_refuses_the_late_write() {
     let client = palisade_client::blocking::Client::connect(ClientConfig::new(cluster.endpoints()));
     let account = protected_writer::Account::default();
     let refused = protected_writer::meet(&client.expect("a client"), &account).expect("a refusal");
-    assert_eq!((refused.epoch.0, refused.floor), (1, 2));
+    assert!(is_next(refused.epoch.0, refused.floor), "{refused:?}");
     assert_eq!(account.balance(), 70, "what the second wrote stands");
 }

@@ -5,6 +5,7 @@
 use std::future::pending;
 use std::io::ErrorKind;
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use palisade_client::{
 };
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::support::asking::run;
+use crate::support::asking::{eventually, run};
+use crate::support::numbers::is_next;
 use crate::support::{Cluster, PATIENCE, one_cluster, our_program, until};
 
 const SHORT: Duration = Duration::from_millis(50);
@@ -44,11 +46,11 @@ async fn force(client: &Client, fence: &Fence) {
     client.operator("test").unwrap().force_release(fence.key(), fence.epoch(), "drill").await.unwrap();
 }
 
-/// Waits until the key has this epoch, and so many holders and waiters.
-async fn until_key_is(client: &Client, key: &str, wanted: (u64, u32, u32)) {
+/// Waits until the key has so many holders and waiters.
+async fn until_key_is(client: &Client, key: &str, wanted: (u32, u32)) {
     loop {
         let seen = client.describe(key).await.unwrap().value;
-        if (seen.epoch.0, seen.holding, seen.waiting) == wanted {
+        if (seen.holding, seen.waiting) == wanted {
             return;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -117,20 +119,22 @@ fn lock_all_begins_again_when_an_earlier_key_is_lost_and_leaves_nothing_when_it_
         let last = session.fenced("c", "c").acquire().await.unwrap();
         let ask = || tokio::spawn(session.lock_all_fenced([("c", "c"), ("b", "b"), ("a", "a")]).acquire());
         let dropped = ask();
-        until_key_is(&client, "c", (1, 1, 1)).await;
+        until_key_is(&client, "c", (1, 1)).await;
         dropped.abort();
-        for (key, state) in [("a", (1, 0, 0)), ("b", (1, 0, 0)), ("c", (1, 1, 0))] {
+        for (key, state) in [("a", (0, 0)), ("b", (0, 0)), ("c", (1, 0))] {
             until_key_is(&client, key, state).await;
         }
 
         let asking = ask();
-        until_key_is(&client, "c", (1, 1, 1)).await;
-        let epoch = client.describe("a").await.unwrap().value.epoch;
-        client.operator("test").unwrap().force_release("a", epoch, "drill").await.unwrap();
-        until_key_is(&client, "b", (3, 1, 0)).await;
+        until_key_is(&client, "c", (1, 1)).await;
+        let epoch = async |key| client.describe(key).await.unwrap().value.epoch;
+        let before = [epoch("a").await, epoch("b").await, epoch("c").await];
+        client.operator("test").unwrap().force_release("a", before[0], "drill").await.unwrap();
+        eventually("b is granted again", || async { (epoch("b").await > before[1]).then_some(()) }).await;
         drop(last);
         let all = asking.await.unwrap().unwrap();
-        assert_eq!(Vec::from_iter(all.fences().map(|fence| fence.epoch().0)), [3, 3, 2]);
+        let are_next = all.fences().zip(before).map(|(fence, before)| is_next(before.0, fence.epoch().0));
+        assert_eq!(Vec::from_iter(are_next), [true; 3]);
         assert!(all.is_valid());
     });
 }
@@ -167,8 +171,9 @@ fn a_holder_that_blocks_the_client_sees_the_end_of_its_longest_hold_by_the_clock
         let guard = session.advisory("k").max_hold(SHORT).acquire().await.unwrap();
         // The client's task shares this thread, so it cannot run meanwhile.
         until("the hold is over", || (!guard.is_valid()).then_some(()));
+        let epoch = guard.fence().epoch();
         assert_eq!(guard.release().await, Err(CallError::SessionLost(LostReason::MaxHold)));
-        assert_eq!(session.advisory("k").acquire().await.unwrap().fence().epoch().0, 2);
+        assert!(is_next(epoch.0, session.advisory("k").acquire().await.unwrap().fence().epoch().0));
     });
 }
 
@@ -253,12 +258,13 @@ fn a_candidate_leads_again_after_resigning_and_after_losing_its_leadership_or_it
         let candidate =
             candidate.on_leader(move |leader| seen.send(leader.map(|it| it.value.to_vec())).unwrap());
         let canceller = candidate.canceller();
+        let is_first = AtomicBool::new(true);
         let running = tokio::spawn(candidate.run(async move |leadership| {
             elected.send((leadership.fence().clone(), leadership.session())).unwrap();
-            if leadership.fence().epoch().0 == 2 { Ok(()) } else { pending::<Result<(), ()>>().await }
+            if is_first.swap(false, Ordering::Relaxed) { Ok(()) } else { pending::<Result<(), ()>>().await }
         }));
         assert_eq!(leaders.recv().await.unwrap().unwrap(), b"first");
-        until_key_is(&client, "e", (1, 1, 1)).await;
+        until_key_is(&client, "e", (1, 1)).await;
         first.resign().await.unwrap();
         // Nobody leads while the turn is only an offer.
         let next = match leaders.recv().await.unwrap() {
@@ -298,9 +304,9 @@ fn a_candidate_ends_at_a_permanent_error_or_an_error_of_its_work_and_resigns_whe
 
         tokio::select! {
             end = client.session().lead("e", "v").run(async |_| pending::<Result<(), ()>>().await) => panic!("{end:?}"),
-            () = until_key_is(&client, "e", (2, 1, 0)) => {}
+            () = until_key_is(&client, "e", (1, 0)) => {}
         }
-        until_key_is(&client, "e", (2, 0, 0)).await;
+        until_key_is(&client, "e", (0, 0)).await;
     });
 }
 

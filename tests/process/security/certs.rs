@@ -11,6 +11,7 @@ use palisade_tls::issue::{Authority, Subject, Validity};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::{
     Cluster, Finished, Process, finish, free_ports, half_the_host, note, one_cluster, our_program, palisade,
     until,
@@ -186,7 +187,7 @@ fn a_holder_a_waiter_and_a_watch_outlast_bad_files_and_move_to_a_renewed_certifi
     };
     let says = |process: &Process, text: &str| until(text, || process.stderr().contains(text).then_some(()));
     let mut holder = start("holder", "lock --advisory k --hold");
-    holder.line();
+    let epoch = epoch_in(&holder.line(), "k");
     let mut waiter = start("waiter", "lock --advisory k --owner second --hold");
     until("a waiter", || {
         finish(&mut client(&cluster, "--credentials good describe k")).stdout.contains("second").then_some(())
@@ -214,7 +215,7 @@ fn a_holder_a_waiter_and_a_watch_outlast_bad_files_and_move_to_a_renewed_certifi
     }
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());
-    assert!(waiter.line().contains("k@2/2"));
+    assert!(is_next(epoch, epoch_in(&waiter.line(), "k")));
     let changes = [watch.line(), watch.line()];
     assert!(changes[0].contains("released") && changes[1].contains("granted"), "{changes:?}");
 }

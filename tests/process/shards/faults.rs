@@ -113,11 +113,13 @@ fn a_storm_of_kills_makes_no_two_holders_and_the_epochs_of_every_shard_rise() {
         };
         let storm = async {
             for round in 0..=rounds {
-                let before = epochs();
-                eventually("every shard grants", || async {
-                    epochs().iter().zip(&before).all(|(now, before)| *now > before + 10).then_some(())
-                })
-                .await;
+                for _ in 0..=10 {
+                    let before = epochs();
+                    eventually("every shard grants", || async {
+                        epochs().iter().zip(&before).all(|(now, before)| now > before).then_some(())
+                    })
+                    .await;
+                }
                 // Every third round takes all hosts at once, and the others one.
                 match round % 3 {
                     _ if round == rounds => {}

@@ -275,7 +275,7 @@ fn the_page_shows_every_shard_and_loads_without_one() {
     }
     let (key, pools) = (&self::keys("forced")[3], "section[aria-label='Pools']");
     proxy.holder(key);
-    cluster.prints(&format!("palisade force-release {key} --epoch 1 --reason why"));
+    cluster.prints(&format!("palisade force-release {key} --epoch {} --reason why", cluster.last_epoch(key)));
     let mut browser = Browser::start(&cluster.path("browser"));
     let page_of = |cluster: &Cluster, node| format!("http://127.0.0.1:{}/", cluster.port(node) + 100);
     browser.open(&page_of(&cluster, 1));

@@ -217,7 +217,11 @@ fn a_repeated_report_of_an_owner_spares_its_successor_in_every_shard() {
         64,
         "one revision for each shard",
     );
-    cluster.ends("palisade report-dead --owner host --evidence e --as-of 1,1,1,999999", 64, "beyond the end");
+    cluster.ends(
+        "palisade report-dead --owner host --evidence e --as-of 1,1,1,9007199254740991",
+        64,
+        "beyond the end",
+    );
     client.wait_for(async |_| {
         assert_eq!(operator.report_owner_dead("host", None, sum, "gone").await.unwrap().ended, []);
         assert_eq!(operator.report_owner_dead_at("host", None, &cutoff, "gone").await.unwrap().ended, []);

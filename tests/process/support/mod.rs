@@ -6,6 +6,7 @@ pub(crate) mod containers;
 pub(crate) mod manual;
 pub(crate) mod network;
 pub(crate) mod night;
+pub(crate) mod numbers;
 pub(crate) mod pods;
 pub(crate) mod prometheus;
 pub(crate) mod releases;

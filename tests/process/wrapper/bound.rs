@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::containers::installed;
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::{Cluster, Process, finish, manual, one_cluster, our_program, until};
 
 fn is_free(cluster: &Cluster, key: &str) -> bool {
@@ -87,16 +88,15 @@ fn the_example_in_python_leads_no_longer_than_it_lives() {
         Process::start(python.env("PALISADE_ENDPOINTS", cluster.endpoints().join(",")))
     };
     let mut first = start("first");
-    assert_eq!(first.line(), "leading under e@1/1");
+    let epoch = epoch_in(&first.line(), "leading under e");
     let mut second = start("second");
     until("the second stands in the queue", || {
         let seen = finish(&mut cluster.command(["describe", "--json", "e"])).stdout;
         seen.contains(r#""waiting":1"#).then_some(())
     });
     first.kill();
-    assert_eq!(second.line(), "leading under e@2/2");
-    let end = finish(&mut cluster.command(["force-release", "e", "--epoch", "2", "--reason", "a drill"]));
-    assert_eq!(end.code, Some(0), "{}", end.stderr);
+    assert!(is_next(epoch, epoch_in(&second.line(), "leading under e")));
+    cluster.force_release("e");
     assert_eq!(second.line(), "no longer the leader");
     assert_eq!(second.wait().code(), Some(84), "{}", second.stderr());
 }
@@ -118,8 +118,7 @@ fn a_daemon_that_a_command_leaves_runs_on_if_that_is_asked_for() {
     let script = "trap '' TERM; setsid sleep 1000 & echo $!; wait";
     let mut job = Process::start(cluster.command(lock).arg(script));
     let daemon = job.line().parse().ok().and_then(Pid::from_raw).expect("a process id");
-    let end = finish(&mut cluster.command(["force-release", "k", "--epoch", "2", "--reason", "a drill"]));
-    assert_eq!(end.code, Some(0), "{}", end.stderr);
+    cluster.force_release("k");
     assert_eq!(job.wait().code(), Some(84), "{}", job.stderr());
     assert!(kill_process(daemon, Signal::CONT).is_err(), "it has ended");
 }

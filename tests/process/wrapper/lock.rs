@@ -4,6 +4,7 @@
 use palisade_types::shard_of;
 use rustix::process::{Pid, Signal};
 
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, shards, until};
 
 /// Whether a process runs whose command line holds this.
@@ -35,7 +36,9 @@ fn statuses_environment_signals_and_refusals() {
         "echo $PALISADE_KEY $PALISADE_EPOCH $PALISADE_BARRIER $PALISADE_FENCE ${PALISADE_SESSION%%-*}; exit 5",
     ]);
     let shard = shard_of("orders@eu", shards()).0;
-    assert_eq!((code, out), (Some(5), format!("orders@eu 1 1 orders@eu@1/1 {shard}")), "{err}");
+    let epoch = cluster.last_epoch("orders@eu");
+    let variables = format!("orders@eu {epoch} {epoch} orders@eu@{epoch}/{epoch} {shard}");
+    assert_eq!((code, out), (Some(5), variables), "{err}");
     assert_eq!(status(&["--advisory", "k", "--", "sh", "-c", "kill -USR1 $$"]).0, Some(128 + 10));
     assert_eq!(status(&["--advisory", "k", "--", "/nonexistent"]).0, Some(127));
     assert_eq!(status(&["--advisory", "k", "--", "/etc/passwd"]).0, Some(126));
@@ -113,6 +116,7 @@ fn losing_the_lock_ends_the_whole_group_before_the_lease_does() {
     assert_eq!(job.line(), "up");
     // It says so before its child has become a `sleep`.
     until("its child runs", || runs(&mark).then_some(()));
+    let epoch = cluster.last_epoch("k");
     // Without a quorum nobody renews.
     cluster.kill_node(1);
     cluster.kill_node(2);
@@ -120,7 +124,7 @@ fn losing_the_lock_ends_the_whole_group_before_the_lease_does() {
     assert_eq!(job.wait().code(), Some(84));
     assert!(!runs(&mark), "the group is gone when the wrapper ends");
     let said = job.last_words();
-    assert!(said.contains("lost the lock k@1/1"), "{said}");
+    assert_eq!(epoch_in(&said, "lost the lock k"), epoch);
 }
 
 #[test]
@@ -141,9 +145,7 @@ fn a_wrapper_stopped_past_its_lease_ends_the_command_on_waking() {
     ]));
     assert_eq!(job.line(), "up");
     job.signal(Signal::STOP);
-    let next =
-        finish(&mut cluster.command(["lock", "--advisory", "k", "--", "sh", "-c", "echo $PALISADE_EPOCH"]));
-    assert_eq!((next.code, next.stdout.as_str()), (Some(0), "2"), "{}", next.stderr);
+    another_gets_the_lock(&cluster);
     job.signal(Signal::CONT);
     assert_eq!(job.wait().code(), Some(84));
     assert!(!runs(&mark));
@@ -167,11 +169,12 @@ fn job(cluster: &Cluster, ttl: &str) -> (Process, Pid) {
     (job, pid)
 }
 
-fn epoch_of_next(cluster: &Cluster) -> String {
+fn another_gets_the_lock(cluster: &Cluster) {
+    let before = cluster.last_epoch("k");
     let next = ["lock", "--advisory", "k", "--", "sh", "-c", "echo $PALISADE_EPOCH"];
     let end = finish(&mut cluster.command(next));
     assert_eq!(end.code, Some(0), "{}", end.stderr);
-    end.stdout
+    assert!(is_next(before, end.stdout.parse().expect("an epoch")), "{} after {before}", end.stdout);
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn when_the_wrapper_is_killed_nothing_renews_its_lock_and_its_command_ends() {
     let (mut job, command) = job(&cluster, "1s");
     job.kill();
     // Waits in the queue until the session has expired: it would never, were it renewed by anything.
-    assert_eq!(epoch_of_next(&cluster), "2");
+    another_gets_the_lock(&cluster);
     assert!(rustix::process::test_kill_process(command).is_err(), "and the command was ended before that");
     let seen = finish(&mut cluster.command(["describe", "k"])).stdout;
     assert!(seen.contains("expired"), "{seen}");
@@ -194,6 +197,6 @@ fn when_the_command_is_killed_its_lock_is_free_at_once() {
     let (mut job, command) = job(&cluster, "10m");
     rustix::process::kill_process(command, Signal::KILL).expect("it runs");
     assert_eq!(job.wait().code(), Some(128 + 9));
-    assert_eq!(epoch_of_next(&cluster), "2");
+    another_gets_the_lock(&cluster);
     assert_eq!(finish(&mut cluster.command(["sessions", "--json"])).stdout, "", "the session is closed");
 }

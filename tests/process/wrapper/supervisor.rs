@@ -296,8 +296,7 @@ fn a_forced_release_ends_the_command_with_all_it_started() {
     let cluster = Cluster::start();
     let lock = ["lock", "--ttl", "10m", "--kill-after", "200ms", "--advisory", "k"];
     let mut tree = Tree::stubborn(&cluster, "forced", &lock);
-    let end = finish(&mut cluster.command(["force-release", "k", "--epoch", "1", "--reason", "a drill"]));
-    assert_eq!(end.code, Some(0), "{}", end.stderr);
+    cluster.force_release("k");
     assert_eq!(tree.wrapper.wait().code(), Some(84), "{}", tree.wrapper.stderr());
     assert_eq!(tree.running(), []);
 }
@@ -310,8 +309,7 @@ fn nothing_is_left_either_where_the_system_gives_no_handles_of_processes() {
     let script = format!("trap '' TERM HUP; {DAEMON}; {WORK}");
     let mut tree = Tree::start_as(&cluster, "refused", &lock, &script, without_pidfds);
     tree.both_are_known();
-    let end = finish(&mut cluster.command(["force-release", "k", "--epoch", "1", "--reason", "a drill"]));
-    assert_eq!(end.code, Some(0), "{}", end.stderr);
+    cluster.force_release("k");
     assert_eq!(tree.wrapper.wait().code(), Some(84), "{}", tree.wrapper.stderr());
     assert_eq!(tree.running(), []);
 }

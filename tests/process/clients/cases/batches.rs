@@ -80,9 +80,11 @@ fn first_key(batch: &Call) -> String {
 #[track_caller]
 fn all_hold(scene: &Scene, callers: BTreeMap<String, Asked>) {
     for (key, caller) in callers {
-        assert_eq!(caller.done().answer["fence"], format!("{key}@1/1"));
+        let held = caller.done();
         let seen = scene.describe(&key);
-        assert_eq!((&seen["holding"], &seen["waiting"], epoch_of(&seen)), (&json!(1), &json!(0), 1));
+        assert_eq!(held.answer["fence"], format!("{key}@{0}/{0}", epoch_of(&seen)));
+        let transitions = seen["transitions"].as_array().map(Vec::len);
+        assert_eq!((&seen["holding"], &seen["waiting"], transitions), (&json!(1), &json!(0), Some(1)));
     }
 }
 

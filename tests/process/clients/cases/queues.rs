@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::clients::driver::{Asked, Driver, Held};
+use crate::clients::driver::{Asked, Driver, Held, epoch_of};
 use crate::clients::lies::falsify;
 use crate::clients::meddler::{ACQUIRE, Call, EXPLAIN, Exchange, Trap, WAIT};
 use crate::clients::scene::{CONNECTIONS_MAX, HOUR, Scene, Source};
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::shell::has;
 use crate::support::until;
 
@@ -93,6 +94,7 @@ fn many_waiters_on_many_keys_share_one_wait(scene: &Scene) {
     let (client, rival) = (scene.client(HOUR), scene.rival());
     let keys: Vec<String> = (0..KEYS).map(|n| scene.key(&n.to_string())).collect();
     let held: Vec<Value> = keys.iter().map(|key| rival.claim(key)).collect();
+    let epochs: Vec<u64> = keys.iter().map(|key| epoch_of(&scene.describe(key))).collect();
     let (_short, waits) = (scene.meddler.shorten_claims(), scene.meddler.trap(WAIT));
     let first: Vec<Asked> = keys.iter().map(|key| client.wait_for(key)).collect();
     let _unanswered = wait_with(&waits, KEYS);
@@ -108,10 +110,10 @@ fn many_waiters_on_many_keys_share_one_wait(scene: &Scene) {
     scene.post("/v1/sessions/close", json!({ "session": held[0]["session"] }));
     drop(waits);
     wait.pass();
-    first
-        .into_iter()
-        .zip(keys)
-        .for_each(|(one, key)| assert_eq!(one.done().answer["fence"], format!("{key}@2/2")));
+    for ((one, key), before) in first.into_iter().zip(keys).zip(epochs) {
+        let fence = one.done().answer["fence"].to_string();
+        assert!(is_next(before, epoch_in(&fence, &key)), "{fence} after {before}");
+    }
 }
 
 fn shared_waiters_all_join_the_queue_and_are_served_together(scene: &Scene) {

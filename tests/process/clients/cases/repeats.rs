@@ -1,12 +1,15 @@
 //! Requests that take effect although the client does not hear of it.
 
+use std::sync::Mutex;
+
 use serde_json::{Value, json};
 
 use crate::clients::driver::{Asked, Driver, epoch_of};
 use crate::clients::http::Answer;
-use crate::clients::meddler::{ACQUIRE, CAMPAIGN, Call, Filter, NOTE, RELEASE, opens};
+use crate::clients::meddler::{ACQUIRE, CAMPAIGN, Call, Filter, NOTE, RELEASE, locked, opens};
 use crate::clients::scene::{HOUR, Scene, Source};
 use crate::clients::weather::weather;
+use crate::support::numbers::is_next;
 
 for_each_client!(
     a_lost_answer_gives_no_second_session,
@@ -125,9 +128,11 @@ fn a_counter_under_a_lock_is_exact_whatever_is_lost_or_repeated(scene: &Scene) {
     const CYCLES: u64 = 15;
     let _weather = scene.meddler.rule(|_: &Call| true, weather(1, 4));
     let (clients, key) = ([(); 2].map(|()| scene.client(HOUR)), scene.key("k"));
+    let epochs = Mutex::new(Vec::new());
     let count = |client: &Driver| {
         for _ in 0..CYCLES {
             let lock = client.lock(&key);
+            locked(&epochs).push(lock.epoch());
             let counted: u64 = lock.answer["note"].as_str().map_or(0, |note| note.parse().expect("a number"));
             lock.ask("set_note", json!({ "value": (counted + 1).to_string() })).done();
             lock.release();
@@ -139,5 +144,8 @@ fn a_counter_under_a_lock_is_exact_whatever_is_lost_or_repeated(scene: &Scene) {
     });
     assert_eq!(scene.post("/v1/notes/get", json!({ "key": key }))["note"]["value"], (2 * CYCLES).to_string());
     let seen = scene.describe(&key);
-    assert_eq!((&seen["holding"], &seen["waiting"], epoch_of(&seen)), (&json!(0), &json!(0), 2 * CYCLES));
+    let epochs = locked(&epochs);
+    assert!(epochs.is_sorted_by(|one, next| is_next(*one, *next)), "a grant reached nobody: {epochs:?}");
+    assert_eq!((&seen["holding"], &seen["waiting"]), (&json!(0), &json!(0)));
+    assert_eq!(epochs.last(), Some(&epoch_of(&seen)));
 }

@@ -50,7 +50,7 @@ final class ManualTests {
         try (var cluster = TestCluster.start(); var client = cluster.client()) {
             String output = shell(folder, cluster.url(), blocks("sh").get(0)
                     + "java -cp palisade-client.jar Main.java; java -cp palisade-client.jar Rest.java");
-            for (String line : List.of("write with fence report@1/1", "work account/3@", "prices is fresh",
+            for (String line : List.of("write with fence report@", "work account/3@", "prices is fresh",
                     "work invoices@", "work export@",
                     "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "valid: false")) {
                 has(output, line);

@@ -237,20 +237,29 @@ class Gate(Server):
 class Cluster:
     """Palisade's nodes, which run until the stack is closed."""
 
-    def __init__(self, stack, size):
+    def __init__(self, stack, size, program=PALISADE):
         self.nodes = [Server() for _ in range(size)]
         peers = ",".join(f"{number}={node.address}" for number, node in enumerate(self.nodes, 1))
         for number, node in enumerate(self.nodes, 1):
-            node.prepare(PALISADE, "format", "--cluster=test", f"--node={number}", f"--peers={peers}", "data")
+            node.prepare(program, "format", "--cluster=test", f"--node={number}", f"--peers={peers}", "data")
             config = node.folder / "data/palisade.toml"
             config.write_text(f'http = "{node.host}:{PORT + 1}"\nsegment_bytes = 4194304\n{config.read_text()}')
-            node.command = [PALISADE, "serve", "data"]
+            node.command = [program, "serve", "data"]
             stack.enter_context(node)
         self.variables = {
             "PALISADE_ENDPOINTS": ",".join(node.address for node in self.nodes),
             "PALISADE_URL": ",".join(f"http://{node.host}:{PORT + 1}" for node in self.nodes),
         }
         shell(f"palisade --timeout {PATIENCE}s ls", **self.variables)
+
+    def roll(self, program, **variables):
+        """Restarts one node at a time, with this program and these variables."""
+        for number, node in enumerate(self.nodes, 1):
+            check = f"palisade status --may-restart {number} >/dev/null 2>&1; echo $?"
+            until(lambda check=check: shell(f"set +e; {check}", **self.variables) == "0\n")
+            node.stop()
+            node.command[0], node.variables = program, variables
+            node.start()
 
     def id(self):
         """The exit status and the further lines are about health, which does not matter here."""

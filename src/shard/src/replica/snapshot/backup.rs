@@ -132,7 +132,7 @@ impl Replica {
         };
         let mut blocks: Vec<Bytes> = Vec::new();
         let mut room = BACKUP_BLOCKS_BYTES;
-        let later = self.raft.blocks_after(in_log).take_while(|_| in_log >= oldest);
+        let later = self.raft.blocks_after(in_log).take_while(|_| in_log >= self.raft.base().index);
         for block in kept.iter().chain(later).take_while(|block| block.last() <= upto) {
             let bytes = block.bytes();
             if bytes.len() > room && !blocks.is_empty() {

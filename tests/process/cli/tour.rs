@@ -6,7 +6,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use crate::support::numbers::is_next;
+use crate::support::numbers::{epoch_in, is_next};
 use crate::support::{Finished, Process, finish, free_ports, one_cluster, palisade, until};
 
 fn dev(dir: &Path, base: u16) -> Command {
@@ -112,10 +112,8 @@ fn the_reading_verbs_show_what_is_held_and_page() {
         command.args(["lock", "--owner", "tester", "--resource", "db", "--hold", key]);
         let mut holder = Process::start(&mut command);
         let line: serde_json::Value = serde_json::from_str(&holder.line()).expect("one line of JSON");
-        assert_eq!(
-            (&line["key"], &line["epoch"], &line["class"]),
-            (&key.into(), &1.into(), &"fenced".into())
-        );
+        assert_eq!((&line["key"], &line["class"]), (&key.into(), &"fenced".into()));
+        assert_eq!(line["epoch"], epoch_in(&line["fence"].to_string(), key));
         holders.push((holder, line));
     }
 

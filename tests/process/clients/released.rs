@@ -29,20 +29,52 @@ const AGREED: &str = "palisade_states_agreed_total";
 #[test]
 #[ignore = "needs the last release"]
 fn an_upgrade_under_load_costs_no_holder_its_lock() {
-    upgrade(1);
+    upgrade(1, None);
 }
 
 #[test]
 #[ignore = "needs the last release"]
 fn an_upgrade_of_two_shards_costs_no_holder_its_lock() {
-    upgrade(2);
+    upgrade(2, None);
 }
 
-fn upgrade(shards: u16) {
+#[test]
+#[ignore = "needs the last release"]
+fn an_upgrade_of_a_restored_cluster_costs_no_holder_its_lock() {
+    upgrade(1, Some(""));
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn an_upgrade_of_a_cluster_that_is_far_ahead_of_the_date_costs_no_holder_its_lock() {
+    upgrade(2, Some(&format!("--epoch-floor {}", 1_u64 << 60)));
+}
+
+/// Lets the release restore the cluster from a backup, with these options.
+fn restore(cluster: &mut Cluster, release: &Path, options: &str) {
+    (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
+    cluster.prints("./old --timeout 1m set kept v; ./old backup first");
+    cluster.kill_all();
+    let peers = [1, 2, 3].map(|node| format!("{node}={}", cluster.endpoint(node))).join(",");
+    cluster.prints(&format!(
+        "for n in 1 2 3; do
+            ./old restore first {options} --keep-old --no-wait --cluster test --peers {peers} --node $n node-$n
+        done"
+    ));
+}
+
+/// The numbers rise across the upgrade, and after each rollback to volumes from before or after it.
+fn upgrade(shards: u16, restore_options: Option<&str>) {
     let Some(release) = last_release() else { return };
     let (source, ours) = (released_drivers(&release), Path::new(our_program()));
     let _half = half_the_host();
-    let mut site = Site::start(Cluster::format_released(&release, shards, SETTINGS), &release);
+    let mut cluster = Cluster::format_released(&release, shards, SETTINGS);
+    if let Some(options) = restore_options {
+        restore(&mut cluster, &release, options);
+    }
+    let mut site = Site::start(cluster, &release);
+    let used = site.cluster.use_numbers();
+    site.cluster.save_volumes("before");
     let mut drivers = site.http_drivers(source);
     drivers.push(Driver::start(&mut site.with_endpoints(&release.join("rust-driver")), "Rust", TTL));
     under_load(&mut site, "./old", &drivers, |site, load| {
@@ -51,6 +83,15 @@ fn upgrade(shards: u16) {
         load.until_renewed();
         site.roll_proxies(ours, load);
     });
+
+    let mut used = site.cluster.use_numbers_above(&used);
+    site.cluster.save_volumes("after");
+    for volumes in ["after", "before"] {
+        let lost = site.cluster.use_numbers_above(&used);
+        site.cluster.roll_back(volumes, &[1, 2, 3]);
+        until_newest(&site.cluster, shards.into());
+        used = site.cluster.use_numbers_above(&lost);
+    }
 }
 
 /// This load has today's command and libraries, so they also meet the release's nodes and proxies.
@@ -83,6 +124,7 @@ fn a_rollback_with_hold_version_keeps_the_holders_and_what_the_new_nodes_wrote()
         site.roll_proxies(&old, load);
     });
     let cluster = &site.cluster;
+    assert!(cluster.last_epoch("turn") < 1 << 40, "the epochs of a held cluster have leapt");
     let read = "./old get mode; echo; ./old once nightly --slot a -- echo again; ./old note get nightly";
     assert_eq!(cluster.prints(read), "safe\ndone");
     cluster.ends("./old once paused --slot b -- echo ran", 75, "moving");

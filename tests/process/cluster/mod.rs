@@ -7,6 +7,7 @@ pub(crate) mod kill;
 mod limits;
 pub(crate) mod members;
 mod moves;
+mod rollback;
 mod standbys;
 mod transfer;
 pub(crate) mod upgrade;

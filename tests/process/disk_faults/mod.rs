@@ -18,6 +18,7 @@ pub(crate) use full::with_partition;
 
 use crate::cluster::kill::{Ledger, WORKERS, all, work};
 use crate::support::asking::eventually;
+use crate::support::numbers::is_next;
 use crate::support::{Cluster, Finished, PATIENCE, note};
 
 /// Segments that change several times a second under load.
@@ -135,6 +136,7 @@ async fn nothing_is_lost(client: &Client, ledger: &Ledger, more: u64) {
         let seen = client.describe(&key).await.expect("a read").value.epoch;
         // The workers may be at work again.
         let since = ledger.read(|a| a.epochs[&key]);
-        assert!(seen >= epoch && seen.0 <= since.0 + more, "{key}: {seen:?}, not in {epoch:?}..={since:?}");
+        let is_explained = seen.0 <= since.0 + more || (more > 0 && is_next(since.0, seen.0));
+        assert!(seen >= epoch && is_explained, "{key}: {seen:?}, not in {epoch:?}..={since:?}");
     }
 }

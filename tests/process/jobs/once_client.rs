@@ -65,5 +65,9 @@ fn blocking_calls_count_tries_pass_notes_on_and_run_the_example_once() {
     for day in ["monday", "monday", "tuesday"] {
         nightly_job::report(&session, &file, day).unwrap();
     }
-    assert_eq!(std::fs::read_to_string(file).unwrap(), "2\nreport of monday\nreport of tuesday\n");
+    let floor = cluster.last_epoch("nightly-report");
+    assert_eq!(
+        std::fs::read_to_string(file).unwrap(),
+        format!("{floor}\nreport of monday\nreport of tuesday\n")
+    );
 }

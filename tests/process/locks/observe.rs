@@ -141,7 +141,7 @@ fn an_observer_misses_no_leader_and_no_proclamation_while_every_node_is_restarte
             leads.proclaim(format!("{node} after")).await.expect("it leads");
             let (fence, holder) = (leads.fence().clone(), leads.session());
             leads.resign().await.expect("it led");
-            let epoch = u64::from(node);
+            let epoch = fence.epoch().0;
             for value in [format!("{node}"), format!("{node} before"), format!("{node} after")] {
                 let told = next(&mut observer).await;
                 assert_eq!(said(&told), (epoch, Some(value)));

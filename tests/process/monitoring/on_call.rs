@@ -42,7 +42,7 @@ fn waiters_are_found_and_a_session_leads_to_its_keys() {
     let [holds, waits] = [of(&seen["holders"][0]), of(&seen["waiters"][0])];
     assert_eq!(
         json!([holds["key"], holds["epoch"], waits["key"], waits["epoch"]]),
-        json!(["a", 1, "a", null])
+        json!(["a", seen["epoch"], "a", null])
     );
     has(&cluster.prints(&format!("palisade sessions {}", quarantine(&cluster, "q"))), "in quarantine");
     let gone = cluster.prints("palisade lock --advisory --owner brief z -- printenv PALISADE_SESSION");

@@ -141,7 +141,7 @@ impl Machine {
             }
             left.take(note.value.len());
             last = Some(key);
-            let (revision, session) = (self.applied, SessionId::default());
+            let (revision, session) = (self.revision(), SessionId::default());
             let (key, note) = (key.clone(), note.clone());
             show(AnyEvent::Note(NoteEvent { revision, key, session, owner: None, note, is_present: true }));
         }
@@ -233,7 +233,7 @@ impl Machine {
                 let offer = slot.and_then(|slot| self.offered(slot).last());
                 let epoch = Epoch(last.0 - u64::from(offer.is_some_and(|it| self.tenure_of(it).0 == last)));
                 left.take(0);
-                show(self.nobodys(self.applied, key, Happened::Free { epoch }));
+                show(self.nobodys(self.revision(), key, Happened::Free { epoch }));
             }
         }
         let value = self.values.find(key)?;
@@ -273,7 +273,7 @@ impl Machine {
         let session = &self.sessions.records[self.claims.records[claim].session];
         let (lock, ending) = (&self.locks.records[slot], !session.is_live());
         Event {
-            revision: self.applied,
+            revision: self.revision(),
             key: Some(lock.key.clone()),
             session: self.id(session.opened),
             owner: session.owner.clone(),
@@ -291,7 +291,7 @@ impl Machine {
 
     pub(crate) fn of_value(&self, key: &Key, value: &Value, what: Happened) -> Event {
         Event {
-            revision: self.applied,
+            revision: self.revision(),
             key: Some(key.clone()),
             session: self.session_of(value),
             owner: value.owner.clone(),
@@ -317,7 +317,7 @@ impl Machine {
 
     pub(crate) fn of_session(&self, session: &Session, what: Happened) -> Event {
         Event {
-            revision: self.applied,
+            revision: self.revision(),
             key: None,
             session: self.id(session.opened),
             owner: session.owner.clone(),

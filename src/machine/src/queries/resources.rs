@@ -52,7 +52,7 @@ impl Machine {
             || self.resources.find(resource, key).is_some_and(|number| {
                 registry::is_pinned(number) || self.resources.last() - number < room / 2
             });
-        is_fresh.then(|| self.resource_claimed(self.applied, resource, key, rights))
+        is_fresh.then(|| self.resource_claimed(self.revision(), resource, key, rights))
     }
 
     /// If the resource of an open claim has several keys: the claim's key, the resource, the number of keys, and another

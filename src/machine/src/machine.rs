@@ -606,7 +606,8 @@ impl Machine {
     /// [`Mutants::ENABLED`].
     pub fn harm(&mut self, which: u32) {
         if Mutants::ENABLED {
-            self.locks.epoch_floor.0 ^= 1 << (16 + which % 16);
+            // The higher floor decides the next epochs.
+            (&mut self.leaps.floor).max(&mut self.locks.epoch_floor).0 ^= 1 << (16 + which % 16);
         }
     }
 

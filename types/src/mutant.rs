@@ -242,6 +242,24 @@ mutants! {
     /// Whoever asks for a chunk of a snapshot that is gone is given one of the newest.
     K5: BackupMixesSnapshots = 104,
 
+    // Leaps.
+    /// Only a cluster's first leader begins with a leap.
+    LP1: NoLeapAtElection = 151,
+    /// A leader does not leap again after a gap in its clock.
+    LP2: NoLeapAfterGap = 152,
+    /// After a gap, a leader proposes commands while it waits for the date.
+    LP3: CommandsPrecedeLeap = 153,
+    /// A leader leaps to the date of its own clock.
+    LP4: LeapByOwnClock = 154,
+    /// A new cluster takes its first leap before it has heard all voters.
+    LP5: BirthWithoutAllVoters = 155,
+    /// A read names the index of the log as its revision.
+    LP6: ReadShowsIndex = 156,
+    /// A watch continues from a revision that a leap has left out.
+    LP7: WatchIgnoresLeaps = 157,
+    /// A watch continues from the first revision that a leap has left out.
+    LP8: FirstSkippedRevisionKept = 158,
+
     // Cluster versions.
     /// The version of the cluster is raised although some members do not support the next one.
     U1: RaiseWithoutSupport = 110,

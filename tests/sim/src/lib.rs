@@ -3,6 +3,7 @@
 
 pub mod check;
 mod clients;
+mod disasters;
 mod environment;
 mod nodes;
 mod progress;
@@ -15,7 +16,8 @@ pub mod world;
 
 // The folders are private, so a module keeps its public path when it moves.
 pub use clients::{client, http, resource, rough, watcher};
-pub use environment::{clock, links, network, proxies, queue};
+pub use disasters::DisasterCounts;
+pub use environment::{clock, dates, links, network, proxies, queue};
 pub use nodes::{admission, node};
 pub use progress::{calm, incidents};
 pub use raft_only::raft_cluster;

@@ -19,6 +19,7 @@ use crate::check::sessions::SessionsCheck;
 use crate::check::watches::Committed;
 use crate::check::{Checked, Violation};
 use crate::clients::subscriber::{Subscriber, WatchCounts};
+use crate::environment::dates::Dates;
 use crate::runs::report::Report;
 use crate::runs::trace::{Story, Trace};
 use crate::workloads::writers::Writers;
@@ -48,6 +49,8 @@ pub(crate) struct Sharded {
     rng: Rng,
     mutants: Mutants,
     groups: Vec<Group>,
+    /// The wall clock of the one node.
+    dates: Dates,
     spared: ShardId,
     /// Those of each shard. The first of the spared shard is the loyal client's alone.
     keys: Vec<Vec<Key>>,
@@ -91,7 +94,7 @@ impl Sharded {
             anew,
             resets,
             simulated: world.now.since(Time::ZERO),
-            committed: world.groups.iter().map(|group| group.machine().revision().0).sum(),
+            committed: world.groups.iter().map(|group| group.machine().index().0).sum(),
             grants: world.report.grants + world.locks.granted,
             expired: world.report.expired + world.sessions.expired,
             ..world.report
@@ -107,6 +110,7 @@ impl Sharded {
             now: Time::ZERO,
             mutants,
             groups: Vec::new(),
+            dates: Dates::draw(seed, 1, STEP, STORM_ENDS.since(Time::ZERO)),
             spared: ShardId(0),
             keys: Vec::new(),
             apps: kinds.into_iter().map(|kind| App::new(kind, mutants, &mut rng, Time::ZERO)).collect(),

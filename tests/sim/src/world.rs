@@ -4,6 +4,7 @@
 use core::time::Duration;
 
 use bytes::Bytes;
+use palisade_machine::Command;
 use palisade_types::{ClusterVersion, ConnId, Rng, Time};
 use palisade_wal::OpId;
 
@@ -21,7 +22,7 @@ use crate::check::sessions::SessionsCheck;
 use crate::check::tally::{Rule, Tally};
 use crate::check::watches::Committed;
 use crate::check::witness::Witness;
-use crate::check::{Checked, Violation, demand};
+use crate::check::{Checked, Violation, demand, unwrapped};
 use crate::clients::client::Client;
 use crate::clients::http::{Http, HttpEvent};
 use crate::clients::resource::{Resource, Write};
@@ -464,8 +465,7 @@ impl World {
                 self.liveness.on_rest(self.network.counts.carried);
                 Ok(())
             }
-            // A leader whose log stays near its limit proposes a block every 5 s, which may be under way just now.
-            Event::End { is_final: false } if self.has_long_log() && self.raft.converged().is_err() => {
+            Event::End { is_final: false } if self.writes_at_rest() && self.raft.converged().is_err() => {
                 self.queue.push(self.now + LAST_BLOCK, Event::Rest);
                 self.queue.push(self.now + LAST_BLOCK + REST, Event::End { is_final: true });
                 Ok(())
@@ -477,9 +477,14 @@ impl World {
         }
     }
 
-    fn has_long_log(&self) -> bool {
-        let shard = self.leader().and_then(|leader| self.shard_at(leader));
-        shard.is_some_and(|shard| shard.status().log_bytes >= self.options.shard.log_bytes_max / 4 * 3)
+    /// Whether a block may be under way although all is at rest. A leader whose log stays near its limit proposes one
+    /// every 5 s, and a leader whose clocks drift apart writes the date every few minutes.
+    fn writes_at_rest(&self) -> bool {
+        let Some(shard) = self.leader().and_then(|leader| self.shard_at(leader)) else { return false };
+        let last = shard.raft().blocks_after(shard.raft().status().last.prev()).next();
+        let is_date = |command| matches!(unwrapped(command), Some(Command::Date { .. }));
+        last.is_some_and(|block| block.commands().all(is_date))
+            || shard.status().log_bytes >= self.options.shard.log_bytes_max / 4 * 3
     }
 
     /// Where a fault that looks for the leader finds it.

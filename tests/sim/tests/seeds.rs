@@ -1,6 +1,8 @@
 //! The seeds that continuous integration plays: whole clusters and Raft alone, with no rule broken;
 //! and enough happens in them to mean something.
 
+#[path = "seeds/disasters.rs"]
+mod disasters;
 #[path = "seeds/maintenance.rs"]
 mod maintenance;
 #[path = "seeds/notes.rs"]

@@ -12,7 +12,7 @@ use core::time::Duration;
 use palisade_raft::{AskId, NotLeader, ReadAnswer, RoundId};
 use palisade_types::access::{Need, Verb};
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{Mutant, NodeId, Refusal, Reply, Time};
+use palisade_types::{Mutant, NodeId, Refusal, Reply, Revision, Time};
 use palisade_wire::Query;
 
 use self::queue::Via;
@@ -79,7 +79,11 @@ impl Shard {
     /// business.
     fn answer_read(&mut self, now: Time, consistency: Consistency, read: &Read, out: &mut Actions) {
         self.replica.counters.reads += 1;
-        let mark = ReadMark { consistency, revision: self.replica.machine.revision() };
+        let revision = match self.replica.config.mutants.has(Mutant::ReadShowsIndex) {
+            true => Revision(self.replica.applied.0),
+            false => self.replica.machine.revision(),
+        };
+        let mark = ReadMark { consistency, revision };
         let allowed = match read.query.need() {
             _ if read.query == Query::Limits && self.replica.may_set_limits(read.conn) => Ok(()),
             // Who asks for a place may learn that the pool has another size.

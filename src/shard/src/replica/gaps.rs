@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use palisade_types::health::Reason;
 use palisade_types::time::millis;
-use palisade_types::{NodeId, Time};
+use palisade_types::{Mutant, NodeId, Time};
 
 use crate::replica::Replica;
 
@@ -59,6 +59,9 @@ impl Replica {
     /// The latest date that the clocks of a majority of the voters have reached. One wrong clock never decides it, unless
     /// that clock is behind and another voter is missing.
     pub(crate) fn majority_date_ms(&self, now: Time) -> Option<u64> {
+        if self.config.mutants.has(Mutant::LeapByOwnClock) {
+            return self.reports.own_date_ms(now);
+        }
         let (least, most) = (self.majority_date_or(0, now), self.majority_date_or(u64::MAX, now));
         let is_settled = most - least <= GAP_MS || now >= self.reports.gaps.last + PATIENCE;
         (most < u64::MAX && is_settled).then_some(least)
@@ -72,6 +75,9 @@ impl Replica {
     /// A voter without which a cluster that was just formatted or restored does not take its first leap. No stored
     /// number protects such a cluster from a clock that is behind, and any voter may still be hearing its predecessor.
     pub(crate) fn awaited_for_birth(&self, now: Time) -> Option<NodeId> {
+        if self.config.mutants.has(Mutant::BirthWithoutAllVoters) {
+            return None;
+        }
         self.machine.birth().is_none().then(|| self.unready_voter(now)).flatten()
     }
 

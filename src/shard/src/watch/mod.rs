@@ -283,7 +283,13 @@ impl Watches {
     }
 
     /// A leap has left out these revisions.
-    pub(crate) fn skip(&mut self, revisions: Range<Revision>) {
+    pub(crate) fn skip(&mut self, mut revisions: Range<Revision>) {
+        if self.mutants.has(Mutant::WatchIgnoresLeaps) {
+            return;
+        }
+        if self.mutants.has(Mutant::FirstSkippedRevisionKept) {
+            revisions.start = revisions.start.next();
+        }
         let oldest = self.history.compacted();
         while self.skipped.pop_front_if(|it| it.end <= oldest).is_some() {}
         if self.skipped.len() == SKIPS_KEPT {

@@ -1,8 +1,8 @@
 //! `sim`: runs seeds of the simulator, replays one with its story, hunts a bug.
 //!
 //! ```text
-//! sim --seed N [--profile P] [--raft | --shards] [--cores N] [--mutant M] [--trace]
-//! sim --seeds A..B [--profile P] [--raft | --shards] [--cores N] [--mutant M] [--threads T] [--outcomes]
+//! sim --seed N [--profile P] [--raft | --shards | --disasters] [--cores N] [--mutant M] [--trace]
+//! sim --seeds A..B [--profile P] [--raft | --shards | --disasters] [--cores N] [--mutant M] [--threads T] [--outcomes]
 //! ```
 //! Exit code: 0 no rule broken, 64 usage, 127 something panicked, 128 no progress, 129 a wrong result.
 
@@ -15,8 +15,8 @@ use palisade_sim::runner::{Job, Scope, run, run_all, threads};
 use palisade_sim::trace::Story;
 use palisade_types::Mutant;
 
-const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile NAME] [--raft | --shards] [--cores N] [--mutant NAME] \
-                     [--trace] [--threads N] [--outcomes]";
+const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile NAME] [--raft | --shards | --disasters] \
+                     [--cores N] [--mutant NAME] [--trace] [--threads N] [--outcomes]";
 
 struct Args {
     from: u64,
@@ -60,6 +60,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
             "--cores" => args.cores = Some(words.next()?.parse().ok().filter(|cores| *cores > 0)?),
             "--raft" => args.scope = Scope::Raft,
             "--shards" => args.scope = Scope::Shards,
+            "--disasters" => args.scope = Scope::Disasters,
             "--trace" => args.trace = true,
             "--outcomes" => args.outcomes = true,
             _ => return None,
@@ -77,7 +78,7 @@ fn main() -> ExitCode {
         |seed| Job { scope: args.scope, profile: args.profile, seed, mutant: args.mutant, cores: args.cores };
     if args.to - args.from == 1 {
         let job = job(args.from);
-        if args.trace && args.scope != Scope::Shards {
+        if args.trace && matches!(args.scope, Scope::Cluster | Scope::Raft) {
             println!("{}", job.options());
         }
         let outcome = run(job, if args.trace { Story::Print } else { Story::No });

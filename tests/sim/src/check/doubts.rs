@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_types::LogIndex;
+use palisade_types::Revision;
 use palisade_types::write::Write;
 
 use super::{Checked, demand};
@@ -10,7 +10,7 @@ use super::{Checked, demand};
 #[derive(Debug, Default)]
 pub(crate) struct DoubtsCheck {
     /// Each write that a client has given up, with the lowest revision of the confirmed writes that it began afterward.
-    abandoned: Vec<(Write, Option<LogIndex>)>,
+    abandoned: Vec<(Write, Option<Revision>)>,
     /// Which of those belong to the present process of each client.
     of_client: BTreeMap<usize, Vec<usize>>,
     /// How many writes its client had given up when a write began.
@@ -30,7 +30,7 @@ impl DoubtsCheck {
         self.abandoned.push((write, None));
     }
 
-    pub(crate) fn on_confirmed(&mut self, client: usize, write: &Write, revision: LogIndex) {
+    pub(crate) fn on_confirmed(&mut self, client: usize, write: &Write, revision: Revision) {
         for &at in &self.of_client[&client][..self.begun[write.as_ref().bytes()]] {
             let limit = self.abandoned[at].1.get_or_insert(revision);
             *limit = revision.min(*limit);
@@ -49,13 +49,13 @@ impl DoubtsCheck {
     pub(crate) fn on_proxy_refused(
         &mut self,
         write: &Write,
-        applied: &BTreeMap<Vec<u8>, LogIndex>,
+        applied: &BTreeMap<Vec<u8>, Revision>,
     ) -> Checked {
         self.unrefused.entry(write.as_ref().bytes().to_vec()).and_modify(|count| *count -= 1);
         self.check_refusals(write.as_ref().bytes(), applied)
     }
 
-    fn check_refusals(&self, write: &[u8], applied: &BTreeMap<Vec<u8>, LogIndex>) -> Checked {
+    fn check_refusals(&self, write: &[u8], applied: &BTreeMap<Vec<u8>, Revision>) -> Checked {
         let revision = applied.get(write);
         demand(self.unrefused[write] > 0 || revision.is_none(), "K7", || {
             format!("proxies have refused every request with the write that is applied at {revision:?}")
@@ -68,7 +68,7 @@ impl DoubtsCheck {
     }
 
     /// The run is over, and these are all applied writes.
-    pub(crate) fn finish(&self, applied: &BTreeMap<Vec<u8>, LogIndex>) -> Checked {
+    pub(crate) fn finish(&self, applied: &BTreeMap<Vec<u8>, Revision>) -> Checked {
         for (write, limit) in &self.abandoned {
             let revision = applied.get(write.as_ref().bytes()).copied();
             demand(limit.is_none() || revision < *limit, "K6", || {

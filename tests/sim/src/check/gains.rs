@@ -5,7 +5,7 @@ use palisade_machine::model::{Model, allows};
 use palisade_machine::{Applied, Command, Deed, Effect, Machine, Named};
 use palisade_types::access::{Need, Verb};
 use palisade_types::write::Guard;
-use palisade_types::{Caller, Happened, OperatorAct, Reply, SessionId};
+use palisade_types::{Caller, Happened, OperatorAct, Reply, Revision, SessionId};
 
 use super::{Checked, Violation, demand, unwrapped};
 
@@ -15,19 +15,20 @@ pub(super) fn need_of_act(act: &OperatorAct) -> Need<'_> {
 }
 
 /// Whether the guards of a write were looked at. Even a failure tells the client something about their keys.
-fn is_evaluated(reply: &Reply, at: Applied) -> bool {
+fn is_evaluated(reply: &Reply, at: Revision) -> bool {
     matches!(reply, Reply::GuardFailed { .. })
-        || matches!(reply, Reply::Written { revision, .. } if *revision == at.index)
+        || matches!(reply, Reply::Written { revision, .. } if *revision == at)
 }
 
 /// Applies a command to the machine. The model has not applied it yet.
 pub(super) fn judge(machine: &mut Machine, model: &Model, at: Applied, bytes: &[u8]) -> Checked {
     let mut effects = Vec::new();
     machine.apply(at, bytes, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
+    let at = machine.revision();
     let Some(in_force) = model.access() else { return Ok(()) };
     let must = |caller: &Caller, need: Need<'_>| {
         demand(allows(Some(&in_force.document), caller, need), "P1", || {
-            format!("at {} {caller} uses {need}, against the document of {}", at.index, in_force.revision)
+            format!("at {at} {caller} uses {need}, against the document of {}", in_force.revision)
         })
     };
     for event in machine.news() {
@@ -48,7 +49,7 @@ pub(super) fn judge(machine: &mut Machine, model: &Model, at: Applied, bytes: &[
         }
         _ => (Caller::anonymous().into(), false),
     };
-    let acted = effects.first() == Some(&Effect::Reply(Reply::OperatorDone { action: at.index }));
+    let acted = effects.first() == Some(&Effect::Reply(Reply::OperatorDone { action: at }));
     match (unwrapped(bytes), &effects[..]) {
         (_, [_, Effect::SessionOpened { .. }]) => must(&caller, Need::Session),
         (Some(Command::Write { session, write, .. }), [Effect::Reply(reply)]) if is_evaluated(reply, at) => {

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_machine::model::Model;
 use palisade_machine::{Applied, Machine};
 use palisade_types::{
-    Block, ClusterLimits, Epoch, Fence, Key, Mode, Mutants, Note, NoteEvent, Reply, Revision, SessionId,
-    Ticket,
+    Block, ClusterLimits, Epoch, Fence, Key, LogIndex, Mode, Mutants, Note, NoteEvent, Reply, Revision,
+    SessionId, Ticket,
 };
 use palisade_wire::Query;
 
@@ -81,12 +81,14 @@ impl NotesCheck {
         }
         let mut machine = Machine::new(limits, SHARD, 0, mutants);
         for block in blocks {
-            for (index, command) in (block.first().0..).map(Revision).zip(block.commands()) {
-                let at = Applied { index, clock_ms: block.clock_ms() };
+            for (index, command) in (block.first().0..).map(LogIndex).zip(block.commands()) {
+                let (at, before) = (Applied { index, clock_ms: block.clock_ms() }, machine.revision());
                 machine
                     .apply(at, command, &mut Vec::new())
                     .map_err(|e| Violation::new("R5", e.to_string()))?;
-                let (real, naive) = (machine.noted(), self.changes.get(&index));
+                let (real, naive) = (machine.noted(), self.changes.get(&machine.revision()));
+                // The entry that begins a leadership has no revision of its own, and changes no note.
+                let naive = naive.filter(|_| machine.revision() != before);
                 demand(real == naive, "N3", || {
                     format!("at {index} the machine notes {real:?}, the model {naive:?}")
                 })?;

@@ -250,6 +250,8 @@ pub(crate) fn kind_of_command(command: &Command) -> &'static str {
         Command::AcquirePlace { .. } => "acquire place",
         Command::PinResource { .. } => "pin resource",
         Command::Date { .. } => "date",
+        Command::Leap { .. } => "leap",
+        Command::SeenTtl { .. } => "seen ttl",
         Command::ExpectOffer { .. } | Command::WithdrawOffer { .. } => "offer",
         Command::Release { .. } | Command::ReleaseOverheld { .. } => "release",
         Command::Cancel { timeout: true, .. } => "time out",

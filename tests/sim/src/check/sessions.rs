@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use palisade_machine::Command;
-use palisade_types::{Block, Cause, Revision, SessionId, Time};
+use palisade_types::{Block, Cause, LogIndex, SessionId, Time};
 
 use super::tally::{Rule, Tally};
 use super::{Checked, demand};
@@ -30,7 +30,7 @@ struct Live {
     /// For how long somebody has served since it was last heard.
     unheard: Duration,
     /// Its end is in the leader's log, and waits for the entries up to this one.
-    behind: Option<Revision>,
+    behind: Option<LogIndex>,
 }
 
 /// Who serves: a node, in a term.
@@ -48,7 +48,7 @@ pub struct SessionsCheck {
     /// Somebody has served since the last start of a node.
     has_served: bool,
     looked: Time,
-    committed: Revision,
+    committed: LogIndex,
     /// Sessions that ended by silence.
     pub expired: u64,
     pub(crate) tally: Tally,
@@ -109,14 +109,14 @@ impl SessionsCheck {
         }
     }
 
-    fn on_ending(&mut self, session: SessionId, behind: Revision) {
+    fn on_ending(&mut self, session: SessionId, behind: LogIndex) {
         if let Some(live) = self.live.get_mut(&session) {
             live.behind.get_or_insert(behind);
         }
     }
 
     /// An entry is committed. One without a command is the first of a leadership.
-    pub fn on_committed(&mut self, index: Revision, command: Option<&Command>) {
+    pub fn on_committed(&mut self, index: LogIndex, command: Option<&Command>) {
         self.committed = index;
         match command {
             // What earlier leaders appended is committed by now, or never will be.
@@ -252,9 +252,9 @@ mod tests {
             let look = |c: &mut SessionsCheck, ms| c.look(at(ms), Some((0, 1)), Duration::ZERO);
             c.on_opened(at(0), s, 2_000);
             assert_eq!((look(&mut c, 0), look(&mut c, 2_500)), (Ok(()), Ok(())));
-            c.on_ending(s, Revision(9));
+            c.on_ending(s, LogIndex(9));
             assert_eq!(look(&mut c, 10_000), Ok(()));
-            c.on_committed(Revision(index), command);
+            c.on_committed(LogIndex(index), command);
             assert_eq!(look(&mut c, 10_500), Ok(()));
             assert_eq!(look(&mut c, 10_600).unwrap_err().rule, "S10");
         }
@@ -269,7 +269,7 @@ mod tests {
                 c.look(Time::from_millis(n * 1_000), Some((0, n)), Duration::ZERO).is_err()
             };
             assert!(!(0..=5).any(|n| fails(&mut c, n)));
-            c.on_committed(Revision(9), Some(&Command::Heard { sessions }));
+            c.on_committed(LogIndex(9), Some(&Command::Heard { sessions }));
             (6..30).find(|n| fails(&mut c, *n))
         };
         assert_eq!((fails_at(vec![[7; 8]]), fails_at(vec![])), (Some(11), Some(16)));

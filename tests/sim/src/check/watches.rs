@@ -20,8 +20,8 @@ use palisade_machine::model::Model;
 use palisade_machine::{Applied, Command, Effect};
 use palisade_types::write::Write;
 use palisade_types::{
-    AnyEvent, Block, ClusterLimits, Cursor, Epoch, Event, Happened, Key, Reply, Revision, Selector, ShardId,
-    Writer,
+    AnyEvent, Block, ClusterLimits, Cursor, Epoch, Event, Happened, Key, LogIndex, Reply, Revision, Selector,
+    ShardId, Writer,
 };
 use palisade_wire::Push;
 
@@ -91,12 +91,13 @@ impl Committed {
         while let Some(block) = blocks.get(self.replayed) {
             self.replayed += 1;
             for (place, command) in block.commands().enumerate() {
-                self.last = Revision(block.first().0 + place as u64);
+                let index = LogIndex(block.first().0 + place as u64);
                 effects.clear();
-                let at = Applied { index: self.last, clock_ms: block.clock_ms() };
+                let at = Applied { index, clock_ms: block.clock_ms() };
                 self.model
                     .apply(at, command, &mut effects)
                     .map_err(|e| Violation::new("R5", e.to_string()))?;
+                self.last = self.model.revision();
                 if let [Effect::Reply(Reply::Written { revision, .. })] = effects[..]
                     && revision == self.last
                     && let Some(Command::Write { write, .. }) = unwrapped(command)
@@ -186,7 +187,7 @@ impl Committed {
                 AnyEvent::Plain(event) => event.what.is_present(),
                 AnyEvent::Note(event) => event.is_present,
             };
-            let fits = if is_row { *present } else { self.holds(event) };
+            let fits = if is_row { *present && event.revision() <= *upto } else { self.holds(event) };
             demand(fits, "W1", || format!("{event:?} is told, and is not in the committed log"))?;
         }
         demand(*upto <= self.last, "W5", || {

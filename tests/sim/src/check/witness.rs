@@ -20,8 +20,9 @@ use palisade_machine::{Applied, Effect};
 use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    BadRequestKind, Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind, Name,
-    OperatorAct, Outcome, Refusal, Reply, Revision, SessionId, SessionToken, SlotRun, Ticket, Time,
+    BadRequestKind, Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind,
+    LogIndex, Name, OperatorAct, Outcome, Refusal, Reply, Revision, SessionId, SessionToken, SlotRun, Ticket,
+    Time,
 };
 use palisade_wire::{Push, Query, Request};
 
@@ -63,8 +64,11 @@ enum Subject {
 pub struct Witness {
     model: Model,
     replayed: usize,
-    index: Revision,
-    /// The naive machine's answers, with their indexes.
+    /// The revision of the last command.
+    revision: Revision,
+    /// For each index from 0 on, the revision that clients see of the state there.
+    shown: Vec<Revision>,
+    /// The naive machine's answers, with their revisions.
     said: BTreeMap<Subject, Vec<(Revision, Reply)>>,
     granted: BTreeMap<(SessionId, Ticket), Fence>,
     /// Those of them that the log made as offers.
@@ -110,7 +114,8 @@ impl Witness {
         Witness {
             model: Model::new(limits, SHARD),
             replayed: 0,
-            index: Revision(0),
+            revision: Revision(0),
+            shown: vec![Revision(0)],
             said: BTreeMap::new(),
             granted: BTreeMap::new(),
             offered: BTreeSet::new(),
@@ -197,6 +202,12 @@ impl Witness {
         self.over_quota
     }
 
+    /// The revision that clients see of the state at an index. If no node has applied that index yet, the result is above
+    /// every revision that a client can have seen.
+    pub(crate) fn revision_at(&self, index: LogIndex) -> Revision {
+        self.shown.get(index.0 as usize).copied().unwrap_or(self.revision.next())
+    }
+
     /// Takes in what was committed meanwhile. `blocks` is the whole committed log.
     ///
     /// # Errors
@@ -205,34 +216,35 @@ impl Witness {
         while let Some(block) = blocks.get(self.replayed) {
             self.replayed += 1;
             for (place, command) in block.commands().enumerate() {
-                self.index = Revision(block.first().0 + place as u64);
-                self.apply(now, block.clock_ms(), command, sessions)?;
+                let index = LogIndex(block.first().0 + place as u64);
+                self.apply(now, Applied { index, clock_ms: block.clock_ms() }, command, sessions)?;
             }
         }
         Ok(())
     }
 
-    fn apply(&mut self, now: Time, clock_ms: u64, command: &[u8], sessions: &mut SessionsCheck) -> Checked {
+    fn apply(&mut self, now: Time, at: Applied, command: &[u8], sessions: &mut SessionsCheck) -> Checked {
         let mut effects = Vec::new();
         let decoded = unwrapped(command);
         decoded.iter().for_each(|command| self.kept_before(command));
         decoded.iter().try_for_each(|command| self.judge_close(command))?;
-        let at = Applied { index: self.index, clock_ms };
         if let Some(machine) = &mut self.rights.machine {
             gains::judge(machine, &self.model, at, command)?;
         }
         self.pools.iter_mut().try_for_each(|pools| pools.on_command(at, command))?;
         let offers = self.offers_at_risk(decoded.as_ref());
         self.model.apply(at, command, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
+        self.revision = self.model.revision();
+        self.shown.push(self.revision);
         self.forget_withdrawn(offers);
         self.kept_after();
         self.rights.documents.extend(self.model.access().map(|it| (it.revision, it.document.clone())));
         decoded.iter().for_each(|command| self.values.on_command(command));
-        sessions.on_committed(self.index, decoded.as_ref());
+        sessions.on_committed(at.index, decoded.as_ref());
         let kind = decoded.as_ref().map_or("nothing", kind_of_command);
         for effect in &effects {
             if let (Some(command), Effect::Reply(reply)) = (&decoded, effect) {
-                self.conflicts.on_applied(&self.model, self.index, command, reply);
+                self.conflicts.on_applied(&self.model, self.revision, command, reply);
             }
         }
         let subject = decoded.and_then(subject_of_command);
@@ -248,7 +260,7 @@ impl Witness {
                     }
                     *self.outcomes.entry((kind, kind_of_reply(&reply))).or_default() += 1;
                     if let Some(subject) = subject.clone() {
-                        self.said.entry(subject).or_default().push((self.index, reply));
+                        self.said.entry(subject).or_default().push((self.revision, reply));
                     }
                 }
                 Effect::Granted { session, ticket, fence } => self.on_grant(session, ticket, &fence)?,
@@ -268,13 +280,13 @@ impl Witness {
                 }
                 Effect::Dismissed { session, ticket } => {
                     let said = Reply::Finished { session, ticket, outcome: Outcome::Refused };
-                    self.said.entry(Subject::Claim(session, ticket)).or_default().push((self.index, said));
+                    self.said.entry(Subject::Claim(session, ticket)).or_default().push((self.revision, said));
                     *self.outcomes.entry(("wait", "not allowed")).or_default() += 1;
                 }
                 Effect::Leaderships => {}
                 Effect::SessionEnded { session, cause } => {
                     self.ended.insert(session, cause);
-                    self.values.on_ended(session, self.index);
+                    self.values.on_ended(session, self.revision);
                     if matches!(cause, Cause::ReportedDead { .. } | Cause::Evicted { .. }) {
                         self.oust(session, Ticket(0)..=Ticket(u64::MAX));
                     }
@@ -293,7 +305,7 @@ impl Witness {
 
     /// The log grants a key: always under a higher epoch than ever before, unless it repeats itself.
     fn on_grant(&mut self, session: SessionId, ticket: Ticket, fence: &Fence) -> Checked {
-        self.notes.on_grant(self.index, fence);
+        self.notes.on_grant(self.revision, fence);
         if self.granted.get(&(session, ticket)) == Some(fence) {
             return Ok(());
         }
@@ -574,15 +586,16 @@ impl Witness {
         self.compare(&model, Revision(0))?;
         for block in blocks {
             for (place, command) in block.commands().enumerate() {
-                let index = Revision(block.first().0 + place as u64);
+                let index = LogIndex(block.first().0 + place as u64);
                 effects.clear();
                 model
                     .apply(Applied { index, clock_ms: block.clock_ms() }, command, &mut effects)
                     .map_err(|e| Violation::new("R5", e.to_string()))?;
-                self.compare(&model, index)?;
+                self.compare(&model, model.revision())?;
             }
         }
-        Ok(())
+        let unknown = self.read.iter().find(|(revision, _)| self.shown.binary_search(revision).is_err());
+        demand(unknown.is_none(), "R11", || format!("the log has no state with the revision of {unknown:?}"))
     }
 
     fn compare(&self, model: &Model, index: Revision) -> Checked {

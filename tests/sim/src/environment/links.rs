@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use palisade_client_core::{LinkId, Relay};
-use palisade_types::{Caller, ConnId, NodeId, Reply, RequestId, Revision, ShardId, Term, Time};
+use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, Revision, ShardId, Term, Time};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Push, RefusedReason, Request, ServerHello, VERSION, encode_reply,
     negotiate, take_frame,
@@ -22,7 +22,7 @@ use crate::world::{ClientInput, Event, NodeInput, World};
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub request: Request,
-    /// The committed index at its arrival.
+    /// The committed revision at its arrival.
     pub committed: Revision,
 }
 
@@ -52,7 +52,8 @@ pub(crate) struct Connection {
     pub(crate) greeted: bool,
     /// Who the node was told that it is.
     pub(crate) caller: Option<Arc<Caller>>,
-    asked: BTreeMap<RequestId, Asked>,
+    /// Each with the index that was committed when it arrived.
+    asked: BTreeMap<RequestId, (Request, LogIndex)>,
 }
 
 /// All connections there ever were.
@@ -143,14 +144,14 @@ impl Links {
     /// Every request on a connection that stands was answered.
     pub(crate) fn all_answered(&self) -> Checked {
         for c in self.all.iter().filter(|c| !c.server_closed && !c.client_closed && !c.up_dead) {
-            if let Some((id, asked)) = c.asked.iter().next() {
+            if let Some((id, (request, _))) = c.asked.iter().next() {
                 return Err(Violation::new(
                     "L4",
                     format!(
                         "node {} never answered request {id} of client {}: {:?}",
                         c.node + 1,
                         c.client,
-                        asked.request
+                        request
                     ),
                 ));
             }
@@ -299,8 +300,7 @@ impl World {
                 format!("a client sent {:?}", frame.kind)
             })?;
             let request = Request::decode(&frame).map_err(|e| broken(e.to_string()))?;
-            let asked = Asked { request: request.clone(), committed };
-            let twice = c.asked.insert(frame.id, asked);
+            let twice = c.asked.insert(frame.id, (request.clone(), committed));
             demand(twice.is_none(), "codec", || format!("a client used request id {} twice", frame.id))?;
             requests.push((frame.id, request));
         }
@@ -368,7 +368,8 @@ impl World {
         let n = &self.nodes[c.node];
         Some(Viewer {
             caller: c.caller.clone()?,
-            applied: n.applied_before..=n.shard.as_ref()?.applied(),
+            applied: self.witness.revision_at(n.applied_before)
+                ..=self.witness.revision_at(n.shard.as_ref()?.applied()),
             leaderless: self.now.since(n.led),
         })
     }
@@ -384,9 +385,8 @@ impl World {
         };
         let (links, first_proxy) = (&self.links, self.client_of_proxy(0));
         let to_proxies = replies.iter().filter(|(conn, ..)| links.get(*conn).client >= first_proxy);
-        let answers = to_proxies.map(|(conn, id, reply)| {
-            (*conn, links.get(*conn).asked.get(id).map(|it| it.request.inner()), reply)
-        });
+        let answers = to_proxies
+            .map(|(conn, id, reply)| (*conn, links.get(*conn).asked.get(id).map(|it| it.0.inner()), reply));
         self.http.askers.on_turn(shard, answers, pushes, |conn| !links.get(conn).server_closed)
     }
 
@@ -422,7 +422,7 @@ impl World {
             if c.server_closed || c.node_life != Some(life) {
                 continue;
             }
-            let Some(asked) = c.asked.remove(&id) else {
+            let Some((request, committed)) = c.asked.remove(&id) else {
                 return Err(Violation::new(
                     "L4",
                     format!("request {id} on {conn} is answered, but not asked: {reply:?}"),
@@ -430,7 +430,8 @@ impl World {
             };
             let client = c.client;
             self.trace.line(|| format!("n{} -> c{client} {conn}/{id} {reply:?}", node + 1));
-            self.look_at_order(&asked, &reply)?;
+            self.look_at_order(&request, committed, &reply)?;
+            let asked = Asked { request, committed: self.witness.revision_at(committed) };
             self.reads.on_reply(conn, leads, &asked, &reply)?;
             if let (Request::Write { write, .. }, Reply::Written { session, revision, .. }) =
                 (asked.request.inner(), &reply)

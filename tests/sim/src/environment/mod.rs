@@ -1,6 +1,7 @@
 //! Simulated time and networks.
 
 pub mod clock;
+pub mod dates;
 pub mod links;
 pub mod network;
 pub mod proxies;

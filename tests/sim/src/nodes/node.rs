@@ -228,7 +228,7 @@ impl World {
         }
         let seed = self.rng.next_u64();
         let now = self.now;
-        let versions = (self.supported(node), self.serves_from(node));
+        let versions = (self.supported(node), self.serves_from(node), self.begins_at());
         let n = &mut self.nodes[node];
         n.life += 1;
         n.paused = false;
@@ -265,12 +265,12 @@ impl World {
         }
         let n = &mut self.nodes[node];
         let mut config = n.config(&self.options, &mut self.rng);
-        (config.supports, config.serves_from) = versions;
+        (config.supports, config.serves_from, config.begins_at) = versions;
         let state = snapshot.map(|id| read_state(&n.disk, &n.identity, &config, id)).transpose();
         let state = state.map_err(|e| Violation::new("R8", format!("node {}: {e}", n.id)))?;
         if let (Some(id), Some(state), false) = (snapshot, &state, is_copy) {
             self.raft.on_state(node, id.last, state.digest())?;
-            self.watched.on_begun_behind(id.last);
+            self.watched.on_begun_behind(self.witness.revision_at(id.last));
         }
         let parts = Parts { config, recovered, state, seed };
         match self.options.operators {
@@ -324,9 +324,8 @@ impl World {
         if self.options.leases {
             shard.lease_time(local);
         }
-        if let Some(ms) = self.wall_clock(node) {
-            shard.handle(local, Input::Date { ms }, &mut out);
-        }
+        shard.handle(local, Input::Date { ms: self.options.dates.shown_ms(node, self.now) }, &mut out);
+        self.read_health(node, local, &mut shard, &mut out)?;
         for input in inbox {
             self.hand_over(node, local, &mut shard, input, &mut out)?;
         }
@@ -341,7 +340,7 @@ impl World {
         }
         shard.finish_turn(local, &mut out);
         shard.apply_turn(local, &mut out);
-        self.exchange_health(node, local, &mut shard, &mut out)?;
+        self.tell_health(node, local, &mut shard);
         for conn in std::mem::take(&mut out.shed) {
             if self.close_from_server(conn) {
                 shard.handle(local, Input::ConnClosed { conn }, &mut out);
@@ -378,9 +377,7 @@ impl World {
         let n = &self.nodes[node];
         let Some(shard) = &n.shard else { return Ok(()) };
         let next = n.clock.wakes(now, shard.next_deadline()).min(n.cores.next_due());
-        if next < Time::FAR {
-            self.schedule_turn(node, next.max(now + TURN_MIN));
-        }
+        self.schedule_turn(node, next.min(n.reports.next_due()).max(now + TURN_MIN));
         Ok(())
     }
 
@@ -429,7 +426,7 @@ impl World {
         let mut before = before;
         for id in installed {
             self.raft.on_installed(node, id)?;
-            self.watched.on_begun_behind(id.last);
+            self.watched.on_begun_behind(self.witness.revision_at(id.last));
             before = before.max(id.last);
         }
         if applied >= before && applied > LogIndex(0) {

@@ -4,9 +4,10 @@
 
 use core::time::Duration;
 
-use palisade_types::{ClusterVersion, Mutants, Rng};
+use palisade_types::{Mutants, Rng};
 
 use crate::environment::clock::SLEW_PPM_MAX;
+use crate::environment::dates::Dates;
 use crate::environment::network::Shape;
 use crate::nodes::admission::{self, AdmissionOptions};
 use crate::progress::maintenance;
@@ -77,8 +78,9 @@ impl Options {
             followers_relay: profile == Profile::Swarm && seed % 4 == 2,
             http: None,
             operators: None,
+            dates: Dates::default(),
             upgrades: Vec::new(),
-            old_build: ClusterVersion::OFFERS,
+            old_build: upgrades::draw_old_build(seed),
             limits: draw_limits(seed),
             harm: None,
             mutants: Mutants::NONE,
@@ -138,6 +140,8 @@ impl Options {
         if matches!(profile, Profile::Watches | Profile::Proxies | Profile::Tokens) {
             watcher::aim_at_sharing(&mut options, &mut apart);
         }
+        let spread = Duration::from_millis(if profile == Profile::Pools { 60_000 } else { 300 });
+        options.dates = Dates::draw(seed, options.nodes, spread, options.storm);
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
         let timeout = options.raft.election_min;

@@ -43,6 +43,7 @@ impl Row {
         let (scope, profile) = match place.strip_prefix("raft:") {
             Some(profile) => (Scope::Raft, Profile::parse(profile)?),
             None if place == "shards" => (Scope::Shards, Profile::Swarm),
+            None if place == "disasters" => (Scope::Disasters, Profile::Swarm),
             None => (Scope::Cluster, Profile::parse(place)?),
         };
         let seed = third.parse().ok()?;
@@ -122,6 +123,7 @@ impl fmt::Display for Hunt {
             Scope::Cluster => profile.to_owned(),
             Scope::Raft => format!("raft:{profile}"),
             Scope::Shards => "shards".to_owned(),
+            Scope::Disasters => "disasters".to_owned(),
         };
         write!(f, "{mutant:<28} {place:<11} {:>3}  {}", self.job.seed, self.killer)
     }

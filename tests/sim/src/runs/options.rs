@@ -7,6 +7,7 @@ use palisade_types::{ClusterLimits, ClusterVersion, LogIndex, Mutant, Mutants, N
 
 use crate::clients::http::HttpOptions;
 use crate::environment::clock::Rates;
+use crate::environment::dates::Dates;
 use crate::environment::network::Shape;
 use crate::environment::proxies::ProxyOptions;
 use crate::nodes::admission::AdmissionOptions;
@@ -418,6 +419,8 @@ pub struct Options {
     /// Callers of the HTTP API.
     pub http: Option<HttpOptions>,
     pub operators: Option<OperatorOptions>,
+    /// The wall clocks of the nodes.
+    pub dates: Dates,
     /// When each node gets the newest build, in place of an older one.
     pub upgrades: Vec<Duration>,
     /// What that older build supports.

@@ -11,6 +11,7 @@ use crate::check::tally::{Tally, Totals};
 use crate::check::writes::WriteCounts;
 use crate::clients::http::HttpCounts;
 use crate::clients::subscriber::WatchCounts;
+use crate::disasters::DisasterCounts;
 use crate::environment::proxies::ProxyCounts;
 use crate::nodes::admission::AdmissionCounts;
 use crate::progress::calm::Obstacle;
@@ -110,6 +111,7 @@ pub struct Report {
     /// What happened to guarded writes.
     pub guarded: WriteCounts,
     pub operators: OperatorCounts,
+    pub disasters: DisasterCounts,
     /// How often each kind of step of the profile `maintenance` had each outcome.
     pub maintenance: Counts,
     /// What happened to notes.
@@ -194,6 +196,7 @@ impl World {
             http: self.http_counts(),
             notes: self.note_counts,
             operators: self.operators.counts,
+            disasters: DisasterCounts::default(),
             maintenance: self.operators.maintenance.clone(),
             ledger: self.ledger.clone(),
             lost: self.keeping.lost,

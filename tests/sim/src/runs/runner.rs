@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use palisade_types::{Mutant, Mutants};
 
 use crate::check::Violation;
+use crate::disasters::Disasters;
 use crate::raft_only::raft_cluster::RaftCluster;
 use crate::runs::options::{Options, Profile};
 use crate::runs::report::Report;
@@ -25,6 +26,8 @@ pub enum Scope {
     Raft,
     /// Several shards of one node each, and their clients. It has no profiles.
     Shards,
+    /// Clusters that lose their data and come back. It has no profiles.
+    Disasters,
 }
 
 /// A run to be made.
@@ -55,6 +58,11 @@ impl Job {
     /// A run of several shards.
     pub fn shards(seed: u64) -> Job {
         Job { scope: Scope::Shards, ..Job::new(Profile::Swarm, seed) }
+    }
+
+    /// A run of disasters.
+    pub fn disasters(seed: u64) -> Job {
+        Job { scope: Scope::Disasters, ..Job::new(Profile::Swarm, seed) }
     }
 
     /// The same with a bug.
@@ -89,6 +97,7 @@ impl fmt::Display for Job {
             Scope::Cluster => {}
             Scope::Raft => write!(f, " --raft")?,
             Scope::Shards => write!(f, " --shards")?,
+            Scope::Disasters => write!(f, " --disasters")?,
         }
         if let Some(mutant) = self.mutant {
             write!(f, " --mutant {mutant:?}")?;
@@ -139,6 +148,7 @@ pub fn run(job: Job, story: Story) -> Result<Report, Box<Failure>> {
         Scope::Cluster => World::run(options, story),
         Scope::Raft => RaftCluster::run(options, story),
         Scope::Shards => Sharded::run(options.seed, options.mutants, story),
+        Scope::Disasters => Disasters::run(options.seed, options.mutants, story),
     }));
     match ended {
         Ok(Ok(report)) => Ok(report),

@@ -9,6 +9,7 @@ use palisade_wire::Wait;
 use crate::check::Checked;
 use crate::clients::client::Claim;
 use crate::clients::resource::Resource;
+use crate::environment::dates::Dates;
 use crate::runs::options::{FaultOptions, NetworkOptions, Options, Profile};
 use crate::runs::trace::Story;
 use crate::world::{NodeInput, World};
@@ -38,6 +39,7 @@ impl Options {
         options.leases = false;
         options.followers_relay = false;
         options.upgrades.clear();
+        options.dates = Dates::default();
         options.slew_ppm = 0;
         options.workload.sessions = 0;
         options.workload.gap = Duration::from_secs(100_000);

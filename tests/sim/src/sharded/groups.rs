@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use palisade_machine::Machine;
 use palisade_shard::{Actions, CoreId, Input, Note, Shard, ShardConfig};
 use palisade_types::{
-    Block, ClusterId, ClusterIdentity, ClusterLimits, ConnId, Incarnation, Mutants, Name, NodeId,
-    OperatorAct, Reply, RequestId, Revision, Rng, SessionId, ShardId, Time,
+    Block, ClusterId, ClusterIdentity, ClusterLimits, ConnId, Incarnation, LogIndex, Mutants, Name, NodeId,
+    OperatorAct, Reply, RequestId, Rng, SessionId, ShardId, Time,
 };
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
 use palisade_wire::{
@@ -18,6 +18,7 @@ use super::ways::{Parcel, Peer};
 use super::{FIRST_PORT, STORM_ENDS, Sharded};
 use crate::check::watches::Committed;
 use crate::check::{Checked, Violation};
+use crate::environment::dates::Dates;
 
 const NODE: NodeId = NodeId(1);
 /// No client has this connection.
@@ -123,8 +124,9 @@ impl Group {
     }
 
     /// Takes turns until nothing is under way.
-    fn turn(&mut self, now: Time) -> Actions {
+    fn turn(&mut self, now: Time, dates: &Dates) -> Actions {
         let mut out = Actions::default();
+        self.shard.handle(now, Input::Date { ms: dates.shown_ms(0, now) }, &mut out);
         loop {
             self.inbox.drain(..).for_each(|input| self.shard.handle(now, input, &mut out));
             self.shard.finish_turn(now, &mut out);
@@ -184,11 +186,11 @@ impl Sharded {
         if now < group.down_until || group.inbox.is_empty() && group.shard.next_deadline() > now {
             return Ok(());
         }
-        let mut out = group.turn(now);
+        let mut out = group.turn(now, &self.dates);
         if let Some(stop) = out.stop {
             return Err(Violation::new("R4", format!("shard {at} stops: {stop:?}")));
         }
-        let (known, applied) = (group.blocks.last().map_or(Revision(0), Block::last), group.shard.applied());
+        let (known, applied) = (group.blocks.last().map_or(LogIndex(0), Block::last), group.shard.applied());
         if applied > known {
             let new = group.shard.raft().blocks_after(known).take_while(|block| block.last() <= applied);
             group.blocks.extend(new.cloned());

@@ -29,7 +29,21 @@ pub(crate) fn draw(seed: u64, nodes: usize, storm: Duration) -> Vec<Duration> {
         .collect()
 }
 
+/// What the older build supports. Both versions are from before leaps.
+pub(crate) fn draw_old_build(seed: u64) -> ClusterVersion {
+    if Rng::new(seed ^ 0x01d_b11d).per_mille(500) {
+        ClusterVersion::OFFERS
+    } else {
+        ClusterVersion::SCHEDULES
+    }
+}
+
 impl World {
+    /// The version at which the cluster is formed: by the older build, if the run has one.
+    pub(crate) fn begins_at(&self) -> ClusterVersion {
+        if self.options.upgrades.is_empty() { ClusterVersion::LEAPS } else { self.options.old_build }
+    }
+
     /// What the build of a node supports.
     pub(crate) fn supported(&self, node: usize) -> ClusterVersion {
         let upgraded = self.options.upgrades.get(node).copied().unwrap_or_default();

@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Class, ClusterIdentity, Cursor, Epoch, Key, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, Revision,
-    Rng, Selector, SessionId, SessionToken, ShardId, Term, Ticket, Value,
+    Class, ClusterIdentity, Cursor, Epoch, Key, Mode, Name, NodeId, OnDeath, OperatorAct, Revision, Rng,
+    Selector, SessionId, SessionToken, ShardId, Term, Ticket, Value,
 };
 use palisade_wire::{Query, Request, Wait};
 
@@ -327,7 +327,7 @@ fn nonsense_drill(pen: &mut Pen, rng: &mut Rng) {
 
 /// Each kind of read with each consistency, pages without rows, and watches that stand and do not.
 fn reads_drill(pen: &mut Pen, rng: &mut Rng) {
-    let after = LogIndex(0);
+    let after = Revision(0);
     for rows in [0, 5] {
         for consistency in [Consistency::Linearizable, Consistency::Lease, Consistency::Stale] {
             let queries = [

@@ -1,22 +1,20 @@
 //! The profile `pools`: besides the work of the profile `notes`, clients share pools that operators resize and retire.
-//! Runs are stopped from outside, and each node has a wall clock of its own.
+//! Runs are stopped from outside, and the nodes' wall clocks are far apart.
 
 use core::time::Duration;
 
 use palisade_client_core::{AcquireSpec, CallRequest, Query, SessionHandle};
 use palisade_types::pool::{place_key, place_of};
-use palisade_types::{Class, Key, Mode, OnDeath, OperatorAct, PoolSize, Rng, Time};
+use palisade_types::{Class, Key, Mode, OnDeath, OperatorAct, PoolSize, Rng};
 use palisade_wire::Wait;
 
 use crate::clients::client::Claim;
 use crate::runs::options::Options;
 use crate::workloads::kept::{draw_consistency, name};
-use crate::world::{Phase, World};
+use crate::world::World;
 
 const POOLS: [&str; 2] = ["pool-a", "pool-b"];
 const SIZE_MAX: u64 = 4;
-/// When a run begins, in milliseconds since 1970.
-const DATE: u64 = 1_800_000_000_000;
 
 /// Bends a draw of the profile `notes` towards pools.
 pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
@@ -48,14 +46,6 @@ fn draw_claim(rng: &mut Rng, pool: Key) -> AcquireSpec {
 }
 
 impl World {
-    /// What a node's wall clock shows. Those of the nodes are up to a minute apart. Nobody looks once all is to come to
-    /// rest, because a leader whose clocks drift apart writes dates for ever.
-    pub(crate) fn wall_clock(&self, node: usize) -> Option<u64> {
-        let ahead = || Rng::new(self.options.seed ^ (node as u64) << 32).below(60_000);
-        let is_read = self.options.workload.pools && self.phase != Phase::Quiet;
-        is_read.then(|| DATE + self.now.since(Time::ZERO).as_millis() as u64 + ahead())
-    }
-
     /// A client does something about a pool.
     pub(crate) fn pool_step(&mut self, client: usize) {
         let Some(session) = self.draw_session(client) else { return };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use palisade_client_core::{CallRequest, Query};
 use palisade_shard::{Actions, Input, Shard};
 use palisade_types::access::{Document, Limit, Rule, Verb};
-use palisade_types::{Caller, ConnId, Revision, Rng, Time};
+use palisade_types::{Caller, ConnId, LogIndex, Rng, Time};
 
 use crate::runs::options::{Options, Profile, Rate};
 use crate::workloads::kept::name;
@@ -113,7 +113,8 @@ impl World {
             0 => Query::Access,
             1 => Query::KeyActors { key: draw_key(rng, o) },
             2 => {
-                Query::Audit { after: Revision(self.raft.committed().0.saturating_sub(9)), skip: 0, rows: 20 }
+                let after = self.witness.revision_at(LogIndex(self.raft.committed().0.saturating_sub(9)));
+                Query::Audit { after, skip: 0, rows: 20 }
             }
             _ if stays => draw_query(rng, o),
             _ => return None,

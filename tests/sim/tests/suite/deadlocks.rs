@@ -69,7 +69,7 @@ impl World {
         let (machine, mut bytes, mut effects) = (&mut self.shards[shard.0 as usize], Vec::new(), Vec::new());
         command.encode(&mut bytes);
         machine
-            .apply(Applied { index: machine.applied().next(), clock_ms: self.now }, &bytes, &mut effects)
+            .apply(Applied { index: machine.index().next(), clock_ms: self.now }, &bytes, &mut effects)
             .unwrap();
         for effect in &effects {
             let (Effect::Granted { session, ticket, fence }

@@ -5,7 +5,12 @@ use palisade_sim::runner::{Job, run_all};
 
 #[test]
 fn seeds_run_twice_give_equal_traces() {
-    run_twice(&[Job::new(Profile::Operators, 499), Job::new(Profile::Writes, 500), Job::shards(500)]);
+    run_twice(&[
+        Job::new(Profile::Operators, 499),
+        Job::new(Profile::Writes, 500),
+        Job::shards(500),
+        Job::disasters(500),
+    ]);
 }
 
 #[test]
@@ -17,6 +22,7 @@ fn seeds_of_every_profile_run_twice_give_equal_traces() {
         jobs.extend((499..501).map(|seed| Job::new(profile, seed)));
     }
     jobs.extend((500..503).map(Job::shards));
+    jobs.extend((500..503).map(Job::disasters));
     run_twice(&jobs);
 }
 

@@ -50,7 +50,7 @@ impl Cluster {
     fn commit(&mut self, command: &Command) -> Vec<Effect> {
         let (mut bytes, mut effects) = (Vec::new(), Vec::new());
         command.encode(&mut bytes);
-        let at = Applied { index: self.machine.applied().next(), clock_ms: 0 };
+        let at = Applied { index: self.machine.index().next(), clock_ms: 0 };
         self.machine.apply(at, &bytes, &mut effects).expect("a command");
         self.log.push((at, bytes));
         if at.index.0 % 1_000 == 1 {

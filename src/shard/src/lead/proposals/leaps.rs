@@ -6,7 +6,7 @@
 use palisade_machine::CommandRef;
 use palisade_types::limits::TTL_MAX_DEFAULT;
 use palisade_types::time::millis;
-use palisade_types::{BlockBuilder, ClusterVersion, Time};
+use palisade_types::{BlockBuilder, ClusterVersion, Mutant, Time};
 
 use crate::lead::Lead;
 use crate::lead::proposals::upkeep::DATE_EVERY;
@@ -45,14 +45,15 @@ impl Lead {
         let date_ms =
             replica.majority_date_ms(now).filter(|_| !is_first || replica.awaited_for_birth(now).is_none());
         let Some(date_ms) = date_ms else {
-            self.leaps.is_awaited = is_due && has_leaps;
+            let is_hasty = !is_first && replica.config.mutants.has(Mutant::CommandsPrecedeLeap);
+            self.leaps.is_awaited = is_due && has_leaps && !is_hasty;
             return !self.leaps.is_awaited;
         };
         let (at, before_ms) = self.leaps.date;
-        if is_due
-            || self.ttl_news(replica).is_some()
-            || date_ms > before_ms.saturating_add(millis(now.since(at)) + GAP_MS)
-        {
+        let has_jumped = date_ms > before_ms.saturating_add(millis(now.since(at)) + GAP_MS);
+        let omission = if is_first { Mutant::NoLeapAtElection } else { Mutant::NoLeapAfterGap };
+        let is_omitted = replica.config.mutants.has(omission) && replica.machine.birth().is_some();
+        if (is_due || has_jumped) && !is_omitted || self.ttl_news(replica).is_some() {
             let block = self.leap_block(replica, now, raise, date_ms);
             let Ok(block) = replica.raft.propose(block, replica.clock.now_ms(now)) else { return false };
             self.proposed = block.last();

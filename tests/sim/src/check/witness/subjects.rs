@@ -33,6 +33,8 @@ pub(super) fn subject_of_command(command: Command) -> Option<Subject> {
         },
         Command::Sweep { .. }
         | Command::Date { .. }
+        | Command::Leap { .. }
+        | Command::SeenTtl { .. }
         | Command::ExpectOffer { .. }
         | Command::WithdrawOffer { .. }
         | Command::PinResource { .. }

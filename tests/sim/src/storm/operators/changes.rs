@@ -5,13 +5,13 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_client_core::CallRequest;
-use palisade_types::{Block, Members, MembersError, NodeId, OperatorAct, Refusal, Reply, Time};
+use palisade_types::{Block, LogIndex, Members, MembersError, NodeId, OperatorAct, Refusal, Reply, Time};
 use palisade_wal::{BOOT_FILE, boot_file};
 use palisade_wire::Request;
 
 use super::{id_of, index_of, member};
 use crate::check::{Checked, demand};
-use crate::environment::links::{Asked, address};
+use crate::environment::links::address;
 use crate::workloads::kept::name;
 use crate::world::{Phase, World};
 
@@ -132,8 +132,8 @@ impl World {
     }
 
     /// M2: an order is acknowledged only if the committed members were as it says, at some time since it arrived.
-    pub(crate) fn look_at_order(&mut self, asked: &Asked, reply: &Reply) -> Checked {
-        let Request::Operate { act, .. } = &asked.request else { return Ok(()) };
+    pub(crate) fn look_at_order(&mut self, request: &Request, committed: LogIndex, reply: &Reply) -> Checked {
+        let Request::Operate { act, .. } = request else { return Ok(()) };
         self.operators.last_reply = Some(reply.clone());
         let counts = &mut self.operators.counts;
         if let Reply::Refused(Refusal::NotCaughtUp { .. } | Refusal::Members(MembersError::NoMajority(_))) =
@@ -158,7 +158,7 @@ impl World {
             }
             _ => false,
         };
-        demand(self.raft.members_since(asked.committed).any(is_so), "M2", || {
+        demand(self.raft.members_since(committed).any(is_so), "M2", || {
             format!("`{act}` is acknowledged, but the members are {:?}", self.raft.members())
         })
     }

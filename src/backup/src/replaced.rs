@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use palisade_datadir::directory::DirectorySource;
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::swap::is_of_swap;
-use palisade_machine::{Lead, Machine, Restore};
+use palisade_machine::{EpochLead, Machine, Restore};
 use palisade_shard::{FirstStates, lead_of};
 use palisade_types::{Epoch, Mutants, ShardId};
 use palisade_wal::{IDENTITY_FILE, salvage_shard, shard_dir};
@@ -45,7 +45,7 @@ impl Replaced {
 }
 
 /// The result of [`lead_of`], unless the shard is unreadable.
-fn read_lead(ShardDir { shard, dir, identity }: &ShardDir) -> Option<Option<Lead>> {
+fn read_lead(ShardDir { shard, dir, identity }: &ShardDir) -> Option<Option<EpochLead>> {
     let source = DirectorySource::new(dir);
     let intact = salvage_shard(&source, identity, *shard).ok()?;
     let mut state = Machine::new(identity.limits, *shard, 0, Mutants::NONE);

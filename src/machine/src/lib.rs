@@ -104,5 +104,5 @@ pub use queries::service::ServiceCounts;
 pub use records::access::{InForce, Party};
 pub use records::roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
 pub use records::tickets::TICKET_MAX;
-pub use restored::{FloorError, Lead, RESTORE_FLOOR_MAX, Restored, Share};
+pub use restored::{EpochLead, FloorError, RESTORE_FLOOR_MAX, Restored, Share};
 pub use snapshot::{Restore, SnapshotFault};

@@ -56,14 +56,14 @@ pub struct Restored {
 
 /// How far the epochs of a state are ahead of the date. Leads can be compared without a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lead {
+pub struct EpochLead {
     date: u64,
     ahead: u64,
 }
 
-impl Lead {
+impl EpochLead {
     /// If `other` is further ahead, the floor with which a restore of this state is as far ahead.
-    pub fn floor_to_match(self, other: Lead) -> Option<Epoch> {
+    pub fn floor_to_match(self, other: EpochLead) -> Option<Epoch> {
         (other.ahead > self.ahead + TOLERANCE).then(|| Epoch(self.date.saturating_add(other.ahead)))
     }
 }
@@ -163,9 +163,9 @@ impl Machine {
 
     /// Keeps all later leaps as far ahead of their dates as this state is ahead of this date. The old cluster has gone
     /// on counting from there, so a leap to the date alone would not pass its numbers.
-    pub fn stay_ahead(&mut self, date_ms: u64) -> Lead {
+    pub fn stay_ahead(&mut self, date_ms: u64) -> EpochLead {
         self.keep_lead(date_ms, self.highest_epoch());
-        Lead { date: number_of(date_ms), ahead: self.leaps.epoch_lead }
+        EpochLead { date: number_of(date_ms), ahead: self.leaps.epoch_lead }
     }
 
     /// The time of the restore, if this state was read from a snapshot that a restore of release 0.1.5 has written. The
@@ -185,9 +185,7 @@ impl Machine {
             bare.applied = Revision(index.0 + bare.leaps.offset);
             if let Some(version) = Command::raises_to(command) {
                 bare.raise_version(version);
-            } else if Command::is_leap(command)
-                && let Ok(CommandRef::Leap { date_ms }) = CommandRef::decode(command)
-            {
+            } else if let Ok(CommandRef::Leap { date_ms }) = CommandRef::decode(command) {
                 bare.leap(date_ms);
             }
         }

@@ -3,14 +3,11 @@
 
 use alloc::string::ToString;
 
-use palisade_machine::{Applied, ApplyError, Command, Effect};
+use palisade_machine::{Applied, ApplyError, Effect};
 use palisade_types::{Block, Cause, Edge, LogIndex, Mutants, Reply, Time};
 
 use crate::action::{Actions, Note, Stop};
 use crate::shard::Shard;
-
-/// The block of a leap has no more commands.
-const LEAP_BLOCK_MAX: usize = 3;
 
 impl Shard {
     /// Applies one committed block and answers whoever waits for its commands.
@@ -27,8 +24,10 @@ impl Shard {
         self.apply_commands(now, block, out);
         let date = self.replica.machine.date(block.clock_ms());
         self.watches.date(first, date);
-        if block.commands().take(LEAP_BLOCK_MAX).any(Command::is_leap) {
-            self.watches.skip(first..self.replica.machine.revision());
+        // Only the block of a leap moves the revision by more than its commands.
+        let last = self.replica.machine.revision();
+        if last.0 >= first.0 + u64::from(block.count()) {
+            self.watches.skip(first..last);
         }
         if let Some(members) = block.members() {
             out.notes.push(Note::Members(members));

@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_machine::{
-    Applied, ApplyError, FloorError, Lead, Machine, Restore, Restored, Share, SnapshotFault,
+    Applied, ApplyError, EpochLead, FloorError, Machine, Restore, Restored, Share, SnapshotFault,
 };
 use palisade_types::access::Document;
 use palisade_types::hash::hash128;
@@ -59,7 +59,7 @@ pub struct FirstState {
     /// What became of the old state.
     pub restored: Restored,
     /// How far the new epochs will be ahead of the date.
-    pub lead: Lead,
+    pub lead: EpochLead,
     /// The new cluster, of which the state is.
     pub cluster: ClusterId,
     /// The name of the snapshot.
@@ -123,7 +123,7 @@ struct OldShard {
     contents: Contents,
     rules: (Option<Arc<Document>>, ClusterLimits),
     /// The new shards, with their chunks.
-    heirs: Vec<(ShardId, Restored, Lead, Vec<Vec<u8>>)>,
+    heirs: Vec<(ShardId, Restored, EpochLead, Vec<Vec<u8>>)>,
 }
 
 impl Restoration {
@@ -315,7 +315,11 @@ pub fn first_state(
 ///
 /// # Errors
 /// When a block cannot be applied.
-pub fn lead_of(mut state: Machine, blocks: &[Block], clock_ms: u64) -> Result<Option<Lead>, RestoreError> {
+pub fn lead_of(
+    mut state: Machine,
+    blocks: &[Block],
+    clock_ms: u64,
+) -> Result<Option<EpochLead>, RestoreError> {
     blocks.iter().try_for_each(|block| apply(&mut state, block))?;
     let has_begun = state.birth().is_some() && !(blocks.is_empty() && state.provisional_since().is_some());
     Ok(state.last_date_ms(clock_ms).filter(|_| has_begun).map(|date_ms| state.stay_ahead(date_ms)))

@@ -42,8 +42,8 @@ func (c *Client) Read(consistency Consistency) Reader {
 type AsOf struct {
 	// Consistency is the level at which the read was served.
 	Consistency Consistency `json:"consistency"`
-	// Revision is the revision of the shard, not of the key. For a list that covers several shards, Revision is the
-	// highest of their revisions.
+	// Revision is the revision of the shard, not of the key. For a list that covers several shards, Revision is the sum
+	// of their revisions.
 	Revision uint64 `json:"revision,string"`
 }
 

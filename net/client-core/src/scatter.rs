@@ -49,7 +49,7 @@ pub fn shard_of_session(session: SessionId, shards: u32) -> ShardId {
     if session.shard.0 < shards { session.shard } else { ShardId(0) }
 }
 
-/// The answer to `query`, from those to all of [`split`], in its order. Its revision is the highest of theirs, and its
+/// The answer to `query`, from those to all of [`split`], in its order. Its revision is the sum of theirs, and its
 /// consistency the weakest. If one is a refusal, or no answer to such a query, that one is returned.
 pub fn merge(query: &Query, mut replies: Vec<Reply>) -> Reply {
     if replies.len() <= 1 {
@@ -97,9 +97,9 @@ pub fn merge(query: &Query, mut replies: Vec<Reply>) -> Reply {
 /// What several reads promise together.
 pub fn joined(marks: impl IntoIterator<Item = ReadMark>) -> ReadMark {
     let nothing = ReadMark { consistency: Consistency::Linearizable, revision: Revision(0) };
-    marks.into_iter().fold(nothing, |all, mark| ReadMark {
-        consistency: all.consistency.max(mark.consistency),
-        revision: all.revision.max(mark.revision),
+    marks.into_iter().fold(nothing, |sum, mark| ReadMark {
+        consistency: sum.consistency.max(mark.consistency),
+        revision: sum.revision.plus(mark.revision),
     })
 }
 

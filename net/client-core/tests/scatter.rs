@@ -100,6 +100,7 @@ fn paging_through_the_merge_gives_the_sorted_union_however_short_the_pages_of_sh
         if list == 0 {
             all.sort_by_key(|key| session_of(key, shards));
         }
+        let sum = ReadMark { revision: Revision(10 * u64::from(shards)), ..READ };
         let mut seen = 0;
         for round in 0.. {
             assert!(round < 1_000, "seed {seed} does not get on");
@@ -115,7 +116,7 @@ fn paging_through_the_merge_gives_the_sorted_union_however_short_the_pages_of_sh
             };
             let merged = merge(&query, split(&query, shards).unwrap().into_iter().map(answer).collect());
             let full = rows.min(left.len());
-            let is_right = |n: &usize| merged == page(list, &left[..*n], *n < left.len(), READ, shards);
+            let is_right = |n: &usize| merged == page(list, &left[..*n], *n < left.len(), sum, shards);
             let n = (0..=full).find(is_right).unwrap_or_else(|| panic!("seed {seed}: {merged:?}"));
             assert!(is_short || n == full, "seed {seed}: a page is shorter than it need be");
             seen += n;
@@ -143,7 +144,8 @@ fn a_key_a_whole_tag_and_a_session_need_one_shard_and_a_log_must_be_named() {
 fn a_merged_page_is_as_weak_as_the_weakest_and_one_refusal_refuses_all() {
     let (query, by_lease) = (query(1, None, 5, 2), ReadMark { consistency: Consistency::Lease, ..READ });
     let [strong, weak] = [READ, by_lease].map(|read| page(1, &[], false, read, 2));
-    assert_eq!(merge(&query, vec![weak, strong.clone()]), page(1, &[], false, by_lease, 2));
+    let sum = ReadMark { revision: Revision(20), ..by_lease };
+    assert_eq!(merge(&query, vec![weak, strong.clone()]), page(1, &[], false, sum, 2));
     let refused = Reply::Refused(Refusal::InUse);
     assert_eq!(merge(&query, vec![strong, refused.clone()]), refused);
 }
@@ -167,11 +169,11 @@ fn a_search_continues_where_the_slowest_shard_has_stopped_or_where_the_page_is_f
     };
     let search =
         |rows| Query::Search(Search { values: false, text: None, prefix: None, after: None, rows }.into());
-    let (whole, stopped) = (step(&["a", "d", "x"], None, &["e", "y"], 1), step(&["b"], Some("m"), &[], 3));
+    let (whole, stopped) = (step(&["a", "d", "x"], None, &["e", "y"], 1), step(&["b"], Some("m"), &[], 1));
     let replies = vec![whole.clone(), stopped, step(&[], Some("p"), &[], 1)];
     assert_eq!(merge(&search(9), replies.clone()), step(&["a", "b", "d"], Some("m"), &["e"], 3));
     assert_eq!(merge(&search(2), replies), step(&["a", "b"], Some("b"), &[], 3));
-    let replies = vec![whole, step(&["b"], None, &[], 2)];
+    let replies = vec![whole, step(&["b"], None, &[], 1)];
     assert_eq!(merge(&search(4), replies), step(&["a", "b", "d", "x"], None, &["e", "y"], 2));
 }
 
@@ -183,7 +185,7 @@ fn the_longest_waits_of_all_shards_come_first_also_if_one_has_given_up_its_searc
         Reply::FoundLocks { read, rows: rows.iter().map(row).collect(), more }
     };
     let replies =
-        vec![found(&[("z", 9), ("a", 1)], false, 1), found(&[], true, 3), found(&[("m", 5)], false, 1)];
+        vec![found(&[("z", 9), ("a", 1)], false, 1), found(&[], true, 1), found(&[("m", 5)], false, 1)];
     let find = |rows| Query::FindLocks { state: LockState::Awaited, prefix: None, rows };
     assert_eq!(merge(&find(2), replies.clone()), found(&[("z", 9), ("m", 5)], true, 3));
     assert_eq!(merge(&find(9), replies), found(&[("z", 9), ("m", 5), ("a", 1)], true, 3));
@@ -201,7 +203,10 @@ fn each_shard_is_asked_for_the_actors_of_its_own_sessions() {
         Reply::Actors { read: READ, rows: sessions.into_iter().map(row).collect() }
     };
     let merged = merge(&query, split(&query, 4).unwrap().into_iter().map(answer).collect());
-    assert_eq!(merged, Reply::Actors { read: READ, rows: sessions.map(row).into() });
+    assert_eq!(
+        merged,
+        Reply::Actors { read: ReadMark { revision: Revision(20), ..READ }, rows: sessions.map(row).into() }
+    );
 }
 
 #[test]

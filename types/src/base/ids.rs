@@ -81,6 +81,12 @@ impl Revision {
         Revision(self.0 + 1)
     }
 
+    /// Adds the revision of another shard. The sum changes whenever either does, and wraps around to stay exact in a
+    /// double.
+    pub fn plus(self, other: Revision) -> Revision {
+        Revision(self.0.wrapping_add(other.0) % (1 << 53))
+    }
+
     /// The highest revision below this one. Returns 0 for 0.
     pub fn prev(self) -> Revision {
         Revision(self.0.saturating_sub(1))

@@ -67,7 +67,7 @@ impl Client {
     ///
     /// With several shards, every listing queries all shards, and fails if any shard does not answer. The exception is
     /// a listing by a prefix that contains a complete `{tag}`, which queries only one shard. The shards are not read at
-    /// the same instant, and the page's revision is the highest of their revisions.
+    /// the same instant, and the page's revision is the sum of their revisions.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {

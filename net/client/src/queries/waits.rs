@@ -20,7 +20,7 @@ const SHARD_ROWS_MAX: usize = 250_000;
 const OTHER_SHARDS_WITHIN: Duration = Duration::from_secs(4);
 
 /// Reads the waits in the shards `asked`, and the holders of the key `also`. `shards` is the total number of shards.
-/// The revision of the answer is the highest of the shards' revisions.
+/// The revision of the answer is the sum of the shards' revisions.
 ///
 /// # Errors
 /// Returns the first error from `ask` for a required shard, or the result of `unexpected` if a reply is not a page of

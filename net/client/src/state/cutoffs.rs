@@ -10,9 +10,9 @@ const CUTOFFS_KEPT: usize = 1_024;
 /// A revision of each shard that is meant. Those of two shards say nothing about each other.
 pub(crate) type Revisions = Vec<(ShardId, Revision)>;
 
-/// A number that names these revisions, and changes when any of them rises. It wraps around, to stay exact in a double.
+/// A number that names these revisions, and changes when any of them rises.
 pub(crate) fn sum(revisions: &Revisions) -> Revision {
-    Revision(revisions.iter().fold(0, |sum, (_, revision)| revision.0.wrapping_add(sum)) % (1 << 53))
+    revisions.iter().fold(Revision(0), |sum, (_, revision)| sum.plus(*revision))
 }
 
 /// The revisions behind the sums that a client has handed out, the oldest first.

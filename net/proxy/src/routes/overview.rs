@@ -10,7 +10,7 @@ use palisade_types::reply::Consistency::Stale;
 use palisade_types::restart::RestartAdvice;
 use palisade_types::shards::all_shards;
 use palisade_types::shards::node_address;
-use palisade_types::{NodeId, Reply, ShardId};
+use palisade_types::{NodeId, Reply, Revision, ShardId};
 use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -86,7 +86,7 @@ struct Glance {
     clock_ms: u64,
     /// The number of commands that have been applied.
     commands: u64,
-    /// The current revision, or the highest revision of several shards. Absent if the node cannot serve reads.
+    /// The current revision, or the sum of several modulo 2^53. Absent if the node cannot serve reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<Digits>,
     /// The number of sessions.
@@ -368,9 +368,9 @@ async fn word_of(reader: &Reader, shard: ShardId) -> Result<Box<Word>, Problem> 
 }
 
 /// A node's overview has only the position in the log, but every read has a revision.
-async fn revision_of(reader: &Reader, shard: ShardId) -> Option<u64> {
+async fn revision_of(reader: &Reader, shard: ShardId) -> Option<Revision> {
     match within_patience(shard, reader.ask(shard, Stale, Query::WhoAmI)).await {
-        Ok(Reply::Access { read, .. }) => Some(read.revision.0),
+        Ok(Reply::Access { read, .. }) => Some(read.revision),
         _ => None,
     }
 }
@@ -380,9 +380,10 @@ async fn overview(reader: Reader, _: Nothing) -> Result<Json<Overview>, Problem>
     let revisions = join_all(all_shards(shards).map(|shard| revision_of(reader, shard)));
     let (overview, revisions) = join(of_shards(reader, shards), revisions).await;
     let mut overview = overview?;
-    overview.whole.revision = revisions.iter().flatten().copied().max().map(Digits);
+    overview.whole.revision =
+        revisions.iter().flatten().copied().reduce(Revision::plus).map(|it| Digits(it.0));
     for (shard, revision) in overview.shards.iter_mut().flatten().zip(revisions) {
-        shard.overview.iter_mut().for_each(|it| it.revision = revision.map(Digits));
+        shard.overview.iter_mut().for_each(|it| it.revision = revision.map(|it| Digits(it.0)));
     }
     Ok(Json(overview))
 }

@@ -45,7 +45,7 @@ fn a_peer_hello_ends_with_its_extras_and_whatever_a_later_version_adds() {
     let (_, sample) = all().into_iter().find(|(name, _)| name == "peer hello, of shard 2").unwrap();
     let Message::PeerHello(hello) = sample else { panic!("a hello") };
     let (mut extras, mut bytes) = (palisade_wire::PeerExtras::default(), Vec::new());
-    (extras.token, extras.is_probe, extras.serving) = (Some(5), true, Some(palisade_types::LogIndex(9)));
+    (extras.token, extras.is_probe, extras.serving) = (Some(5), true, Some(palisade_types::Revision(9)));
     (extras.identity, extras.address) = (Some(palisade_types::ClusterIdentity(7)), "a:1".to_owned());
     hello.encode_with(&extras, &mut bytes);
     let (token, identity, serving) = (5_u128.to_le_bytes(), 7_u64.to_le_bytes(), 9_u64.to_le_bytes());

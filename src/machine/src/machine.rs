@@ -401,10 +401,8 @@ impl Machine {
             CommandRef::Campaign { session, ticket, key: spelled, value, wait } => {
                 let (key, _) = self.locks.wanted(spelled, None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
-                let wish = Wish {
-                    value: Some(Value::from(value)),
-                    ..Wish::new(key, spelled, Class::Election, flags)
-                };
+                let value = Some(Value::from(value));
+                let wish = Wish { value, ..Wish::new(key, spelled, Class::Election, flags) };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Proclaim { session, ticket, leads, value } => {

@@ -305,6 +305,17 @@ impl Model {
         Ok(())
     }
 
+    fn raise_version(&mut self, version: ClusterVersion) -> Result<(), ApplyError> {
+        if version > ClusterVersion::NEWEST {
+            return Err(ApplyError::Newer { index: self.index(), version });
+        }
+        if self.version.0 < 12 && version.0 >= 12 {
+            self.seen_ttls.extend(self.sessions.iter().map(|session| session.ttl_ms));
+        }
+        self.version = self.version.max(version);
+        Ok(())
+    }
+
     fn index(&self) -> LogIndex {
         LogIndex(self.now.0 - self.skipped)
     }
@@ -423,15 +434,7 @@ impl Model {
             Command::ClaimResource { resource, key } => {
                 effects.push(Effect::Reply(self.claim_resource(at.revision, caller, &resource, &key)));
             }
-            Command::RaiseVersion { version } => {
-                if version > ClusterVersion::NEWEST {
-                    return Err(ApplyError::Newer { index: self.index(), version });
-                }
-                if self.version.0 < 12 && version.0 >= 12 {
-                    self.seen_ttls.extend(self.sessions.iter().map(|session| session.ttl_ms));
-                }
-                self.version = self.version.max(version);
-            }
+            Command::RaiseVersion { version } => self.raise_version(version)?,
             Command::Leap { date_ms } => self.leap(date_ms),
             Command::SeenTtl { ttl_ms } => {
                 self.seen_ttls.extend((self.version.0 >= 12).then_some(ttl_ms.min(3_600_000)))

@@ -358,7 +358,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
             run.try_a_ttl(&mut leaders);
         }
         if shape.leaps && leaders.per_mille(30) {
-            run.world.apply(&Command::Leap { date_ms: pools::DATE + n as u64 + leaders.below(100) });
+            run.world.apply(&Command::Leap { date_ms: pools::DATE + n + leaders.below(100) });
         }
         if shape.changing && n > 200 && leaders.per_mille(40) {
             run.change_a_limit(&mut leaders);

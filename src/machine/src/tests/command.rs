@@ -17,7 +17,8 @@ fn samples() -> Vec<Command> {
     let pin = |pinned| Command::PinResource { resource: name("db"), key: name("k"), pinned };
     let (session, ticket) = (SessionId { shard: ShardId(3), opened: Revision(77) }, Ticket(5));
     let offers = [Command::ExpectOffer { session, ticket }, Command::WithdrawOffer { session, ticket }];
-    samples_up_to_version_8().into_iter().chain([pin(true), pin(false)]).chain(offers).collect()
+    let leaps = [Command::Leap { date_ms: pools::DATE }, Command::SeenTtl { ttl_ms: 600_000 }];
+    samples_up_to_version_8().into_iter().chain([pin(true), pin(false)]).chain(offers).chain(leaps).collect()
 }
 
 fn samples_up_to_version_8() -> Vec<Command> {
@@ -106,8 +107,6 @@ fn samples_up_to_version_8() -> Vec<Command> {
         },
         pools::resize(&caller, "gpus", 8, 10_000),
         Command::Date { ms: pools::DATE },
-        Command::Leap { date_ms: pools::DATE },
-        Command::SeenTtl { ttl_ms: 600_000 },
         writes::write(session, 9, &[], &[writes::set("k")]),
         longest_write(session),
         Command::Cancel { session, ticket, timeout: true },

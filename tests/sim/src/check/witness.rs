@@ -202,8 +202,8 @@ impl Witness {
         self.over_quota
     }
 
-    /// The revision that clients see of the state at an index. If no node has applied that index yet, the result is above
-    /// every revision that a client can have seen.
+    /// The revision that clients see of the state at an index. If no node has applied that index yet, the result is
+    /// above every revision that a client can have seen.
     pub(crate) fn revision_at(&self, index: LogIndex) -> Revision {
         self.shown.get(index.0 as usize).copied().unwrap_or(self.revision.next())
     }

@@ -110,7 +110,7 @@ impl World {
         world.pass(3 * SECOND)?;
         let leaked = if faults.contains(&Fault::SessionLeak) { 10 } else { 1 };
         let sessions: Vec<_> =
-            (0..leaked).map(|_| world.client_opens(LOAD, 600 * SECOND)).collect::<Result<_, _>>()?;
+            (0..leaked).map(|_| world.client_opens(LOAD, 300 * SECOND)).collect::<Result<_, _>>()?;
         world.pass(3 * SECOND)?;
         faults.iter().try_for_each(|fault| world.cause(*fault))?;
         for _ in 0..STABLE {

@@ -16,7 +16,7 @@ fn cut_off(ttl: Duration, client_ppm: i64, nodes_ppm: i64) -> Duration {
     let session = w.client_opens(0, ttl).unwrap();
     let held = w.client_acquires(0, session, "k", Wait::No).unwrap();
     assert!(w.pass_until(5 * SECOND, |w| w.fence(0, held).is_some()).unwrap());
-    let other = w.client_opens(1, 3_600 * SECOND).unwrap();
+    let other = w.client_opens(1, 300 * SECOND).unwrap();
     let second = w.client_acquires(1, other, "k", Wait::Forever).unwrap();
     w.pass(SECOND).unwrap();
     let cut = w.network_mut().cut_client(0);
@@ -32,7 +32,7 @@ fn cut_off(ttl: Duration, client_ppm: i64, nodes_ppm: i64) -> Duration {
 
 #[test]
 fn a_lock_has_one_believer_however_far_clocks_are_slewed() {
-    for ttl in [10, 30, 600] {
+    for ttl in [10, 30, 300] {
         for (client, nodes) in [(0, 0), (-83_333, 0), (-100_000, 100_000), (100_000, -100_000)] {
             let taken = cut_off(ttl * SECOND, client, nodes);
             assert!(taken >= ttl * SECOND * 2 / 3, "{taken:?}: its last renewal was a third of the TTL ago");

@@ -55,8 +55,8 @@ impl Clients {
                 self.cluster_name
             )
             .hint(
-                "check that all endpoints belong to one cluster (nodes restored from a backup with \
-                 different --as-of values form separate clusters)",
+                "check that all endpoints belong to one cluster (nodes that were restored from different \
+                 backups form separate clusters)",
             );
             return sockets.refuse(id, RefusedReason::Cluster, text);
         }

@@ -73,7 +73,7 @@ fn a_guard_has_its_conflict_with_the_grant_until_the_other_key_is_retired() {
     let cluster = registering();
     run(async {
         let client = client(cluster.endpoints());
-        let session = client.session().ttl(10 * PATIENCE).open().await.expect("a session");
+        let session = client.session().ttl(5 * PATIENCE).open().await.expect("a session");
         let other_of = async |key| {
             let guard = session.fenced(key, "db").acquire().await.expect("a grant");
             let other = guard.conflict().map(|conflict| conflict.other.to_string());

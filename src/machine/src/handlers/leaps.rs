@@ -5,6 +5,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
+use palisade_types::time::millis;
 use palisade_types::{ClusterVersion, Epoch, Revision};
 
 use crate::machine::Machine;
@@ -47,6 +48,11 @@ impl Machine {
             // Earlier releases could restore a cluster far ahead of the date.
             if self.leaps.floor == Epoch(0) {
                 self.keep_lead(date_ms, self.highest_epoch());
+            }
+            // A backup that was taken while the clocks were ahead has no lead, because its own dates are ahead too.
+            // The margin is for the numbers that the old cluster has used since.
+            if let (None, Some(ahead)) = (self.leaps.birth, self.ahead_of(date_ms)) {
+                self.keep_lead(date_ms.saturating_sub(millis(ahead / 16)), self.highest_epoch());
             }
             let (date, leaps) = (number_of(date_ms), &mut self.leaps);
             if date + leaps.revision_lead <= REVISION_MAX {

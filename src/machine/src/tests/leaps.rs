@@ -151,3 +151,23 @@ fn no_leap_takes_a_number_beyond_what_a_double_holds() {
         assert!(machine.revision().0.max(machine.next_epoch(Epoch(0)).0) < (1 << 53) - (1 << 47));
     }
 }
+
+#[test]
+fn restores_of_a_backup_that_was_taken_while_the_clocks_were_ahead_pass_what_came_after_it() {
+    for ahead_ms in [3_600_000, YEAR, 150 * YEAR] {
+        // The clocks stay wrong for another minute.
+        let mut used = number(TODAY + ahead_ms + 60_000);
+        for date_ms in [TODAY + 61_000, TODAY + 65_000] {
+            let mut w = world_at(ClusterVersion::LEAPS);
+            w.apply(&Command::Leap { date_ms: TODAY + ahead_ms });
+            let (machine, by) = (&mut w.machine, name("a test"));
+            let at = Applied { index: machine.index().next(), clock_ms: 0 };
+            machine.restore_as_new(at, Epoch(0), by.clone(), by).unwrap();
+            machine.stay_ahead(TODAY + ahead_ms);
+            apply(machine, &Command::Leap { date_ms });
+            let first = machine.revision().0.min(machine.next_epoch(Epoch(0)).0);
+            assert!(first > used && machine.ahead_of(date_ms).is_none(), "{first} after {used}");
+            used = first + number(3_000);
+        }
+    }
+}

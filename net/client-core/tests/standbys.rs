@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use palisade_client_core::upstream::{self, CallId, Upstream};
 use palisade_client_core::{
-    Action, Core, CoreConfig, Event, LinkRole, SessionHandle, SessionSpec, SideLinks, Watch, WatchFrom,
-    WatchId, Watches,
+    Action, Core, CoreConfig, Event, LinkId, LinkRole, SessionHandle, SessionSpec, SideLinks, Watch,
+    WatchFrom, WatchId, Watches,
 };
 use palisade_types::{NodeId, Selector, SessionToken, Term};
 use palisade_wire::{Kind, Push, Request, Wait};
@@ -428,6 +428,87 @@ fn a_leader_that_is_only_busy_is_not_reported() {
         assert!(c.dialed().iter().filter(|node| **node == 1).count() >= 2, "{state:?}");
         assert!(c.asked.iter().all(|(.., request)| request.kind() != Kind::Unreached), "{state:?}");
     }
+}
+
+/// A session with a TTL of 6 s that was just opened at node 1.
+fn short_lived() -> Cluster<Core> {
+    let mut c = client(config(1..=3), ALLOWED, 1);
+    let spec = SessionSpec { ttl: ms(6_000), ..SessionSpec::default() };
+    c.client.open_session(c.now, spec, SessionToken(9));
+    c.forget();
+    c
+}
+
+/// Waits until the main link is at this stopped node, which then says that it has queued the handshake.
+fn queue_at(c: &mut Cluster<Core>, node: u32) -> LinkId {
+    let main = |c: &Cluster<Core>| {
+        c.links_at(node).into_iter().find(|link| c.client.role(*link) == Some(LinkRole::Main))
+    };
+    for _ in 0..300 {
+        if let Some(link) = main(c) {
+            c.client.queued(c.now, link);
+            c.forget();
+            return link;
+        }
+        c.advance(10);
+    }
+    panic!("node {node} is not dialed");
+}
+
+#[test]
+fn a_lease_in_the_queue_of_a_follower_finds_the_leader_by_late_scouts() {
+    for leader in [1, 3] {
+        let mut c = short_lived();
+        c.node(2).state = State::Stopped;
+        c.kill(1);
+        let link = queue_at(&mut c, 2);
+        c.node(1).state = State::Up;
+        if leader == 3 {
+            c.elect(3, [3, 1]);
+        }
+        c.advance(1_400);
+        assert_eq!((c.dialed(), c.links_at(2)), (vec![], vec![link]));
+        c.client.queued(c.now, link);
+        c.advance(600);
+        assert_eq!(c.times(leader, Kind::Attach).len(), 1, "{leader} leads");
+        c.advance(10_000);
+        assert!(!c.told.iter().any(|told| matches!(told, Action::Event(Event::SessionLost { .. }))));
+    }
+}
+
+#[test]
+fn a_standby_that_has_no_news_does_not_keep_a_lease_in_the_queue_of_a_follower() {
+    let mut c = short_lived();
+    c.advance(2_100);
+    assert_eq!(c.standbys(), [2, 3]);
+    c.node(2).state = State::Stopped;
+    c.reset(2);
+    c.kill(1);
+    queue_at(&mut c, 2);
+    c.node(1).state = State::Up;
+    c.advance(2_000);
+    assert_eq!(c.times(1, Kind::Attach).len(), 1);
+}
+
+#[test]
+fn a_lease_keeps_its_place_in_a_queue_when_scouts_say_that_this_node_leads() {
+    let mut c = short_lived();
+    c.node(2).state = State::Stopped;
+    c.kill(1);
+    let link = queue_at(&mut c, 2);
+    c.elect(2, [2, 3]);
+    c.advance(2_100);
+    assert_eq!((c.dialed(), c.links_at(2)), (vec![1, 3], vec![link]));
+}
+
+#[test]
+fn a_lease_in_the_queue_of_a_named_leader_sends_no_scouts() {
+    let mut c = short_lived();
+    c.node(2).state = State::Stopped;
+    c.elect(2, [3, 1]);
+    let link = queue_at(&mut c, 2);
+    c.advance(2_500);
+    assert_eq!((c.dialed(), c.links_at(2)), (vec![], vec![link]));
 }
 
 #[test]

@@ -220,24 +220,28 @@ impl<T> Connection<T> {
 
     /// The node has done its part of a TLS handshake.
     pub(super) fn secured(&mut self, now: Time, id: LinkId, left: Duration) {
-        self.prolong(id, now + timeout(Wait::Secured, &self.config, left));
+        self.prolong(now, id, timeout(Wait::Secured, &self.config, left), left);
     }
 
     /// The node has given a sign of life from its queue of handshakes. A lease needs the leader, and when all clients have
     /// lost it at once, to leave only lengthens the queue. An owner without a lease may be served elsewhere.
     pub(super) fn queued(&mut self, now: Time, id: LinkId, left: Duration) {
         if left == Duration::MAX {
-            self.prolong(id, now);
+            self.prolong(now, id, Duration::ZERO, left);
         } else if let Some(waited) = self.main(id).map(|link| now.since(link.heard)) {
-            self.prolong(id, now + timeout(Wait::Queued { waited }, &self.config, left));
+            self.prolong(now, id, timeout(Wait::Queued { waited }, &self.config, left), left);
         }
     }
 
-    /// The node lives and is at work on this link, so that no scout is needed.
-    fn prolong(&mut self, id: LinkId, until: Time) {
+    /// The node lives and is at work on this link, so that no scout is needed until a third of what is left of the
+    /// lease has gone. Earlier scouts would multiply the handshakes of a crowd.
+    fn prolong(&mut self, now: Time, id: LinkId, time: Duration, left: Duration) {
         let link = self.link.as_mut().filter(|link| link.id == id).or_else(|| self.sides.link(id));
         if let Some(link) = link.filter(|link| link.peer().is_none()) {
-            (link.due, link.is_in_line) = (link.due.max(until), true);
+            (link.due, link.is_in_line) = (link.due.max(now + time), true);
+            if left < Duration::MAX {
+                link.costly_at = link.costly_at.min(now + left / 3);
+            }
         }
     }
 

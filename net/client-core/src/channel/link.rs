@@ -120,6 +120,8 @@ pub(crate) struct Link<T> {
     pub(crate) stands_by: bool,
     /// The node has shown that it is at work on the handshake.
     pub(crate) is_in_line: bool,
+    /// From when the wait in that line has taken too much of a lease. `FAR` without either.
+    pub(crate) costly_at: Time,
     /// When it was pinged, unless anything has arrived since.
     pub(crate) pinged_at: Option<Time>,
     /// The node has answered a request or a ping.
@@ -152,6 +154,7 @@ impl<T> Link<T> {
             report_at: Time::ZERO,
             stands_by: false,
             is_in_line: false,
+            costly_at: Time::FAR,
             pinged_at: None,
             has_answered: false,
             is_patient: false,

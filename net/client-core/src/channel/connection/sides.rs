@@ -1,8 +1,8 @@
 //! Links beside the main link, one to a node at most. They carry no work, and hear who leads.
 //!
 //! A *standby* is dialed in a quiet time, so that a failover needs no handshake. A *scout* is dialed in need, when the
-//! main link owes an answer and there is no standby. It becomes a standby when its node has greeted. So does a main link
-//! that is left for the leader.
+//! main link owes an answer and there is no standby, or when a lease runs down in a queue of handshakes. It becomes a
+//! standby when its node has greeted. So does a main link that is left for the leader.
 
 use ::core::time::Duration;
 use alloc::string::String;
@@ -173,7 +173,9 @@ impl<T> Connection<T> {
             let least = if sides.is_any_up() { RIPE_AGAIN } else { RIPE };
             (sides.ripe_at, sides.look_at) = (now + jittered(least, &mut self.rng), Time::ZERO);
         }
-        let scout_at = if sides.is_any_up() { Time::FAR } else { slow_at };
+        // A standby tells only of a new leader, and who waits in line may have to get back to the old one.
+        let is_in_line = main.is_none() && self.link.as_ref().is_some_and(|link| link.is_in_line);
+        let scout_at = if sides.is_any_up() && !is_in_line { Time::FAR } else { slow_at };
         if main.is_some() && (sides.afresh_at..=now).contains(&scout_at) {
             self.scout_afresh(now);
         }
@@ -213,6 +215,8 @@ impl<T> Connection<T> {
     fn slow_at(&self, need: Need) -> Time {
         let Some(link) = self.link.as_ref().filter(|_| need.link) else { return Time::FAR };
         let is_owed = match link.peer() {
+            // The line may be a follower's.
+            None if link.is_in_line && self.search.reason != Reason::Named => return link.costly_at,
             None => !link.is_in_line,
             Some(_) => need.leader && link.is_asked(),
         };

@@ -118,7 +118,9 @@ impl Node {
     }
 
     fn lead(&mut self) {
-        self.shard.handle(self.now, UNSET_CLOCK, &mut Actions::default());
+        if self.shard.date_ms(self.now).is_none() {
+            self.shard.handle(self.now, UNSET_CLOCK, &mut Actions::default());
+        }
         for _ in 0..100 {
             if self.shard.is_serving() {
                 return;

@@ -164,9 +164,9 @@ fn what_is_wrong_with_a_chunk_is_said() {
     flipped[HEADER] ^= 1;
     assert!(matches!(restore().push(&flipped), Err(SnapshotFault::Damaged { chunk: 0, .. })));
     let mut newer = whole[0].clone();
-    newer[4] = 9;
+    newer[4] = 10;
     seal(&mut newer);
-    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 9 }));
+    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 10 }));
     let mut other_format = whole[0].clone();
     other_format[4] = other_format[4] % 6 + 1;
     seal(&mut other_format);

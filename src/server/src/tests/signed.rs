@@ -131,12 +131,13 @@ fn hand_out_fences_in_every_way(node: &Node) -> u64 {
     let session = first.session;
     let acquire = first.acquire(1, Class::Fenced, "k", Wait::No);
     let granted = first.granted(&acquire);
+    let exclusive = granted.0.epoch();
     assert_eq!(check("a grant", granted), check("a repeated answer", first.granted(&acquire)));
     let cancelled = first.granted(&Request::Cancel { session, ticket: Ticket(1) });
     check("a grant that came before the cancel", cancelled);
     let downgrade = Request::Downgrade { session, ticket: Ticket(2), holds: Ticket(1) };
     let (shared, _) = check("a downgrade", first.granted(&downgrade));
-    assert_eq!(shared.epoch().0, 2);
+    assert_eq!(shared.epoch().0, exclusive.0 + 1);
     check("a repeated downgrade", first.granted(&downgrade));
 
     let mut second = Client::new(node, 2);

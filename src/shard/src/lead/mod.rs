@@ -19,7 +19,7 @@ use core::time::Duration;
 
 use palisade_machine::Garbage;
 use palisade_raft::Role;
-use palisade_types::{BlockBuilder, ConnId, LogIndex, NodeId, Refusal, Reply, Term, Time};
+use palisade_types::{BlockBuilder, ClusterVersion, ConnId, LogIndex, NodeId, Refusal, Reply, Term, Time};
 
 use self::claims::offers::Offers;
 use self::claims::wait_timers::Waits;
@@ -157,6 +157,7 @@ impl Lead {
 
     pub(crate) fn on_block_applied(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
         self.window.applied(now, replica.applied);
+        self.leaps.is_raising &= replica.machine.version() < ClusterVersion::LEAPS;
         self.begin_serving(replica, now, out);
     }
 

@@ -109,6 +109,7 @@ fn the_removal_of_a_running_node_causes_no_false_problem_then_or_later() {
     for gone in 0..3 {
         let mut c = Cluster::founded_with(founded);
         c.pass(3 * SECOND);
+        c.exchange_health();
         let last_reports = [(); 3].map(|()| c.health_report(gone));
         c.send(c.leader().expect("a leader"), operate(change(None, Some(id(gone).0))));
         while c.nodes[gone].shard.raft().leads() && c.nodes[gone].shard.raft().is_voter(id(gone)) {

@@ -244,6 +244,7 @@ fn lives_on_under_who_was_told(mutants: Mutants) -> bool {
     c.isolate(third);
     c.pass(Duration::from_millis(150));
     c.cut.clear();
+    c.tell_date(third);
     for (after, to) in [(850, second), (500, third)] {
         c.pass(Duration::from_millis(after));
         let leader = c.leader().expect("a leader");

@@ -38,6 +38,7 @@ fn restart(c: &mut Cluster, at: usize) {
         .expect("a whole directory");
     let state = loader.finish(id).expect("a state");
     c.nodes[at].shard = Shard::new(config, recovered, Some(state), 88 + at as u64, c.now).expect("a shard");
+    c.nodes[at].shard.handle(c.now, UNSET_CLOCK, &mut Actions::default());
 }
 
 #[test]

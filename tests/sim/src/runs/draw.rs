@@ -140,8 +140,7 @@ impl Options {
         if matches!(profile, Profile::Watches | Profile::Proxies | Profile::Tokens) {
             watcher::aim_at_sharing(&mut options, &mut apart);
         }
-        let spread = Duration::from_millis(if profile == Profile::Pools { 60_000 } else { 300 });
-        options.dates = Dates::draw(seed, options.nodes, spread, options.storm);
+        options.dates = Dates::draw(seed, options.nodes, spread_of_clocks(profile), options.storm);
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
         let timeout = options.raft.election_min;
@@ -432,4 +431,8 @@ fn draw_shard(rng: &mut Rng) -> ShardOptions {
         watch_deliveries: 1_000,
         watches_per_connection: 1_000,
     }
+}
+
+fn spread_of_clocks(profile: Profile) -> Duration {
+    Duration::from_millis(if profile == Profile::Pools { 60_000 } else { 300 })
 }

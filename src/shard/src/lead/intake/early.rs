@@ -26,7 +26,7 @@ pub(in crate::lead) type EarlyRequests = VecDeque<Early>;
 
 impl Lead {
     fn is_settled(&self) -> bool {
-        self.serving && !self.raising
+        self.serving && !self.raising && !self.leaps.is_raising
     }
 
     /// Whether a request that finds this leader busy should wait.

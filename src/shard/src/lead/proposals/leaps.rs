@@ -25,6 +25,8 @@ pub(in crate::lead) struct Leaps {
     seen_ttl_ms: u32,
     /// A leap is due, but the voters have not told the date yet.
     pub(in crate::lead) is_awaited: bool,
+    /// A leap that raises the version is on its way through the log.
+    pub(in crate::lead) is_raising: bool,
 }
 
 impl Lead {
@@ -58,9 +60,14 @@ impl Lead {
             let Ok(block) = replica.raft.propose(block, replica.clock.now_ms(now)) else { return false };
             self.proposed = block.last();
         }
-        let seen_ttl_ms = replica.seen_ttl_ms;
-        self.leaps =
-            Leaps { gaps: Some(gaps), date: (now, date_ms), readings, seen_ttl_ms, is_awaited: false };
+        self.leaps = Leaps {
+            gaps: Some(gaps),
+            date: (now, date_ms),
+            readings,
+            seen_ttl_ms: replica.seen_ttl_ms,
+            is_awaited: false,
+            is_raising: replica.machine.version() < ClusterVersion::LEAPS,
+        };
         true
     }
 

@@ -199,6 +199,25 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
 }
 
 #[test]
+fn a_restore_waits_for_the_longest_ttl_whichever_shard_has_it() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_sharded(2);
+    cluster.prints("palisade --timeout 1m backup short");
+    cluster.prints("palisade --timeout 1m limits set ttl-max=20m && palisade --timeout 1m backup long");
+    cluster.kill_all();
+    let restore =
+        format!("palisade restore mixed --cluster test --node 1 --peers 1={} new", cluster.endpoint(1));
+    for (shard, shards) in [(0, 2), (1, 2), (1, 4)] {
+        // The files of one backup can be of different times.
+        cluster.prints(&format!("rm -rf mixed new; cp -r short mixed; cp long/shard-{shard}.backup mixed"));
+        let mut waiting = cluster.spawn(&format!("{restore} --shards {shards}"));
+        until("it waits", || waiting.stderr().contains("--no-wait").then_some(()));
+        has(&waiting.stderr(), "waiting 20 min");
+        waiting.kill();
+    }
+}
+
+#[test]
 fn a_backup_of_several_shards_goes_through_pipes_and_is_refused_if_it_is_cut_short() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_sharded(4);

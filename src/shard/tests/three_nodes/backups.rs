@@ -183,7 +183,7 @@ fn a_backup_outlasts_a_snapshot_that_was_being_written_when_it_was_planned() {
     // With the first snapshot of all, and with a later one.
     for (earlier, at) in [(1, 0), (1, 1), (1, 2), (60, 0), (60, 1), (60, 2)] {
         let mut c = Cluster::new(small);
-        let session = c.open_for(600_000);
+        let session = c.open_for(300_000);
         work(&mut c, session, 1..earlier);
         c.pass(Duration::from_millis(300));
         c.put_off = Some(Vec::new());

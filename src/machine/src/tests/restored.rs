@@ -285,6 +285,30 @@ fn each_later_restore_of_one_backup_has_higher_numbers_however_far_the_backup_is
 }
 
 #[test]
+fn a_restored_cluster_passes_on_its_whole_lead_however_long_after_its_last_leap_it_is_backed_up() {
+    let numbers = |machine: &Machine| (machine.highest_epoch(), machine.revision());
+    for (ahead_ms, floor) in [(20 * HOUR_MS, 0), (2_000 * HOUR_MS, 0), (0, 1 << 52), (0, 1 << 62)] {
+        // Without an election nothing leaps, so the date gains on the numbers.
+        for quiet_ms in [0, 10, 30, 1_000, 100_000].map(|hours| hours * HOUR_MS) {
+            let [mut old, mut new] = [(); 2].map(|()| {
+                let mut machine = leapt_to(DATE_MS + ahead_ms);
+                restored(&mut machine, Epoch(floor)).unwrap();
+                machine.stay_ahead(DATE_MS);
+                append(&mut machine, &Command::Leap { date_ms: DATE_MS });
+                machine
+            });
+            let backup_ms = DATE_MS + quiet_ms;
+            append(&mut old, &Command::Leap { date_ms: backup_ms + HOUR_MS });
+            restored(&mut new, Epoch(0)).unwrap();
+            new.stay_ahead(backup_ms);
+            append(&mut new, &Command::Leap { date_ms: backup_ms + HOUR_MS + 1_000 });
+            let (last, next) = (numbers(&old), numbers(&new));
+            assert!(next.0 > last.0 && next.1 > last.1, "{next:?} after {last:?}, quiet for {quiet_ms} ms");
+        }
+    }
+}
+
+#[test]
 fn the_floor_that_matches_a_lead_is_enough_at_the_first_attempt() {
     let lead = |date_ms, floor| {
         let mut machine = leapt_to(date_ms);

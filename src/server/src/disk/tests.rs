@@ -187,6 +187,30 @@ fn a_failure_names_the_file() {
 }
 
 #[test]
+fn a_missing_file_fails_an_operation_only_once_a_later_look_has_found_no_loss() {
+    in_both_forms(|mut disk, inbox, _| {
+        let (id, file) = (OpId(1), || "wal-1".to_owned());
+        let parts = vec![(0, vec![Bytes::from(vec![1; 4096])])];
+        let [earlier, failed, later] = [1, 2, 3].map(palisade_types::Time::from_millis);
+        for op in [
+            DiskOp::Write { id, file: file(), parts },
+            DiskOp::Truncate { id, file: file(), len: 0 },
+            DiskOp::Rename { id, file: file(), to: "wal-2".to_owned() },
+        ] {
+            disk.start(Owner::Shard, op);
+            let Some(Event::Disk(done)) = wait(&mut disk, &inbox).pop() else { panic!("no end") };
+            assert!(disk.screen(failed, done).is_none());
+            // The failure would end the process, which may have the last copy of the data.
+            for intact_at in [Some(earlier), Some(failed), None] {
+                assert!(disk.follow_probe(intact_at).is_empty(), "{intact_at:?}");
+            }
+            assert!(matches!(disk.follow_probe(Some(later))[..], [Done { result: Err(_), .. }]));
+            assert!(disk.follow_probe(Some(later)).is_empty(), "it ends once");
+        }
+    });
+}
+
+#[test]
 fn a_large_file_is_freed_in_pieces_unless_it_has_another_name() {
     let (dir, mut pace) = (scratch(), Pace::beside(&Arc::default()));
     let (path, link) = (dir.path().join("wal-1"), dir.path().join("link"));

@@ -234,19 +234,20 @@ fn dies_unrenewed(mutants: Mutants) -> bool {
 
 /// Whether a session has its TTL although a node leads that knows of earlier leaderships what was written of them.
 fn lives_on_under_who_was_told(mutants: Mutants) -> bool {
-    let mut c = risen(|config| config.mutants = mutants);
+    // Only a new leader writes the ages, so an age that counts twice is long enough to show.
+    let mut c = risen(|config| (config.mutants, config.ages_every) = (mutants, Duration::from_secs(60)));
     let session = open_as(&mut c, 1, TTL_MS);
     let first = change_leader(&mut c);
     let began = c.now;
     let (second, third) = ((first + 1) % 3, (first + 2) % 3);
     // It hears of that leadership later than the others.
-    room::restart(&mut c, third, |config| config.mutants = mutants);
     c.isolate(third);
     c.pass(Duration::from_millis(150));
+    room::restart(&mut c, third, |config| config.mutants = mutants);
     c.cut.clear();
-    c.tell_date(third);
     for (after, to) in [(850, second), (500, third)] {
         c.pass(Duration::from_millis(after));
+        c.exchange_health();
         let leader = c.leader().expect("a leader");
         let term = term(&c, leader);
         c.ask(leader, transfer(term, Some(to as u32 + 1)));

@@ -65,9 +65,9 @@ impl Node {
 
     fn start(permit: Option<Permit>) -> Arc<Node> {
         let alone = Alone::hidden();
-        // A new cluster takes writes only when it has raised its version.
-        Rival::at(&alone.http).set([("ready", "")]);
         alone.allow_long_ttls();
+        // The scenarios need the HTTP API to be serving too.
+        Rival::at(&alone.http).set([("ready", "")]);
         Arc::new(Node { alone: Mutex::new(alone), _permit: permit })
     }
 }

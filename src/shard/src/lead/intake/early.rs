@@ -25,7 +25,7 @@ pub(crate) struct Early {
 pub(in crate::lead) type EarlyRequests = VecDeque<Early>;
 
 impl Lead {
-    fn is_settled(&self) -> bool {
+    pub(in crate::lead) fn is_settled(&self) -> bool {
         self.serving && !self.raising && !self.leaps.is_raising
     }
 

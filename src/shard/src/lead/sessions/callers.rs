@@ -83,7 +83,7 @@ impl Lead {
 
     /// Whether the cluster has reached a version. While that may be about to change, the client is to ask again.
     pub(crate) fn requires(&self, replica: &Replica, needed: ClusterVersion) -> Result<(), Refusal> {
-        if !self.serving || self.raising { Err(BUSY) } else { replica.requires(needed) }
+        if self.is_settled() { replica.requires(needed) } else { Err(BUSY) }
     }
 
     /// A connection that shows a session's token and has its name may use it. This is no renewal.

@@ -67,9 +67,12 @@ fn an_upgrade_admits_the_ttl_of_one_shard_in_all_and_old_programs_understand_the
         until_says(cluster.port(node), "/readyz", " 200 ");
     }
     until_newest(&cluster, 2);
-    for shard in cluster.object("limits")["shards"].as_array().expect("shards") {
-        assert_eq!(shard["limits"]["ttl_max"]["value"], 1_200_000);
-    }
+    // A node that has just started learns the TTL only when it has replayed the other shard's log.
+    until("the limit in all shards", || {
+        let limits = cluster.object("limits");
+        let shards = limits["shards"].as_array().expect("shards");
+        shards.iter().all(|shard| shard["limits"]["ttl_max"]["value"] == 1_200_000).then_some(())
+    });
     cluster.ends("./old lock --advisory --ttl 21m --timeout 1h a -- true", 64, "limits set ttl-max=21m");
     has(&cluster.prints("./old limits set sessions=77; ./old limits; ./old status"), " 77 ");
 }

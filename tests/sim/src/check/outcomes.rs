@@ -135,12 +135,14 @@ const CANCELLED: &[&str] = &[
 /// its session finish while it is on its way to the log, and a silent session is found ended only if another command has
 /// ended it just before. A withdrawn offer needs a waiter that fails just before its turn, and has a minimum of its own.
 /// A full state refuses neither a session nor a resource, and the limits on their numbers have directed tests.
+/// Dates are the subject of the profile `pools`.
 pub const RARE: &[Row] = &[
     ("time out", &["long finished"]),
     ("expire", &["session ended"]),
     ("offer", &["withdrawn"]),
     ("open", &["quota"]),
     ("claim resource", &["quota"]),
+    ("date", &["told"]),
 ];
 
 /// How a request is refused that makes the log grow which has reached its limit.
@@ -195,9 +197,12 @@ pub const SERVED: &[Row] = &[
 
 /// Answers of nodes that are possible, but too rare to be demanded. A client releases an abandoned write of a lost
 /// session with that session's token, which an old cluster version does not accept. A wait is named only just after a
-/// leader has queued its claim.
-pub const RARELY_SERVED: &[Row] =
-    &[("release", &["not yet"]), ("await", &["session ended", "not attached", "not leader", "busy"])];
+/// leader has queued its claim. A leader that waits long for its first raise of the version refuses every request.
+pub const RARELY_SERVED: &[Row] = &[
+    ("release", &["not yet"]),
+    ("await", &["session ended", "not attached", "not leader", "busy"]),
+    ("renew", &["busy"]),
+];
 
 /// Of commands that free something: the limit of the log does not stop them.
 const COMMANDED: &[&str] = &["not leader", "interrupted", "busy", "not attached", "bad request"];

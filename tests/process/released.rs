@@ -59,6 +59,8 @@ fn an_upgrade_admits_the_ttl_of_one_shard_in_all_and_old_programs_understand_the
     let _half = half_the_host();
     let mut cluster = Cluster::format_released(&release, 2, "");
     (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
+    // The release records TTLs only once it has raised its version, which this command needs too.
+    until_succeeds(&cluster, "./old limits set sessions=78");
     until_succeeds(&cluster, "./old lock --advisory --ttl 20m a -- true");
     cluster.ends("palisade limits set ttl-max=30m", 1, "cluster version 12");
     for node in 1..=3 {

@@ -147,11 +147,21 @@ impl Hosts {
     }
 
     pub(super) fn status(&self, host: Host, shard: u32) -> Option<NodeStatus> {
+        run(self.client(host, shard).status())
+            .ok()
+            .filter(|status| u64::from(status.node.0) == u64::from(host))
+    }
+
+    /// The revision that this host has applied.
+    pub(super) fn revision(&self, host: Host, shard: u32) -> Option<u64> {
+        Some(run(self.client(host, shard).read_stale().whoami()).ok()?.read.revision.0)
+    }
+
+    fn client(&self, host: Host, shard: u32) -> Client {
         let mut config = ClientConfig::new([self.endpoint(host)]);
         config.call_timeout = std::time::Duration::from_secs(1);
         config.seeks_shards = false;
-        let client = Client::connect(config).expect("a client").shard(ShardId(shard));
-        run(client.status()).ok().filter(|status| u64::from(status.node.0) == u64::from(host))
+        Client::connect(config).expect("a client").shard(ShardId(shard))
     }
 }
 

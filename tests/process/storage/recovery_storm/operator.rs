@@ -123,7 +123,8 @@ impl Operator {
         for shard in 0..self.hosts.shards {
             let last = revisions_in(entries, shard, self.hosts.shards).max().unwrap_or(0);
             self.until(&format!("host {host} has revision {last} of shard {shard}"), |hosts| {
-                hosts.status(host, shard).filter(|status| status.applied.min(status.durable).0 >= last)
+                hosts.revision(host, shard).filter(|revision| *revision >= last)?;
+                hosts.status(host, shard).filter(|status| status.durable >= status.applied)
             });
         }
     }

@@ -55,8 +55,8 @@ fn show(clock: SystemClock) -> Time {
     Time(ORIGIN.wrapping_add_signed(t.tv_sec * 1_000_000_000 + t.tv_nsec))
 }
 
-/// Milliseconds since 1970 by this host's wall clock; 0 if that stands before it. Three uses: the date of a
-/// backup, for information, the floor of the epochs of a restore, and the period that `once --slot` names.
+/// Milliseconds since 1970 by this host's wall clock; 0 if that stands before it. It gives the dates of
+/// records and backups, the leaps of epochs and revisions, and the period that `once --slot` names.
 pub fn wall_ms() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))

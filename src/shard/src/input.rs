@@ -61,7 +61,7 @@ pub enum Input {
     /// This node is about to stop: if it leads, it hands over. [`crate::Shard::is_handing_over`] tells how long
     /// that goes on.
     HandOver,
-    /// What this node's wall clock shows, in milliseconds since 1970. It dates records, and decides nothing.
+    /// What this node's wall clock shows, in milliseconds since 1970. It dates records, and moves leaps.
     Date { ms: u64 },
     /// The highest [`palisade_machine::Machine::seen_ttl_ms`] of all shards of this node.
     SeenTtl { ttl_ms: u32 },

@@ -28,6 +28,7 @@ pub(crate) mod proxy;
 pub(crate) mod put;
 pub(crate) mod reads;
 pub(crate) mod restore;
+mod running;
 mod scheduled;
 pub(crate) mod service;
 pub(crate) mod slot;

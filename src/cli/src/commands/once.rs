@@ -1,25 +1,21 @@
 //! `palisade once`: runs a command unless a success of its slot is on record, and records how it ended.
 
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::cell::Cell;
 use std::time::{Duration, SystemTime};
 
 use palisade_client::{
-    AcquireError, CallError, Cause, Client, Guard, LostReason, Refusal, Run, RunState, Session, SessionId,
-    SlotRun, Turn,
+    AcquireError, CallError, Cause, Client, LostReason, Refusal, Run, RunState, Session, SessionId, SlotRun,
+    Turn,
 };
 use palisade_os::{clock, stdio};
-use palisade_types::schedules::JobChange;
-use palisade_types::{Explain, Name};
-use tokio::task::JoinSet;
+use palisade_types::Explain;
 
+use super::running::{Running, Updates};
 use super::scheduled::Start;
 use super::slot;
 use crate::args::{Global, OnceArgs, WaitArgs};
 use crate::connect;
-use crate::exec::hold::{
-    GOODBYE, Got, Granted, LastHolder, Trouble, Wanted, farewell, holder_now, in_session, unless_ended,
-};
+use crate::exec::hold::{Got, LastHolder, Wanted, holder_now, in_session, unless_ended};
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
 use crate::output::span;
@@ -27,27 +23,6 @@ use crate::output::stored::run_text;
 
 /// The pause before a waiter opens a new session.
 const REST: Duration = Duration::from_millis(200);
-/// How long an exit waits for the cluster to store what the job does not depend on.
-const UPDATES_WITHIN: Duration = Duration::from_secs(2);
-
-/// Changes of the job's record, which are sent in the background. Their failure never stops the job.
-#[derive(Clone)]
-struct Updates {
-    client: Client,
-    key: String,
-    sending: Rc<RefCell<JoinSet<()>>>,
-}
-
-impl Updates {
-    fn send(&self, change: JobChange) {
-        let (client, key) = (self.client.clone(), self.key.clone());
-        self.sending.borrow_mut().spawn(async move { drop(client.update_job(&key, change).await) });
-    }
-
-    async fn finish(self) {
-        let _ = tokio::time::timeout(UPDATES_WITHIN, self.sending.take().join_all()).await;
-    }
-}
 
 /// Waits for its turn, runs, records.
 pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> {
@@ -64,7 +39,7 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
         None => slot::resolve(args.slot.as_deref().unwrap_or_default(), now)?,
     };
     let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
-    let updates = Updates { client, key: args.key.to_string(), sending: Rc::default() };
+    let updates = Updates::new(client, &args.key);
     let end = take_turn(global, &args, (&slot, start.as_ref()), &updates, &mut signals).await;
     updates.finish().await;
     end
@@ -240,77 +215,4 @@ fn given_up(last: &SlotRun) -> Failure {
     let hint = format!("to run the slot again, use --slot '{}' --tries {more}", slot.replace('\'', r"'\''"));
     let message = format!("{key}: slot {slot} has no attempts left; last run: {run}").hint(hint);
     Failure::new(status_of(last), message)
-}
-
-/// A slot that runs here.
-struct Running {
-    run: Run,
-    slot: String,
-    max_time: Option<Duration>,
-    updates: Updates,
-}
-
-impl Granted for Running {
-    const LASTS: &str = "the slot runs";
-
-    fn guard(&self) -> &Guard {
-        &self.run
-    }
-
-    fn variable(&self) -> Option<(&'static str, String)> {
-        Some(("PALISADE_SLOT", self.slot.clone()))
-    }
-
-    fn time_limit(&self) -> Option<Duration> {
-        self.max_time
-    }
-
-    fn note_trouble(&self, trouble: Trouble) {
-        let (are_alive, names) = match trouble {
-            Trouble::Killed(names) => (false, names),
-            Trouble::Unkillable(names) => (true, names),
-        };
-        if let Ok(names) = Name::new(&names) {
-            self.updates.send(JobChange::Processes { epoch: self.run.fence().epoch(), are_alive, names });
-        }
-    }
-
-    fn loss(&self, reason: LostReason) -> Failure {
-        let again = format!("; slot {} may run again", self.slot);
-        Failure::new(exit::LOST, super::lock::lost(&self.run, reason).append(again))
-    }
-
-    async fn withdraw(self, global: &Global, _: &mut Signals) {
-        farewell(global, "record that the run did not begin", self.run.withdraw()).await;
-    }
-
-    async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {
-        let Running { run, slot, max_time, .. } = self;
-        let key = run.fence().key().clone();
-        let has_hung = max_time.is_some() && status == exit::TOO_LONG;
-        if status != 0 && !has_hung && signals.was_told_to_stop(status).await {
-            farewell(global, "record that the run was stopped", run.stopped(status)).await;
-            return Ok(());
-        }
-        let mut recording = std::pin::pin!(run.finish(status));
-        if status != 0 {
-            // The try counts whether this arrives or not.
-            farewell(global, "record the failed run", recording).await;
-            return Ok(());
-        }
-        let recorded = match unless_ended(&mut recording, signals).await? {
-            Ok(recorded) => Ok(recorded),
-            // A host that shuts down just now should not cause a second run.
-            Err(_) => tokio::time::timeout(GOODBYE.min(global.timeout), recording).await,
-        };
-        let why = match recorded {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => error.explain(),
-            Err(_) => "a signal interrupted the wait for the cluster".into(),
-        };
-        let message = why.context(format!(
-            "{key}: slot {slot} succeeded, but may run again because the result could not be recorded"
-        ));
-        Err(Failure::new(exit::LOST, message))
-    }
 }

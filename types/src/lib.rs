@@ -71,5 +71,5 @@ pub use cluster::{
     actions, continuity, doubt, health, members, operator, overview, problem, restart, service,
     shard_differences, shards, version,
 };
-pub use locks::{cause, fence, note, once, pool, schedules, signature, waits};
+pub use locks::{cause, fence, note, once, pool, schedules, signature, slot_time, waits};
 pub use log::{backup, block, hard_state, snapshot, starts};

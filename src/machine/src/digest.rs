@@ -217,6 +217,12 @@ impl Machine {
                 .chain(run.first.into_iter().flat_map(|(epoch, clock_ms)| [epoch.0, clock_ms]))
                 .for_each(|n| d.u64(n));
         }
+        for ((key, hash), span) in self.jobs.forgotten.0.iter() {
+            d.name(Some(key));
+            d.u64(*hash);
+            d.name(span.as_ref().and_then(|it| it.first.as_ref()));
+            d.name(span.as_ref().map(|it| &it.last));
+        }
         for (key, size) in self.pools.sizes.iter() {
             d.name(Some(key));
             d.u64(size.get().into());

@@ -17,7 +17,6 @@ use crate::containers::garbage::Garbage;
 use crate::containers::slab::Slot;
 use crate::handlers::access::{Deed, Named};
 use crate::handlers::notes::ByHolder;
-use crate::handlers::once::SlotWish;
 use crate::handlers::wish::{Wish, flags};
 use crate::records::access::Access;
 use crate::records::acts::Acts;
@@ -421,7 +420,7 @@ impl Machine {
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release)
                     | if on_offer { flag::ON_OFFER } else { 0 };
                 let slot = Name::new(slot).map_err(|e| refuse(e.into()))?;
-                let once = Some(Box::new(SlotWish { slot, tries: tries.get() }));
+                let once = Some(Box::new(self.slot_wish(&wanted, slot, tries.get())));
                 let wish = Wish { once, ..Wish::new(wanted, key.as_bytes(), Class::Fenced, flags) };
                 self.acquire(at, session, ticket, wish, effects);
             }

@@ -82,6 +82,8 @@ struct Claim {
     proclaimed: Option<Value>,
     /// The slot that it is to run, and the tries that it allows.
     once: Option<(Name, u16)>,
+    /// Its slot adds no bytes.
+    has_room: bool,
     /// A grant from the queue is only an offer to it.
     on_offer: bool,
     /// It is among the holders, but only as an offer, which nobody is shown.
@@ -117,12 +119,14 @@ struct Lock {
     note: Option<Note>,
     /// Of a job, oldest first; the clock in place of the time since.
     runs: Vec<SlotRun>,
+    /// The slots that were forgotten. The model knows no names that rise.
+    forgotten: Vec<Name>,
     /// How often each slot among those was stopped without that counting.
     stops: BTreeMap<Name, u8>,
     /// The epoch at which each slot first ran. Before version 7 that of its last run.
     first_epochs: BTreeMap<Name, Epoch>,
-    /// The clock at which the job first ran.
-    first_run: Option<u64>,
+    /// The clock at which each remembered slot first ran, oldest first.
+    first_runs: Vec<(Name, u64)>,
     /// Of a pool.
     size: Option<u16>,
     /// Its drained places, or its pause, each with its revision; the clock in place of the time since.
@@ -131,8 +135,8 @@ struct Lock {
 
 impl Lock {
     fn new(class: Class, epoch: u64) -> Lock {
-        let (holders, queue, tenures, runs, stops) = Default::default();
-        let (resource, note, first_epochs, first_run, size, out) = Default::default();
+        let (holders, queue, tenures, runs, forgotten, stops) = Default::default();
+        let (resource, note, first_epochs, first_runs, size, out) = Default::default();
         Lock {
             class,
             resource,
@@ -144,9 +148,10 @@ impl Lock {
             tenures,
             note,
             runs,
+            forgotten,
             stops,
             first_epochs,
-            first_run,
+            first_runs,
             size,
             out,
         }

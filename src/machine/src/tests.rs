@@ -20,6 +20,7 @@ mod elections;
 mod ends;
 mod expectations;
 mod findings;
+mod forgetting;
 mod leaps;
 mod limits;
 mod locks;

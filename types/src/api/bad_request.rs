@@ -60,6 +60,10 @@ kinds! {
     HoldsQuarantine = 14;
     /// A membership change or a leadership transfer could interrupt the service, according to the members' reports.
     Disruptive = 15;
+    /// The job no longer remembers the slot, which may have run.
+    SlotForgotten = 16;
+    /// The slot is done, but under another schedule than the caller's.
+    OtherSchedule = 17;
 }
 
 impl BadRequestKind {

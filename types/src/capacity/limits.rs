@@ -111,6 +111,8 @@ pub const NOTE_COST: u64 = 96;
 pub const JOB_COST: u64 = 640;
 /// The same of a slot that is remembered or awaited, beside the bytes of its name and of its runner's owner tag.
 pub const SLOT_COST: u64 = 224;
+/// The same of what a job keeps of a forgotten slot, or of a span of such slots beside its two names.
+pub const TRACE_COST: u64 = 96;
 /// The same of a drained place or a paused job, beside the bytes of who ordered that, and why.
 pub const OUT_OF_SERVICE_COST: u64 = 256;
 

@@ -21,7 +21,7 @@ use core::fmt;
 /// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks; snapshot format 7 |
 /// | 10 | offers of leaderships and of locks with quarantine |
 /// | 11 | the schedules of jobs and the remarks on their slots; offers that become grants only when accepted; quotas of bytes, watches and connections, exceptions and tokens in the access policy; snapshot format 8 |
-/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; snapshot format 9 |
+/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; traces of forgotten slots; snapshot format 9 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -80,6 +80,9 @@ impl ClusterVersion {
     pub const LEAPS: ClusterVersion = ClusterVersion(12);
     /// The first version with [`crate::ClusterLimit::TtlMax`].
     pub const TTL_LIMIT: ClusterVersion = ClusterVersion::LEAPS;
+    /// The first version in which a forgotten slot leaves a trace, and old slots make room for new slots. From this
+    /// version on, the names of one hour are also one slot, and a run replaces a declared schedule.
+    pub const TRACES: ClusterVersion = ClusterVersion::LEAPS;
     /// The lowest version at which this build serves. Lower versions occur only in stored data.
     pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::SCHEDULES;
     /// The highest version that this build supports.

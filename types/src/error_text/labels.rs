@@ -36,6 +36,8 @@ impl BadRequestKind {
             Self::Overtaken => "a later order has overtaken this one: check the present state, and try again",
             Self::HoldsQuarantine => "the session holds locks with quarantine",
             Self::Disruptive => "this could interrupt the service: ",
+            Self::SlotForgotten => "the job has forgotten its oldest slots, and the slot ",
+            Self::OtherSchedule => "two schedules share this key: ",
         }
     }
 

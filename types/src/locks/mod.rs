@@ -7,4 +7,5 @@ pub mod once;
 pub mod pool;
 pub mod schedules;
 pub mod signature;
+pub mod slot_time;
 pub mod waits;

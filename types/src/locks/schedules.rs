@@ -39,15 +39,15 @@ pub struct JobUpdate {
 /// The kinds of [`JobUpdate`]. Each can be repeated without a further effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobChange {
-    /// A host says by which schedule it starts the job. This never overrides a declaration.
+    /// A host says by which schedule it runs the job. The stored grace stays.
     Announce {
         schedule: JobSchedule,
-        /// Whether it replaces the schedule that a host has announced before.
+        /// Whether it replaces what the cluster has stored.
         replaces: bool,
     },
     /// An operator declares the schedule, or that no runs are expected.
     Declare { schedule: Option<JobSchedule> },
-    /// An operator withdraws the declaration. Its schedule stays, without the grace, until a host announces another.
+    /// An operator removes the grace. The schedule stays.
     Undeclare,
     /// The host of the run with this epoch has killed these processes, or waits for them because it cannot.
     Processes { epoch: Epoch, are_alive: bool, names: Name },
@@ -65,7 +65,7 @@ impl JobUpdate {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expectation {
     pub schedule: Option<JobSchedule>,
-    /// Whether an operator has set or removed the schedule.
+    /// Whether an operator has set or removed the schedule, and no host has announced one since.
     pub is_declared: bool,
     /// When the schedule was stored or the job was last resumed. Earlier slots are never missed.
     pub since_ms: u64,
@@ -114,7 +114,7 @@ pub struct JobRecord {
     pub is_paused: bool,
     /// Lacks the remarks on slots for which a host is still waiting.
     pub expectation: Expectation,
-    /// The latest runs, newest first.
+    /// The runs of the latest slots, latest first.
     pub runs: Vec<RunTimes>,
     pub has_older_runs: bool,
 }

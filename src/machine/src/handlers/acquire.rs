@@ -26,7 +26,7 @@ impl Machine {
         at: When,
         session: SessionId,
         ticket: Ticket,
-        wish: Wish<'_>,
+        mut wish: Wish<'_>,
         effects: &mut Vec<Effect>,
     ) {
         let Some(owner) = self.find_session(session) else {
@@ -54,8 +54,11 @@ impl Machine {
         if !self.access.may_claim(owner, wish.spelled) && !self.mutants.has(Mutant::AdmittedIsAllowed) {
             return effects.push(Effect::Reply(self.no_claim(owner, ticket, &wish.key)));
         }
-        if let (Some(once), Wanted::Known(job)) = (&wish.once, &wish.key) {
-            self.note_request(at, *job, &once.slot);
+        if let Some(once) = &mut wish.once {
+            once.has_room = self.make_room(&wish.key.name(&self.locks).clone(), &once.slot);
+            if let Wanted::Known(job) = wish.key {
+                self.note_request(at, job, &once.slot);
+            }
         }
         if let Some((outcome, reply)) = self.refusal(at, owner, ticket, &wish) {
             self.finish_ticket(owner, ticket, outcome, wish.purpose());
@@ -151,7 +154,8 @@ impl Machine {
             Wanted::New(_) if wish.once.is_some() || wish.pool.is_some() => Some(Use::Kept),
             _ => None,
         };
-        let of_slot = wish.once.as_ref().map_or(0, |once| self.cost_of_slot(key, &once.slot));
+        let once = wish.once.as_ref().filter(|once| !once.has_room);
+        let of_slot = once.map_or(0, |once| self.cost_of_slot(key, &once.slot));
         let (access, of_value) = (&mut self.access, unreserved(wish.value_bytes(), wish.value_bytes()));
         access
             .over_bounds(owner, key, Use::Key, 1)

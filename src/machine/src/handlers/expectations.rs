@@ -28,6 +28,32 @@ fn store(record: &mut Expectation, schedule: Option<JobSchedule>, is_declared: b
     (record.schedule, record.is_declared) = (schedule, is_declared);
 }
 
+/// A host knows neither the grace, nor in some containers the name of its zone, so the stored ones stay.
+fn announce(record: &mut Expectation, schedule: JobSchedule, replaces: bool, now: u64) {
+    if replaces || (record.schedule.is_none() && !record.is_declared) {
+        let (zone, grace_ms) =
+            record.schedule.as_ref().map_or((None, None), |it| (it.zone.clone(), it.grace_ms));
+        store(
+            record,
+            Some(JobSchedule::new(schedule.expression, schedule.zone.or(zone), grace_ms)),
+            false,
+            now,
+        );
+    }
+}
+
+/// What an announcement does in the logs of cluster version 11.
+fn announce_at_11(record: &mut Expectation, schedule: JobSchedule, replaces: bool, now: u64) {
+    let is_better = |stored: &JobSchedule| match (&stored.zone, &schedule.zone) {
+        (Some(_), None) => false,
+        (None, Some(_)) => true,
+        _ => replaces,
+    };
+    if !record.is_declared && record.schedule.as_ref().is_none_or(is_better) {
+        store(record, Some(schedule), false, now);
+    }
+}
+
 impl Machine {
     pub(crate) fn update_job(
         &mut self,
@@ -48,17 +74,10 @@ impl Machine {
         self.access.over_prefix(&key, Use::Schedule, is_new.into()).map_or(Ok(()), Err)?;
         let kept = self.kept();
         let fits = match change {
-            JobChange::Announce { schedule, replaces } => self.expectations.change(&key, |record| {
-                // A schedule whose zone has no name cannot be monitored, so it replaces none that can.
-                let is_better = |stored: &JobSchedule| match (&stored.zone, &schedule.zone) {
-                    (Some(_), None) => false,
-                    (None, Some(_)) => true,
-                    _ => replaces,
-                };
-                if !record.is_declared && record.schedule.as_ref().is_none_or(is_better) {
-                    store(record, Some(schedule), false, at.clock_ms);
-                }
-            }),
+            JobChange::Announce { schedule, replaces } => {
+                let announce = if self.version >= ClusterVersion::TRACES { announce } else { announce_at_11 };
+                self.expectations.change(&key, |record| announce(record, schedule, replaces, at.clock_ms))
+            }
             JobChange::Declare { schedule: Some(_) }
                 if self.jobs.newest(&key).is_none() && self.describe(&key, at.clock_ms).class.is_some() =>
             {
@@ -130,6 +149,7 @@ impl Machine {
             && lock.is_job()
             && lock.holder != NONE
             && self.jobs.run_of(&lock.key, slot).is_none()
+            && !self.jobs.has_forgotten(&lock.key, slot)
             && self.service.pause_of(&lock.key).is_none()
         {
             let remark = Remark {

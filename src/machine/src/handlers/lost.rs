@@ -20,6 +20,9 @@ impl Machine {
         let kept_lost = self.keeps_lost();
         let birth = self.birth();
         let had_ttl_limit = self.version >= ClusterVersion::TTL_LIMIT;
+        if self.version < ClusterVersion::TRACES && version >= ClusterVersion::TRACES {
+            self.begin_traces();
+        }
         self.version = self.version.max(version);
         if !had_ttl_limit {
             // Sessions can be older than the record of TTLs.

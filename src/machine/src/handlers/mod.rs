@@ -10,6 +10,7 @@ pub(crate) mod downgrade;
 pub(crate) mod election;
 pub(crate) mod ending;
 pub(crate) mod expectations;
+pub(crate) mod forgetting;
 pub(crate) mod grant;
 pub(crate) mod leaps;
 pub(crate) mod limits;

@@ -20,6 +20,7 @@ use palisade_types::{
 };
 
 use crate::containers::slab::{NONE, Slot};
+use crate::handlers::forgetting::slot_is_forgotten;
 use crate::handlers::notes::ByHolder;
 use crate::handlers::repeats::Purpose;
 use crate::handlers::wish::Wanted;
@@ -35,6 +36,8 @@ pub(crate) struct SlotWish {
     pub(crate) slot: Name,
     /// At least 1.
     pub(crate) tries: u16,
+    /// Whether it adds no bytes, because other slots were forgotten for it or will be.
+    pub(crate) has_room: bool,
 }
 
 /// What a lock or a campaign gets for the key of a job.
@@ -48,6 +51,17 @@ fn outcome_after(run: &Run) -> Outcome {
 }
 
 impl Machine {
+    /// What a request for a slot asks of this key.
+    pub(crate) fn slot_wish(&self, key: &Wanted, slot: Name, tries: u16) -> SlotWish {
+        let slot = match *key {
+            Wanted::Known(lock) if self.version >= ClusterVersion::TRACES => {
+                self.jobs.known_name(&self.locks.records[lock].key, lock, slot)
+            }
+            _ => slot,
+        };
+        SlotWish { slot, tries, has_room: false }
+    }
+
     /// Why a request for a slot makes no claim, and how that finishes its ticket. The limits of all claims come later.
     pub(crate) fn no_run(
         &self,
@@ -59,7 +73,10 @@ impl Machine {
     ) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
         let of_slot = SLOT_COST + wish.slot.len() as u64;
-        let over = |more| self.over_share(LimitKind::JobBytes, self.jobs.share_bytes() + of_slot + more);
+        let over = |more| {
+            self.over_share(LimitKind::JobBytes, self.jobs.share_bytes() + of_slot + more)
+                .filter(|_| !wish.has_room)
+        };
         let lock = match key {
             Wanted::Known(lock) => &self.locks.records[*lock],
             &Wanted::Packed(_, has) => return refuse(Refusal::ClassMismatch { has }),
@@ -73,8 +90,9 @@ impl Machine {
         }
         let paused = self.service.pause_of(&lock.key).map(|mark| Refusal::paused(&mark.by, &mark.reason));
         let Some((epoch, run)) = self.jobs.run_of(&lock.key, &wish.slot) else {
-            let full = || over(0).filter(|_| !self.jobs.is_at_limit(&lock.key));
-            return paused.or_else(full).and_then(refuse);
+            let forgotten =
+                self.jobs.has_forgotten(&lock.key, &wish.slot).then(|| slot_is_forgotten(&wish.slot));
+            return forgotten.or(paused).or_else(|| over(0)).and_then(refuse);
         };
         if wish.tries > run.exhausts()
             || (run.state == RunState::Done && self.mutants.has(Mutant::LateHostRunsAgain))
@@ -88,7 +106,7 @@ impl Machine {
 
     /// The bytes that a run of a slot adds, without its owner tag.
     pub(crate) fn cost_of_slot(&self, key: &Key, slot: &Name) -> u64 {
-        if self.jobs.run_of(key, slot).is_some() || self.jobs.is_at_limit(key) {
+        if self.jobs.run_of(key, slot).is_some() || self.jobs.has_forgotten(key, slot) {
             return 0;
         }
         let of_job = if self.jobs.share_of(key) == 0 { JOB_COST + KEY_COST + key.len() as u64 } else { 0 };
@@ -108,7 +126,7 @@ impl Machine {
         at: When,
         lock: Slot,
         claim: Slot,
-        SlotWish { slot, tries }: SlotWish,
+        SlotWish { slot, tries, .. }: SlotWish,
     ) {
         let record = &mut self.locks.records[lock];
         self.access.count(None, &record.key, Use::Kept, i64::from(!record.is_job()));
@@ -141,10 +159,10 @@ impl Machine {
         let first = before.map_or((*epoch, at.clock_ms), |(epoch, run)| run.first(epoch));
         let first = (self.version >= ClusterVersion::SERVICE).then_some(first);
         let owner = self.sessions.records[self.claims.records[claim].session].owner.clone();
-        let (key, kept) = (&key.clone(), self.kept());
+        let (key, epoch, kept) = (&key.clone(), *epoch, self.kept());
         self.expectations.change(key, |record| record.remarks.retain(|remark| remark.slot != slot));
         let (state, tries) = (RunState::Running, tries.saturating_add(1));
-        self.jobs.record(key, *epoch, Run { slot, state, tries, stops, owner, clock_ms: at.clock_ms, first });
+        self.record_run(key, epoch, Run { slot, state, tries, stops, owner, clock_ms: at.clock_ms, first });
         self.count_kept(key, kept);
     }
 
@@ -184,7 +202,7 @@ impl Machine {
         let (tries, stops) = (run.tries.saturating_sub(is_no_try.into()), run.stops + u8::from(is_excused));
         let run = Run { state, tries, stops, clock_ms: at.clock_ms, ..run.clone() };
         let (key, kept) = (&key.clone(), self.kept());
-        self.jobs.record(key, epoch, run.clone());
+        self.record_run(key, epoch, run.clone());
         self.count_kept(key, kept);
         (epoch, run)
     }

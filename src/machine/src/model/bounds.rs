@@ -1,6 +1,7 @@
 //! The limits of the access document in the naive machine. Everything is counted anew for each question.
 
 use alloc::format;
+use alloc::string::String;
 
 use palisade_types::access::{Bounds, Limit};
 
@@ -54,11 +55,28 @@ impl Model {
         let document = &self.access()?.document;
         self.bounds().iter().find_map(|limit| {
             let (prefix, bound) = (account_of(document, limit, key)?, bound(limit.bounds)?);
-            let charges =
-                |key| self.bounds().iter().any(|it| account_of(document, it, key).as_ref() == Some(&prefix));
-            let used: u64 = keys.clone().filter(|(key, _)| charges(key)).map(|it| it.1).sum();
+            let used: u64 =
+                keys.clone().filter(|(key, _)| self.is_charged(&prefix, key)).map(|it| it.1).sum();
             over(used + more, bound, format_args!("{what} under {prefix:?}"))
         })
+    }
+
+    pub(super) fn is_charged(&self, prefix: &str, key: &Key) -> bool {
+        let has = |document| {
+            self.bounds().iter().any(|it| account_of(document, it, key).as_deref() == Some(prefix))
+        };
+        self.access().is_some_and(|it| has(&it.document))
+    }
+
+    /// The prefixes of a key that lack room for so many bytes.
+    pub(super) fn full_prefixes(&self, key: &Key, more: u64) -> Vec<String> {
+        let full = self.bounds().iter().filter_map(|limit| {
+            let (prefix, bound) = (account_of(&self.access()?.document, limit, key)?, limit.bounds.bytes?);
+            let used: u64 =
+                self.charges().iter().filter(|it| self.is_charged(&prefix, &it.0)).map(|it| it.1).sum();
+            (used + more > bound).then_some(prefix)
+        });
+        full.collect()
     }
 
     fn charges(&self) -> Vec<Charge> {
@@ -141,10 +159,8 @@ impl Model {
             None => self.too_many_kept(key, &[]).filter(|_| claim.once.is_some() || claim.pool.is_some()),
         };
         let runs = self.locks.get(key).map_or(&[][..], |lock| &lock.runs);
-        let is_at_limit =
-            runs.iter().filter(|run| run.state == palisade_types::RunState::Done).count() == 1_000;
         let (more, session) = match (&claim.once, &claim.value) {
-            (Some((slot, _)), _) if is_at_limit || runs.iter().any(|run| run.slot == *slot) => (0, None),
+            _ if claim.has_room => (0, None),
             (Some((slot, _)), _) if runs.is_empty() => (640 + 448 + key.len() + 224 + slot.len(), None),
             (Some((slot, _)), _) => (224 + slot.len(), None),
             (_, Some(value)) if value.len() > 512 => (value.len(), Some(claim.session)),

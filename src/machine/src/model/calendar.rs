@@ -21,8 +21,12 @@ impl Model {
                 stamps.extend(lock.holders.iter_mut().chain(&mut lock.queue).map(|claim| &mut claim.since.1));
                 stamps.extend(lock.tenures.iter_mut().flat_map(|it| [&mut it.granted.1, &mut it.ended.1]));
                 stamps.extend(lock.runs.iter_mut().map(|run| &mut run.ago_ms));
-                stamps
-                    .extend(lock.out.values_mut().map(|(_, out)| &mut out.ago_ms).chain(&mut lock.first_run));
+                stamps.extend(
+                    lock.out
+                        .values_mut()
+                        .map(|(_, out)| &mut out.ago_ms)
+                        .chain(lock.first_runs.iter_mut().map(|it| &mut it.1)),
+                );
             }
             stamps.into_iter().for_each(|stamp| *stamp = stamp.wrapping_add_signed(step));
         }

@@ -21,6 +21,7 @@ impl Model {
             value: None,
             proclaimed: None,
             once: None,
+            has_room: false,
             on_offer: false,
             is_reserved: false,
             pool: None,
@@ -74,7 +75,9 @@ impl Model {
             }
             return reply;
         }
-        if let Some(refusal) = self.may_not_lock(session, &key).or_else(|| self.no_place(&key, &claim)) {
+        let (s, not_allowed) = (&s.clone(), self.may_not_lock(session, &key));
+        let claim = Claim { has_room: not_allowed.is_none() && self.make_room(&key, &claim), ..claim };
+        if let Some(refusal) = not_allowed.or_else(|| self.no_place(&key, &claim)) {
             self.finish(session, ticket, Outcome::Refused);
             return Reply::Refused(refusal);
         }
@@ -91,7 +94,7 @@ impl Model {
         let rank = if self.version.0 >= 8 { 0 } else { 2 };
         let new = Lock { size: claim.pool, rank, ..Lock::new(class, self.epoch_floor) };
         let lock = self.locks.entry(key.clone()).and_modify(|lock| lock.rank = 2).or_insert(new);
-        lock.queue.push(claim);
+        lock.queue.push(Claim { has_room: false, ..claim });
         if enters && lock.size.is_some() {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, &key) };
         }

@@ -28,7 +28,7 @@ impl Lock {
 
     pub(super) fn job_cost(&self) -> u64 {
         let runs = self.runs.iter().map(|run| 224 + run.slot.len() as u64 + len(&run.owner));
-        if self.runs.is_empty() { 0 } else { 640 + runs.sum::<u64>() }
+        if self.runs.is_empty() { 0 } else { 640 + runs.sum::<u64>() + 96 * self.forgotten.len() as u64 }
     }
 
     /// Whether its holder is that of a job, and has not started.
@@ -45,7 +45,9 @@ impl Lock {
         if version.0 < 7 || self.runs.iter().all(|run| run.slot != slot) {
             self.first_epochs.insert(slot.clone(), Epoch(claim.epoch));
         }
-        self.first_run.get_or_insert(at.clock_ms);
+        if self.first_runs.iter().all(|first| first.0 != slot) {
+            self.first_runs.push((slot.clone(), at.clock_ms));
+        }
         self.runs.retain(|run| run.slot != slot);
         let (epoch, owner, ago_ms) = (Epoch(claim.epoch), claim.owner.clone(), at.clock_ms);
         self.runs.push(SlotRun {
@@ -167,6 +169,37 @@ impl Model {
         }
     }
 
+    /// Forgets old slots while a quota lacks room for the slot of this claim. True if the slot then adds nothing.
+    pub(super) fn make_room(&mut self, key: &Key, claim: &Claim) -> bool {
+        let Some((slot, _)) = &claim.once else { return false };
+        let (runs, forgotten) =
+            self.locks.get(key).map_or((&[][..], &[][..]), |it| (&it.runs, &it.forgotten));
+        if runs.iter().any(|run| run.slot == *slot) || forgotten.contains(slot) {
+            return true;
+        }
+        if self.version.0 < 12 {
+            return runs.iter().filter(|run| run.state == RunState::Done).count() == 1_000;
+        }
+        let cost = 224 + slot.len() as u64 + if runs.is_empty() { 640 + 448 + key.len() as u64 } else { 0 };
+        let before = self.kept(Lock::job_cost).1;
+        loop {
+            let (bytes, full) = (self.kept(Lock::job_cost).1, self.full_prefixes(key, cost));
+            if bytes + cost <= before {
+                return true;
+            }
+            let is_full = !full.is_empty() || bytes + cost > self.limits.state_bytes / 4;
+            let helps = |job: &Key| is_full && full.iter().all(|prefix| self.is_charged(prefix, job));
+            let jobs = self.locks.iter().filter(|(job, lock)| lock.runs.len() > 1 && helps(job));
+            let Some((_, job)) = jobs.map(|(job, lock)| (lock.runs.len(), job.clone())).max() else {
+                return false;
+            };
+            let lock = self.locks.get_mut(&job).expect("a job");
+            let oldest = lock.runs.remove(0).slot;
+            lock.first_runs.retain(|first| first.0 != oldest);
+            lock.forgotten.push(oldest);
+        }
+    }
+
     /// The answer to a request for a slot that makes no claim, for a reason that only jobs have.
     pub(super) fn no_run(&self, at: When, key: &Key, claim: &Claim) -> Option<(Outcome, Reply)> {
         let (slot, tries) = claim.once.as_ref()?;
@@ -176,6 +209,9 @@ impl Model {
             None if jobs == 100_000 => return refuse(quota("the number of jobs", 100_000)),
             None => bytes += 640 + 448 + key.len() as u64,
             Some(lock) if lock.runs.is_empty() => return refuse(Refusal::ClassMismatch { has: lock.class }),
+            Some(lock) if lock.forgotten.contains(slot) => {
+                return refuse(crate::handlers::forgetting::slot_is_forgotten(slot));
+            }
             Some(lock) => {
                 let is_over = |run: &SlotRun| run.slot == *slot && too_late(run, *tries).is_some();
                 if let Some(refusal) = self.paused(key).filter(|_| !lock.runs.iter().any(is_over)) {
@@ -188,13 +224,10 @@ impl Model {
                         Reply::SlotOver { session: claim.session, ticket: claim.ticket, run },
                     ));
                 }
-                if lock.runs.iter().filter(|run| run.state == RunState::Done).count() == 1_000 {
-                    return None;
-                }
             }
         }
         refuse(quota("the size of all jobs in bytes", share))
-            .filter(|_| bytes + 224 + slot.len() as u64 > share)
+            .filter(|_| !claim.has_room && bytes + 224 + slot.len() as u64 > share)
     }
 
     pub(super) fn finish_run(

@@ -141,7 +141,7 @@ impl Model {
             result.failure = lock.failure().map(row);
             result.paused = lock.out.get(&None).map(|out| since(out, clock_ms));
             result.first_run_ago_ms =
-                lock.first_run.filter(|_| success.is_none()).map(|first| clock_ms.saturating_sub(first));
+                lock.first_runs.first().filter(|_| success.is_none()).map(|it| clock_ms.saturating_sub(it.1));
             Some(result)
         };
         self.locks.values().filter_map(result).collect()

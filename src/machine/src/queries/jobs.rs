@@ -1,16 +1,18 @@
 //! Listings of jobs and their runs.
 
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use palisade_types::schedules::{JobRecord, RemarkKind, RunTimes};
-use palisade_types::{Epoch, Key, SlotRun};
+use palisade_types::slot_time::SlotTime;
+use palisade_types::{CompactSort, Epoch, Key, SlotRun};
 
 use crate::containers::prefix::with_prefix;
 use crate::machine::Machine;
 use crate::queries::page::page;
 
 /// The runs in a job's record. The grace of a slot follows from the ten slots before it.
-const RUNS_LISTED: u32 = 12;
+const RUNS_LISTED: usize = 12;
 /// A record is much larger than other rows, and a scrape reads all of them.
 const RECORDS_MAX: u32 = 100;
 
@@ -71,11 +73,17 @@ impl Machine {
             remark.kind != RemarkKind::NotStarted
                 || !self.locks.find_slot(key.as_bytes()).is_some_and(is_awaited)
         });
-        let (runs, has_older_runs) =
-            page(self.jobs.runs_before(key, Epoch(u64::MAX)), RUNS_LISTED, |(epoch, run)| {
-                let (first_ms, last_ms) = (date(run.first(epoch).1), date(run.clock_ms));
-                RunTimes { slot: run.slot.clone(), state: run.state, first_ms, last_ms }
-            });
+        let latest = self.jobs.latest(key, RUNS_LISTED + 1).into_iter().map(|(epoch, run)| {
+            let (first_ms, last_ms) = (date(run.first(epoch).1), date(run.clock_ms));
+            RunTimes { slot: run.slot.clone(), state: run.state, first_ms, last_ms }
+        });
+        // By the times of their slots, so that a backfill does not push out the recent ones.
+        let mut runs: Vec<RunTimes> = latest.collect();
+        let time =
+            |run: &RunTimes| Reverse(SlotTime::of(&run.slot).map_or(run.last_ms, |it| it.start * 60_000));
+        runs.compact_sort_by(|a, b| time(a).cmp(&time(b)));
+        let has_older_runs = runs.len() > RUNS_LISTED || self.jobs.forgotten.of_job(key).next().is_some();
+        runs.truncate(RUNS_LISTED);
         let (now_ms, is_paused) = (self.calendar.known_date_of(now), self.service.pause_of(key).is_some());
         JobRecord { key: key.clone(), now_ms, is_paused, expectation, runs, has_older_runs }
     }

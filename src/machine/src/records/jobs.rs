@@ -2,10 +2,13 @@
 //!
 //! A job's runs hold its key one after the other, so their epochs are the order in which they ended.
 
+mod forgetting;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, KEY_COST, SLOT_COST, SLOTS_KEPT};
+use palisade_types::slot_time::SlotTime;
 use palisade_types::{Epoch, Key, Name, Revision, RunState, SlotRun};
 
 use crate::containers::frozen::FreezableMap;
@@ -13,7 +16,9 @@ use crate::containers::garbage::Garbage;
 use crate::containers::prefix::with_prefix;
 use crate::containers::slab::Slot;
 use crate::records::calendar::Calendar;
+use crate::records::forgotten::{self, Forgotten};
 use crate::records::locks::bytes_of;
+pub(crate) use forgetting::Among;
 
 /// The last run of a slot.
 #[derive(Clone)]
@@ -83,6 +88,8 @@ fn is_older((slot, first): (&str, Epoch), (other, other_first): (&str, Epoch)) -
 #[derive(Default)]
 struct Job {
     by_slot: BTreeMap<Name, Epoch>,
+    /// The slots whose names have a [`SlotTime`], by its start.
+    by_time: BTreeSet<(u64, Epoch)>,
     /// Successes are counted apart, so that no number of failures makes a job forget one.
     done: BTreeSet<Epoch>,
     undone: BTreeSet<Epoch>,
@@ -91,7 +98,8 @@ struct Job {
     /// The [`Run::first`] with the lowest epoch. Clocks do not say which is the earliest, because the date may jump.
     first: Option<(Epoch, u64)>,
     is_paused: bool,
-    run_bytes: u64,
+    /// Of its runs and its traces.
+    slot_bytes: u64,
 }
 
 impl Job {
@@ -135,14 +143,17 @@ impl Bid {
 #[derive(Default)]
 pub(crate) struct Jobs {
     pub(crate) runs: FreezableMap<(Key, Epoch), Run>,
+    pub(crate) forgotten: Forgotten,
     by_key: BTreeMap<Key, Job>,
+    /// The jobs with more than one slot, by the number of their slots.
+    by_size: BTreeSet<(usize, Key)>,
     /// The jobs that have a failure, and are not paused.
     failed: BTreeMap<Key, ()>,
     /// By their claims.
     pub(crate) bids: FreezableMap<Slot, Bid>,
     /// The reverse: the end of a run finds the waiters of its slot without walking the queue.
     bidders: BTreeMap<Bid, Slot>,
-    run_bytes: u64,
+    slot_bytes: u64,
     bid_bytes: u64,
     key_bytes: u64,
 }
@@ -154,17 +165,17 @@ impl Jobs {
 
     /// What jobs add to the account of the state.
     pub(crate) fn bytes(&self) -> u64 {
-        self.len() as u64 * JOB_COST + self.run_bytes + self.bid_bytes
+        self.len() as u64 * JOB_COST + self.slot_bytes + self.bid_bytes
     }
 
     /// What stays when nobody holds or waits: runs, and the records of the keys.
     pub(crate) fn share_bytes(&self) -> u64 {
-        self.len() as u64 * (JOB_COST + KEY_COST) + self.key_bytes + self.run_bytes
+        self.len() as u64 * (JOB_COST + KEY_COST) + self.key_bytes + self.slot_bytes
     }
 
     /// The part of [`Jobs::share_bytes`] that one key has.
     pub(crate) fn share_of(&self, key: &Key) -> u64 {
-        self.by_key.get(key).map_or(0, |job| JOB_COST + KEY_COST + key.len() as u64 + job.run_bytes)
+        self.by_key.get(key).map_or(0, |job| JOB_COST + KEY_COST + key.len() as u64 + job.slot_bytes)
     }
 
     /// The last run of a slot.
@@ -173,9 +184,35 @@ impl Jobs {
         Some((epoch, &self.runs[&(key.clone(), epoch)]))
     }
 
-    /// Whether one more success of a job only replaces its oldest.
-    pub(crate) fn is_at_limit(&self, key: &Key) -> bool {
-        self.by_key.get(key).is_some_and(|job| job.done.len() == SLOTS_KEPT)
+    /// The name under which a job knows a slot. Hosts in different zones have different names for one hour.
+    pub(crate) fn known_name(&self, key: &Key, lock: Slot, slot: Name) -> Name {
+        let hour_of = |slot: &Name| SlotTime::of(slot)?.hour();
+        let Some((hour, job)) = hour_of(&slot).zip(self.by_key.get(key)) else { return slot };
+        if job.by_slot.contains_key(&slot) || self.has_bidder(lock, &slot) {
+            return slot;
+        }
+        let runs = job.by_time.range((60 * hour, Epoch(0))..(60 * (hour + 1), Epoch(0)));
+        let ran = runs.map(|(_, epoch)| &self.runs[&(key.clone(), *epoch)].slot);
+        ran.chain(self.awaited(lock)).find(|name| hour_of(name) == Some(hour)).cloned().unwrap_or(slot)
+    }
+
+    /// The slots that the claims of a job ask for, each once.
+    fn awaited(&self, lock: Slot) -> impl Iterator<Item = &Name> {
+        let after = move |slot: &Name| {
+            let last = Bid { lock, slot: slot.clone(), tries: u16::MAX, asked: Revision(u64::MAX) };
+            self.bidders.range(last..).next().filter(|(bid, _)| bid.lock == lock).map(|(bid, _)| &bid.slot)
+        };
+        // Every name with a time sorts after this one.
+        let first = after(&Name::new("0").expect("a name"));
+        core::iter::successors(first, move |slot| after(slot))
+    }
+
+    /// The runs of a job's `count` latest slots that are named by a time, and its `count` newest other runs.
+    pub(crate) fn latest(&self, key: &Key, count: usize) -> Vec<(Epoch, &Run)> {
+        let Some(job) = self.by_key.get(key) else { return Vec::new() };
+        let timed = job.by_time.iter().rev().map(|(_, epoch)| (*epoch, &self.runs[&(key.clone(), *epoch)]));
+        let others = self.runs_before(key, Epoch(u64::MAX)).filter(|it| SlotTime::of(&it.1.slot).is_none());
+        timed.take(count).chain(others.take(count.min(job.by_slot.len() - job.by_time.len()))).collect()
     }
 
     /// A job's runs below an epoch, newest first.
@@ -245,7 +282,7 @@ impl Jobs {
         with_prefix(&self.by_key, prefix, after).map(|(key, _)| key)
     }
 
-    /// Makes a run the last of its slot, and forgets the oldest slot of its kind if there are too many.
+    /// Makes a run the last of its slot.
     pub(crate) fn record(&mut self, key: &Key, epoch: Epoch, run: Run) {
         if let Some((before, _)) = self.run_of(key, &run.slot) {
             self.forget_run(key, before);
@@ -255,36 +292,48 @@ impl Jobs {
             Job::default()
         });
         job.by_slot.insert(run.slot.clone(), epoch);
+        job.by_time.extend(SlotTime::of(&run.slot).map(|time| (time.start, epoch)));
         job.weigh(epoch, &run);
-        job.run_bytes += run.bytes();
-        let alike = job.like(&run);
-        alike.insert(epoch);
-        let oldest = alike.first().copied().filter(|_| alike.len() > SLOTS_KEPT);
-        self.run_bytes += run.bytes();
+        job.slot_bytes += run.bytes();
+        job.like(&run).insert(epoch);
+        let slots = job.by_slot.len();
+        self.resize(key, slots - 1, slots);
+        self.slot_bytes += run.bytes();
         self.runs.insert((key.clone(), epoch), run);
-        if let Some(oldest) = oldest {
-            self.forget_run(key, oldest);
-        }
         self.list_if_failed(key);
     }
 
-    fn forget_run(&mut self, key: &Key, epoch: Epoch) {
-        let run = self.runs.remove(&(key.clone(), epoch)).expect("indexes name runs");
-        self.run_bytes -= run.bytes();
-        if let Some(job) = self.by_key.get_mut(key) {
-            job.run_bytes -= run.bytes();
-            job.by_slot.remove(&run.slot);
-            job.like(&run).remove(&epoch);
-            job.failures.remove(&epoch);
-        }
+    fn resize(&mut self, key: &Key, from: usize, to: usize) {
+        self.by_size.remove(&(from, key.clone()));
+        self.by_size.extend((to > 1).then(|| (to, key.clone())));
     }
 
-    /// Forgets a job with all its runs, if the key is one.
+    fn forget_run(&mut self, key: &Key, epoch: Epoch) -> Run {
+        let run = self.runs.remove(&(key.clone(), epoch)).expect("indexes name runs");
+        self.slot_bytes -= run.bytes();
+        if let Some(job) = self.by_key.get_mut(key) {
+            job.slot_bytes -= run.bytes();
+            job.by_slot.remove(&run.slot);
+            if let Some(time) = SlotTime::of(&run.slot) {
+                job.by_time.remove(&(time.start, epoch));
+            }
+            job.like(&run).remove(&epoch);
+            job.failures.remove(&epoch);
+            let slots = job.by_slot.len();
+            self.resize(key, slots + 1, slots);
+            self.list_if_failed(key);
+        }
+        run
+    }
+
+    /// Forgets a job with all its runs and traces, if the key is one.
     pub(crate) fn forget(&mut self, key: &Key) {
         let Some(job) = self.by_key.remove(key) else { return };
         self.key_bytes -= key.len() as u64;
         self.failed.remove(key);
-        job.by_slot.into_values().for_each(|epoch| self.forget_run(key, epoch));
+        self.resize(key, job.by_slot.len(), 0);
+        self.remove_traces(key);
+        job.by_slot.into_values().for_each(|epoch| drop(self.forget_run(key, epoch)));
     }
 
     /// False if the claim has a bid already, or another claim has this one.
@@ -312,16 +361,20 @@ impl Jobs {
 
     pub(crate) fn freeze(&mut self) {
         self.runs.freeze();
+        self.forgotten.0.freeze();
         self.bids.freeze();
     }
 
     pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         self.runs.thaw(garbage);
+        self.forgotten.0.thaw(garbage);
         self.bids.thaw(garbage);
     }
 
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.runs.discard(garbage);
+        self.forgotten.0.discard(garbage);
+        garbage.add(self.by_size);
         self.bids.discard(garbage);
         garbage.add(self.by_key.into_values().flat_map(|job| job.by_slot));
         garbage.add(self.bidders);
@@ -337,6 +390,7 @@ impl Jobs {
         for job in self.by_key.values() {
             assert!(job.done.len().max(job.undone.len()) <= SLOTS_KEPT && !job.by_slot.is_empty());
             assert_eq!(job.done.len() + job.undone.len(), job.by_slot.len());
+            assert_eq!(job.by_time.len(), job.by_slot.keys().filter_map(|slot| SlotTime::of(slot)).count());
             assert!(job.failures.keys().all(|epoch| job.undone.contains(epoch)));
         }
         assert_eq!(self.by_key.values().map(|job| job.by_slot.len()).sum::<usize>(), self.runs.len());
@@ -344,7 +398,11 @@ impl Jobs {
         assert!(self.failed.keys().eq(self.by_key.keys().filter(has_failed)));
         assert_eq!(self.bids.len(), self.bidders.len());
         assert!(self.bids.iter().all(|(claim, bid)| self.bidders[bid] == *claim));
-        assert_eq!(self.run_bytes, self.runs.values().map(Run::bytes).sum::<u64>());
+        let traces = self.forgotten.0.values().map(|span| forgotten::bytes(span.as_ref()));
+        assert_eq!(self.slot_bytes, self.runs.values().map(Run::bytes).chain(traces).sum::<u64>());
+        assert_eq!(self.slot_bytes, self.by_key.values().map(|job| job.slot_bytes).sum::<u64>());
+        let sizes = self.by_key.iter().map(|(key, job)| (job.by_slot.len(), key.clone()));
+        assert!(self.by_size == sizes.filter(|(slots, _)| *slots > 1).collect());
         assert_eq!(self.bid_bytes, self.bids.values().map(Bid::bytes).sum::<u64>());
         assert_eq!(self.key_bytes, self.by_key.keys().map(|key| key.len() as u64).sum::<u64>());
     }

@@ -12,6 +12,7 @@ pub(crate) mod changes;
 pub(crate) mod claims;
 pub(crate) mod ended;
 pub(crate) mod expectations;
+pub(crate) mod forgotten;
 pub(crate) mod history;
 pub(crate) mod holders;
 pub(crate) mod idle;

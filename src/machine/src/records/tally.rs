@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use palisade_types::access::{Bounds, Document};
 use palisade_types::limits::CLEANUP_SESSIONS_MAX;
@@ -116,6 +117,22 @@ impl Access {
         document.limits_over(key).find_map(|(_, prefix, bounds)| {
             what.over(more, bounds, (AccountKind::Prefix, prefix), || by_prefix.get(prefix).copied())
         })
+    }
+
+    /// The prefixes of a key that may not have so many more bytes.
+    pub(crate) fn prefixes_without_room<'a>(&'a self, key: &'a str, more: u64) -> Vec<&'a str> {
+        let Some(Tally { document, by_prefix }) = self.tally.as_deref() else { return Vec::new() };
+        let full = document.limits_over(key).filter(|&(_, prefix, bounds)| {
+            Use::Bytes
+                .over(more, bounds, (AccountKind::Prefix, prefix), || by_prefix.get(prefix).copied())
+                .is_some()
+        });
+        full.map(|(_, prefix, _)| prefix).collect()
+    }
+
+    /// Whether a key counts toward the quotas of this prefix.
+    pub(crate) fn charges(&self, prefix: &str, key: &str) -> bool {
+        self.tally.iter().any(|tally| tally.document.accounts_over(key).any(|it| it == prefix))
     }
 
     /// Why the name of a session, or the prefixes of its key, may not have `more`.

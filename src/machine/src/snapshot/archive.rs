@@ -48,6 +48,7 @@ pub(crate) struct Freeze {
     packed: Option<u32>,
     v8_counts: Option<v8::Counts>,
     leaps: Option<v9::Leaps>,
+    traces: Option<u64>,
 }
 
 impl Machine {
@@ -82,6 +83,7 @@ impl Machine {
             packed: (format >= 7).then(|| self.locks.packed.count(By::Key) as u32),
             v8_counts: (format >= 8).then(|| self.v8_counts()),
             leaps: (format >= 9).then(|| self.leaps_record()),
+            traces: (format >= 9).then_some(self.jobs.forgotten.0.len() as u64),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -269,6 +271,8 @@ impl Machine {
             section::EXPECTATIONS => self.expectation_chunk(BYTES),
             section::CHANGES => self.change_chunk(BYTES),
             section::LEAPS => freeze.leaps.take().map(|leaps| chunk(at, &Vec::from([leaps]))),
+            section::TRACE_COUNT => freeze.traces.take().map(|count| chunk(at, &Vec::from([count]))),
+            section::TRACES => self.trace_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

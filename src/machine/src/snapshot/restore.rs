@@ -223,6 +223,7 @@ impl Restore {
         self.missing[usize::from(section::PACKED_COUNT)] = u64::from(format_at(self.machine.version) >= 7);
         self.missing[usize::from(section::V8_COUNTS)] = u64::from(format_at(self.machine.version) >= 8);
         self.missing[usize::from(section::LEAPS)] = u64::from(format_at(self.machine.version) >= 9);
+        self.missing[usize::from(section::TRACE_COUNT)] = u64::from(format_at(self.machine.version) >= 9);
         self.has_head = true;
         Ok(1)
     }
@@ -401,6 +402,13 @@ fn take_uncounted(
             to.all("schedules are not in order", v8::expectation, |it| m.restore_expectation(it))
         }
         section::LEAPS => to.all("a leap is newer than the snapshot", v9::leaps, |it| m.restore_leaps(it)),
+        section::TRACE_COUNT => to.all(FIELD, v9::count, |count| {
+            missing[usize::from(section::TRACES)] = count;
+            true
+        }),
+        section::TRACES => {
+            to.all("forgotten slots do not match their job", v9::trace, |it| m.restore_trace(it))
+        }
         _ => to.all("lost claims do not match their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }

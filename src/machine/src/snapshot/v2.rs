@@ -123,7 +123,8 @@ impl Machine {
         let (lock, before) = (&mut self.locks.records[lock], self.jobs.runs.len());
         lock.role = Role::Job;
         self.jobs.record(&lock.key, id.1, run);
-        lock.class == Class::Fenced && self.jobs.runs.len() > before && self.jobs.len() <= JOBS_MAX
+        let fits = self.jobs.len() <= JOBS_MAX && self.jobs.excess(&lock.key).is_none();
+        lock.class == Class::Fenced && self.jobs.runs.len() > before && fits
     }
 
     /// False if the bid does not follow the last, or does not fit its claim.

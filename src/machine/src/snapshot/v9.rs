@@ -1,9 +1,16 @@
-//! What format 9 adds to format 8: what leaps have left in the state, and the limit on TTLs.
+//! What format 9 adds to format 8: what leaps have left in the state, the limit on TTLs, and the traces of the slots
+//! that jobs have forgotten.
+
+use alloc::string::String;
+use alloc::vec::Vec;
 
 use palisade_types::{ClusterLimit, Epoch, Revision};
 use rkyv::{Archive, Serialize};
 
+use super::archive::chunk;
+use super::{restore, section};
 use crate::machine::Machine;
+use crate::records::forgotten::{self, Span};
 use crate::records::leaps;
 
 /// No restore leaves a higher lead, and a leap with such a lead keeps the epochs below 2^63.
@@ -52,4 +59,49 @@ pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u3
     };
     let leaps = leaps::Leaps { offset, floor: Epoch(floor), revision_lead, epoch_lead, birth, shown };
     is_in_range.then_some((leaps, ttl_max_ms))
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Trace {
+    key: String,
+    hash: u64,
+    /// Empty for the hash of one name, and for a span that is open at its beginning.
+    first: String,
+    /// Empty for the hash of one name.
+    last: String,
+}
+
+impl Machine {
+    pub(super) fn trace_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+        let traces = &mut self.jobs.forgotten.0;
+        let all =
+            traces.give(bytes_max, |(key, _), span| key.len() + forgotten::bytes(span.as_ref()) as usize)?;
+        let records = all.into_iter().map(|((key, hash), span)| {
+            let names = span.map_or([None, None], |span| [span.first, Some(span.last)]);
+            let [first, last] = names.map(|name| name.as_deref().unwrap_or_default().into());
+            Trace { key: key.as_str().into(), hash, first, last }
+        });
+        Some(chunk(section::TRACES, &records.collect()))
+    }
+
+    /// False if the trace does not follow the last, or its key is not a job.
+    pub(super) fn restore_trace(&mut self, trace: forgotten::Trace) -> bool {
+        self.jobs.forgotten.0.last_key_value().is_none_or(|(last, _)| *last < trace.0)
+            && self.jobs.add_trace(trace)
+    }
+}
+
+pub(super) fn count(archived: &rkyv::Archived<u64>) -> Option<u64> {
+    Some(archived.to_native())
+}
+
+pub(super) fn trace(archived: &ArchivedTrace) -> Option<forgotten::Trace> {
+    let span = match (archived.first.is_empty(), archived.last.is_empty()) {
+        (true, true) => None,
+        (true, false) => Some(Span { first: None, last: restore::name(&archived.last)? }),
+        (false, _) => {
+            Some(Span { first: Some(restore::name(&archived.first)?), last: restore::name(&archived.last)? })
+        }
+    };
+    Some(((restore::name(&archived.key)?, archived.hash.to_native()), span))
 }

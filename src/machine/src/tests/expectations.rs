@@ -76,7 +76,7 @@ pub(super) fn some_of_everything() -> World {
 }
 
 #[test]
-fn a_schedule_is_replaced_only_by_one_that_counts_for_more() {
+fn at_version_11_a_schedule_is_replaced_only_by_one_that_counts_for_more() {
     let (mut w, [a]) = world();
     assert!(runs(&mut w, a, "mon", 0));
     let mut since = 0;
@@ -105,6 +105,27 @@ fn a_schedule_is_replaced_only_by_one_that_counts_for_more() {
     }
     w.take(a, 1, "lock");
     assert!(matches!(w.refusal(&update("lock", declare(Some("a")))), Refusal::BadRequest { .. }));
+}
+
+#[test]
+fn a_run_replaces_everything_except_the_grace_and_a_trial_replaces_nothing() {
+    let (mut w, [a]) = world();
+    assert!(runs(&mut w, a, "mon", 0));
+    let with_grace = |expression, zone| Some(JobSchedule::new(name(expression), Some(name(zone)), Some(7)));
+    w.does(&update("job", JobChange::Declare { schedule: with_grace("a", "UTC") }));
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::TRACES });
+    for (change, wanted) in [
+        (announce("b", Some("Asia/Tokyo"), false), with_grace("a", "UTC")),
+        (announce("b", Some("Asia/Tokyo"), true), with_grace("b", "Asia/Tokyo")),
+        (announce("c", None, true), with_grace("c", "Asia/Tokyo")),
+        (JobChange::Undeclare, Some(schedule("c", Some("Asia/Tokyo")))),
+        (declare(None), None),
+        (announce("d", Some("UTC"), false), None),
+        (announce("d", Some("UTC"), true), Some(schedule("d", Some("UTC")))),
+    ] {
+        w.does(&update("job", change.clone()));
+        assert_eq!(w.record().expectation.schedule, wanted, "{change:?}");
+    }
 }
 
 #[test]

@@ -122,7 +122,7 @@ pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
 pub use jobs::reports::{JobReport, SlotReport, SlotState};
 pub use jobs::schedule::{Period, Schedule, ScheduleError, slot_time};
 #[doc(hidden)]
-pub use jobs::updates::announcement;
+pub use jobs::start::Start;
 pub use keys::write::{WriteError, WriteRequest};
 pub use locks::guard::{Guard, NotDowngraded};
 pub use locks::lock::{AdvisoryRequest, FencedRequest, Queued};

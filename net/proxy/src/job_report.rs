@@ -34,7 +34,7 @@ struct JobSchedule {
     /// How many milliseconds late a run may start. Absent if the grace follows from the job's recent starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     grace_ms: Option<u64>,
-    /// Whether the schedule comes from `palisade job expect`.
+    /// Whether the schedule comes from `palisade job expect`, and no run has stored it since.
     declared: bool,
 }
 

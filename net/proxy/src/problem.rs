@@ -267,6 +267,15 @@ impl Problem {
                 Code::TicketMismatch,
                 reason.context("the ticket in `holds` does not allow this request"),
             ),
+            // Without a field, libraries suspect the proxy, and try the others.
+            SlotForgotten | OtherSchedule => {
+                let field = if kind == SlotForgotten { "slot" } else { "schedule" };
+                Problem::with(
+                    Code::BadRequest,
+                    reason.clone(),
+                    Facts { field: Some(field.into()), ..Facts::default() },
+                )
+            }
             _ => Problem::new(Code::BadRequest, reason),
         }
     }
@@ -378,6 +387,8 @@ fn cause_of(refusal: &Refusal) -> Option<&'static str> {
             BadRequestKind::StillWaiting => "still_waiting",
             BadRequestKind::NotExclusive => "not_exclusive",
             BadRequestKind::HoldsQuarantine => "holds_quarantine",
+            BadRequestKind::SlotForgotten => "slot_forgotten",
+            BadRequestKind::OtherSchedule => "other_schedule",
             _ => return None,
         },
         _ => refusal.limit_kind()?.word(),

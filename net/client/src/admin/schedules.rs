@@ -10,8 +10,9 @@ use crate::errors::error::{CallError, bad};
 use crate::jobs::schedule::Schedule;
 
 impl Operator {
-    /// Declares when a job must run, so that the cluster reports [missed runs](crate::Client::job_reports). Use it for a job
-    /// whose hosts store no schedule, or the wrong one. The job need not have run.
+    /// Declares when a job must run, so that the cluster reports [missed runs](crate::Client::job_reports). Use it to
+    /// set a grace, or for a job whose hosts store no schedule. The job need not have run. Its next run by a schedule
+    /// replaces everything except the grace.
     ///
     /// A slot is missed if no run has started `grace` after it was due. With `None`, the grace follows from the job's
     /// recent starts.
@@ -33,7 +34,7 @@ impl Operator {
         self.client.update_job(job, JobChange::Declare { schedule: Some(schedule) }).await
     }
 
-    /// Stops reporting the missed runs of a job, even if its hosts still store their schedule.
+    /// Stops reporting the missed runs of a job, until it next runs by a schedule.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Operator::expect`].
@@ -41,8 +42,7 @@ impl Operator {
         self.client.update_job(job, JobChange::Declare { schedule: None }).await
     }
 
-    /// Undoes [`Operator::expect`] and [`Operator::expect_nothing`]. A declared schedule stays until a host
-    /// stores another.
+    /// Removes the grace that [`Operator::expect`] has set. The schedule stays until a host stores another.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Operator::expect`].

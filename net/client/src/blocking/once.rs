@@ -52,7 +52,7 @@ impl JobRequest {
         JobRequest { inner: self.inner.retry_after(pause), ..self }
     }
 
-    /// Stores the job's schedule in the cluster. See [`crate::JobRequest::schedule`].
+    /// Runs the job by this schedule. See [`crate::JobRequest::schedule`].
     pub fn schedule(self, schedule: &crate::Schedule) -> JobRequest {
         JobRequest { inner: self.inner.schedule(schedule), ..self }
     }
@@ -95,7 +95,7 @@ impl JobRequest {
         Ok(match thread.block_on(inner.begin())? {
             Turn::Run(run) => {
                 let guard = Guard { watchers: Watchers::default(), inner: run.guard, thread };
-                Turn::Run(Run { guard, may_repeat: run.may_repeat })
+                Turn::Run(Run { guard, slot: run.slot, may_repeat: run.may_repeat })
             }
             Turn::Over(last) => Turn::Over(last),
         })
@@ -108,6 +108,7 @@ impl JobRequest {
 #[derive(Debug)]
 pub struct Run {
     guard: Guard,
+    slot: palisade_types::Name,
     may_repeat: bool,
 }
 
@@ -120,6 +121,11 @@ impl Deref for Run {
 }
 
 impl Run {
+    /// Returns the name of the slot.
+    pub fn slot(&self) -> &str {
+        &self.slot
+    }
+
     /// Records the run's exit status (0 for success), and releases the job's lock. Call it when the work has ended.
     ///
     /// # Errors
@@ -141,6 +147,9 @@ impl Run {
 
     /// This also cancels the callbacks of [`Guard::on_lost`].
     fn into_async(self) -> (Thread, crate::Run) {
-        (self.guard.thread, crate::Run { guard: self.guard.inner, may_repeat: self.may_repeat })
+        (
+            self.guard.thread,
+            crate::Run { guard: self.guard.inner, slot: self.slot, may_repeat: self.may_repeat },
+        )
     }
 }

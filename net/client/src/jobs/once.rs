@@ -6,12 +6,13 @@ use std::time::Duration;
 use std::{slice, thread};
 
 use palisade_client_core::OnceSpec;
-use palisade_types::{Class, Refusal, RunState, SlotRun, explain};
+use palisade_types::{Class, Name, Refusal, RunState, SlotRun, explain};
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
 
 use crate::errors::error::{AcquireError, CallError, LostReason, name};
 use crate::errors::work_error::boxed_method;
+use crate::jobs::outage::Outage;
 use crate::jobs::schedule::Schedule;
 use crate::jobs::updates;
 use crate::locks::block::{Block, OnDrop, on_thread};
@@ -35,9 +36,9 @@ impl Session {
     /// Call it on every host that can run the job. `key` names the job, and `slot` names one occurrence of the job,
     /// such as a date. To set the wait or the number of attempts, use [`Session::job`].
     ///
-    /// While the job runs on another host, this call waits for up to one hour. If that run fails or its host dies, the
-    /// next waiter runs the slot. A slot gets two attempts in total. If the lock is lost, the future of `work` is
-    /// dropped.
+    /// While the job runs on another host or the cluster is unavailable, this call waits for up to one hour. If that
+    /// run fails or its host dies, the next waiter runs the slot. A slot gets two attempts in total. If the lock is
+    /// lost, the future of `work` is dropped.
     ///
     /// This call is safe to cancel. Once `work` has returned, its result is recorded even if the future is dropped. A
     /// run that is dropped earlier, or that a close interrupts, is recorded as [stopped](Run::stopped).
@@ -134,8 +135,11 @@ impl JobRequest {
         self
     }
 
-    /// Stores the job's schedule in the cluster, which then reports [missed runs](crate::Client::job_reports). Pass the
-    /// schedule from which you got the slot. A failure to store the schedule does not affect the job.
+    /// Runs the job by this schedule. Pass the schedule from which you got the slot. The cluster stores the schedule
+    /// with the run, and then reports [missed runs](crate::Client::job_reports).
+    ///
+    /// If the job's other hosts have this schedule in another time zone, the request joins their slot instead, so read
+    /// the name from [`Run::slot`]. The request fails if its slot is done under another schedule.
     pub fn schedule(mut self, schedule: &Schedule) -> JobRequest {
         self.1.schedule = Some(Box::new(schedule.clone()));
         self
@@ -227,21 +231,40 @@ impl JobRequest {
             tries: if slot.pause.is_zero() { most } else { NonZeroU16::MIN },
             wait: request.wait,
         };
-        if let Some(schedule) = slot.schedule.take() {
-            updates::announce(request.source.shared(), &request.key, &schedule);
-        }
-        let (began, wait) = (clock::now(), request.wait);
+        let (began, wait, source) = (clock::now(), request.wait, request.source.clone());
         let left = || time_of(wait).saturating_sub(clock::now().since(began));
+        let mut outage = Outage::new(&source, spec.key.clone(), time_of(wait));
+        let schedule = match slot.schedule.take() {
+            Some(schedule) => Some(outage.start_by(*schedule, &mut spec.slot).await?),
+            None => None,
+        };
         loop {
-            let last = match request.claim(ClaimSpec::Once(spec.clone())).await? {
+            if !time_of(wait).is_zero() {
+                // Rounding up keeps it a claim that waits.
+                spec.wait = wait_of(left().saturating_add(Duration::from_millis(1)));
+            }
+            let claimed = match request.claim(ClaimSpec::Once(spec.clone())).await {
+                Err(AcquireError::Call(error)) => {
+                    outage.outlast(error).await?;
+                    continue;
+                }
+                claimed => claimed?,
+            };
+            let last = match claimed {
                 Claimed::Granted(mut guard) => {
                     guard.limit_hold(request.max_hold);
                     guard.report().run_began.get_or_init(|| guard.handle().shared.next_tag().0);
-                    let run = Run { guard, may_repeat: most.get() > 1 };
+                    schedule.iter().for_each(|it| updates::announce(source.shared(), &spec.key, it));
+                    let run = Run { guard, slot: spec.slot, may_repeat: most.get() > 1 };
                     return Ok(Turn::Run(run.taken_over(&request.fence_at).await?));
                 }
                 Claimed::SlotOver(last) => *last,
             };
+            if let Some(schedule) = schedule.as_ref().filter(|_| last.state == RunState::Done)
+                && let Ok(Some(record)) = updates::read(source.shared(), &spec.key).await
+            {
+                schedule.check_done(&last.slot, &record).map_err(CallError::Refused)?;
+            }
             let rest = slot.pause.saturating_sub(Duration::from_millis(last.ago_ms));
             if last.state == RunState::Done || last.tries >= most.get() || rest > left() {
                 return Ok(Turn::Over(last));
@@ -250,7 +273,7 @@ impl JobRequest {
                 tell(&last, rest);
             }
             request.source.rest(rest).await?;
-            (spec.tries, spec.wait) = (NonZeroU16::MIN.saturating_add(last.tries), wait_of(left()));
+            spec.tries = NonZeroU16::MIN.saturating_add(last.tries);
         }
     }
 }
@@ -273,6 +296,7 @@ pub enum Turn<R> {
 #[derive(Debug)]
 pub struct Run {
     pub(crate) guard: Guard,
+    pub(crate) slot: Name,
     /// It was asked for with more than one try.
     pub(crate) may_repeat: bool,
 }
@@ -286,6 +310,11 @@ impl Deref for Run {
 }
 
 impl Run {
+    /// Returns the name of the slot.
+    pub fn slot(&self) -> &str {
+        &self.slot
+    }
+
     /// Records the run's exit status (0 for success), and releases the job's lock. Call it when the work has ended.
     ///
     /// The call keeps waiting through an outage for as long as the session is alive. The result is recorded even if

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use jiff::Timestamp;
 use palisade_types::schedules::{JobRecord, JobSchedule, RemarkKind, RunTimes};
+use palisade_types::slot_time::SlotTime;
 use palisade_types::{CompactSort, Diagnostic, Key, Name, RunState};
 
 use super::schedule::{slot_name, slot_time};
@@ -32,7 +33,7 @@ pub struct JobReport {
     pub now_ms: u64,
     /// The schedule that the cluster has stored.
     pub schedule: Option<JobSchedule>,
-    /// Whether an operator has set or removed the schedule, so that the job's hosts cannot change it.
+    /// Whether an operator has set or removed the schedule, and no host has stored one since.
     pub is_declared: bool,
     /// Why the schedule cannot be monitored, such as a time zone that this host lacks.
     pub not_monitored: Option<Diagnostic>,
@@ -152,8 +153,11 @@ fn slots_on_record(record: &JobRecord) -> Vec<SlotReport> {
 /// Without a schedule, only a slot that was given up is known to be missed.
 fn last_given_up(record: &JobRecord) -> Option<SlotReport> {
     let last = record.expectation.remarks.iter().rfind(|it| it.kind == RemarkKind::NotStarted)?;
-    let is_latest =
-        last.at_ms >= record.expectation.since_ms && record.runs.iter().all(|run| run.first_ms <= last.at_ms);
+    let is_older = |run: &RunTimes| match SlotTime::of(&run.slot).zip(SlotTime::of(&last.slot)) {
+        Some((time, given_up)) if time.precedes(given_up) => true,
+        _ => run.first_ms <= last.at_ms,
+    };
+    let is_latest = last.at_ms >= record.expectation.since_ms && record.runs.iter().all(is_older);
     is_latest.then(|| slot_report(last.slot.to_string(), SlotState::GivenUp, last.at_ms))
 }
 
@@ -184,9 +188,12 @@ fn check(record: &JobRecord, schedule: &JobSchedule) -> Result<Verdict, Diagnost
         let named = due_of(&run.slot);
         Start { counts_at: named.unwrap_or(run.first_ms) + early, named, began: run.first_ms }
     };
-    let starts: Vec<Start> = record.runs.iter().map(start).collect();
-    // The record may lack the runs of the slots that were due before its oldest run.
-    let horizon = record.runs.last().filter(|_| record.has_older_runs).map_or(0, |run| run.last_ms);
+    let counted =
+        || record.runs.iter().filter(|run| due_of(&run.slot).is_some() || !is_backfill(run, record));
+    let starts: Vec<Start> = counted().map(start).collect();
+    // The record may lack the runs of the slots that were due before its oldest slot.
+    let oldest = counted().map(|run| due_of(&run.slot).unwrap_or(run.last_ms)).min();
+    let horizon = oldest.filter(|_| record.has_older_runs).unwrap_or(0);
     let (mut missed, mut delays) = (Vec::new(), Vec::<Option<u64>>::new());
     for pair in times.windows(2) {
         let (due, next) = (pair[0], pair[1]);
@@ -203,6 +210,13 @@ fn check(record: &JobRecord, schedule: &JobSchedule) -> Result<Verdict, Diagnost
     // A run that was started by name, far ahead of its time, does not hide the misses before it.
     let started = starts.iter().map(|it| it.counts_at).filter(|at| *at <= next_due + early);
     Ok(Verdict { missed, last_start: started.max().unwrap_or(0), next_due })
+}
+
+/// Whether a later slot had started before this one. When such a run started says nothing about the schedule.
+fn is_backfill(run: &RunTimes, record: &JobRecord) -> bool {
+    let mut before =
+        record.runs.iter().filter(|it| it.first_ms < run.first_ms).filter_map(|it| SlotTime::of(&it.slot));
+    SlotTime::of(&run.slot).is_some_and(|own| before.any(|other| own.precedes(other)))
 }
 
 /// `delays` has how late each earlier slot started, oldest first.

@@ -18,10 +18,11 @@ const UTC: [&str; 4] = ["UTC", "GMT", "Etc/UTC", "Etc/GMT"];
 const SHIFT_MAX: SignedDuration = SignedDuration::from_hours(3);
 /// A schedule is never due if its zone skips so many of its times in a row. A date has every weekday sooner.
 const SKIPS_MAX: usize = 16;
-/// So many times of a schedule include its shortest interval, such as that at the end of an hour or a month.
-const INTERVALS: usize = 64;
+/// Clocks that are ahead are less far ahead than this.
+const MAX_EARLY: Duration = Duration::from_secs(5 * 60);
 
-/// A cron schedule. Use it to compute slot names on which all hosts agree, even if they start early or late.
+/// A cron schedule. Use it to compute slot names on which all hosts agree, even if they start late or their
+/// clocks are slightly ahead.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -83,13 +84,15 @@ impl Schedule {
         expression: &str,
         zone: impl FnOnce() -> Result<TimeZone, ScheduleError>,
     ) -> Result<Schedule, ScheduleError> {
-        let (cron, expression) =
-            (parse(expression)?, expression.split_whitespace().collect::<Vec<_>>().join(" "));
-        Ok(Schedule { cron, zone: zone()?, expression, max_early: Duration::MAX })
+        let (cron, expression) = (
+            parse(expression, Days::OfAnyScheduler)?,
+            expression.split_whitespace().collect::<Vec<_>>().join(" "),
+        );
+        Ok(Schedule { cron, zone: zone()?, expression, max_early: MAX_EARLY })
     }
 
-    /// Takes a slot at most this long before it is due. An earlier start gets the slot that has passed, so a trial by
-    /// hand cannot take tonight's slot. Give all hosts the same value.
+    /// Takes a slot at most this long before it is due, and never before half of the interval has passed. An earlier
+    /// start gets the slot that has passed. The default is five minutes. Give all hosts the same value.
     #[must_use]
     pub fn max_early(self, time: Duration) -> Schedule {
         Schedule { max_early: time, ..self }
@@ -97,26 +100,39 @@ impl Schedule {
 
     /// What the cluster stores. Returns `None` if the expression is too long for that.
     pub(crate) fn stored(&self, grace: Option<Duration>) -> Option<JobSchedule> {
-        // Hosts that spell UTC differently would keep replacing each other's schedule.
-        let is_utc = self.zone.to_offset(Timestamp::MIN).is_zero()
-            && self.zone.following(Timestamp::MIN).next().is_none();
-        let name = if is_utc { Some("UTC") } else { self.zone.iana_name() };
         let grace_ms = grace.map(|grace| u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
         Some(JobSchedule::new(
             Name::new(&self.expression).ok()?,
-            name.and_then(|it| Name::new(it).ok()),
+            self.zone().and_then(|it| Name::new(it).ok()),
             grace_ms,
         ))
     }
 
-    /// Returns the shortest time between two slots, apart from changes of the clocks.
-    pub fn shortest_interval(&self) -> Duration {
-        let in_utc = Schedule { zone: TimeZone::UTC, ..self.clone() };
-        let times: Vec<Timestamp> = match self.has_a_date() {
-            true => in_utc.times_after(Timestamp::UNIX_EPOCH).take(INTERVALS).collect(),
-            false => Vec::new(),
-        };
-        times.windows(2).map(|pair| pair[1].duration_since(pair[0]).unsigned_abs()).min().unwrap_or_default()
+    pub(crate) fn expression(&self) -> &str {
+        &self.expression
+    }
+
+    /// Whether another expression has the same meaning, as `@daily` and `0 0 * * *` do.
+    pub(crate) fn means(&self, expression: &str) -> bool {
+        parse(expression, Days::OfAnyScheduler).is_ok_and(|cron| cron == self.cron)
+    }
+
+    /// The name of the time zone, if it has one.
+    #[doc(hidden)]
+    pub fn zone(&self) -> Option<&str> {
+        // Hosts that spell UTC differently would keep replacing each other's schedule.
+        let is_utc = self.zone.to_offset(Timestamp::MIN).is_zero()
+            && self.zone.following(Timestamp::MIN).next().is_none();
+        if is_utc { Some("UTC") } else { self.zone.iana_name() }
+    }
+
+    pub(crate) fn moved_to(&self, zone: &str) -> Result<Schedule, ScheduleError> {
+        Ok(Schedule { zone: named_zone(zone)?, ..self.clone() })
+    }
+
+    /// Only the times at which every scheduler starts the job. A run is expected at no other time.
+    pub(crate) fn certain(self) -> Result<Schedule, ScheduleError> {
+        Ok(Schedule { cron: parse(&self.expression, Days::OfEveryScheduler)?, ..self })
     }
 
     fn times_after(&self, start: Timestamp) -> impl Iterator<Item = Timestamp> {
@@ -160,8 +176,8 @@ impl Schedule {
         Err(never())
     }
 
-    /// Returns the slot name for the scheduled time nearest to now, in UTC, such as `2026-10-25T22:59Z`. Pass the name
-    /// to [`crate::Session::once`].
+    /// Returns the slot name for the scheduled time that has passed last, in UTC, such as `2026-10-25T22:59Z`. Pass the
+    /// name to [`crate::Session::job`]. See also [`Schedule::max_early`].
     ///
     /// # Errors
     /// Returns [`ScheduleError::Expression`] if the schedule is never due, for example on February 30.
@@ -169,18 +185,23 @@ impl Schedule {
         self.slot_at(clock::wall())
     }
 
-    /// Returns the slot name for the scheduled time nearest to `time`. Use it to catch up on a missed run.
+    /// Returns the slot name that [`Schedule::slot`] gives at `time`. Use it to catch up on a missed run.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Schedule::slot`].
     pub fn slot_at(&self, time: SystemTime) -> Result<String, ScheduleError> {
+        Ok(slot_name(self.slot_and_next(time)?[0]))
+    }
+
+    /// When the slot of a start at `time` is due, and when the next slot is.
+    pub(crate) fn slot_and_next(&self, time: SystemTime) -> Result<[Timestamp; 2], ScheduleError> {
         let now = timestamp(time)?;
-        let mut times = self.times_around(now, 1)?;
-        if times.len() > 1 && times[1].duration_since(now).unsigned_abs() > self.max_early {
-            times.pop();
+        let [passed, coming] = self.times_around(now, 1)?[..] else { return Err(ScheduleError::Clock) };
+        let early = coming.duration_since(now);
+        if early.unsigned_abs() > self.max_early || early >= now.duration_since(passed) {
+            return Ok([passed, coming]);
         }
-        let nearest = times.into_iter().min_by_key(|due| due.duration_since(now).abs());
-        Ok(slot_name(nearest.expect("there is a next time")))
+        Ok([coming, self.times_after(coming).next().ok_or(ScheduleError::Clock)?])
     }
 
     /// Whether it names a day of a leap year, on whichever weekday that falls.
@@ -254,13 +275,23 @@ pub fn slot_time(slot: &str) -> Option<SystemTime> {
     Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
-fn timestamp(time: SystemTime) -> Result<Timestamp, ScheduleError> {
+pub(crate) fn timestamp(time: SystemTime) -> Result<Timestamp, ScheduleError> {
     Timestamp::try_from(time).map_err(|_| ScheduleError::Clock)
 }
 
-fn parse(expression: &str) -> Result<Cron, ScheduleError> {
+/// Schedulers disagree about two day fields if one is a step such as `*/2`. For cron, a day must then match both fields.
+/// For others, one field is enough.
+#[derive(PartialEq, Eq)]
+enum Days {
+    OfAnyScheduler,
+    OfEveryScheduler,
+}
+
+fn parse(expression: &str, days: Days) -> Result<Cron, ScheduleError> {
     let wrong = |why: &str| Err(ScheduleError::Expression(why.to_owned()));
-    match expression.split_whitespace().collect::<Vec<_>>()[..] {
+    // Kubernetes takes `0/10` for `*/10`.
+    let is_wildcard = |field: &str| field.starts_with('*') || (field.contains('/') && !field.contains('-'));
+    let (has_fixed_times, has_wildcard_day) = match expression.split_whitespace().collect::<Vec<_>>()[..] {
         [first, ..] if first.contains("TZ=") => {
             return wrong(
                 "the time zone must be set separately from the schedule, in TZ or as the zone argument",
@@ -269,12 +300,17 @@ fn parse(expression: &str) -> Result<Cron, ScheduleError> {
         ["@every", ..] => {
             return wrong("@every is not supported, because each host would count from its own start time");
         }
-        [word] if word.starts_with('@') => (),
-        [_, _, _, _, _] => (),
+        [word] if word.starts_with('@') => (!word.eq_ignore_ascii_case("@hourly"), false),
+        [minute, hour, day, _, weekday] => {
+            (!is_wildcard(minute) && !is_wildcard(hour), day.starts_with('*') || weekday.starts_with('*'))
+        }
         ref fields => return wrong(&format!("a schedule needs 5 fields, but this one has {}", fields.len())),
-    }
-    // As in cron, `0 2,14 * * *` is due once in the hour that repeats. Kubernetes takes `0/10`.
-    let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).sloppy_ranges(true).build();
+    };
+    // As in cron, fixed times such as `23 0-23/2` are due once when the clocks change, and others follow the clock.
+    let rule = if has_fixed_times { FixedTimeRule::All } else { FixedTimeRule::NoWildcard };
+    let needs_both_days = has_wildcard_day && days == Days::OfEveryScheduler;
+    let parser =
+        CronParser::builder().fixed_time_rule(rule).dom_and_dow(needs_both_days).sloppy_ranges(true).build();
     parser.parse(expression).map_err(|error| {
         let why = match error {
             CronError::InvalidPattern(why)
@@ -335,19 +371,28 @@ mod tests {
     }
 
     #[test]
-    fn the_slot_is_the_nearest_instant() {
+    fn the_slot_is_the_time_that_has_passed_unless_the_next_is_only_minutes_away() {
         for (expression, now, slot) in [
             ("59 23 * * *", "2027-03-08T23:58:30+01", "2027-03-08T22:59Z"),
             ("59 23 * * *", "2027-03-09T00:00:10.5+01", "2027-03-08T22:59Z"),
-            ("59 23 * * *", "2027-03-09T11:59:01+01", "2027-03-09T22:59Z"),
+            ("59 23 * * *", "2027-03-09T23:53:59+01", "2027-03-08T22:59Z"),
+            ("59 23 * * *", "2027-03-09T23:54:00+01", "2027-03-09T22:59Z"),
+            ("* * * * *", "2027-03-09T10:00:30Z", "2027-03-09T10:00Z"),
+            ("* * * * *", "2027-03-09T10:00:31Z", "2027-03-09T10:01Z"),
             ("@daily", "2027-07-01T23:59:50+02", "2027-07-01T22:00Z"),
             (" 0\t4 * * mon-FRI\r\n", "2027-03-13T09:00+01", "2027-03-12T03:00Z"),
             ("0/10 * * * 7", "2027-03-14T09:16+01", "2027-03-14T08:20Z"),
-            ("0 0 29 2 *", "2027-03-01T00:00+01", "2028-02-28T23:00Z"),
+            ("0 0 29 2 *", "2027-03-01T00:00+01", "2024-02-28T23:00Z"),
             // A time that is skipped, and one that repeats.
             ("30 2 * * *", "2027-03-28T01:59+01", "2027-03-28T01:00Z"),
             ("30 2 * * *", "2027-03-28T03:30+02", "2027-03-28T01:00Z"),
             ("30 2,14 * * *", "2027-10-31T02:30+01", "2027-10-31T00:30Z"),
+            // For cron, a stepped range is a list of fixed times, and only `*` follows the clock.
+            ("23 0-23/2 * * *", "2027-03-28T03:00+02", "2027-03-28T01:00Z"),
+            ("23 0-23/2 * * *", "2027-10-31T02:23+01", "2027-10-31T00:23Z"),
+            ("23 */2 * * *", "2027-03-28T03:00+02", "2027-03-27T23:23Z"),
+            ("23 */2 * * *", "2027-10-31T02:23+01", "2027-10-31T01:23Z"),
+            ("@hourly", "2027-10-31T02:00+01", "2027-10-31T01:00Z"),
         ] {
             assert_eq!(
                 schedule(expression, BERLIN).slot_at(at(now).try_into().unwrap()).unwrap(),
@@ -386,6 +431,50 @@ mod tests {
                     assert_eq!(slots.insert(late), is_new, "{expression} in {zone} at {start}");
                 }
                 assert!(slots.len() >= if hour.is_some() { 364 } else { 8_758 });
+            }
+        }
+    }
+
+    #[test]
+    fn a_day_gets_a_slot_by_either_reading_and_expects_a_run_only_by_both() {
+        let days = |schedule: &Schedule| {
+            let times = schedule.times_after(at("2027-03-01T00:00Z")).take(4);
+            times.map(|due| due.strftime("%-d").to_string()).collect::<Vec<_>>().join(" ")
+        };
+        for (expression, slots, expected) in [
+            ("0 4 */2 * 0", "1 3 5 7", "7 21 11 25"),
+            ("0 4 1-7 * */3", "1 2 3 4", "3 6 7 3"),
+            ("0 4 1-31/2 * 0", "1 3 5 7", "1 3 5 7"),
+            ("0 4 */2 * *", "1 3 5 7", "1 3 5 7"),
+            ("0 4 * * 0", "7 14 21 28", "7 14 21 28"),
+        ] {
+            let schedule = schedule(expression, "UTC0");
+            assert_eq!(
+                [days(&schedule), days(&schedule.certain().unwrap())],
+                [slots, expected],
+                "{expression}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_cluster_reads_the_time_of_every_name_that_a_host_computes() {
+        let mut rng = Rng::new(7);
+        for zone in ZONES.map(|zone| TimeZone::posix(zone).unwrap()).iter().cycle().take(5_000) {
+            let time = Timestamp::from_second(60 * rng.between(1_000_000, 100_000_000) as i64).unwrap();
+            let minute = time.as_second() as u64 / 60;
+            let names = [
+                slot_name(time),
+                Period::Hour.name(time, zone.clone()),
+                Period::Day.name(time, TimeZone::UTC),
+                Period::Week.name(time, TimeZone::UTC),
+            ];
+            for name in names {
+                let read = palisade_types::slot_time::SlotTime::of(&name).unwrap();
+                assert!(
+                    read.is_whole_name && (read.start..read.start + read.minutes).contains(&minute),
+                    "{name}"
+                );
             }
         }
     }

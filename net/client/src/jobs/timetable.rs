@@ -46,6 +46,8 @@ pub(crate) fn around(schedule: &JobSchedule, now_ms: u64, lag_ms: u64) -> Result
 
 fn search(expression: &str, zone: &str, at_ms: u64) -> Result<Times, ScheduleError> {
     let at = i64::try_from(at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    let times = Schedule::in_zone(expression, zone)?.times_around(at.ok_or(ScheduleError::Clock)?, TIMES)?;
+    let times = Schedule::in_zone(expression, zone)?
+        .certain()?
+        .times_around(at.ok_or(ScheduleError::Clock)?, TIMES)?;
     Ok(times.iter().map(|due| u64::try_from(due.as_millisecond()).unwrap_or(0)).collect())
 }

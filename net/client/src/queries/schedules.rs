@@ -2,11 +2,10 @@
 
 use palisade_client_core::Query;
 use palisade_types::Reply;
-use palisade_types::schedules::JobRecord;
 
 use super::reads::{Page, range};
 use crate::cluster::client::{Client, unexpected};
-use crate::errors::error::{CallError, name};
+use crate::errors::error::CallError;
 use crate::jobs::reports::JobReport;
 
 impl Client {
@@ -26,15 +25,6 @@ impl Client {
             Reply::JobRecords { read, rows, more } => {
                 Ok(Page { rows: rows.into_iter().map(JobReport::from).collect(), more, read })
             }
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    /// For `palisade once`, which may lack the permission to read.
-    #[doc(hidden)]
-    pub async fn own_job_record(&self, key: &str) -> Result<Option<JobRecord>, CallError> {
-        match self.query(Query::JobRecord { key: name("key", key)? }).await? {
-            Reply::JobRecords { mut rows, .. } => Ok(rows.pop()),
             other => Err(unexpected(&other)),
         }
     }

@@ -146,7 +146,7 @@ impl Claim {
         Ok(claimed)
     }
 
-    async fn send(&self, call: &Call) -> Result<Claimed, Problem> {
+    pub(super) async fn send(&self, call: &Call) -> Result<Claimed, Problem> {
         match &self.owner {
             Owner::Known(session, ticket) => self.send_in(call, session, *ticket, self.wait).await,
             Owner::New(open) => Box::pin(self.open_and_send(call, open)).await,

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::claim::{Claim, Owner, WaitMs, Wanted};
 use super::claimed::Claimed;
 use super::sessions::Open;
+use super::slots;
 use crate::call::Call;
 use crate::fields::{Hex, Name, Object, Session, Text, Ticket, Whole, given};
 use crate::operation::Operation;
@@ -116,6 +117,11 @@ claim_request! {
         slot: Name,
         /// The maximum number of attempts for the slot. The default is 2.
         tries: Option<Whole<1, { u16::MAX as u64 }>>,
+        /// The cron expression that has named the slot. The cluster stores it with the run, and a slot that is done
+        /// under another schedule is an error. Send it together with `zone`.
+        schedule: Option<Name>,
+        /// The `zone` that `/v1/jobs/slot` has returned.
+        zone: Option<Name>,
     }
 }
 
@@ -168,6 +174,18 @@ fn campaign(
 fn once(call: Call, mut request: Once) -> Result<impl Future<Output = Result<Claimed, Problem>>, Problem> {
     let owner = request.owner()?;
     let tries = request.tries.and_then(|tries| NonZeroU16::new(tries.0 as u16)).unwrap_or(TRIES_DEFAULT);
-    let wanted = Wanted::Run { slot: request.slot.0, tries };
-    Ok(Claim::new(owner, request.key, wanted, request.wait_ms).answer(call))
+    let scheduled = match (request.schedule, request.zone) {
+        (Some(schedule), Some(zone)) => Some((schedule, zone)),
+        (None, None) => None,
+        _ => return Err(Problem::bad_field("zone", "send both `schedule` and `zone`, or neither")),
+    };
+    let (key, slot) = (request.key.0.clone(), request.slot.0);
+    let claim = Claim::new(owner, request.key, Wanted::Run { slot: slot.clone(), tries }, request.wait_ms);
+    Ok(async move {
+        let Some((schedule, zone)) = scheduled else { return claim.send(&call).await };
+        let schedule = slots::load(schedule, zone).await?;
+        let claimed = claim.send(&call).await?;
+        slots::follow_up(&call, (key, &slot), &schedule, &claimed.state).await?;
+        Ok(claimed)
+    })
 }

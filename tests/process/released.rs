@@ -79,6 +79,42 @@ fn an_upgrade_admits_the_ttl_of_one_shard_in_all_and_old_programs_understand_the
     has(&cluster.prints("./old limits set sessions=77; ./old limits; ./old status"), " 77 ");
 }
 
+#[test]
+#[ignore = "needs the last release"]
+fn jobs_keep_their_slots_and_grace_and_none_runs_again_after_the_upgrade() {
+    let Some(release) = last_release() else { return };
+    let _half = half_the_host();
+    let mut cluster = Cluster::format_released(&release, 1, "");
+    (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
+    until_succeeds(&cluster, "./old job expect nightly --schedule '0 0 29 2 *' --zone UTC --grace 2h");
+    // The options are those of the crontab and the unit in that release's manual.
+    let starts = |program: &str| {
+        format!(
+            "export TZ=UTC PALISADE_MAX_EARLY=5m
+            {program} once nightly --schedule '0 0 29 2 *' -q --timeout 1h -- printenv PALISADE_SLOT
+            for slot in 2027-03 2027-03-08T04+0100 v42; do
+                {program} once other --timeout 1h --slot $slot -- printenv PALISADE_SLOT
+            done
+            {program} once failed --slot s --tries 1 -- sh -c 'echo s; exit 3' 2>/dev/null || test $? = 3"
+        )
+    };
+    assert_eq!(cluster.prints(&starts("./old")).lines().count(), 5);
+    let jobs = "palisade --json jobs | jq -c '[.key, .slot, .state, .epoch, .schedule, ([.recent[] | [.slot, .state]] | sort)]'";
+    let before = cluster.prints(jobs);
+    has(&before, "7200000");
+    assert_eq!(cluster.prints(&starts("palisade")), "");
+    for node in 1..=3 {
+        cluster.stop_node(node);
+        cluster.start_node(node);
+        until_says(cluster.port(node), "/readyz", " 200 ");
+    }
+    until_newest(&cluster, 1);
+    assert_eq!(cluster.prints(&format!("({}) 2>&1", starts("palisade"))), "");
+    assert_eq!(cluster.prints(jobs), before);
+    assert_eq!(cluster.prints(&starts("./old")), "");
+    assert_eq!(cluster.prints("palisade once other --slot 2027-03-08T03+0000 -- echo again"), "");
+}
+
 fn until_succeeds(cluster: &Cluster, line: &str) {
     until(line, || (finish(&mut cluster.shell(line)).code == Some(0)).then_some(()));
 }

@@ -232,6 +232,9 @@ pub(crate) fn code(error: &CallError) -> u8 {
         CallError::Refused(refusal) if refusal.bad_request_kind() == Some(BadRequestKind::Disruptive) => {
             exit::REFUSED
         }
+        CallError::Refused(refusal) if refusal.bad_request_kind() == Some(BadRequestKind::SlotForgotten) => {
+            exit::FORGOTTEN
+        }
         CallError::TakeOver(error) => match error.cause() {
             TakeOverCause::Superseded => exit::LOST,
             TakeOverCause::Unavailable => exit::UNAVAILABLE,

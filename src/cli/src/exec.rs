@@ -9,6 +9,7 @@ mod grant;
 pub(crate) mod hold;
 pub(crate) mod interrupt;
 pub(crate) mod launch;
+pub(crate) mod leftovers;
 mod loss;
 pub(crate) mod nesting;
 pub(crate) mod note_socket;

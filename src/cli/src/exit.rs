@@ -6,6 +6,8 @@ use palisade_types::{Diagnostic, Explain, explain};
 pub(crate) const REFUSED: u8 = 1;
 /// The arguments make no sense.
 pub(crate) const USAGE: u8 = 64;
+/// The job has forgotten the slot.
+pub(crate) const FORGOTTEN: u8 = 65;
 /// No usable cluster within the time given: no quorum, or nobody there.
 pub(crate) const UNAVAILABLE: u8 = 69;
 /// The cluster answered something this command has no use for: a bug or a wrong version.

@@ -21,6 +21,13 @@ pub(crate) fn group_of(process: Option<Pid>) -> Option<Pid> {
     Pid::from_raw(unsafe { libc::getpgid(Pid::as_raw(process)) }.max(0))
 }
 
+/// The Unix session of a process, or of this one. It is 0 if the session's leader is outside this PID namespace, and
+/// `None` if there is no such process.
+pub(crate) fn session_of(process: Option<Pid>) -> Option<i32> {
+    // SAFETY: the call takes and returns plain numbers.
+    Some(unsafe { libc::getsid(Pid::as_raw(process)) }).filter(|session| *session >= 0)
+}
+
 /// Binds the child's life to the thread that spawns it: when that thread ends, for whatever
 /// reason, the kernel kills the child. Spawn from the main thread only.
 pub(crate) fn die_with_parent(command: &mut Command) {

@@ -54,7 +54,7 @@ fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
     let readme = examples("README.md", &["console"]);
     let shown = |start: &str| readme.iter().find(|it| it.command.starts_with(start)).expect("an example");
     let (once, jobs) = (shown("palisade once nightly"), shown("palisade jobs nightly"));
-    // A long host name would wrap inside a word, and a run of the coming night's slot would hide the miss.
+    // A long host name would wrap inside a word, and a run just before the night's slot would hide the miss.
     let once = once.command.replace("-- ./backup", "--owner host-3:812 -- true");
     cluster.prints(&format!("TZ=UTC PALISADE_MAX_EARLY=1s {once}"));
     cluster.prints(&["nightly", "sync", "paused"].map(expect).join("; "));
@@ -86,22 +86,20 @@ fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
 }
 
 #[test]
-fn scripts_get_a_job_without_a_run_only_if_they_ask_for_it() {
+fn every_format_lists_the_jobs_that_have_never_run() {
     let _one = one_cluster();
     let cluster = newest_cluster();
     cluster.prints("for k in a b d e g; do palisade job expect $k --schedule @yearly --zone UTC; done");
     cluster.prints("for k in c f; do palisade once $k --slot s -- true; done");
-    let keys = |options: &str| cluster.prints(&format!("palisade jobs {options} | cut -c1 | paste -sd ''"));
     for page in [1, 2, 3, 100] {
-        assert_eq!(keys(&format!("--page {page}")), "cf");
-        assert_eq!(keys(&format!("--page {page} --expected")), "abcdefg");
+        for listing in ["| cut -c1", "--expected | cut -c1", "--json | jq -r .key"] {
+            assert_eq!(
+                cluster.prints(&format!("palisade jobs --page {page} {listing} | paste -sd ''")),
+                "abcdefg"
+            );
+        }
     }
-    has(&cluster.prints("palisade jobs --limit 1"), "go on with --after c");
-    assert_eq!(cluster.object("jobs --after c")["slot"], "s");
-    has(&cluster.prints(&at_a_terminal("palisade jobs a | cat")), "add --expected");
-    for quiet in ["palisade jobs 2>&1".to_owned(), at_a_terminal("palisade jobs c | cat")] {
-        assert!(!cluster.prints(&quiet).contains("--expected"));
-    }
+    has(&cluster.prints("palisade jobs --limit 1"), "go on with --after a");
     has(&cluster.prints(&at_a_terminal("palisade jobs a")), "has never run");
 }
 
@@ -158,42 +156,114 @@ fn a_wrong_schedule_is_refused_and_one_that_cannot_be_checked_says_so() {
 }
 
 #[test]
-fn a_trial_takes_tonights_slot_unless_max_early_is_set_and_only_an_unusual_skip_speaks() {
+fn a_trial_gets_the_slot_that_has_passed_unless_max_early_allows_the_next() {
     let _one = one_cluster();
     let cluster = newest_cluster();
     let once = |key| format!("TZ=UTC palisade once {key} --schedule {} -- printenv PALISADE_SLOT", tonight());
-    let [early, careful] = [once("a"), format!("PALISADE_MAX_EARLY=5m {}", once("b"))];
+    let [early, careful] = [format!("PALISADE_MAX_EARLY=4h {}", once("a")), once("b")];
     let [taken, passed] = [&early, &careful].map(|line| cluster.prints(line));
     let time = |slot: &str| slot.parse::<jiff::Timestamp>().unwrap().as_second() as u64;
     assert!(time(&passed) < now() && now() < time(&taken), "{passed}, {taken}");
     for line in [early, careful] {
         assert_eq!(cluster.prints(&format!("{line} 2>&1")), "");
     }
-    // The scheduler is hours away from a job that is due in two minutes of the day.
-    let far = format!("TZ=UTC palisade once c --schedule '0,1 {} * * *' -- true", (now() / 3_600 + 6) % 24);
-    assert_eq!(cluster.prints(&format!("{far} 2>&1")), "");
-    cluster.ends(&far, 0, "in the time zone UTC");
 }
 
 #[test]
-fn a_pasted_line_warns_of_its_early_slot_and_replaces_no_schedule() {
+fn a_pasted_line_replaces_no_schedule_and_a_scheduled_run_says_what_it_replaces() {
     let _one = one_cluster();
     let cluster = newest_cluster();
     cluster.prints("TZ=UTC palisade once j --schedule '0 0 29 2 *' -- true");
     let line = format!("TZ=UTC palisade once j --schedule {} -- true >log 2>&1", tonight());
     cluster.prints(&format!("script --quiet --return --command \"{line}\" /dev/null"));
-    has(&cluster.prints("cat log"), "the scheduled run is skipped");
+    assert_eq!(cluster.prints("cat log"), "");
     assert_eq!(schedule_of(&cluster, "j")["expression"], "0 0 29 2 *");
+    let edited = "TZ=Asia/Tokyo palisade once j --schedule '7 4 1 1 *' -- true";
+    cluster.ends(edited, 0, "the schedule changes from '0 0 29 2 *' in UTC to '7 4 1 1 *' in Asia/Tokyo");
+    assert_eq!(schedule_of(&cluster, "j")["zone"], "Asia/Tokyo");
+}
+
+#[test]
+fn every_interface_joins_the_stored_zone_and_refuses_a_second_schedule() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let [own, other] = ["0 0 29 2 *", "0 0 29-30 2 *"];
+    let once = |zone, schedule| {
+        format!("TZ={zone} palisade once j --schedule '{schedule}' -- printenv PALISADE_SLOT")
+    };
+    let slot = cluster.prints(&once("Asia/Tokyo", own));
+    assert_eq!(cluster.prints(&format!("{} 2>/dev/null", once("UTC", own))), "");
+    cluster.ends(&once("Asia/Tokyo", other), 78, "two schedules share this key");
+    run(async {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).unwrap();
+        let job = async |key, schedule, zone| {
+            let schedule = Schedule::in_zone(schedule, zone).unwrap();
+            let job = client.job(key, schedule.slot().unwrap()).schedule(&schedule);
+            job.run(async |run| std::io::Result::Ok(run.slot().to_owned())).await
+        };
+        assert!(matches!(job("j", own, "UTC").await, Ok(Once::AlreadyDone(run)) if *run.slot == slot));
+        assert_eq!(job("rust", own, "Asia/Tokyo").await.unwrap(), Once::Ran(slot.clone()));
+        has(&job("rust", other, "Asia/Tokyo").await.unwrap_err().to_string(), "two schedules share this key");
+    });
+    let proxy = Proxy::start(&cluster, "a", "");
+    let mut caller = proxy.tcp().retrying().with("Palisade-Job: j");
+    let chosen = caller.post("/v1/jobs/slot", &json!({ "schedule": own, "zone": "UTC" })).ok();
+    includes(&chosen, json!({ "slot": slot, "zone": "Asia/Tokyo" }));
+    let mut claim = |key, schedule| {
+        caller.post(
+            "/v1/jobs/once",
+            &json!({ "key": key, "slot": slot, "schedule": schedule, "zone": "Asia/Tokyo" }),
+        )
+    };
+    includes(&claim("j", own).ok(), json!({ "state": "done" }));
+    includes(
+        &claim("j", other).json(),
+        json!({ "code": "bad_request", "cause": "other_schedule", "field": "schedule" }),
+    );
+    includes(&claim("http", other).ok(), json!({ "state": "granted" }));
+    assert_eq!(["j", "http"].map(|key| schedule_of(&cluster, key)["expression"].clone()), [own, other]);
+}
+
+#[test]
+fn a_job_waits_for_the_cluster_unless_its_caller_has_asked_for_a_quick_answer() {
+    let _one = one_cluster();
+    let mut cluster = newest_cluster();
+    (1..=3).for_each(|node| cluster.kill_node(node));
+    let once = |key, options| cluster.spawn(&format!("palisade once {key} {options} -- echo ran 2>&1"));
+    let patient = [once("a", "--schedule '0 0 29 2 *'"), once("b", "--slot day")];
+    let hasty = ["--slot s -n", "--slot s --timeout 1s", "--slot s --wait 11s", "--schedule @yearly -n"];
+    let hasty = hasty.map(|options| once("c", options));
+    let mut config = ClientConfig::new(cluster.endpoints());
+    config.call_timeout = std::time::Duration::from_millis(100);
+    let library = std::thread::spawn(move || {
+        run(async {
+            let (client, schedule) =
+                (Client::connect(config).unwrap(), Schedule::in_zone("0 0 29 2 *", "UTC").unwrap());
+            let jobs = [client.job("d", "s"), client.job("e", schedule.slot().unwrap()).schedule(&schedule)];
+            let [d, e] = jobs.map(|job| job.run(async |_| std::io::Result::Ok(())));
+            assert!(matches!(tokio::join!(d, e), (Ok(Once::Ran(())), Ok(Once::Ran(())))));
+        });
+    });
+    assert_eq!(hasty.map(|mut host| host.wait().code()), [Some(69); 4]);
+    let patient = patient.map(|mut host| {
+        has(&host.line(), "the cluster is unavailable");
+        host
+    });
+    (1..=3).for_each(|node| cluster.start_node(node));
+    for mut host in patient {
+        assert_eq!((host.line().trim(), host.wait().code()), ("ran", Some(0)));
+    }
+    library.join().unwrap();
 }
 
 #[test]
 fn the_record_names_killed_processes_and_slots_that_were_given_up() {
     let _one = one_cluster();
     let cluster = newest_cluster();
-    let script = "sleep 600 & until grep -q sleep /proc/$!/comm; do :; done";
+    let script = "sleep 600 & until grep -q sleep /proc/$!/comm; do :; done; exit 3";
     cluster.ends(
         &format!("palisade once j --slot a --kill-after 100ms -- sh -c '{script}'"),
-        0,
+        3,
         "sleep (pid",
     );
     has(&cluster.prints("palisade describe j"), "killed    in slot a: sleep (pid");
@@ -254,7 +324,8 @@ fn a_punctual_start_says_that_its_slot_has_run_early() {
     for ahead in [80, 40, 0] {
         until("the slot is nearer", || (now() >= due - ahead).then_some(()));
     }
-    cluster.ends("palisade once j --schedule '* * * * *' -- false", 0, "the slot ran before it was due");
+    cluster.ends("palisade once j --schedule '* * * * *' -- false", 0, "nothing was run");
+    assert_eq!(cluster.prints("palisade once j -q --schedule '* * * * *' -- false 2>&1"), "");
 }
 
 #[test]

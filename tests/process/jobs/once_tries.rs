@@ -1,12 +1,12 @@
 //! What counts as a try of a slot: a start, unless it is stopped from outside.
 
 use palisade_types::limits::STOPS_MAX;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::support::night::newest_cluster;
 use crate::support::shell::UNTIL_GO;
-use crate::support::{Cluster, Process, one_cluster};
+use crate::support::{Cluster, Process, one_cluster, until_state};
 
 fn newest(cluster: &Cluster) -> Value {
     let run = cluster.object("jobs");
@@ -61,4 +61,50 @@ fn stops_are_no_tries_up_to_a_bound_and_never_for_work_that_must_not_begin_twice
     assert_eq!((hung.wait().code(), newest(&cluster)), (Some(124), json!(["failed", 1])));
     cluster.ends("palisade once j --slot c -- sh -c 'kill $$'", 143, "");
     assert_eq!(newest(&cluster), json!(["failed", 1]));
+}
+
+/// Exits with 0 halfway when it is told to stop.
+const POLITE: &str = "trap \"exit 0\" TERM INT HUP; echo $$; echo $PPID; while :; do sleep 0.02; done";
+
+#[test]
+fn a_run_that_answers_a_stop_with_0_is_stopped_and_the_next_host_does_the_work() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
+        for (options, reaches_all) in [("", false), ("", true), ("--leave", false)] {
+            let mut host = cluster.spawn(&format!("palisade once j --slot s {options} -- sh -c '{POLITE}'"));
+            let others = [host.line(), host.line()].map(|pid| Pid::from_raw(pid.parse().expect("a number")));
+            if reaches_all {
+                // As a service manager signals, but the wrapper learns of its own signal only after the command's exit.
+                host.signal(Signal::STOP);
+                host.signal(signal);
+                let [command, supervisor] = others.map(|pid| pid.expect("a process id"));
+                [supervisor, command].into_iter().for_each(|pid| kill_process(pid, signal).expect("it runs"));
+                until_state(supervisor, "Z");
+                host.signal(Signal::CONT);
+            } else {
+                host.signal(signal);
+            }
+            assert_eq!(host.wait().code(), Some(128 + signal.as_raw()), "{options} {reaches_all}");
+            assert_eq!(newest(&cluster), json!(["failed", 0]), "{signal:?} {options} {reaches_all}");
+        }
+    }
+    assert_eq!(cluster.prints("palisade once j --slot s -- echo ran"), "ran");
+
+    let mut lock = cluster.spawn(&format!("palisade lock --advisory k -- sh -c '{POLITE}'"));
+    lock.line();
+    lock.signal(Signal::TERM);
+    assert_eq!(lock.wait().code(), Some(0), "`lock` keeps the command's status");
+}
+
+#[test]
+fn an_ignored_hang_up_and_other_signals_do_not_stop_a_run() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let script = "trap \"exit 0\" USR1; echo; while :; do sleep 0.02; done";
+    let mut host = cluster.spawn(&format!("nohup palisade once j --slot s -- sh -c '{script}'"));
+    host.line();
+    host.signal(Signal::HUP);
+    host.signal(Signal::USR1);
+    assert_eq!((host.wait().code(), newest(&cluster)), (Some(0), json!(["done", 1])));
 }

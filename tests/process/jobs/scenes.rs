@@ -14,6 +14,7 @@ const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 const BERLIN: &str = "Europe/Berlin";
+const ZONES: [&str; 3] = ["UTC", "Asia/Tokyo", "America/New_York"];
 /// The occurrences of a scene. The twelfth is the last before the change of the clocks.
 const SLOTS: usize = 18;
 
@@ -62,31 +63,36 @@ fn slot(due: i64) -> String {
     Timestamp::from_second(due).expect("a time").strftime("%FT%H:%MZ").to_string()
 }
 
-/// The kinds of scenes in which no run may be reported as missed.
+/// The kinds of scenes in which each scheduled time has one success, and no host prints a line.
+const ORDINARY: [&str; 4] = ["plain", "backfill", "slot day", "neighbours"];
+/// The kinds in which each scheduled time has one success, and none is reported as missed.
 const CALM: [&str; 14] = [
-    "plain",
+    "early by name",
     "skewed clocks",
     "random delay",
     "takeover",
-    "always early",
     "retry line",
-    "polling",
     "paused",
+    "outages",
+    "moved later",
     "failed trials",
-    "early by name",
-    "backfill",
+    "trial by hand",
     "late boot",
     "laptop abroad",
-    "slot day",
+    "a host in Tokyo",
+    "a host in New York",
 ];
-const AWKWARD: [&str; 7] = [
+const AWKWARD: [&str; 10] = [
     "delay beyond half",
+    "always early",
+    "polling",
     "moved earlier",
-    "moved later",
     "overrun",
-    "trial by hand",
+    "long outage",
     "scheduler in the east",
     "one host in the west",
+    "hosts move",
+    "anything",
 ];
 
 struct Stage {
@@ -108,6 +114,7 @@ impl Stage {
             time: due + shift + 1 + self.rng.below(delay as u64) as i64,
             host,
             meant: Some(due),
+            expression: self.schedule.0,
             zone,
             skew: 0,
             status: 0,
@@ -127,7 +134,7 @@ impl Stage {
         let (last, due) = (dues[nth - 1], dues[nth]);
         let early = due - (due - last) * self.rng.between(20, 48) as i64 / 100;
         let hand = Start { time: early, meant: None, is_by_hand: true, ..starts[0].clone() };
-        let (mut pause, mut declared) = (None, None);
+        let (mut pause, mut declared, mut outages) = (None, None, Vec::new());
         match kind {
             "plain" => {}
             "skewed clocks" => {
@@ -136,7 +143,11 @@ impl Stage {
                 starts.iter_mut().for_each(|it| it.skew = skews[usize::from(it.host)]);
             }
             "random delay" => starts = self.fleet(BERLIN, 0, (gap * 2 / 5).min(6 * HOUR)),
-            "delay beyond half" => starts = self.fleet(BERLIN, 0, gap * 9 / 10),
+            "neighbours" => {
+                starts.iter_mut().filter(|it| it.host == 0).for_each(|it| it.zone = "Europe/Paris")
+            }
+            "outages" => outages = [last, due].map(|at| [at - 1, at + (gap / 3).min(HOUR)]).into(),
+            "long outage" => outages.push([last - 1, due + gap / 3]),
             "takeover" => starts.iter_mut().for_each(|it| it.status = u8::from(it.host == 0)),
             "always early" => starts = self.fleet(BERLIN, -gap * 3 / 10, 2),
             "retry line" => starts.extend(self.fleet(BERLIN, gap / 4, 2)),
@@ -154,10 +165,14 @@ impl Stage {
                 starts.iter_mut().for_each(|it| it.meant = it.meant.filter(|at| ![last, due].contains(at)));
             }
             _ if gap < HOUR => return None,
+            "delay beyond half" => starts = self.fleet(BERLIN, 0, gap * 9 / 10),
             "trial by hand" => starts.push(hand),
             "failed trials" => starts.push(Start { status: 1, ..hand }),
             "early by name" => starts.push(Start { meant: Some(due), name: Some(slot(due)), ..hand }),
-            "backfill" => starts.push(Start { name: Some(slot(dues[0] - 400 * DAY)), ..hand }),
+            "backfill" => starts.extend((0..20).map(|n| {
+                let time = dues[14] + gap / 3 + 3 * n;
+                Start { time, name: Some(slot(dues[0] - (400 + n) * DAY)), ..hand.clone() }
+            })),
             "late boot" => {
                 starts.push(Start { time: last + gap / 3, meant: Some(last), is_by_hand: false, ..hand })
             }
@@ -176,6 +191,17 @@ impl Stage {
                     ..it
                 }));
             }
+            "a host in Tokyo" | "a host in New York" => {
+                let zone = if kind.ends_with("Tokyo") { "Asia/Tokyo" } else { "America/New_York" };
+                starts.retain(|it| it.host != 2);
+                starts.extend(self.abroad(zone, 2).filter(|it| it.time > dues[0]));
+            }
+            "hosts move" => {
+                let zone = ZONES[self.rng.below(3) as usize];
+                starts.retain(|it| it.meant < Some(due));
+                starts.extend(self.abroad(zone, 0).filter(|it| it.meant >= Some(due)));
+            }
+            "anything" => outages = self.disturb(&mut starts),
             "slot day" => {
                 declared = Some((BERLIN, dues[0] - MINUTE));
                 starts
@@ -184,10 +210,36 @@ impl Stage {
             }
             _ => unreachable!("{kind}"),
         }
-        Some(Scene { expression, starts, pause, declared, max_early: Duration::MAX })
+        Some(Scene { expression, starts, pause, declared, outages, max_early: None })
     }
 
-    /// The slot that 0.1.4 computes.
+    /// The starts of a host whose crontab is the same, but whose zone is not.
+    fn abroad(&mut self, zone: &'static str, host: u8) -> impl Iterator<Item = Start> + use<> {
+        let dues = self.occurrences(BERLIN);
+        let own = self.fleet(zone, 0, 2).into_iter().filter(move |it| it.host == host);
+        let within = dues[0] - DAY / 2..dues[SLOTS - 1] + DAY / 2;
+        own.filter(move |it| within.contains(&it.time))
+            .map(move |it| Start { meant: Some(nearest(&dues, it.time)), ..it })
+    }
+
+    /// Adds a host abroad, starts by hand, failures and hosts that are down. Returns outages.
+    fn disturb(&mut self, starts: &mut Vec<Start>) -> Vec<[i64; 2]> {
+        let (dues, zone) = (self.occurrences(BERLIN), ZONES[self.rng.below(3) as usize]);
+        starts.extend(self.abroad(zone, 0));
+        starts.retain(|_| self.rng.per_mille(600));
+        starts.iter_mut().for_each(|it| it.status = self.rng.per_mille(100).into());
+        for _ in 0..4 {
+            let time = self.rng.between(dues[0] as u64, dues[SLOTS - 1] as u64) as i64;
+            let zone = [BERLIN, zone][self.rng.below(2) as usize];
+            starts.push(Start { time, zone, meant: None, is_by_hand: true, ..starts[0].clone() });
+        }
+        let mut outage = |due: &i64| {
+            self.rng.per_mille(200).then(|| [due - 1, due + self.rng.below(2 * HOUR as u64) as i64])
+        };
+        dues.iter().filter_map(&mut outage).collect()
+    }
+
+    /// The slot that 0.1.5 computes.
     fn old_slot(&self, start: &Start) -> String {
         slot(nearest(&times(self.schedule, start.zone, self.middle), start.time + start.skew))
     }
@@ -225,40 +277,131 @@ fn each_scene(kinds: &[&str], mut check: impl FnMut(&mut Stage, &str, &Scene, &s
 }
 
 #[test]
-fn every_scene_runs_the_slots_of_0_1_4_and_every_night_that_nobody_started_is_reported() {
-    let mut right = 0;
-    each_scene(&[&CALM[..], &AWKWARD].concat(), |stage, kind, scene, what| {
-        let rollout = stage.rng.below(3);
-        let old = play(scene, ClusterVersion::OFFERS, |it| Some(stage.old_slot(it)), &[]);
-        let new = stage.play(scene, rollout);
-        assert_eq!(new.done, old.done, "{what}");
-        if CALM.contains(&kind) {
-            assert!(is_right(scene, &new), "{what}: {:?}", new.done);
-            assert_eq!(new.missed, [], "{what}");
+fn each_scheduled_time_has_one_success_or_a_printed_line_or_a_reported_miss() {
+    each_scene(&[&CALM[..], &AWKWARD, &["anything"; 9]].concat(), |stage, _, scene, what| {
+        // The grace of a slot in another zone ends at another time.
+        let dues = stage.occurrences(BERLIN);
+        let looks =
+            dues.windows(2).flat_map(|pair| [55, 65, 80].map(|it| pair[0] + (pair[1] - pair[0]) * it / 100));
+        let outcome = play(scene, ClusterVersion::NEWEST, |_| None, &looks.collect::<Vec<_>>());
+        // The first times can pass before any host has stored the schedule, and the last ones after the last look.
+        let first = scene.starts.iter().filter_map(|it| it.meant).min().expect("a start");
+        let all = times(stage.schedule, BERLIN, stage.middle);
+        let is_paused = |due| scene.pause.is_some_and(|[from, to]| (from..to).contains(&due));
+        for due in dues[..SLOTS - 2].iter().filter(|due| **due >= first && !is_paused(**due)) {
+            let is_near = |time: i64| nearest(&all, time) == *due;
+            // A host that takes over yesterday's slot succeeds for yesterday.
+            let successes = |by_hand: bool| {
+                let slots = outcome.done.iter().filter(|it| it.0.is_none() == by_hand).flat_map(|it| it.1);
+                slots.filter(|slot| is_near(slot.parse::<Timestamp>().expect("a time").as_second())).count()
+            };
+            let is_missed = outcome.missed.iter().any(|it| is_near(it.time_ms as i64 / 1_000));
+            let is_right = match successes(false) {
+                0 => is_missed || successes(true) > 0,
+                count => count == 1,
+            };
+            assert!(
+                is_right || outcome.told.contains(&Some(*due)),
+                "{what}: {}, {:?}",
+                slot(*due),
+                outcome.done
+            );
         }
-        if !is_right(scene, &old) {
-            return;
-        }
-        right += 1;
-        // Either one night is lost, or cron is dead from then on.
-        let (dues, is_dead) = (stage.occurrences(BERLIN), stage.rng.per_mille(500));
-        let lost = scene.starts.iter().filter_map(|it| it.meant).min_by_key(|due| (due - dues[14]).abs());
-        let mut hurt = scene.clone();
-        hurt.starts.retain(|it| it.meant != lost && !(is_dead && it.meant > lost));
-        let reported: Vec<_> = stage.play(&hurt, rollout).missed.into_iter().map(|it| it.slot).collect();
-        let wanted = dues[14..15 + usize::from(is_dead)].iter().map(|due| slot(*due));
-        assert!(reported.ends_with(&wanted.collect::<Vec<_>>()), "{what}: {reported:?}");
     });
-    assert!(right > 100, "only {right} scenes were right in 0.1.4");
 }
 
 #[test]
-fn max_early_keeps_a_trial_by_hand_from_taking_the_next_slot() {
-    each_scene(&["trial by hand"], |stage, _, scene, what| {
-        assert!(!is_right(scene, &stage.play(scene, 0)), "{what}");
-        let careful = Scene { max_early: Duration::from_secs(300), ..scene.clone() };
-        assert!(is_right(scene, &stage.play(&careful, 0)), "{what}");
+fn a_calm_fleet_runs_each_time_once_and_an_ordinary_one_prints_nothing() {
+    each_scene(&[&ORDINARY[..], &CALM].concat(), |stage, kind, scene, what| {
+        let outcome = stage.play(scene, 0);
+        assert!(is_right(scene, &outcome), "{what}: {:?}", outcome.done);
+        assert_eq!(outcome.missed, [], "{what}");
+        assert!(!ORDINARY.contains(&kind) || outcome.told.is_empty(), "{what}: {:?}", outcome.told);
     });
+}
+
+#[test]
+fn punctual_hosts_keep_their_slots_through_an_upgrade_and_every_lost_night_is_reported() {
+    let kinds =
+        [&ORDINARY[..], &["skewed clocks", "random delay", "takeover", "retry line", "late boot"]].concat();
+    each_scene(&kinds, |stage, _, scene, what| {
+        let rollout = stage.rng.below(3);
+        let old = play(scene, ClusterVersion::SCHEDULES, |it| Some(stage.old_slot(it)), &[]);
+        assert_eq!(stage.play(scene, rollout).done, old.done, "{what}");
+        // Either one night is lost, or cron is dead from then on.
+        let (dues, is_dead) = (stage.occurrences(BERLIN), stage.rng.per_mille(500));
+        let (lost, mut hurt) = (Some(dues[14]), scene.clone());
+        hurt.starts.retain(|it| it.meant != lost && !(is_dead && it.meant > lost));
+        let reported: Vec<_> = stage.play(&hurt, rollout).missed.into_iter().map(|it| it.slot).collect();
+        let wanted = dues[14..15 + usize::from(is_dead)].iter().map(|due| slot(*due));
+        assert_eq!(reported, wanted.collect::<Vec<_>>(), "{what}");
+    });
+}
+
+#[test]
+fn max_early_lets_a_scheduler_start_early_on_purpose() {
+    each_scene(&["always early"], |stage, _, scene, what| {
+        let outcome = stage.play(&Scene { max_early: Some(Duration::MAX), ..scene.clone() }, 0);
+        assert!(outcome.done.iter().all(|(due, slots)| *slots == [slot(due.expect("no trial"))]), "{what}");
+        assert_eq!((outcome.done.len(), outcome.missed), (SLOTS, vec![]), "{what}");
+    });
+}
+
+#[test]
+fn a_backfill_of_days_weeks_or_hours_hides_no_miss_and_invents_none() {
+    let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
+    for (schedule, format) in [(3, "%F"), (6, "%G-W%V"), (2, "%FT%H%z"), (7, "%Y-%m"), (3, "%F/all")] {
+        let mut stage = Stage { schedule: SCHEDULES[schedule], middle, rng: Rng::new(0) };
+        let (dues, gap) = (stage.occurrences(BERLIN), stage.schedule.1);
+        let name = |time| {
+            Some(Timestamp::from_second(time).unwrap().in_tz(BERLIN).unwrap().strftime(format).to_string())
+        };
+        for backfilled in [1, 30] {
+            let mut scene = Scene {
+                declared: Some((BERLIN, dues[0] - MINUTE)),
+                ..stage.scene("plain").expect("a scene")
+            };
+            scene.starts.retain(|it| it.meant != Some(dues[14]));
+            scene.starts.iter_mut().for_each(|it| it.name = name(it.time));
+            for n in 1..=backfilled {
+                let (time, name) = (dues[14] + gap / 9 + 3 * n, name(dues[0] - n * (dues[1] - dues[0])));
+                scene.starts.push(Start { time, name, meant: None, ..scene.starts[0].clone() });
+            }
+            let reported: Vec<_> = stage.play(&scene, 0).missed.into_iter().map(|it| it.slot).collect();
+            assert_eq!(reported, [slot(dues[14])], "{format}, {backfilled}");
+        }
+    }
+}
+
+#[test]
+fn a_second_schedule_on_one_key_is_never_dropped_silently() {
+    let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
+    for (other, is_other) in [("0 4 * * 0-6", true), ("0 4 1-31 * *", true), ("00 04 * * *", false)] {
+        for delay in [-1, 0, 5] {
+            let mut stage = Stage { schedule: SCHEDULES[3], middle, rng: Rng::new(0) };
+            let (mut scene, due) = (stage.scene("plain").expect("a scene"), stage.occurrences(BERLIN)[9]);
+            let second =
+                Start { time: due + 1 + delay, expression: other, meant: None, ..scene.starts[0].clone() };
+            scene.starts.push(second);
+            let outcome = stage.play(&scene, 0);
+            let dropped = if outcome.done.contains_key(&None) { Some(due) } else { None };
+            assert_eq!(outcome.told.contains(&dropped), is_other, "{other}, {delay}");
+        }
+    }
+}
+
+#[test]
+fn a_run_replaces_a_declared_schedule_so_an_edited_crontab_causes_no_miss() {
+    let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
+    let mut stage = Stage { schedule: SCHEDULES[3], middle, rng: Rng::new(0) };
+    let (mut scene, dues) = (stage.scene("plain").expect("a scene"), stage.occurrences(BERLIN));
+    scene.declared = Some((BERLIN, dues[3] + HOUR));
+    for edited in scene.starts.iter_mut().filter(|it| it.meant > Some(dues[5])) {
+        (edited.time, edited.expression) = (edited.time - 2 * HOUR, "0 2 * * *");
+    }
+    let outcome = stage.play(&scene, 0);
+    assert!(is_right(&scene, &outcome));
+    assert_eq!((outcome.missed, Vec::from_iter(outcome.told)), (vec![], vec![Some(dues[6])]));
 }
 
 #[test]

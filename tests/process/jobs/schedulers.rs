@@ -45,7 +45,7 @@ fn the_manuals_crontab_and_timer_outlast_a_trial_by_hand_and_an_outage() {
         block
             .replace("0 4 * * *", &time.strftime("%-M %-H * * *").to_string())
             .replace(" 04:00 ", &time.strftime(" %H:%M ").to_string())
-            .replace("=5m", "=1s")
+            .replace("once nightly", "once nightly --max-early 1s")
             .replace("10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400", "127.0.0.1:7401")
     };
     let crontab = adapted(block_with("PATH=/usr/local/bin"), "Asia/Tokyo");

@@ -406,6 +406,28 @@ fn only_ctrl_c_stops_the_script_whatever_the_command_does_as_under_flock() {
 }
 
 #[test]
+fn ctrl_c_fails_a_job_and_stops_the_script_unless_the_command_has_handled_it() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let mut shell = Shell::start(&cluster);
+    shell.types("export HANDLES='trap \"exit 0\" INT; echo u\"\"p; while :; do sleep 0.1; done'\n");
+    shell.sees("ready> ");
+    // It says "up" when the wrapper has taken the keyboard back.
+    shell.types("export LEAVES='(while [ $(cut -d\" \" -f8 /proc/self/stat) = $$ ]; do :; done; echo u\"\"p; sleep 1000) &'\n");
+    shell.sees("ready> ");
+    for (before, job, status) in [("", "HANDLES", "137"), ("true |", "HANDLES", "137"), ("", "LEAVES", "130")]
+    {
+        shell
+            .types(&format!("bash -c '{before} $P once j --slot s -- sh -c \"${job}\"; exit $(($? + 7))'\n"));
+        shell.sees("up\r\n");
+        shell.types("\x03");
+        assert_eq!(shell.status(), status, "{before} {job}");
+        let run = cluster.object("jobs");
+        assert_eq!((&run["state"], &run["tries"]), (&"failed".into(), &0.into()), "{before} {job}");
+    }
+}
+
+#[test]
 fn a_command_in_a_substitution_does_not_wait_for_the_keyboard_of_another_job() {
     let _one = one_cluster();
     let cluster = Cluster::start();

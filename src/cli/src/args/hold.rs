@@ -26,20 +26,21 @@ pub(crate) struct SessionArgs {
     pub(crate) owner: Option<String>,
     /// Wait this long between SIGTERM and SIGKILL if the lock or key is lost.
     ///
-    /// SIGKILL is sent earlier if the lease expires first. After the command exits, its background processes get the
-    /// same time to finish. A signal that is forwarded to the command does not start this timer.
+    /// SIGKILL is sent earlier if the lease expires first. After the command exits, background processes that are not
+    /// awaited get the same time to finish. A signal that is forwarded to the command does not start this timer.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration, help_heading = "Session")]
     pub(crate) kill_after: Duration,
     /// Leave background processes running after the command exits.
     ///
-    /// These processes then run without the lock or key. By default, they are stopped before the lock or key is
-    /// released.
+    /// These processes then run without the lock or key. By default, `lock` and `once` wait for them if the command has
+    /// succeeded, except for daemons, which `lock` terminates and `once` leaves running. In all other cases, they are
+    /// terminated.
     #[arg(short = 'o', long, requires = "command", help_heading = "Session")]
     pub(crate) leave: bool,
-    /// Wait for background processes after the command exits, instead of stopping them.
+    /// Wait for all background processes after the command exits, including daemons.
     ///
-    /// The lock or key is held until the last process has ended, so a daemon holds it indefinitely. A signal ends the
-    /// wait, and so does `once --max-time`. The exit statuses of background processes are ignored.
+    /// A daemon is a process with its own Unix session, such as ssh-agent. The lock or key is held until the last process
+    /// has ended, even if the command has failed. A signal ends the wait, and so does `once --max-time`.
     #[arg(long, requires = "command", conflicts_with = "leave", help_heading = "Session")]
     pub(crate) wait_all: bool,
     /// Exit as on SIGTERM when the parent process exits.

@@ -18,14 +18,13 @@ const WAITING: &str = "Waiting (if the job is running on another host)";
 pub(crate) struct OnceArgs {
     /// Derive the slot from this cron schedule, such as '0 4 * * *'.
     ///
-    /// The slot is the scheduled time that is nearest to now, in this host's time zone. `once` does not wait for that
+    /// The slot is the scheduled time that has passed last, in this host's time zone. `once` does not wait for the next
     /// time, so start `once` from cron or a timer. The cluster stores the schedule, and reports missed runs.
     #[arg(long, value_name = "CRON")]
     pub(crate) schedule: Option<String>,
-    /// Take a scheduled slot at most this long before it is due.
+    /// Take a scheduled slot at most this long before it is due [default: 5m].
     ///
-    /// An earlier start gets the slot that has passed, so a trial by hand cannot take tonight's slot. This applies only
-    /// with --schedule.
+    /// An earlier start gets the slot that has passed. Raise this if your scheduler starts the job early on purpose.
     #[arg(long, env = "PALISADE_MAX_EARLY", value_name = "TIME", value_parser = duration)]
     pub(crate) max_early: Option<Duration>,
     /// Run once per `hour`, `day` or `week`, or once for a name such as a version.
@@ -52,10 +51,10 @@ pub(crate) struct OnceArgs {
     /// Fail immediately. This host then does not take over if the other run fails.
     #[arg(short = 'n', long, visible_alias = "nonblock", conflicts_with = "wait", help_heading = WAITING)]
     pub(crate) no_wait: bool,
-    /// Wait at most this long.
+    /// Wait at most this long. Unless you give --timeout, this also limits the wait for an unavailable cluster.
     #[arg(short = 'w', long, value_name = "TIME", default_value = "1h", value_parser = duration, help_heading = WAITING)]
     pub(crate) wait: Duration,
-    /// Print no message if the job is still running elsewhere. Other errors are still printed.
+    /// Print no message if the job is still running elsewhere, or if a late start finds its slot done. Other errors are still printed.
     #[arg(short = 'q', long, help_heading = WAITING)]
     pub(crate) quiet: bool,
     /// Exit with this status if the job is still running elsewhere.
@@ -129,8 +128,8 @@ pub(crate) enum JobVerb {
     },
     /// Declare when a job must run, so that a missed run is reported.
     ///
-    /// `once --schedule` stores its schedule automatically. Use this command for a job that has `--slot`, that has never
-    /// run, or whose hosts store a wrong schedule.
+    /// `once --schedule` stores its schedule automatically. Use this command for a job that has `--slot` or has never run,
+    /// or to set a grace. The next run with --schedule replaces everything except the grace.
     Expect(ExpectArgs),
 }
 
@@ -148,10 +147,10 @@ pub(crate) struct ExpectArgs {
     /// Report a run that has not started this long after it was due [default: learned from recent starts].
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with_all = ["none", "auto"])]
     pub(crate) grace: Option<Duration>,
-    /// Expect no runs, even if the job's hosts store a schedule.
+    /// Expect no runs, until the job next runs with --schedule.
     #[arg(long)]
     pub(crate) none: bool,
-    /// Let the job's hosts replace the declared schedule again.
+    /// Learn the grace from the job's recent starts again.
     #[arg(long)]
     pub(crate) auto: bool,
 }

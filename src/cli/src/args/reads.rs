@@ -80,9 +80,7 @@ pub(crate) struct LsArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct JobsArgs {
-    /// Also list the jobs that have a schedule but have never run.
-    ///
-    /// Such a job has no slot and no result. The table at a terminal always includes these jobs.
+    /// Also list the jobs that have a schedule but have never run. This is the default.
     #[arg(long)]
     pub(crate) expected: bool,
     #[command(flatten)]

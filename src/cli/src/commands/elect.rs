@@ -8,6 +8,7 @@ use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{ElectArgs, Global};
 use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, farewell};
+use crate::exec::leftovers::Purpose;
 use crate::exec::signals::Signals;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -39,6 +40,7 @@ pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure>
 
 impl Granted for Leadership {
     const LASTS: &str = "this process is the leader";
+    const PURPOSE: Purpose = Purpose::Service;
 
     fn guard(&self) -> &Guard {
         self

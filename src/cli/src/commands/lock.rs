@@ -6,6 +6,7 @@ use palisade_types::Explain;
 
 use crate::args::{Global, LockArgs};
 use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
+use crate::exec::leftovers::Purpose;
 use crate::exec::signals::Signals;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -54,6 +55,7 @@ struct Lock {
 
 impl Granted for Lock {
     const LASTS: &str = "the lock is held";
+    const PURPOSE: Purpose = Purpose::Exclusion;
 
     fn guard(&self) -> &Guard {
         &self.guard

@@ -1,28 +1,38 @@
 //! `palisade once`: runs a command unless a success of its slot is on record, and records how it ended.
 
 use std::cell::Cell;
+use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
 
 use palisade_client::{
-    AcquireError, CallError, Cause, Client, LostReason, Refusal, Run, RunState, Session, SessionId, SlotRun,
-    Turn,
+    AcquireError, CallError, Cause, Client, LostReason, Refusal, Run, RunState, Schedule, Session, SessionId,
+    SlotRun, Start, Turn,
 };
 use palisade_os::{clock, stdio};
-use palisade_types::Explain;
+use palisade_types::{Explain, Moment};
 
+use super::patience::{Patience, REST};
 use super::running::{Running, Updates};
-use super::scheduled::Start;
 use super::slot;
 use crate::args::{Global, OnceArgs, WaitArgs};
 use crate::connect;
 use crate::exec::hold::{Got, LastHolder, Wanted, holder_now, in_session, unless_ended};
 use crate::exec::signals::Signals;
+use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::span;
 use crate::output::stored::run_text;
 
-/// The pause before a waiter opens a new session.
-const REST: Duration = Duration::from_millis(200);
+/// One call of the command.
+struct Call<'a> {
+    args: &'a OnceArgs,
+    slot: String,
+    /// Present with `--schedule`.
+    start: Option<Start>,
+    began: Moment,
+    patience: Patience<'a>,
+    updates: Updates,
+}
 
 /// Waits for its turn, runs, records.
 pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> {
@@ -32,41 +42,50 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
             "--max-time 0 would stop every run immediately".hint("omit --max-time to run without a limit"),
         ));
     }
-    let now = SystemTime::UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
-    let start = args.schedule.as_ref().map(|it| Start::new(it, args.max_early, now)).transpose()?;
-    let slot = match &start {
-        Some(start) => start.slot.clone(),
-        None => slot::resolve(args.slot.as_deref().unwrap_or_default(), now)?,
+    let (began, now) = (clock::moment(), SystemTime::UNIX_EPOCH + Duration::from_millis(clock::wall_ms()));
+    let schedule = args.schedule.as_deref().map(Schedule::local).transpose().map_err(slot::failure)?;
+    let schedule = schedule.map(|it| args.max_early.into_iter().fold(it, Schedule::max_early));
+    let start_with =
+        |record| schedule.as_ref().map(|it| Start::new(it, now, record)).transpose().map_err(slot::failure);
+    let (slot, next_in) = match start_with(None)? {
+        Some(alone) => (alone.slot, alone.next_in),
+        None => (slot::resolve(args.slot.as_deref().unwrap_or_default(), now)?, Duration::MAX),
     };
     let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
-    let updates = Updates::new(client, &args.key);
-    let end = take_turn(global, &args, (&slot, start.as_ref()), &updates, &mut signals).await;
-    updates.finish().await;
+    let longest = if global.timeout_given || args.no_wait { Duration::ZERO } else { args.wait.min(next_in) };
+    let patience = Patience::new(&client, &args.key, longest);
+    let record = match schedule {
+        None => None,
+        Some(_) => match unless_ended(patience.record(), &mut signals).await? {
+            Ok(record) => record?,
+            Err(code) => return Ok(code),
+        },
+    };
+    let start = start_with(record.as_ref())?;
+    let slot = start.as_ref().map_or(slot, |start| start.slot.clone());
+    let call =
+        Call { args: &args, slot, start, began, patience, updates: Updates::new(client.clone(), &args.key) };
+    let end = take_turn(global, &call, &mut signals).await;
+    call.updates.finish().await;
     end
 }
 
-async fn take_turn(
-    global: &Global,
-    args: &OnceArgs,
-    (slot, start): (&str, Option<&Start>),
-    updates: &Updates,
-    signals: &mut Signals,
-) -> Result<u8, Failure> {
-    let OnceArgs { no_wait, quiet, conflict_code, .. } = *args;
+async fn take_turn(global: &Global, call: &Call<'_>, signals: &mut Signals) -> Result<u8, Failure> {
+    let Call { args, slot, patience, updates, .. } = call;
+    let OnceArgs { no_wait, quiet, conflict_code, .. } = **args;
     let longest = if no_wait { Duration::ZERO } else { args.wait };
-    let began = clock::moment();
-    let left = || longest.saturating_sub(clock::moment().since(began));
+    let left = || longest.saturating_sub(clock::moment().since(call.began));
     let client = &updates.client;
     // The outage that ends the run ends the waiters' sessions too. If they all left, nobody would run the slot.
-    let (abandoned, was_refused) = (Cell::new(None), Cell::new(false));
+    let (abandoned, was_refused, has_run) = (Cell::new(None), Cell::new(false), Cell::new(false));
     loop {
         let get = async |session: &Session, queued: LastHolder| {
             if let Some(old) = abandoned.get() {
                 end_session(client, old).await;
             }
-            start.and_then(Start::announcement).into_iter().for_each(|change| updates.send(change));
             let turn = ask(session, args, slot, left(), &queued).await;
             abandoned.set(turn.as_ref().is_err_and(is_expiry).then(|| session.id()));
+            has_run.set(matches!(turn, Ok(Turn::Run(_))));
             if turn.as_ref().is_err_and(|error| *error == AcquireError::TimedOut)
                 && !queued.has_waited()
                 && holder_now(global, client, &args.key).await.is_none()
@@ -76,12 +95,10 @@ async fn take_turn(
                     "the wait timed out before the cluster accepted the request",
                 ))));
             }
-            match (start, &turn) {
-                (Some(start), Ok(Turn::Run(_))) => start.warn_if_early_by_hand(&args.key),
-                (Some(start), Ok(Turn::Over(last))) if last.state == RunState::Done => {
-                    start.explain_unusual_skip(client, last).await;
-                }
-                _ => {}
+            if let Some((start, turn)) = call.start.as_ref().zip(turn.as_ref().ok())
+                && let Err(failure) = follow_up(call, start, turn).await
+            {
+                return Ok(Got::End(Err(failure)));
             }
             judge(args, slot, updates, turn).inspect_err(|_| was_refused.set(true))
         };
@@ -89,23 +106,63 @@ async fn take_turn(
         let wait = &WaitArgs { no_wait, wait: Some(left()), quiet, conflict_code };
         let wanted =
             Wanted { key, session, wait, command, fence_at: &args.fence.fence_at, tells_wait: args.verbose };
-        match in_session(global, client, signals, wanted, get).await {
-            Err(failure)
-                if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>
-            {
-                tell(args, failure.append("; retrying"));
-            }
-            Err(failure) if was_refused.get() && failure.code == conflict_code && !quiet => {
-                let message = failure.append(format!("; slot {slot} was not started here"));
-                return Err(Failure::new(conflict_code, message));
-            }
+        // A request that is given up unanswered can still be granted, and would then use an attempt.
+        let global = &Global { timeout: global.timeout.max(patience.left()), ..global.clone() };
+        let failure = match in_session(global, client, signals, wanted, get).await {
+            Err(failure) if !has_run.get() => failure,
             end => return end,
+        };
+        let retry = async {
+            if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() {
+                tell(args, failure.explain().append("; retrying"));
+                let _ = patience.outlast(failure).await;
+                tokio::time::sleep(REST).await;
+                Ok(())
+            } else if was_refused.take()
+                && failure.code == conflict_code
+                && failure.outage.is_none()
+                && !quiet
+            {
+                Err(Failure::new(
+                    conflict_code,
+                    failure.append(format!("; slot {slot} was not started here")),
+                ))
+            } else {
+                patience.outlast(failure).await.map(drop)
+            }
+        };
+        match unless_ended(retry, signals).await? {
+            Ok(retry) => retry?,
+            Err(code) => return Ok(code),
         }
         was_refused.set(false);
-        if let Err(code) = unless_ended(tokio::time::sleep(REST), signals).await? {
-            return Ok(code);
-        }
     }
+}
+
+/// Stores the schedule with a run, and explains a skip that the job's owner may not expect.
+async fn follow_up(call: &Call<'_>, start: &Start, turn: &Turn<Run>) -> Result<(), Failure> {
+    let key = &*call.args.key;
+    match turn {
+        Turn::Run(_) => {
+            // A trial by hand may have another zone or schedule than the crontab, whose line has no terminal.
+            let replaces = !terminal::shows_stderr() && !std::io::stdin().is_terminal();
+            start.schedule.announcement(replaces).into_iter().for_each(|change| call.updates.send(change));
+            if let Some(change) = start.change.as_ref().filter(|_| replaces) {
+                stdio::say(format_args!("palisade: {key}: {change}"));
+            }
+        }
+        Turn::Over(last) if last.state == RunState::Done => {
+            if let Ok(Some(record)) = call.updates.client.own_job_record(key).await {
+                let checked = start.schedule.check_done(&start.slot, &record);
+                checked.map_err(|refusal| Failure::new(exit::CONFIG, refusal.context(key)))?;
+            }
+            if let Some(late) = start.late.as_ref().filter(|_| !call.args.quiet) {
+                stdio::say(format_args!("palisade: {key}: nothing was run, because {late}, and is done"));
+            }
+        }
+        Turn::Over(_) => {}
+    }
+    Ok(())
 }
 
 async fn ask(

@@ -12,6 +12,7 @@ use crate::connect;
 use crate::connect::mixture::MixtureCheck;
 use crate::exec::hold::{Held, farewell, hold, unless_ended, with_cause};
 use crate::exec::launch::Launch;
+use crate::exec::leftovers::Purpose;
 use crate::exec::run::run_command;
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
@@ -60,7 +61,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let value = args.value().as_bytes();
     let begun = args.session.begin(&client, &args.key)?;
-    let mut launch = Launch::prepare(&args.command, args.session.at_end());
+    let mut launch = Launch::prepare(&args.command, args.session.at_end(Purpose::Service));
     let session = match unless_ended(begun.open(), &mut signals).await? {
         Ok(opened) => opened?,
         Err(code) => return Ok(code),

@@ -2,8 +2,6 @@
 
 mod waited;
 
-use std::cell::Cell;
-
 use palisade_client::{
     Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
     SessionId, SessionKeys, SessionRow, Wait, shard_of,
@@ -303,12 +301,7 @@ async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
 }
 
 /// The jobs, each with its newest run.
-pub(crate) async fn jobs(
-    global: &Global,
-    JobsArgs { expected, list: args }: &JobsArgs,
-) -> Result<u8, Failure> {
-    // Scripts rely on a slot and a result in each row.
-    let (all, left_out) = (*expected || Listing::is_table(global), Cell::new(false));
+pub(crate) async fn jobs(global: &Global, JobsArgs { list: args, .. }: &JobsArgs) -> Result<u8, Failure> {
     let kind = Kind {
         headings: output::jobs::HEADINGS,
         cells: Job::cells,
@@ -318,24 +311,9 @@ pub(crate) async fn jobs(
         text: Job::text,
     };
     let read = async |client: &Client, after: Option<&str>, rows| {
-        let mut after = after.map(String::from);
-        loop {
-            let mut page = output::jobs::page(client, args.how, &args.prefix, after.as_deref(), rows).await?;
-            after = page.rows.last().map(|job| job.key.to_string());
-            let listed = page.rows.len();
-            page.rows.retain(|job| all || job.result.is_some());
-            left_out.set(left_out.get() || page.rows.len() < listed);
-            if !page.rows.is_empty() || !page.more || after.is_none() {
-                return Ok(page);
-            }
-        }
+        output::jobs::page(client, args.how, &args.prefix, after, rows).await
     };
-    let status = kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await?;
-    // Cron would send this remark as mail.
-    if left_out.get() && terminal::shows_stderr() {
-        output::remark("jobs that have a schedule but have never run are not listed".hint("add --expected"));
-    }
-    Ok(status)
+    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }
 
 /// The pools, and how much of each is in use.

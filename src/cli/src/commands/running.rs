@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::args::Global;
 use crate::exec::hold::{GOODBYE, Granted, Trouble, farewell, unless_ended};
+use crate::exec::leftovers::Purpose;
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
 
@@ -50,6 +51,7 @@ pub(super) struct Running {
 
 impl Granted for Running {
     const LASTS: &str = "the slot runs";
+    const PURPOSE: Purpose = Purpose::Job;
 
     fn guard(&self) -> &Guard {
         &self.run

@@ -17,7 +17,7 @@ use super::launch::{Launch, Process};
 use super::supervisor::names::{self, Named};
 use super::supervisor::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
 use super::supervisor::task::Start;
-use super::supervisor::tree;
+use super::supervisor::tree::{self, Census};
 use super::terminal::{self, Terminal};
 use crate::dev::nodes::why_not_started;
 use crate::exit::{self, Failure};
@@ -167,7 +167,7 @@ impl<'a> Job<'a> {
             Report::Continued => self.paused = false,
             Report::Leftover(named) => self.leftovers.push(named),
             Report::LeftBehind(count @ 1..) => self.killed = Some(names::summary(&self.leftovers, count)),
-            Report::Ended(_) => {
+            Report::Ended { .. } => {
                 self.paused = false;
                 // Whoever is at the keyboard is to reach us while the rest of it ends.
                 self.take_terminal_back();
@@ -208,6 +208,16 @@ impl<'a> Job<'a> {
         if self.paused && matches!(number, libc::SIGTERM | libc::SIGHUP | libc::SIGINT) {
             self.signal(Signal::CONT);
         }
+    }
+
+    /// Whether a signal that this process has caught is its own copy of a Ctrl-C that it has relayed.
+    pub(crate) fn is_echo(&mut self, number: i32) -> bool {
+        number == libc::SIGINT && interrupt::take_ctrl_c() && std::mem::take(&mut self.awaits_echo)
+    }
+
+    /// The processes of the command that still run.
+    pub(crate) fn census(&self) -> Census {
+        tree::census(Pid::from_child(&self.supervisor.child))
     }
 
     /// Whether nothing of the command is left.

@@ -17,13 +17,13 @@ use palisade_types::{Explain, Time, name};
 use rustix::rand::{GetRandomFlags, getrandom};
 
 use super::grant::{environment, take_over};
-use super::launch::{AtEnd, Launch};
+use super::launch::Launch;
+use super::leftovers::Purpose;
 use super::loss;
 use super::nesting;
 use super::note_socket::NoteSocket;
 use super::run::run_command;
 use super::signals::{Caught, SignalNumber, Signals};
-use super::supervisor::task::Leftovers;
 use super::terminal;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
@@ -77,6 +77,8 @@ pub(crate) trait Held {
 pub(crate) trait Granted: Sized {
     /// What is so as long as this process runs.
     const LASTS: &str;
+    /// What its command is run for.
+    const PURPOSE: Purpose;
     /// What the grant is.
     fn guard(&self) -> &Guard;
     /// What its command finds in the environment beside the grant.
@@ -183,7 +185,7 @@ pub(crate) async fn in_session<G: Granted>(
 ) -> Result<u8, Failure> {
     // Before the grant, so that a failure here costs a job no try.
     let notes = (!wanted.command.is_empty()).then(NoteSocket::open).transpose()?;
-    let mut launch = Launch::prepare(wanted.command, wanted.session.at_end());
+    let mut launch = Launch::prepare(wanted.command, wanted.session.at_end(G::PURPOSE));
     let began = clock::now();
     let opening = wanted.session.begin(client, wanted.key)?.open();
     let session = match unless_ended(opening, signals).await? {
@@ -282,16 +284,6 @@ impl SessionArgs {
             return Err(Failure::usage("--ttl must be between 500ms and 1h"));
         }
         Ok(())
-    }
-
-    /// What becomes of the command's processes.
-    pub(crate) fn at_end(&self) -> AtEnd {
-        let leftovers = match (self.leave, self.wait_all) {
-            (true, _) => Leftovers::Leave,
-            (_, true) => Leftovers::Await,
-            _ => Leftovers::End,
-        };
-        AtEnd { kill_after: self.kill_after, leftovers }
     }
 
     /// A session to be opened, under the tags by which others know it.

@@ -23,6 +23,8 @@ struct Record {
     reached_us: bool,
     /// Ctrl-C has reached the command's group.
     reached_command: bool,
+    /// The command has handled the last Ctrl-C.
+    is_handled: bool,
 }
 
 fn with_record<T>(work: impl FnOnce(&mut Record) -> T) -> Option<T> {
@@ -35,7 +37,7 @@ pub(crate) fn listen() {
     if !is_ignored(libc::SIGINT)
         && let Ok(caught) = SignalsInfo::new([libc::SIGINT])
     {
-        let record = Record { caught, reached_us: false, reached_command: false };
+        let record = Record { caught, reached_us: false, reached_command: false, is_handled: false };
         *RECORD.lock().unwrap_or_else(PoisonError::into_inner) = Some(record);
     }
 }
@@ -57,6 +59,7 @@ pub(crate) fn take_ctrl_c() -> bool {
     let taken = with_record(|record| {
         let typed = record.caught.pending().filter(|info| is_ctrl_c(info.si_code)).count() > 0;
         record.reached_us |= typed;
+        record.is_handled &= !typed;
         typed
     });
     taken == Some(true)
@@ -72,12 +75,18 @@ pub(crate) fn has_reached_command() -> bool {
     with_record(|record| record.reached_command) == Some(true)
 }
 
+/// The command has exited with 0, so it has handled any Ctrl-C so far, even if this process goes on to exit with 130.
+pub(crate) fn was_handled() {
+    with_record(|record| record.is_handled = true);
+}
+
 /// Dies of SIGINT, instead of the exit with `code`, if Ctrl-C interrupted the wait or the command. Everything is
 /// released by now.
 pub(crate) fn pass_on(code: u8) {
     take_ctrl_c();
     with_record(|record| {
-        if code == exit::of_signal(libc::SIGINT) && (record.reached_us || record.reached_command) {
+        let is_interrupted = (record.reached_us || record.reached_command) && !record.is_handled;
+        if code == exit::of_signal(libc::SIGINT) && is_interrupted {
             if let Some(ours) = crate::sys::group_of(None).filter(|_| !record.reached_us) {
                 relay(ours);
             }

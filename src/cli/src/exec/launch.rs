@@ -6,12 +6,12 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::leftovers::AtEnd;
 use super::supervisor;
-use super::supervisor::task::{Leftovers, Task};
+use super::supervisor::task::Task;
 use super::supervisor::tripwire::Tripwire;
 use super::{answers, note_socket};
 use crate::sys;
@@ -28,14 +28,6 @@ const OF_A_GRANT: [&str; 9] = [
     note_socket::VARIABLE,
     crate::commands::check::CLUSTER,
 ];
-
-/// What becomes of a command's processes at the end.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct AtEnd {
-    /// How long after SIGTERM a SIGKILL follows.
-    pub(crate) kill_after: Duration,
-    pub(crate) leftovers: Leftovers,
-}
 
 /// A command that may come to run. Dropping this waits for the end of its supervisor: do that after the release.
 pub(crate) struct Launch<'a> {
@@ -68,13 +60,12 @@ pub(super) struct Process {
 }
 
 impl Process {
-    fn spawn(words: &[OsString], AtEnd { kill_after, leftovers }: AtEnd) -> io::Result<Process> {
+    fn spawn(words: &[OsString], AtEnd { kill_after, .. }: AtEnd) -> io::Result<Process> {
         let (socket, theirs) = UnixStream::pair()?;
         // Also when the file has been replaced meanwhile.
         let mut command = Command::new("/proc/self/exe");
         let (ours, tripwire) = Tripwire::share_with(&mut command)?;
-        let task =
-            Task { socket: theirs.as_raw_fd(), tripwire, kill_after, leftovers, words: words.to_vec() };
+        let task = Task { socket: theirs.as_raw_fd(), tripwire, kill_after, words: words.to_vec() };
         command.arg0(supervisor::NAME).args(task.arguments());
         // Of a grant around this one, nothing may be taken for this one's.
         for name in OF_A_GRANT {

@@ -11,10 +11,11 @@ use super::answers::{self, Answers};
 use super::child::Job;
 use super::endpoints::EndpointSocket;
 use super::hold::{Held, Trouble};
+use super::interrupt;
 use super::launch::Launch;
+use super::leftovers::{AtEnd, Leftovers, OWN_SIGNAL, Purpose};
 use super::signals::{Caught, SignalNumber, Signals};
 use super::supervisor::protocol::{Order, Reach, Report};
-use super::supervisor::task::Leftovers;
 use crate::exit::{self, Failure};
 
 /// How it came to an end.
@@ -46,7 +47,7 @@ pub(crate) async fn run_command(
     environment: &[(&str, String)],
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
-    let (kill_after, waits_all) = (launch.at_end.kill_after, launch.at_end.leftovers == Leftovers::Await);
+    let at_end @ AtEnd { kill_after, .. } = launch.at_end;
     if !held.is_valid() {
         // We were stopped right after the grant: the command must not even start.
         return Err(held.failure(LostReason::DeadlinePassed));
@@ -57,7 +58,7 @@ pub(crate) async fn run_command(
     let mut job = Job::start(launch, &[environment, &asked_at].concat(), reach(held))?;
     let mut over = tokio::select! {
         biased;
-        over = follow(held, &mut job, &answers, signals, waits_all) => over,
+        over = follow(held, &mut job, &answers, signals, at_end) => over,
         never = endpoints.serve() => match never {},
     };
     // Nobody answers any more, whatever the end.
@@ -69,7 +70,7 @@ pub(crate) async fn run_command(
         Over::Lost(_) | Over::NoKeyboard | Over::TooLong => job.end(kill_at(held, kill_after)).await,
         Over::Unsupervised => job.end_alone(kill_at(held, kill_after)).await,
     }
-    tell_killed(held, &mut job, waits_all);
+    tell_killed(held, &mut job);
     if !job.is_gone() && !matches!(over, Over::Lost(_)) {
         tell_unkillable(held, &job);
         tokio::select! {
@@ -115,33 +116,49 @@ async fn follow(
     job: &mut Job<'_>,
     answers: &Answers,
     signals: &mut Signals,
-    waits_all: bool,
+    at_end: AtEnd,
 ) -> Over {
     let mut renewals = held.renewals();
-    let (mut code, mut overdue, mut stuck) = (None, None, false);
-    // Whether what is left after the command's exit is unfinished work, and not a daemon that it meant to leave.
-    let mut is_work = waits_all;
+    let (mut overdue, mut stuck) = (None, false);
+    // Whether the command was sent any signal, and SIGTERM in particular.
+    let (mut was_signalled, mut was_terminated) = (false, false);
+    // Some once the command has exited.
+    let mut leftovers: Option<Leftovers> = None;
+    let (mut withholds, mut deadline) = (false, reach(held).deadline);
     let mut too_long = std::pin::pin!(tokio::time::sleep(held.max_time().unwrap_or_default()));
     loop {
         // The supervisor hears of no renewal during a pause, so it ends a command that stays stopped. The session
         // itself is renewed, which keeps the key until the command is gone.
-        let withholds = job.is_paused() && held.is_taken_over();
+        let is_paused = job.is_paused() || leftovers.as_ref().is_some_and(Leftovers::are_stopped);
+        // At its deadline the supervisor continues the processes to end them, which may be seen before its report.
+        withholds = (is_paused && held.is_taken_over()) || (withholds && clock::moment().is_past(deadline));
+        let is_timed = held.max_time().is_some() && leftovers.as_ref().is_none_or(Leftovers::are_awaited);
         tokio::select! {
             biased;
             reason = held.lost() => return Over::Lost(reason),
-            _ = renewals.next(), if !withholds => job.order(Order::Renewed(reach(held))),
+            _ = renewals.next(), if !withholds => {
+                let reach = reach(held);
+                deadline = reach.deadline;
+                job.order(Order::Renewed(reach));
+            }
             report = job.next() => match report {
                 Some(Report::Started(_) | Report::Interrupted | Report::Continued | Report::Leftover(_)) => (),
                 Some(Report::Failed(error)) => return Over::CannotRun(error),
                 Some(Report::Stopped(signal)) if job.asks_in_vain(signal) => return Over::NoKeyboard,
                 Some(Report::Stopped(signal)) => job.stopped(signal),
-                Some(Report::Ended(status)) => code = Some(status),
-                Some(Report::LeftBehind(count)) => {
-                    // Only a signal ends a wait for all, and work that it cuts short is not a success.
-                    if waits_all && count > 0 && code == Some(0) {
-                        code = Some(exit::of_signal(libc::SIGTERM));
+                Some(Report::Ended { mut status, was_killed }) => {
+                    // Many programs answer a signal to stop with 0, halfway through their work.
+                    let stop = signals.stop().filter(|_| at_end.purpose == Purpose::Job);
+                    if status == 0 {
+                        interrupt::was_handled();
+                        status = stop.map_or(0, exit::of_signal);
                     }
-                    tell_killed(held, job, waits_all);
+                    let was_stopped = was_killed || was_terminated || stop.is_some();
+                    leftovers = Some(Leftovers::new(job, at_end, status, was_stopped));
+                }
+                Some(Report::LeftBehind(_)) => {
+                    leftovers.iter_mut().for_each(Leftovers::terminated);
+                    tell_killed(held, job);
                 }
                 // It is being ended, whatever has been renewed since.
                 Some(Report::Overdue) => {
@@ -151,7 +168,10 @@ async fn follow(
                     tell_unkillable(held, job);
                     stuck = true;
                 }
-                Some(Report::Gone) => return overdue.or(code.map(Over::Ended)).unwrap_or(Over::Overdue),
+                Some(Report::Gone) => return match (overdue, leftovers) {
+                    (None, Some(leftovers)) => Over::Ended(last_status(&leftovers, at_end, signals).await),
+                    (overdue, _) => overdue.unwrap_or(Over::Overdue),
+                },
                 None => return Over::Unsupervised,
             },
             caught = signals.next() => match caught {
@@ -160,34 +180,47 @@ async fn follow(
                 Caught::Keyboard => job.keyboard_wanted(),
                 Caught::Continue => job.resume(),
                 Caught::Other(SignalNumber::WINDOW) => job.pass_on(libc::SIGWINCH),
-                Caught::Other(SignalNumber(number)) => {
-                    match code {
-                        None => is_work = true,
-                        // Whoever insists need not wait for a daemon that nobody can end.
-                        Some(code) if stuck && !is_work && overdue.is_none() => return Over::Ended(code),
-                        // The signal cuts work short, which is not a success.
-                        Some(0) if waits_all => code = Some(exit::of_signal(number)),
-                        Some(_) => (),
+                Caught::Other(SignalNumber(number)) => match &mut leftovers {
+                    None => {
+                        was_signalled = true;
+                        was_terminated |= number == libc::SIGTERM;
+                        job.pass_on(number);
                     }
-                    job.pass_on(number);
-                }
+                    Some(_) if job.is_echo(number) => (),
+                    // Whoever insists need not wait for a daemon that nobody can end.
+                    Some(left) if stuck && !was_signalled && !left.may_be_work() && overdue.is_none() => {
+                        return Over::Ended(left.status());
+                    }
+                    Some(left) => left.signalled(job, number),
+                },
             },
-            () = &mut too_long, if held.max_time().is_some() && (code.is_none() || waits_all) => {
-                return Over::TooLong;
+            () = &mut too_long, if is_timed => return Over::TooLong,
+            Some(()) = async { leftovers.as_ref()?.due().await; Some(()) } => {
+                leftovers.iter_mut().for_each(|left| left.advance(job));
             }
             never = answers.serve(|| held.remaining()) => match never {},
         }
     }
 }
 
+/// The status when nothing is left. A signal to all processes of a service may have ended the work before it comes here.
+async fn last_status(leftovers: &Leftovers, at_end: AtEnd, signals: &mut Signals) -> u8 {
+    let is_job = at_end.purpose == Purpose::Job;
+    match (leftovers.status(), signals.stop()) {
+        (0, Some(signal)) if is_job => exit::of_signal(signal),
+        (0, _) if is_job || leftovers.were_working() => {
+            signals.next_stop(OWN_SIGNAL).await.map_or(0, exit::of_signal)
+        }
+        (status, _) => status,
+    }
+}
+
 /// Names the leftovers that are being killed, if there are any.
-fn tell_killed(held: &impl Held, job: &mut Job<'_>, waits_all: bool) {
+fn tell_killed(held: &impl Held, job: &mut Job<'_>) {
     let Some(names) = job.take_killed() else { return };
-    let hint = (!waits_all).then_some("to let them finish, add --wait-all");
-    stdio::say(
-        format!("palisade: the command has exited; terminating its remaining processes: {names}")
-            .with_hints(hint),
-    );
+    stdio::say(format_args!(
+        "palisade: the command has exited; terminating its remaining processes: {names}"
+    ));
     held.on_trouble(Trouble::Killed(names));
 }
 

@@ -81,8 +81,8 @@ pub(crate) struct Signals {
     ends: Vec<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// Of a helper, until what it is bound to has ended.
     senders: Option<Senders>,
-    /// One of [`ENDS`] was caught.
-    has_ended: bool,
+    /// The first of [`ENDS`] that was caught.
+    stop: Option<i32>,
 }
 
 impl Signals {
@@ -110,12 +110,7 @@ impl Signals {
         let caught = numbers.into_iter().filter(|n| !is_ignored(*n));
         let streams = caught.map(|n| Ok((n, signal(SignalKind::from_raw(n))?)));
         let streams: std::io::Result<Vec<_>> = streams.collect();
-        Ok(Signals {
-            streams: streams.map_err(unwatched)?,
-            ends: Vec::new(),
-            senders: None,
-            has_ended: false,
-        })
+        Ok(Signals { streams: streams.map_err(unwatched)?, ends: Vec::new(), senders: None, stop: None })
     }
 
     /// When this completes, it is as if SIGTERM had come.
@@ -138,20 +133,33 @@ impl Signals {
             Poll::Pending
         })
         .await;
-        self.has_ended |= ENDS.contains(&number);
+        self.stop = self.stop.or(ENDS.contains(&number).then_some(number));
         Caught::of(number)
     }
 
-    /// Whether this process was told to stop, or its command by Ctrl-C. A signal to all processes of a service may end the
-    /// command before it comes here, so one is awaited for a moment if the command's `status` says that it got one.
-    pub(crate) async fn was_told_to_stop(&mut self, status: u8) -> bool {
-        let patience = if ENDS.map(exit::of_signal).contains(&status) { LATE_SIGNAL } else { Duration::ZERO };
-        let told = async {
-            while !self.has_ended && !super::interrupt::has_reached_command() {
-                self.next().await;
+    /// The signal by which this process was told to stop, or its command by Ctrl-C.
+    pub(crate) fn stop(&self) -> Option<i32> {
+        self.stop.or_else(|| super::interrupt::has_reached_command().then_some(libc::SIGINT))
+    }
+
+    /// The next signal to stop, if one comes within this time. Other signals are dropped.
+    pub(crate) async fn next_stop(&mut self, within: Duration) -> Option<i32> {
+        let next = async {
+            loop {
+                match self.next().await {
+                    Caught::Other(SignalNumber(number)) if ENDS.contains(&number) => return number,
+                    _ => (),
+                }
             }
         };
-        tokio::time::timeout(patience, told).await.is_ok()
+        tokio::time::timeout(within, next).await.ok()
+    }
+
+    /// Whether there is a [signal to stop](Signals::stop). A signal to all processes of a service may end the command
+    /// before it comes here, so one is awaited for a moment if the command's `status` says that it got one.
+    pub(crate) async fn was_told_to_stop(&mut self, status: u8) -> bool {
+        let patience = if ENDS.map(exit::of_signal).contains(&status) { LATE_SIGNAL } else { Duration::ZERO };
+        self.stop().is_some() || self.next_stop(patience).await.is_some()
     }
 }
 

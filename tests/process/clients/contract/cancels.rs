@@ -1,4 +1,4 @@
-//! A cancelled caller neither frees a lock under running work, nor loses the result of finished work.
+//! A cancelled caller neither frees a lock under running work, nor gets a wrong result for its job.
 
 use serde_json::json;
 
@@ -8,8 +8,10 @@ use super::row::Row;
 rows!(
     [python_aio PythonAio, node Node, go Go, java Java, rust_async RustAsync];
     a_cancel_frees_no_lock_under_running_work,
-    a_job_that_has_succeeded_is_recorded_despite_a_cancel,
 );
+// Async Rust drops cancelled work, so work that returns has not been cut short.
+rows!([rust_async RustAsync]; a_job_that_has_succeeded_is_recorded_despite_a_cancel);
+rows!([python_aio PythonAio, node Node, go Go, java Java]; a_job_that_returns_after_a_cancel_is_a_stopped_run);
 
 fn a_cancel_frees_no_lock_under_running_work(row: &Row) {
     let (client, key) = (row.client(), row.key("k"));
@@ -26,4 +28,12 @@ fn a_job_that_has_succeeded_is_recorded_despite_a_cancel(row: &Row) {
     let (client, key) = (row.client(), row.key("job"));
     client.begin("job", json!({ "key": key, "slot": "a" })).finish("cancel");
     assert_eq!(row.result_of(&key), "done");
+}
+
+fn a_job_that_returns_after_a_cancel_is_a_stopped_run(row: &Row) {
+    let (client, key) = (row.client(), row.key("job"));
+    client.begin("job", json!({ "key": key, "slot": "a" })).finish("cancel");
+    assert_eq!(row.result_of(&key), "failed");
+    let next = row.rival().send("/v1/jobs/once", json!({ "key": key, "slot": "a", "tries": 1 }));
+    assert_eq!(next["state"], "granted", "the stopped run has used an attempt: {next}");
 }

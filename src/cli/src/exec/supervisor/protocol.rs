@@ -53,6 +53,10 @@ pub(crate) enum Order {
     End { kill_at: Moment },
     /// The wrapper stops along with the command, until it orders a SIGCONT. Wake it if the command continues earlier.
     Suspended,
+    /// Terminate what the command has left behind, unless it has had the signal that made the wrapper ask.
+    EndLeftovers { signal: Option<i32> },
+    /// Exit, and let what the command has left behind run on, unless it is already being ended.
+    Leave,
 }
 
 /// The supervisor to the wrapper.
@@ -68,8 +72,8 @@ pub(crate) enum Report {
     Continued,
     /// Ctrl-C has reached its group. Only the first is reported.
     Interrupted,
-    /// It ended, with this status as a shell would report it.
-    Ended(u8),
+    /// It ended, with this status as a shell would report it. What it left behind runs until an order or the deadline.
+    Ended { status: u8, was_killed: bool },
     /// One of the first processes that the following `LeftBehind` counts.
     Leftover(Named),
     /// It left processes behind, which are being ended. This many of them can be signalled.
@@ -78,7 +82,7 @@ pub(crate) enum Report {
     Overdue,
     /// Something of it cannot be ended.
     Stuck,
-    /// Nothing of it is left.
+    /// Nothing of it is left, except after [`Order::Leave`].
     Gone,
 }
 
@@ -129,6 +133,8 @@ impl Message for Order {
             Order::End { kill_at } => frame(2, [kill_at.steady.0, kill_at.boot.0, 0, 0]),
             Order::Interrupt => short(3, 0),
             Order::Suspended => short(4, 0),
+            Order::EndLeftovers { signal } => short(5, packed(signal.unwrap_or(0))),
+            Order::Leave => short(6, 0),
         }
     }
 
@@ -139,6 +145,9 @@ impl Message for Order {
             (2, [steady, boot, 0, 0]) => Some(Order::End { kill_at: moment(steady, boot) }),
             (3, [0, 0, 0, 0]) => Some(Order::Interrupt),
             (4, [0, 0, 0, 0]) => Some(Order::Suspended),
+            (5, [0, 0, 0, 0]) => Some(Order::EndLeftovers { signal: None }),
+            (5, [number, 0, 0, 0]) => Some(Order::EndLeftovers { signal: Some(unpacked(number)?) }),
+            (6, [0, 0, 0, 0]) => Some(Order::Leave),
             _ => None,
         }
     }
@@ -150,7 +159,9 @@ impl Message for Report {
             Report::Started(pid) => short(10, packed(*pid)),
             Report::Failed(error) => short(11, packed(*error)),
             Report::Stopped(signal) => short(12, packed(*signal)),
-            Report::Ended(code) => short(13, u64::from(*code)),
+            Report::Ended { status, was_killed } => {
+                frame(13, [u64::from(*status), u64::from(*was_killed), 0, 0])
+            }
             Report::LeftBehind(count) => short(14, *count as u64),
             Report::Overdue => short(15, 0),
             Report::Stuck => short(16, 0),
@@ -169,7 +180,9 @@ impl Message for Report {
             (10, [pid, 0, 0, 0]) => unpacked(pid).map(Report::Started),
             (11, [error, 0, 0, 0]) => unpacked(error).map(Report::Failed),
             (12, [signal, 0, 0, 0]) => unpacked(signal).map(Report::Stopped),
-            (13, [code, 0, 0, 0]) => u8::try_from(code).ok().map(Report::Ended),
+            (13, [status, killed, 0, 0]) => {
+                Some(Report::Ended { status: u8::try_from(status).ok()?, was_killed: killed != 0 })
+            }
             (14, [count, 0, 0, 0]) => usize::try_from(count).ok().map(Report::LeftBehind),
             (15, [0, 0, 0, 0]) => Some(Report::Overdue),
             (16, [0, 0, 0, 0]) => Some(Report::Stuck),
@@ -220,6 +233,9 @@ mod tests {
             Order::Signal(15),
             Order::Interrupt,
             Order::Suspended,
+            Order::EndLeftovers { signal: None },
+            Order::EndLeftovers { signal: Some(1) },
+            Order::Leave,
             Order::End { kill_at: moment(7, 8) },
         ];
         let reports = [
@@ -227,7 +243,8 @@ mod tests {
             Report::Failed(-2),
             Report::Stopped(20),
             Report::Interrupted,
-            Report::Ended(255),
+            Report::Ended { status: 255, was_killed: false },
+            Report::Ended { status: 137, was_killed: true },
             Report::Continued,
             Report::Leftover(Named { pid: 9, name: *b"fifteen letters\0" }),
             Report::LeftBehind(3),

@@ -21,7 +21,7 @@ use rustix::time::{
 
 use super::names::{NAMES_MAX, Named};
 use super::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
-use super::task::{Leftovers, Start, Task};
+use super::task::{Start, Task};
 use super::tree;
 use super::tripwire::Tripwire;
 use super::witness::Witness;
@@ -99,12 +99,11 @@ struct Supervisor {
     wrapper_is_suspended: bool,
     /// Only at a terminal, while the command runs, and until the first Ctrl-C.
     witness: Option<Witness>,
-    /// It ended at this time; what it left behind is left alone until then.
-    patience: Option<Moment>,
     reach: Reach,
     overdue: bool,
     kill_after: Duration,
-    leftovers: Leftovers,
+    /// See [`Order::Leave`].
+    leaves: bool,
     ending: Option<Ending>,
 }
 
@@ -127,11 +126,10 @@ impl Supervisor {
             has_stopped: false,
             wrapper_is_suspended: false,
             witness: None,
-            patience: None,
             reach,
             overdue: false,
             kill_after: task.kill_after,
-            leftovers: task.leftovers,
+            leaves: false,
             ending: None,
         })
     }
@@ -144,9 +142,8 @@ impl Supervisor {
             self.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
             return 0;
         }
-        let leaves = self.leftovers == Leftovers::Leave;
         // Whatever becomes a child of ours descends from the command: without children, nothing is left.
-        while self.reap() && !(leaves && self.command.is_none() && self.ending.is_none()) {
+        while self.reap() && !(self.leaves && self.ending.is_none()) {
             self.judge();
             self.wake_wrapper();
             if let Err(e) = self.sleep() {
@@ -251,31 +248,25 @@ impl Supervisor {
                 Order::Renewed(reach) => self.reach = reach,
                 Order::End { kill_at } => self.end(kill_at),
                 Order::Signal(number) => self.pass_on(number),
-                Order::Interrupt => match self.command {
-                    Some(group) => interrupt::relay(group),
-                    None => self.end(self.kill_at()),
-                },
+                Order::Interrupt => self.command.into_iter().for_each(interrupt::relay),
+                Order::EndLeftovers { signal } => {
+                    if !signal.is_some_and(|number| self.all_had(number)) {
+                        self.end(self.kill_at());
+                    }
+                }
+                Order::Leave => self.leaves = true,
             }
         }
-        if self.socket.is_none() {
+        if self.socket.is_none() && !self.leaves {
             self.end(self.kill_at());
         }
     }
 
     fn pass_on(&mut self, number: i32) {
-        if number == libc::SIGTERM && self.leftovers == Leftovers::Await {
-            // Whoever stops the command does not want to wait for the rest of it, even if the command handles the signal.
-            self.leftovers = Leftovers::End;
-            self.patience = self.patience.map(|end| end.min(clock::moment() + self.kill_after));
-        }
-        if self.all_had(number) {
-            return;
-        }
-        match self.command {
-            Some(group) => sys::signal_group(group, number),
-            None if matches!(number, libc::SIGCONT | libc::SIGWINCH | libc::SIGTSTP) => (),
-            // The command has ended: no more patience with what it left behind.
-            None => self.end(self.kill_at()),
+        if let Some(group) = self.command
+            && !self.all_had(number)
+        {
+            sys::signal_group(group, number);
         }
     }
 
@@ -343,12 +334,9 @@ impl Supervisor {
             }
         };
         self.command = None;
-        // Whoever kills the command does not want to wait for the rest of it.
-        let awaits = self.leftovers == Leftovers::Await && status.exited();
-        self.patience = Some(if awaits { Moment::FAR } else { clock::moment() + self.kill_after });
         let due = self.ending.map_or(Moment::FAR, |ending| ending.kill_at).min(self.reach.deadline);
         self.ask_witness(WITNESS_TIME.min(clock::moment().until(due) / 2));
-        self.report(Report::Ended(code));
+        self.report(Report::Ended { status: code, was_killed: status.signaled() });
     }
 
     fn ask_witness(&mut self, within: Duration) {
@@ -363,9 +351,6 @@ impl Supervisor {
         if now.is_past(self.reach.deadline) && !self.overdue {
             self.overdue = true;
             self.report(Report::Overdue);
-            self.end(self.kill_at());
-        }
-        if self.ending.is_none() && self.patience.is_some_and(|end| now.is_past(end)) {
             self.end(self.kill_at());
         }
         let Some(ending) = self.ending.filter(|ending| now.is_past(ending.kill_at)) else { return };
@@ -389,7 +374,7 @@ impl Supervisor {
         match &mut self.ending {
             Some(ending) => ending.kill_at = ending.kill_at.min(kill_at),
             None => {
-                if self.patience.is_some() {
+                if self.command.is_none() {
                     self.report_leftovers();
                 }
                 self.ending = Some(Ending { kill_at, first_kill: None, next_kill: kill_at, stuck: false });
@@ -422,7 +407,7 @@ impl Supervisor {
             Some(ending) if ending.first_kill.is_some() => ending.next_kill,
             Some(ending) if self.overdue => ending.kill_at,
             Some(ending) => ending.kill_at.min(self.reach.deadline),
-            None => self.patience.unwrap_or(Moment::FAR).min(self.reach.deadline),
+            None => self.reach.deadline,
         };
         let at = if self.must_wake_wrapper() { at.min(clock::moment() + WAKE_AGAIN) } else { at };
         // All zero would switch it off.

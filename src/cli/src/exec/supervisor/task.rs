@@ -9,17 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::VERB;
 
-/// What becomes of the processes that are left when the command has exited.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Leftovers {
-    /// They get a little time, and are then terminated.
-    End,
-    /// They run on without the lock.
-    Leave,
-    /// They count as part of the command.
-    Await,
-}
-
 /// What a supervisor is started with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Task {
@@ -29,7 +18,6 @@ pub(crate) struct Task {
     pub(crate) tripwire: [i32; 2],
     /// How long after SIGTERM a SIGKILL follows.
     pub(crate) kill_after: Duration,
-    pub(crate) leftovers: Leftovers,
     /// The command and its arguments: one word at least.
     pub(crate) words: Vec<OsString>,
 }
@@ -37,8 +25,7 @@ pub(crate) struct Task {
 impl Task {
     pub(crate) fn arguments(&self) -> Vec<OsString> {
         let descriptors = [self.socket, self.tripwire[0], self.tripwire[1]].map(|number| number.to_string());
-        let settings = [nanos(self.kill_after), self.leftovers as u64].map(|number| number.to_string());
-        let numbers = descriptors.into_iter().chain(settings).map(OsString::from);
+        let numbers = descriptors.into_iter().chain([nanos(self.kill_after).to_string()]).map(OsString::from);
         [VERB.into()].into_iter().chain(numbers).chain(self.words.iter().cloned()).collect()
     }
 
@@ -49,17 +36,9 @@ impl Task {
         let mut number = || arguments.next()?.to_str()?.parse::<u64>().ok();
         let mut descriptor = || i32::try_from(number()?).ok();
         let (socket, tripwire) = (descriptor()?, [descriptor()?, descriptor()?]);
-        let (kill_after, leftovers) = (number()?, number()?);
-        let all = [Leftovers::End, Leftovers::Leave, Leftovers::Await];
+        let kill_after = Duration::from_nanos(number()?);
         let words: Vec<OsString> = arguments.collect();
-        (verb == VERB && !words.is_empty()).then_some(())?;
-        Some(Task {
-            socket,
-            tripwire,
-            kill_after: Duration::from_nanos(kill_after),
-            leftovers: all.into_iter().find(|one| *one as u64 == leftovers)?,
-            words,
-        })
+        (verb == VERB && !words.is_empty()).then_some(Task { socket, tripwire, kill_after, words })
     }
 }
 
@@ -102,15 +81,14 @@ mod tests {
             socket: 9,
             kill_after: Duration::from_millis(1_500),
             tripwire: [10, 11],
-            leftovers: Leftovers::Await,
             words: ["--", VERB, "-n", "", "a b"].map(OsString::from).to_vec(),
         };
         let arguments = task.arguments();
         assert_eq!(Task::parse(arguments.clone()), Some(task));
-        for cut in 0..7 {
+        for cut in 0..6 {
             assert_eq!(Task::parse(arguments[..cut].to_vec()), None);
         }
-        assert_eq!(Task::parse(["lock", "9", "10", "11", "7", "0", "true"].map(OsString::from)), None);
+        assert_eq!(Task::parse(["lock", "9", "10", "11", "7", "true"].map(OsString::from)), None);
     }
 
     #[test]

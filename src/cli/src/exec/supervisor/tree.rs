@@ -2,12 +2,15 @@
 //! at, so that no signal ever meets a stranger who got the number of one that ended. Where the system gives no such
 //! descriptors, as under an old seccomp filter, a process is known by its number and when it started.
 
+use std::collections::VecDeque;
 use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use rustix::time::Timespec;
+
+use crate::sys;
 
 /// Sends signals, one after the other, to everything that descends from `root`, but not to `root`, and not to
 /// what descends from `spared`. `group`: processes of this group are passed over, because it was signalled
@@ -91,6 +94,52 @@ pub(crate) fn running(spared: &[Pid]) -> Vec<Pid> {
     below(rustix::process::getpid(), None, spared, &mut all);
     // Parents first, because their names say more.
     all.iter().rev().filter(|found| !found.ended).map(|found| found.process.pid).collect()
+}
+
+/// The descendants of a sub-reaper that still run.
+#[derive(Debug, Default)]
+pub(crate) struct Census {
+    /// Parents before their children.
+    pub(crate) running: Vec<Counted>,
+    /// False if a process may have been missed, because its parent ended during the count or /proc does not show it.
+    pub(crate) is_complete: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Counted {
+    pub(crate) pid: Pid,
+    /// It is outside this process's Unix session.
+    pub(crate) is_daemon: bool,
+    pub(crate) is_stopped: bool,
+}
+
+pub(crate) fn census(reaper: Pid) -> Census {
+    // The /proc of another PID namespace has strangers under our numbers.
+    let us = std::fs::read_link("/proc/self").ok().and_then(|link| pid(link.to_str()?));
+    if us != Some(rustix::process::getpid()) {
+        return Census::default();
+    }
+    let (ours, first) = (sys::session_of(None), children(reaper));
+    let mut census = Census { running: Vec::new(), is_complete: true };
+    let mut queue = VecDeque::from(first.clone());
+    while let Some(pid) = queue.pop_front() {
+        // From the kernel, because `hidepid` hides ssh-agent and the processes of other users.
+        let session = sys::session_of(Some(pid));
+        let is_daemon = session.is_some() && session != ours;
+        let stat = Stat::read(pid);
+        if session.is_none() || stat.is_some_and(|stat| stat.has_ended()) {
+            // The reaper is about to reap its child, unless only the child's main thread has ended.
+            census.is_complete &= is_daemon || !first.contains(&pid);
+        } else {
+            let is_stopped = stat.is_some_and(|stat| stat.state == 'T');
+            census.running.push(Counted { pid, is_daemon, is_stopped });
+        }
+        // After the session was read, because a process may start work and then detach.
+        queue.extend(children(pid));
+    }
+    // Whoever has lost its parent meanwhile is a child of the reaper now.
+    census.is_complete &= children(reaper) == first;
+    census
 }
 
 fn is_supervisor(pid: Pid) -> bool {

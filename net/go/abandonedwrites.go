@@ -55,12 +55,15 @@ func (a *abandonedWrites) add(s *session, ticket uint64) {
 }
 
 // releaseAfterLapse frees a key although its lease has run out. After an outage, the cluster gives every session a
-// full TTL again, during which the key would stay taken.
-func (a *abandonedWrites) releaseAfterLapse(release *call) {
+// full TTL again, during which the key would stay taken. Each further call is sent when the one before has ended.
+func (a *abandonedWrites) releaseAfterLapse(release *call, further ...*call) {
 	release.then = func(*call) {
 		a.mu.Lock()
-		defer a.mu.Unlock()
 		delete(a.lapsed, release)
+		a.mu.Unlock()
+		if len(further) > 0 {
+			a.releaseAfterLapse(further[0], further[1:]...)
+		}
 	}
 	a.mu.Lock()
 	if a.lapsed == nil {

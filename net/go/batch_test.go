@@ -314,6 +314,9 @@ func TestEachRequestForASlotGoesAloneAndNamesItsJob(t *testing.T) {
 	}))
 	client, ended, missing := connect(t, Config{URL: m.URL}), make(chan error), map[[2]string]int{}
 	client.proxies.now = func() time.Duration { return time.Hour } // No attempt becomes overdue.
+	m.will("/v1/keys/shard", usual)
+	slots, err := client.slotLane(background, "nightly")
+	check(t, err)
 	for key, header := range named {
 		missing[[2]string{"/v1/jobs/slot", header}]++
 		go func() {
@@ -323,9 +326,9 @@ func TestEachRequestForASlotGoesAloneAndNamesItsJob(t *testing.T) {
 		}()
 	}
 	until(func() bool {
-		client.slots.mu.Lock()
-		defer client.slots.mu.Unlock()
-		return len(client.slots.others) == len(named)-flightsMax
+		slots.mu.Lock()
+		defer slots.mu.Unlock()
+		return len(slots.others) == len(named)-flightsMax
 	})
 	close(gate)
 	for range named {

@@ -56,8 +56,9 @@ type wish struct {
 	until            time.Time       // If set: when the wait for another holder ends. Requests can go on.
 	isShared, isPool bool
 	hasQuarantine    bool
-	holder           *Holder  // Who was last heard to hold the key.
-	earlier          []*Grant // What LockAll has acquired before this key.
+	holder           *Holder      // Who was last heard to hold the key.
+	earlier          []*Grant     // What LockAll has acquired before this key.
+	outage           *outageWatch // Nil except for a job that waits.
 }
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
@@ -65,7 +66,8 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	if w.stopping.Err() != nil {
 		return nil, ErrClosed
 	}
-	if !w.queues || !w.until.IsZero() {
+	// A job waits even for a cluster that has never answered, because its run would otherwise be lost.
+	if w.outage == nil && (!w.queues || !w.until.IsZero()) {
 		var cancel func()
 		ctx, cancel = c.patientWithin(ctx, w.stopping, w.queues)
 		defer cancel()
@@ -80,6 +82,9 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	}
 	err = c.inSession(ctx, w.stopping, w.key, w.queues, func(s *session) (err error) {
 		grant, err = w.claim(ctx, s, w.queues && !w.isOver())
+		if w.outage != nil && errors.Is(err, ErrLost) {
+			w.holder = nil // If the wait ends before the cluster is back, the job is not known to be running.
+		}
 		return err
 	})
 	switch held := refused(err, "held"); {
@@ -165,9 +170,12 @@ func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (
 	if held != nil {
 		s.queues.hear(t, held.Holder)
 	}
-	if (err == nil || held != nil || refused(err, "ticket_finished") != nil) && c.Err() != errForced {
+	switch {
+	case (err == nil || held != nil || refused(err, "ticket_finished") != nil) && c.Err() != errForced:
 		s.forget(c.ticket)
-	} else {
+	case w.path == oncePath && c.mayBeGranted && (s.hasLapsed() || errors.Is(err, ErrUnavailable)):
+		s.withdrawRun(c.ticket)
+	default:
 		c.stop(ErrReleased)
 	}
 	if err != nil || answer.state == slotDone {
@@ -176,8 +184,12 @@ func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (
 	return nil, &givenUp{w.key, *answer.run}
 }
 
-// explain tells the explainer that the caller waits: in the local queue, or under the ticket of the claim.
+// explain tells the explainer and the outage watch that the caller waits: in the local queue, or under the ticket of
+// the claim.
 func (w *wish) explain(ctx context.Context, s *session, c *claim, since time.Time) {
+	if w.outage != nil {
+		w.outage.queuedIn.Store(s)
+	}
 	if w.path != campaignPath {
 		s.client.explainer.add(&waiter{
 			claim: c, session: s, key: w.key, ticket: c.ticket, since: since,
@@ -257,12 +269,14 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 		default:
 			r.wait = time.Millisecond
 		}
-		got, err := ps.ask(ctx, c.ctx, in, newCall(r))
+		asked := newCall(r)
+		got, err := ps.ask(ctx, c.ctx, in, asked)
 		if hasOwn {
 			s.waits.returnOwn()
 		}
 		answer, _ := got.result.(*claimAnswer)
 		if err != nil || answer.state != queued {
+			c.mayBeGranted = asked.unheard.Load() > 0
 			return answer, err
 		}
 		w.holder = answer.holder

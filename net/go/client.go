@@ -101,7 +101,6 @@ type Client struct {
 	closing  func() error
 	lookups  *lane // For calls that a proxy answers alone.
 	lists    *lane // For reads that need every shard, and for stale reads.
-	slots    *lane // A request for a slot has a header of its own, so it goes alone.
 
 	releaseTime time.Duration   // How long a call waits for its release.
 	stopTime    time.Duration   // How long Close waits for blocks.
@@ -119,6 +118,7 @@ type Client struct {
 	mu          sync.Mutex
 	sessions    map[int]*session // The latest of each shard.
 	lanes       map[int]*lane    // Of shards.
+	slotLanes   map[int]*lane    // Of shards. A request for a slot has a header of its own, so it goes alone.
 	family      *family          // The one that new sessions join, if any.
 	shards      map[string]shard // Of keys.
 	hasOneShard bool
@@ -152,12 +152,12 @@ func New(config Config) (*Client, error) {
 		routines: newGroup(),
 		lookups:  newLane(proxies, batchCallsMax),
 		lists:    newLane(proxies, batchCallsMax),
-		slots:    newLane(proxies, 1),
 		lanes:    map[int]*lane{},
 		sessions: map[int]*session{},
 		shards:   map[string]shard{},
 		ids:      map[string]bool{},
 
+		slotLanes:   map[int]*lane{},
 		abandoned:   map[int]*abandonedWrites{},
 		releaseTime: 10 * time.Second,
 		stopTime:    10 * time.Second,

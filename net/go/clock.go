@@ -2,6 +2,7 @@ package palisade
 
 import (
 	"context"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -9,6 +10,9 @@ import (
 
 // Timers stand still while the machine sleeps, so whoever waits for a lease looks at the clock this often.
 const glance = 250 * time.Millisecond
+
+// never is later than any time on the client's clock.
+const never = time.Duration(math.MaxInt64)
 
 // A steppedClock is the monotonic clock plus all steps that the wall clock has made forwards. It serves where no clock
 // of the system counts a suspend. A correction of the wall clock can end a lease early, but never late.

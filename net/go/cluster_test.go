@@ -263,6 +263,9 @@ func TestErrorsAndPanicsOfAJobAreFailedTries(t *testing.T) {
 		<-ctx.Done()
 		return nil
 	})
+	is(t, err, context.Canceled)
+	equal(t, ran, true)
+	ran, err = client.Once(background, job, succeed)
 	check(t, err)
 	equal(t, ran, true)
 	job.Tries = 9

@@ -18,8 +18,8 @@ type Job struct {
 	Key string
 	// Slot is "day", "hour" or "week" for the current period in this host's time zone, or a name such as "v42".
 	Slot string
-	// Schedule is a cron expression, to use instead of Slot. The slot is the scheduled time that is nearest to the
-	// current time.
+	// Schedule is a cron expression, to use instead of Slot. The slot is the latest scheduled time that has passed when
+	// [Client.Once] is called, allowing up to five minutes for a clock that is early.
 	Schedule string
 	// Zone is the time zone of Schedule, such as "Europe/Berlin".
 	Zone string
@@ -28,9 +28,12 @@ type Job struct {
 	// RetryAfter is the minimum delay between the end of one attempt and the start of the next. The default is no
 	// delay.
 	RetryAfter time.Duration
-	// Wait is how long to wait while another caller runs the job, as in [LockOptions.Wait]. The default is one hour.
+	// Wait is how long to wait while another caller runs the job or the cluster is unavailable, as in
+	// [LockOptions.Wait]. The default is one hour. With a Schedule, the wait for the cluster also ends when the next
+	// slot is due.
 	Wait time.Duration
-	// NoWait makes [Client.Once] return a [*BusyError] immediately if another caller is running the job.
+	// NoWait makes [Client.Once] return a [*BusyError] immediately if another caller is running the job. An outage
+	// then ends the call after about 10 s.
 	NoWait bool
 	// MaxHold is the maximum duration of a run. After that time, the run's context ends with [ErrLost], and the client
 	// then releases the job. The run uses an attempt, and is never recorded as a success. Zero means no limit.
@@ -49,12 +52,14 @@ type Run struct {
 }
 
 // Once calls work unless the job's slot has already succeeded, and reports whether it called work. If another caller is
-// running the job, Once first waits for up to [Job.Wait]. The context that work receives ends when ctx ends, the
-// job's lock is lost, or [Client.Close] is called. If work stops early, it should return an error.
+// running the job, or the cluster is unavailable, Once first waits for up to [Job.Wait]. The slot stays that of the
+// time of the call. The context that work receives ends when ctx ends, the job's lock is lost, or [Client.Close] is
+// called.
 //
-// If work returns an error or panics, Once records a failed attempt, and then returns the error or lets the panic
-// continue. If ctx was canceled or Close was called by then, the run counts as stopped and does not use an attempt,
-// unless [Job.Tries] is 1.
+// Only a return of nil before ctx ends is a success, so [os.Exit] is not. A return of nil after ctx has ended counts as
+// a return of ctx.Err(). If work returns an error, panics or ends its goroutine, Once records a failed attempt, and
+// then returns the error or lets the panic continue. If ctx was canceled or Close was called by then, the run counts as
+// stopped and does not use an attempt, unless [Job.Tries] is 1.
 //
 // No run starts during a close. Once then returns [ErrClosed], but only after the running jobs have ended or 8.5 s
 // of the close have passed, unless ctx is derived from the context of one of those jobs.
@@ -66,6 +71,8 @@ type Run struct {
 //     run again.
 //   - [ErrUnavailable], if the cluster did not respond. After ctx has ended, Once waits at most 2 s for the result to
 //     be recorded, and then returns this error. The client keeps trying to record the result in the background.
+//
+// The error is a [*Problem] if the slot is done under another schedule, or is so old that the cluster has forgotten it.
 func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
 	ctx, op := c.begin(ctx)
 	defer op.end(&err)
@@ -116,9 +123,16 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	if !mayStart {
 		return false, ErrClosed
 	}
-	err = grant.run(ctx, func(ctx context.Context) error {
+	err = grant.run(ctx, func(running context.Context) error {
 		ran = true
-		return work(ctx, &Run{grant, slot})
+		if err := work(running, &Run{grant, slot}); err != nil {
+			return err
+		}
+		// Work that was told to stop may be only half done. A close that ends an enclosing block has its own rules.
+		if err := ctx.Err(); err != nil && (c.stopping.Err() == nil || context.Cause(ctx) != ErrClosed) {
+			return err
+		}
+		return nil
 	})
 	if err == nil && (c.blocks.isCutShort(number) || c.blocks.hasWatchedLateLock(grant)) {
 		err = ErrClosed
@@ -130,25 +144,29 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 }
 
 func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) {
-	// The wait is for the job. A cluster that has never answered is an error much sooner.
-	ctx, cancel := c.patientWithin(ctx, c.stopping, !job.NoWait)
-	defer cancel()
 	until := endOfWait(cmp.Or(job.Wait, time.Hour))
-	asking := ctx
-	if !job.NoWait {
-		var cancel context.CancelFunc
+	ctx, _, cancel := within(ctx, c.stopping)
+	defer cancel()
+	var asking context.Context
+	var outage *outageWatch
+	if job.NoWait {
+		ctx, cancel = c.patient(ctx, false)
+		asking = ctx
+	} else {
 		asking, cancel = untilGraceAfter(ctx, until)
-		defer cancel()
+		outage = &outageWatch{ps: c.proxies, key: job.Key}
 	}
-	slot, err := c.slotOf(asking, job)
+	defer cancel()
+	slot, err := c.slotOf(asking, job, outage)
 	if err != nil {
 		return nil, "", err
 	}
-	grant, err := c.awaitTurn(ctx, job, slot, until)
-	return grant, slot, err
+	w := wish{path: oncePath, key: job.Key, queues: !job.NoWait, until: until, stopping: c.stopping, outage: outage}
+	grant, err := c.awaitTurn(ctx, job, slot, w)
+	return grant, slot.name, err
 }
 
-func (c *Client) awaitTurn(ctx context.Context, job Job, slot string, until time.Time) (*Grant, error) {
+func (c *Client) awaitTurn(ctx context.Context, job Job, slot slot, w wish) (*Grant, error) {
 	// The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
 	most := int(cmp.Or(job.Tries, 2))
 	tries := most
@@ -156,9 +174,13 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot string, until time
 		tries = 1
 	}
 	for {
-		content := fields{}.with("slot", slot).with("tries", tries)
-		w := wish{path: oncePath, key: job.Key, fields: content, queues: !job.NoWait, until: until, stopping: c.stopping}
-		grant, err := c.obtain(ctx, w)
+		w.fields = fields{}.with("slot", slot.name).with("tries", tries)
+		if slot.zone != "" {
+			w.fields = w.fields.with("schedule", job.Schedule).with("zone", slot.zone)
+		}
+		watched, done := w.outage.during(ctx, slot.next)
+		grant, err := c.obtain(watched, w)
+		done()
 		var over *givenUp
 		if !errors.As(err, &over) || over.last.Tries >= most {
 			return grant, err
@@ -208,6 +230,15 @@ func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool)
 	return c.proxies.await(ctx, t)
 }
 
+// withdrawRun ends a claim for a job whose grant an outage may have swallowed. A release alone would count that grant
+// as an attempt. The cluster refuses the result if the claim holds nothing.
+func (s *session) withdrawRun(ticket uint64) {
+	content := fields{}.with("holds", ticket).with("status", 1).with("stopped", true)
+	stop := s.newCall(request{path: finishPath, fields: content, ticket: s.tickets.Add(1)})
+	s.abandoned.releaseAfterLapse(stop, s.newRelease(ticket))
+	s.forget(ticket)
+}
+
 // finish records the result of a run, which also releases the job. It tries for as long as the session lives.
 func (g *Grant) finish(status int, stopped bool) error {
 	s := g.session
@@ -219,7 +250,7 @@ func (g *Grant) finish(status int, stopped bool) error {
 	}
 	content := fields{}.with("holds", g.ticket).with("status", status).with("stopped", stopped)
 	// The result of a job outlasts a change of the token. A token that stays wrong ends the session.
-	err := g.write(s.ctx, request{path: "/v1/jobs/finish", fields: content, outlastsToken: true})
+	err := g.write(s.ctx, request{path: finishPath, fields: content, outlastsToken: true})
 	finished := refused(err, "ticket_finished")
 	// Nothing but an earlier try of this write can have released the grant.
 	if err == nil || (finished != nil && finished.Outcome == "released") {

@@ -19,6 +19,7 @@ const (
 	releasePath  = "/v1/release"
 	campaignPath = "/v1/elections/campaign"
 	oncePath     = "/v1/jobs/once"
+	finishPath   = "/v1/jobs/finish"
 	writePath    = "/v1/keys/write"
 	batchPath    = "/v1/batch"
 	waitPath     = "/v1/wait"

@@ -119,6 +119,13 @@ func (s *session) noteRenewalFailure(r *route, why error) {
 	s.failures[r] = why
 }
 
+// isFailing tells whether the session has ended, or its present renewal has failed so far.
+func (s *session) isFailing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ctx.Err() != nil || len(s.failures) > 0
+}
+
 func (s *session) renewalFailures() string {
 	s.mu.Lock()
 	failures := maps.Clone(s.failures)

@@ -15,23 +15,68 @@ import (
 
 const keyBytesMax = 512
 
-func (c *Client) slotOf(ctx context.Context, job Job) (string, error) {
+// A slot is the occurrence of a job that a call is for.
+type slot struct {
+	name string
+	zone string        // If set: the zone that has named the slot, which the claim sends with the schedule.
+	next time.Duration // When the next slot is due, on the client's clock.
+}
+
+func (c *Client) slotOf(ctx context.Context, job Job, outage *outageWatch) (slot, error) {
+	called, began := time.Now(), c.proxies.now()
 	if job.Schedule == "" && job.Zone == "" {
 		if err := checkZone(job.Slot, os.Getenv("TZ"), time.Local.String()); err != nil {
-			return "", err
+			return slot{}, err
 		}
-		return resolveSlot(job.Slot, time.Now())
+		name, err := resolveSlot(job.Slot, called)
+		return slot{name: name, next: never}, err
 	}
 	if job.Slot != "" || job.Schedule == "" || job.Zone == "" {
-		return "", errors.New("palisade: a job needs either Slot, or Schedule with a Zone such as Europe/Berlin or UTC")
+		return slot{}, errors.New("palisade: a job needs either Slot, or Schedule with a Zone such as Europe/Berlin or UTC")
 	}
-	content := fields{}.with("schedule", job.Schedule).with("zone", job.Zone).with("time", time.Now().Unix())
-	ctx, cancel := c.patient(ctx, false)
-	defer cancel()
+	content := fields{}.with("schedule", job.Schedule).with("zone", job.Zone).with("time", called.Unix())
+	ctx, done := outage.during(ctx, never)
+	defer done()
+	in, err := c.slotLane(ctx, job.Key)
+	if err != nil {
+		return slot{}, err
+	}
 	answer, err := askFor[struct {
-		Slot string `json:"slot"`
-	}](ctx, c.proxies, c.slots, request{path: "/v1/jobs/slot", fields: content, job: jobHeader(job.Key), isHasty: true})
-	return answer.Slot, err
+		Slot     string  `json:"slot"`
+		Zone     string  `json:"zone"`
+		NextInMs *uint64 `json:"next_in_ms"`
+		Notice   string  `json:"notice"`
+	}](ctx, c.proxies, in, request{path: "/v1/jobs/slot", fields: content, job: jobHeader(job.Key), isHasty: true})
+	if err != nil {
+		return slot{}, err
+	}
+	found := slot{name: answer.Slot, zone: answer.Zone, next: never}
+	if ms := answer.NextInMs; ms != nil && *ms < uint64(foreverHold.Milliseconds()) {
+		found.next = began + time.Duration(*ms)*time.Millisecond
+	}
+	if c.proxies.now() >= found.next {
+		return slot{}, fmt.Errorf("%w: slot %q of job %q was not run, because the cluster did not respond "+
+			"until the next slot was due", ErrUnavailable, unhinted(found.name), unhinted(job.Key))
+	}
+	if answer.Notice != "" {
+		// Not in the background, because the program may exit next.
+		c.proxies.output().WarnContext(ctx, "palisade: "+answer.Notice, "key", job.Key)
+	}
+	return found, nil
+}
+
+// slotLane is for the shard of the job's record, so that a shard that is down holds up no job of another.
+func (c *Client) slotLane(ctx context.Context, key string) (*lane, error) {
+	at, err := c.shardOf(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.slotLanes[at.Number] == nil {
+		c.slotLanes[at.Number] = newLane(c.proxies, 1)
+	}
+	return c.slotLanes[at.Number], nil
 }
 
 // jobHeader is the header value that has the proxy store a job's schedule. It is empty if no job can have such a key.
@@ -68,7 +113,7 @@ var nearMisses = strings.Fields(`second sec minute min minutely hour hourly hr h
 
 // resolveSlot names a slot as `palisade once` does.
 func resolveSlot(given string, now time.Time) (string, error) {
-	const never = "palisade: invalid slot %q: the name never changes, so the job would run only once; hint: "
+	const constant = "palisade: invalid slot %q: the name never changes, so the job would run only once; hint: "
 	switch {
 	case given == "day":
 		return now.Format(time.DateOnly), nil
@@ -82,11 +127,11 @@ func resolveSlot(given string, now time.Time) (string, error) {
 		return "", errors.New("palisade: the slot is empty; hint: use day, hour, week or a name")
 	case strings.ContainsAny(given, "%$`"), unfilled.MatchString(given),
 		slices.Contains(nothing, strings.TrimSpace(given)):
-		return "", fmt.Errorf(never+"fill in the placeholder in the name, or use day, hour or week", unhinted(given))
+		return "", fmt.Errorf(constant+"fill in the placeholder in the name, or use day, hour or week", unhinted(given))
 	case otherSchedule.MatchString(given), strings.Contains(given, "*") && len(strings.Fields(given)) >= 5:
-		return "", fmt.Errorf(never+"pass a schedule as Schedule, with Zone", unhinted(given))
+		return "", fmt.Errorf(constant+"pass a schedule as Schedule, with Zone", unhinted(given))
 	case looksLikeAPeriod(given):
-		return "", fmt.Errorf(never+"use day, hour or week, or a name that changes, "+
+		return "", fmt.Errorf(constant+"use day, hour or week, or a name that changes, "+
 			`such as time.Now().Format("2006-01")`, unhinted(given))
 	}
 	return given, nil

@@ -31,6 +31,7 @@ type claim struct {
 	releasing *call // Under the session's mutex.
 
 	hasQuarantine bool
+	mayBeGranted  bool // Its latest request may have arrived, and is not known to have queued it.
 }
 
 // record gives a claim its ticket. It is on record before it is sent, so a loss can overtake the grant.

@@ -28,13 +28,12 @@ export class Shards {
   readonly #lookups: Batches;
   readonly #lists: Batches;
   /** A request for a slot has a header of its own, so it goes alone. */
-  readonly #slots: Batches;
+  readonly #slots = new Map<Shard, Batches>();
   #readsBlindly = false;
 
   constructor(proxies: Proxies) {
     this.#proxies = proxies;
     this.#lists = new Batches(proxies, LISTS_MAX);
-    this.#slots = new Batches(proxies, 1);
     this.#lookups = new Batches(proxies);
     // One lookup goes first, because its answer may spare all others.
     this.#lookups.isSerial = true;
@@ -77,11 +76,18 @@ export class Shards {
     return batches;
   }
 
+  /** The proxy reads the job's record, so the request needs the job's shard. */
+  async askForSlot<T>(key: string, body: object, repeat: Repeat): Promise<T> {
+    const shard = this.knows(key) ? this.of(key) : await this.lookUp(key, { ...repeat, header: undefined });
+    let batches = this.#slots.get(shard);
+    if (!batches) this.#slots.set(shard, (batches = new Batches(this.#proxies, 1)));
+    return batches.call("/v1/jobs/slot", () => body, repeat);
+  }
+
   /** One read at a time goes with the lists if its shard is not known, so that a lone read needs no lookup. */
   async read<T>(path: string, body: { key?: string; consistency?: string }, repeat: Repeat): Promise<T> {
     const { key } = body;
     const sendBy = (batches: Batches): Promise<T> => batches.call(path, () => body, repeat);
-    if (path === "/v1/jobs/slot") return sendBy(this.#slots);
     // A stale read needs no leader, so it must not wait with calls that do.
     if (key === undefined || body.consistency === "stale") return sendBy(this.#lists);
     if (this.knows(key)) return sendBy(this.batchesOf(this.of(key)));

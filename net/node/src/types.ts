@@ -285,7 +285,7 @@ export type Updater<V extends Value> = (value: string | undefined, item: Item | 
 export interface OnceOptions extends HoldOptions {
   /** `day`, `hour` or `week` for the current period in this host's time zone, or a name such as `v42`. */
   slot?: string | undefined;
-  /** A cron expression, to use instead of `slot`. The slot is the scheduled time nearest to the current time. */
+  /** A cron expression, to use instead of `slot`. The slot is the scheduled time that has last passed. */
   schedule?: string | undefined;
   /** The time zone of `schedule`, such as `Europe/Berlin`. */
   zone?: string | undefined;

@@ -101,7 +101,7 @@ _SHAPES = {
     RELEASE: Shape({"outcome": str}),
     WRITE: Shape({"revision": _DIGITS}),
     "/v1/keys/shard": Shape({"shard": int, "shards": int}),
-    "/v1/jobs/slot": Shape({"slot": str}),
+    "/v1/jobs/slot": Shape({"slot": str, "zone?": str, "next_in_ms?": int, "notice?": str}),
     "/v1/cluster/id": Shape({"cluster": str}),
 }
 

@@ -27,6 +27,7 @@ from ._errors import (
 )
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._local_queue import Place
+from ._outage import Outage
 from ._proxies import ANSWER_TIME, Race, Terms
 from ._records import Json, conflict_of, holder_of
 from ._reentry import outer_level, was_left_to_run_out
@@ -68,6 +69,8 @@ class Claim:
     levels: list[Claim] | None = None
     # A weak reference to the set of keys that it is a part of.
     whole: Callable[[], Claim | None] | None = None
+    # Set for a job that waits through outages.
+    outage: Outage | None = None
     # Cancels the task that is inside its block.
     guard: Guard | None = None
     # The future that its function has returned, until the caller has seen that future's outcome.
@@ -281,7 +284,8 @@ class Claim:
                 f"this thread or task already holds {quoted(self.key)}, which is not re-entrant; "
                 "hint: release it first, or take the lock with reentrant=True"
             )
-        self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
+        self._patience = NEVER if self.outage else self.core.patience()
+        self._deadline = NEVER if timeout is None else now() + timeout
         queues, is_shared = self.core.queues, "of" in fields or bool(fields.get("shared"))
         self._place = place = Place((is_put, self.key), is_shared, loop, self.abandon)
         place.is_reader = bool(fields.get("shared"))
@@ -384,14 +388,14 @@ class Claim:
 
     def _terms(self, stop: Signal) -> Terms:
         """For the next request."""
-        deadline = self._deadline
+        deadline, outage = self._deadline, None if self._queued else self.outage
         if deadline == NEVER:
-            return Terms(stop, self._patience, NEVER, is_wait=True)
+            return Terms(stop, self._patience, NEVER, is_wait=True, outage=outage)
         if self._queued:
             return Terms(stop, deadline, max(deadline, now()) + GRACE, is_wait=True)
         time = now()
         least = max(self.began_at + LEAST_TIME, time + GRACE) if self._is_behind else time + LEAST_TIME
-        return Terms(stop, max(deadline, time + GRACE), max(deadline + GRACE, least), time < deadline)
+        return Terms(stop, max(deadline, time + GRACE), max(deadline + GRACE, least), time < deadline, outage)
 
     async def _insist(self, io: Io, fields: Json) -> Json:
         """Asks under one ticket after the other."""
@@ -409,6 +413,8 @@ class Claim:
                 was_ready = session.is_ready or await session.until_ready(io, self._terms(self._wait_ended))
                 if not was_ready:
                     raise session.failure()
+                if self.outage:
+                    self.outage.end()
                 if fields.get("shared") and now() < self._deadline and not session.room.admits_reader(self.key):
                     ticket.finish()
                     await session.room.wait(io, self.key, self._wait_ended, self._deadline)
@@ -420,6 +426,8 @@ class Claim:
                     return answer
             except (Refused, Unavailable) as error:
                 self.core.check_not_stopped(self.stop)
+                if ticket and self.path == ONCE and isinstance(error, Unavailable):
+                    ticket.return_unused_run()
                 if self._queued and now() >= self._deadline and isinstance(error, Unavailable):
                     raise self._busy(self._queued) from error
                 if ticket is None:
@@ -450,6 +458,9 @@ class Claim:
                     raise LockLost(why) from None
                 if now() >= last_try and (misses > 1 or not code):
                     raise session.failure() from None
+                if self.outage:
+                    # The position in the queue has ended with the session.
+                    self._queued = {}
                 ticket.abandon()
                 await io.wait(self.stop, now() + jitter(0.02 * min(misses - 1, 25)))
             ticket.abandon()
@@ -508,6 +519,8 @@ class Claim:
                 if not needs_offer and (self._is_behind or not lane.is_busy):
                     answer = await self._poll(io, ticket, fields, SHORT_WAIT)
             answer = answer or await ticket.send(io, self.path, fields, self._terms(self._wait_ended))
+            if self.outage:
+                self.outage.end()
             while answer["state"] == "queued":
                 self._queued = answer
                 if self._place:
@@ -634,6 +647,8 @@ class Claim:
         self.core.check_not_stopped(self.stop)
         if not ticket.session.remaining() and not ticket.session.has_lapsed:
             raise self._lost(ticket.session.end_reason)
+        if self.path == ONCE:
+            ticket.return_unused_run()
         return None
 
     def _busy(self, answer: Json) -> Busy:

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from ._answers import ONCE
 from ._callers import Caller
 from ._closer import Closer
-from ._errors import Closed, unhinted
+from ._errors import Closed, Unavailable, unhinted
 from ._exit import Exit
 from ._explain import Explainer
 from ._io import BLOCKING, Io, Signal, now, run
-from ._lanes import LISTS, SLOTS, Call
+from ._lanes import LISTS, Call
 from ._local_queue import LocalQueues
 from ._max_hold import MaxHolds
 from ._proxies import Proxies, Terms
@@ -25,6 +25,7 @@ from ._runtime import WARNING, Worker, log, spawn_for_application
 from ._session import Session, Ticket
 from ._settings import Settings
 from ._shards import Shards
+from ._slots import job_header
 
 if TYPE_CHECKING:
     from ._claim import Claim
@@ -134,11 +135,16 @@ class Core:
         lane = await shards.lane_of_read(io, key, terms) if isinstance(key, str) else shards.lanes.of(io, LISTS)
         return await lane.send(Call(path, body, terms))
 
-    async def ask_for_slot(self, io: Io, body: Json, header: str) -> Json:
-        self.check_open()
-        call = Call("/v1/jobs/slot", body, self.read_terms())
-        call.header = header
-        return await self.shards.lanes.of(io, SLOTS).send(call)
+    async def ask_for_slot(self, io: Io, key: str, body: Json, terms: Terms) -> Json:
+        self.check_not_stopped(terms.stop)
+        try:
+            lane = self.shards.lanes.of_slots(io, await self.shards.shard_of(io, key, terms))
+            call = Call("/v1/jobs/slot", body, terms)
+            call.header = job_header(key)
+            return await lane.send(call)
+        except Unavailable:
+            self.check_not_stopped(terms.stop)
+            raise
 
     async def close(self, io: Io) -> None:
         if not self.is_exiting:

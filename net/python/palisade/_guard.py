@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import types
 import weakref
+from collections.abc import Awaitable, Generator
 from contextvars import Context
-from typing import Any
+from typing import Any, TypeVar
 
 from ._asyncio import call_from_anywhere
 from ._callers import is_on_loop
@@ -16,11 +18,38 @@ from ._errors import quoted
 from ._io import now
 from ._runtime import WARNING, log
 
+T = TypeVar("T")
+
 
 def _cancellations(task: asyncio.Task[Any]) -> int:
     if sys.version_info >= (3, 11):
         return task.cancelling()
     return 0
+
+
+def _ended_in_task_group(error: BaseException) -> bool:
+    trace = error.__traceback__
+    return trace is not None and trace.tb_frame.f_globals.get("__name__") == "asyncio.taskgroups"
+
+
+@types.coroutine
+def _noting_task_groups(work: Awaitable[T], caught: list[BaseException]) -> Generator[Any, Any, T]:
+    """Awaits the work, and collects the cancellations that a `TaskGroup` catches."""
+    steps, thrown = work.__await__(), None
+    while True:
+        try:
+            awaited = steps.send(None) if thrown is None else steps.throw(thrown)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        finally:
+            if isinstance(thrown, asyncio.CancelledError) and _ended_in_task_group(thrown):
+                caught.append(thrown)
+            thrown = None
+        try:
+            yield awaited
+        except BaseException as error:
+            thrown = error
 
 
 # The guards that share a timer, by event loop and time. The blocks of a session have the same deadline.
@@ -99,6 +128,15 @@ class Guard:
         """Whether the error is this guard's cancellation, and nobody else has cancelled the task."""
         is_alone = _cancellations(self._task) <= self._earlier + 1
         return self._has_fired and is_alone and isinstance(error, asyncio.CancelledError)
+
+    async def unless_cancelled(self, work: Awaitable[T]) -> T:
+        """Raises a cancellation that the work has swallowed, unless it is this guard's. The work may be half done."""
+        caught: list[BaseException] = []
+        # In these versions, a `TaskGroup` whose task fails cancels the waiting parent, and never calls `uncancel`.
+        result = await (_noting_task_groups(work, caught) if (3, 11) <= sys.version_info < (3, 13) else work)
+        if _cancellations(self._task) > self._earlier + self._has_fired + sum(map(_ended_in_task_group, caught)):
+            raise asyncio.CancelledError
+        return result
 
     def end(self, error: BaseException | None) -> None:
         """Raises `LockLost` in the place of its own cancellation, unless somebody else has cancelled the task too."""

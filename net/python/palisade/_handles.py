@@ -15,12 +15,14 @@ from ._claim import Claim
 from ._claims import Claims
 from ._core import Core, PerProcess
 from ._credentials import Path
-from ._errors import Closed, Error, GivenUp, NotRecorded, quoted
+from ._errors import Closed, Error, GivenUp, NotRecorded, Unavailable, quoted
 from ._fence_at import FenceAt, fence_at_of
 from ._fence_at.target import Target
 from ._functions import Deferred
 from ._grants import Grants
 from ._io import NEVER, Io, now
+from ._outage import Outage
+from ._proxies import Terms
 from ._records import Fence, Json, ResourceConflict, checked_key, conflict_of, run_of, value_field, value_of
 from ._runtime import INFO, WARNING, log
 from ._settings import Settings, seconds
@@ -388,18 +390,27 @@ class BaseRun(Granted):
             raise
 
     async def _take_slot(self, claim: Claim, pause: float) -> bool:
+        timeout, patience = NEVER if self._timeout is None else self._timeout, claim.core.settings.patience
+        claim.outage = Outage(self.key, patience) if timeout else None
+        if "schedule" in self._fields:
+            await self._ask_for_slot(claim, claim.began_at + max(timeout, patience))
         self.slot, most = self._fields["slot"], self._fields["tries"]
         self._may_repeat = most > 1
-        deadline = NEVER if self._timeout is None else now() + self._timeout
+        # As much time as any read gets does not count against the timeout.
+        deadline = min(now(), claim.began_at + patience) + timeout
+
+        def left() -> float | None:
+            return None if deadline == NEVER else max(deadline - now(), 0.0)
+
         # The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
         self._fields["tries"] = 1 if pause else most
-        answer = await claim.take(self._io, self._fields, self._timeout)
+        answer = await claim.take(self._io, self._fields, left())
         while answer["state"] == "given_up" and (last := answer.get("run")) and last["tries"] < most:
             if (due := now() + pause - last["ago_ms"] / 1000) > max(deadline, now()):
                 break
             await self._io.wait(claim.core.closing, due)
             self._fields["tries"] = last["tries"] + 1
-            answer = await claim.take(self._io, self._fields, None if deadline == NEVER else max(deadline - now(), 0.0))
+            answer = await claim.take(self._io, self._fields, left())
         if answer["state"] == "given_up":
             record = run_of(answer["run"]) if answer.get("run") else None
             after = f" after attempt {record.tries}" if record else ""
@@ -416,6 +427,27 @@ class BaseRun(Granted):
             self._grants.own = claim
             self._listen(claim)
         return bool(claim.grant)
+
+    async def _ask_for_slot(self, claim: Claim, patience: float) -> None:
+        """Replaces the schedule and the time of the call with the fields of the claim."""
+        start = {name: self._fields.pop(name) for name in ("schedule", "zone", "time")}
+        terms = Terms(claim.stop, patience, outage=claim.outage)
+        named = await claim.core.ask_for_slot(self._io, self.key, start, terms)
+        next_slot_at = NEVER if named.get("next_in_ms") is None else claim.began_at + named["next_in_ms"] / 1000
+        if now() >= next_slot_at:
+            raise Unavailable(
+                f"slot {quoted(named['slot'])} of job {quoted(self.key)} did not start before the next slot was due; "
+                "hint: check that the cluster is running"
+            )
+        if claim.outage:
+            claim.outage.end()
+            claim.outage.next_slot_at = next_slot_at
+        if notice := named.get("notice"):
+            log(WARNING, "%s", notice)
+        self._fields["slot"] = named["slot"]
+        # A proxy that names no zone would reject both fields.
+        if zone := named.get("zone"):
+            self._fields.update(schedule=start["schedule"], zone=zone)
 
     async def _take_over_first(self, fence_at: FenceAt, targets: list[Target], claim: Claim) -> None:
         """If this raises, the job has not begun, so the run is no success and uses no attempt."""
@@ -441,14 +473,16 @@ class BaseRun(Granted):
         await self._record_failure(claim, error, is_cancelled)
 
     async def _record_failure(self, claim: Claim, error: BaseException, is_cancelled: bool) -> None:
-        """The status is the one that the process would end with."""
+        """The status is the one that the process would end with, but never 0."""
         status = 130 if isinstance(error, KeyboardInterrupt) else 1
-        if isinstance(error, SystemExit):
-            # A signal handler that closes the client and exits has interrupted the work.
-            if error.code in (None, 0) and not (self._awaits_takeover or claim.future or claim.core.closing.is_set):
-                return await self._succeed(claim, None)
-            status = error.code if isinstance(error.code, int) and 0 < error.code < 256 else 1
-        was_asked_to_stop = is_cancelled or status in STOPS or claim.core.closing.is_set
+        if isinstance(error, SystemExit) and isinstance(error.code, int) and 0 < error.code < 256:
+            status = error.code
+        # Signal handlers exit in this way, wherever the work is.
+        is_quiet_exit = isinstance(error, SystemExit) and error.code in (None, 0)
+        if is_quiet_exit and claim.remaining() and not (claim.future or claim.core.closing.is_set):
+            problem = "slot %s of job %s is not done, because the job exited with status 0 instead of returning"
+            log(WARNING, problem + "; hint: return when the work is finished", quoted(self.slot), quoted(self.key))
+        was_asked_to_stop = is_cancelled or is_quiet_exit or status in STOPS or claim.core.closing.is_set
         stopped = self._awaits_takeover or (self._may_repeat and (was_asked_to_stop or isinstance(error, Deferred)))
         try:
             await claim.finish_run(self._io, status, stopped, is_cancelled or isinstance(error, TimeoutError))
@@ -491,9 +525,8 @@ class BaseJob:
         self._on_lost = on_lost
         self._fence_at = fence_at_of(fence_at, io)
 
-    async def _fields(self) -> Json:
+    def _fields(self) -> Json:
+        """Reads the date before any wait, because a later date could name another slot."""
         if self._slot is None:
-            body = {**self._schedule, "time": int(time.time())}
-            named = await self._core().ask_for_slot(self._io, body, _slots.job_header(self.key))
-            return {"slot": named["slot"], "tries": self._tries}
+            return {**self._schedule, "time": int(time.time()), "tries": self._tries}
         return {"slot": _slots.resolve(self._slot() if callable(self._slot) else self._slot), "tries": self._tries}

@@ -39,9 +39,6 @@ SILENT_TICKS = 4
 # The lanes beside those of the shards.
 LOOKUPS = "lookups"
 LISTS = "lists"
-SLOTS = "slots"
-# A request for a slot has a header of its own, so it goes alone.
-_CALLS_MAX_OF: dict[object, int] = {LISTS: LISTS_MAX, SLOTS: 1}
 
 
 class Call(Request):
@@ -76,14 +73,21 @@ class Lanes:
         self._lanes: dict[tuple[Loop | None, object], Lane] = {}
 
     def of(self, io: Io, name: int | str | None) -> Lane:
-        """The lane of a shard, so that a dead shard holds up no other, or `LOOKUPS`, `LISTS` or `SLOTS`."""
+        """The lane of a shard, so that a dead shard holds up no other, or `LOOKUPS` or `LISTS`."""
         if lane := self._lanes.get((io.loop(), name)):
             return lane
+        return self._add(io, name, None if isinstance(name, str) else name, LISTS_MAX if name == LISTS else CALLS_MAX)
+
+    def of_slots(self, io: Io, shard: int | None) -> Lane:
+        """A request for a slot has a header of its own, so it goes alone. It needs the shard of its job."""
+        name = ("slots", shard)
+        return self._lanes.get((io.loop(), name)) or self._add(io, name, shard, 1)
+
+    def _add(self, io: Io, name: object, shard: int | None, calls_max: int) -> Lane:
         for known in self._lanes.copy():
             if known[0] and known[0].is_closed():
                 self._lanes.pop(known, None)
-        lane = Lane(self._proxies, io, None if isinstance(name, str) else name, _CALLS_MAX_OF.get(name, CALLS_MAX))
-        return self._lanes.setdefault((io.loop(), name), lane)
+        return self._lanes.setdefault((io.loop(), name), Lane(self._proxies, io, shard, calls_max))
 
 
 class Lane:
@@ -391,7 +395,9 @@ class _Flight(Race):
         self._ticks += 1
         time, soonest, overdue = now(), NEVER, []
         for call in self._wanted(self._calls + self._gathered()):
-            limit = call.terms.limit + call.late
+            limit, outage = call.terms.limit + call.late, call.terms.outage
+            if outage and outage.is_too_long(self._error):
+                limit = time
             if time >= limit and self._ticks >= SILENT_TICKS:
                 overdue.append(call)
             elif limit < soonest:
@@ -417,7 +423,7 @@ class _Flight(Race):
         }
         # A refusal is about the calls that have got it. The others get time for attempts of their own.
         for call in self._calls if self._refusal() else self._calls + self._gathered():
-            _, patience, limit, is_wait = call.terms
+            _, patience, limit, is_wait, _ = call.terms
             if call not in tried:
                 patience = max(patience, call.began + ANSWER_TIME)
             if not call.is_over and not goes_on(time < patience + call.late, limit != NEVER, is_wait):

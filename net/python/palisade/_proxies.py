@@ -14,6 +14,7 @@ from ._cluster import Cluster
 from ._errors import HINT, Error, Failure, OtherCluster, Refused, Unavailable, Unusable
 from ._http import NotHttp, Unanswered
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
+from ._outage import Outage
 from ._routes import Route, Routes, Url
 from ._runtime import INFO, WARNING, log, spawn
 from ._settings import Settings
@@ -37,6 +38,8 @@ class Terms(NamedTuple):
     limit: float = NEVER
     # A wait of a client that has reached its cluster ends only by its limit, or by a refusal.
     is_wait: bool = False
+    # The call of a job, which may give up before the other terms end.
+    outage: Outage | None = None
 
 
 class Proxies:
@@ -207,8 +210,8 @@ class Race:
 
     async def advance(self, io: Io, longest: float = GLANCE) -> Attempt | None:
         """Starts what is due, waits, and reads. It judges only after reading, since this process may have stalled."""
-        stop, patience, limit, _ = self.terms
-        if stop.is_set or now() >= limit:
+        stop, patience, limit, _, outage = self.terms
+        if stop.is_set or now() >= limit or (outage and outage.is_too_long(self._error)):
             if not stop.is_set:
                 self.time_out()
                 self._note_given_up(self._path)
@@ -365,7 +368,7 @@ class Race:
             log(level, "cannot %s, retrying: %s", doing, proxies.unavailable(self.failures))
 
     def _give_up_if_due(self) -> None:
-        _, patience, limit, is_wait = self.terms
+        _, patience, limit, is_wait, _ = self.terms
         if (
             self._path != RENEW
             and self.has_failed_everywhere

@@ -53,6 +53,7 @@ class Ticket:
         "holds",
         "is_kept",
         "is_swept",
+        "is_unused_run",
         "loss",
         "lost",
         "number",
@@ -73,6 +74,8 @@ class Ticket:
         self.given_up = self.is_swept = self.has_quarantine = False
         # Whether it must never be released, because the library has interrupted the work under its quarantine.
         self.is_kept = False
+        # Whether it is the claim of a job that an outage has ended before the work began.
+        self.is_unused_run = False
         # Whether it is a claim that still needs a release if the lease runs out.
         self.outlasts_lease = False
         # When its longest hold ends.
@@ -150,10 +153,23 @@ class Ticket:
             self.outlasts_lease = False
             session.late.add(self)
 
+    def return_unused_run(self) -> None:
+        """The cluster may have started the run of this claim. A mere release would then count as an attempt."""
+        if self.number and self.is_open:
+            self.given_up = self.is_unused_run = True
+            self.finish()
+            self.session.late.add(self)
+
     def late_calls(self, terms: Terms) -> Iterator[Call]:
         """The steps of `withdraw` in a session that has ended here. Each call must be answered before the next."""
         session = {"session": self.session.handle}
-        for ticket in (*self.updates.copy(), self):
+        writes = self.updates.copy()
+        if self.is_unused_run:
+            writes.add(stop := self.session.draw(Ticket(self.session)))
+            stop.finish()
+            result = {"holds": self.number, "status": 1, "stopped": True}
+            yield Call("/v1/jobs/finish", {**session, "ticket": stop.number, **result}, terms)
+        for ticket in (*writes, self):
             release = Call(RELEASE, {**session, "ticket": ticket.number}, terms)
             yield release
         if self.deletes and isinstance(release.outcome, dict) and release.outcome["outcome"] in ("done", "unknown"):
@@ -351,6 +367,8 @@ class Session:
         patience = NEVER if terms.limit == NEVER else terms.patience
         while not self.ready.is_set and self.remaining():
             if terms.stop.is_set or now() >= terms.limit or (now() >= patience and self._race.is_hopeless):
+                return False
+            if terms.outage and terms.outage.is_too_long(self.failure):
                 return False
             await io.wait(self.ready, min(now() + GLANCE, terms.limit, max(patience, now() + 0.1)))
         return self.remaining() > 0

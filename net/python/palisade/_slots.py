@@ -23,12 +23,12 @@ _FILELESS = r"(Etc/)?(UTC|GMT)|/etc/localtime|(<[^>]+>|[A-Za-z]{3,})[+-]?[0-9].*
 KEY_BYTES_MAX = 512
 
 
-def job_header(key: object) -> str:
+def job_header(key: str) -> str:
     """The header line that has the proxy store a job's schedule. It is empty if no job can have such a key."""
     from urllib.parse import quote
 
     try:
-        data = key.encode() if isinstance(key, str) else b""
+        data = key.encode()
     except UnicodeEncodeError:
         return ""
     return f"Palisade-Job: {quote(data, safe='')}\r\n" if 0 < len(data) <= KEY_BYTES_MAX else ""

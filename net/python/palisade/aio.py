@@ -327,6 +327,8 @@ class Job(BaseJob):
     Use the job as a decorator, or call `run`. The async function receives a `Run` as its first argument (after `self`
     in a method). A decorated function returns its result, or `None` if the slot is already done. An exception from the
     function counts as a failed attempt, and propagates. A call can also raise `Busy`, `GivenUp` or `NotRecorded`.
+
+    From Python 3.11, a function that returns after its task was cancelled counts as raising `CancelledError`.
     """
 
     async def run(
@@ -358,7 +360,7 @@ class Job(BaseJob):
         return job.posed_by(once)
 
     async def _run(self, function: Callable[[Claim, Run], Awaitable[T]]) -> list[T]:
-        fields = await self._fields()
+        fields = self._fields()
         targets = self._fence_at.resolve() if self._fence_at else []
         this = Run(self._core, self._io, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
@@ -369,7 +371,7 @@ class Job(BaseJob):
             try:
                 if self._fence_at:
                     await this._take_over_first(self._fence_at, targets, claim)
-                result = await function(claim, this)
+                result = await guard.unless_cancelled(function(claim, this))
             except BaseException as error:
                 try:
                     guard.end(error)
@@ -598,11 +600,12 @@ class Client(BaseClient):
         Args:
             key: The name of the job.
             slot: `"day"`, `"hour"` or `"week"` in local time, a fixed name, or a callable that returns a name.
-            schedule: A cron expression, instead of `slot`. The slot is the scheduled time that is nearest to now.
+            schedule: A cron expression, instead of `slot`. The slot is the scheduled time that has last passed.
             zone: The time zone of `schedule`, such as `"Europe/Berlin"`. Required with `schedule`.
             tries: How many attempts the slot gets across all hosts. After that, calls raise `GivenUp`.
             retry_after: The minimum number of seconds between the end of one attempt and the start of the next.
-            timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
+            timeout: How many seconds to wait while the job is running elsewhere, or the cluster is unavailable. The
+                call then raises `Busy` or `Unavailable`. The wait for the cluster also ends when the next slot is due.
             on_lost: Called with the run, on the event loop, if the run's lock is lost.
             max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
             fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses no attempt.

@@ -166,7 +166,7 @@ class Jobs(WithCluster, unittest.TestCase):
             job.run(self.fail)
         self.assertEqual((caught.exception.last.tries, self.client.get_note(self.key)), (2, "xxx"))
         again = self.client.once(self.key, slot="a", tries=3)
-        self.assertRaises(SystemExit, again.run, fail, SystemExit(0))
+        self.assertTrue(again.run(lambda _: None))
         self.assertFalse(again.run(self.fail))
 
     def test_a_success_that_is_not_on_record_is_reported(self):

@@ -15,6 +15,8 @@ final class Claim extends Tenure {
     /** Null for no limit. */
     volatile MaxHold maxHold;
     boolean hasQuarantine;
+    /** Its latest request may have arrived, and is not known to have queued it. */
+    boolean mayBeGranted;
     /** Where this grant has taken over, or null. Only the thread that has the grant uses it. */
     Set<FenceAt.Target> takenOver;
     /** Null unless the client has interrupted the work under this lock with quarantine. */

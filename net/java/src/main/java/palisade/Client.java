@@ -327,12 +327,15 @@ public final class Client extends Reads implements AutoCloseable {
 
     /**
      * Runs a job in this thread, unless the job's slot has already succeeded. If the job is running on another host,
-     * the call first waits for that run.
+     * or the cluster is unavailable, the call first waits. The slot stays that of the time of the call.
      *
-     * <p>If {@code work} throws an exception, the run is recorded as a failed attempt and the exception is rethrown. If
+     * <p>Only a return is a success, so {@link System#exit} is not. A return with the thread's interrupt status set
+     * counts as throwing {@link InterruptedException}, which clears the status.
+     * If {@code work} throws anything, the run is recorded as a failed attempt and the exception is rethrown. If
      * the thread has been interrupted by then, or the client is closing, the run counts as stopped and does not use an
-     * attempt, unless the job allows only one attempt. Work that stops early must therefore throw. An interrupted
-     * thread waits at most 2 s for the result to be recorded, and the recording then continues in the background.
+     * attempt, unless the job allows only one attempt. Work that catches an interrupt must throw, or restore the
+     * status. An interrupted thread waits at most 2 s for the result to be recorded, and the recording then continues
+     * in the background.
      *
      * <p>The run ends when {@code work} returns. Java discards a future that the lambda returns, so use
      * {@link #onceAsync} for such work.
@@ -341,6 +344,8 @@ public final class Client extends Reads implements AutoCloseable {
      * @throws GivenUpException if the slot has used all its attempts
      * @throws BusyException if the job is still running elsewhere when the {@linkplain Job#timeout(Duration) timeout}
      *     expires
+     * @throws UnavailableException if an outage lasts until the timeout expires or the next slot is due
+     * @throws RefusedException if the slot is done under another schedule, or the cluster has forgotten the slot
      * @throws LostException if the work finished but the result may not have been recorded, or if {@link #close} may
      *     have cut the work short. The slot may then run again
      */
@@ -356,6 +361,9 @@ public final class Client extends Reads implements AutoCloseable {
     /**
      * Runs a job whose work returns a future. The call waits for its turn as {@link #once} does, and starts the work in
      * this thread. The run lasts until the work's future completes, and is a failed attempt if that future fails.
+     *
+     * <p>If you cancel the returned future before the work's future completes, the run counts as stopped. If the
+     * returned future times out by then, the run is a failed attempt. Neither ends the work.
      *
      * @return a future that completes after the result is recorded: with true if this call ran the work, with false if
      *     the slot was already done, or with the work's exception or a {@link LostException}

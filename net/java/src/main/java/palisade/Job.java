@@ -30,6 +30,15 @@ public final class Job {
     private final Duration maxHold;
     private final FenceAt fenceAt;
 
+    /**
+     * The occurrence of the job that a call is for.
+     *
+     * @param zone if set: the zone that has named the slot, which the claim sends with the schedule
+     * @param next when the next slot is due
+     * @param notice if set: a warning from the proxy
+     */
+    private record Slot(String name, String zone, long next, String notice) { }
+
     private Job(String key, String when, String zone, int tries, Duration retryAfter, Duration timeout,
             Duration maxHold, FenceAt fenceAt) {
         this.key = Objects.requireNonNull(key);
@@ -54,8 +63,8 @@ public final class Job {
     }
 
     /**
-     * Defines a job with a cron schedule. The slot is the scheduled time that is nearest to the time of the call to
-     * {@link Client#once}.
+     * Defines a job with a cron schedule. The slot is the latest scheduled time that has passed when
+     * {@link Client#once} is called, allowing up to five minutes for a clock that is early.
      *
      * @param key the name of the job
      * @param schedule a cron expression, such as {@code 0 4 * * *}
@@ -84,8 +93,9 @@ public final class Job {
     }
 
     /**
-     * Returns a copy that waits at most this long while the job is running elsewhere. The default is one hour. With
-     * zero, the call does not join the queue.
+     * Returns a copy that waits at most this long while the job is running elsewhere or the cluster is
+     * unavailable. The default is one hour. With a schedule, the wait for the cluster also ends when the next slot is
+     * due. With zero, the call does not join the queue, and an outage ends the call after about 10 s.
      */
     public Job timeout(Duration longest) {
         return new Job(key, when, zone, tries, retryAfter, longest, maxHold, fenceAt);
@@ -156,39 +166,65 @@ public final class Job {
 
     private Run claimRun(Client client) throws InterruptedException {
         boolean waits = !timeout.isZero();
-        // The wait is for the job. A cluster that has never answered is an error much sooner.
-        var limit = client.proxies.claimLimit().patient(waits).until(waits ? Clock.after(timeout) : Clock.NEVER);
-        String slot = zone == null ? Slots.resolve(when, ZonedDateTime.now()) : askForSlot(client, limit);
+        // With a deadline, the call waits even for a cluster that has never answered. Its run would otherwise be lost.
+        var limit = waits ? client.proxies.claimLimit().until(Math.min(Clock.after(timeout), Clock.NEVER - 1))
+                : client.proxies.claimLimit().patient(false);
+        var outage = new OutageWatch(client.proxies, key, waits);
+        var slot = zone == null ? new Slot(Slots.resolve(when, ZonedDateTime.now()), null, Clock.NEVER, null)
+                : askForSlot(client, limit, outage);
+        String members = Json.members("slot", slot.name)
+                + (slot.zone == null ? "" : Json.members("schedule", when, "zone", slot.zone));
         // The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
         for (long allowed = retryAfter.isZero() ? tries : 1;;) {
-            var claim = new Wish(Request.ONCE, key, Json.members("slot", slot, "tries", allowed), waits, limit)
-                    .obtain(client.sessions);
+            String asked = members + Json.members("tries", allowed);
+            var claim = outage.during(limit, slot.next, watched -> {
+                var wish = new Wish(Request.ONCE, key, asked, waits, watched);
+                wish.outage = outage;
+                return wish.obtain(client.sessions);
+            });
             var answer = claim.answer;
             if (answer.state == ClaimAnswer.State.DONE) {
                 return null;
             } else if (answer.state == ClaimAnswer.State.GRANTED) {
                 claim.limitTo(maxHold);
-                return new Run(client, claim, slot, tries > 1);
+                return new Run(client, claim, slot.name, tries > 1);
             }
             var rest = retryAfter.minusMillis(answer.agoMs);
             long next = rest.isNegative() || rest.isZero() ? 0 : Clock.after(rest);
             if (answer.tries >= tries || next > (waits ? limit.deadline() : 0)) {
-                throw new GivenUpException("gave up on slot " + Failure.quoted(slot) + " of job " + Failure.quoted(key)
-                        + " after attempt "
-                    + answer.tries + "; hint: to run the slot again, allow more attempts or wait for the retry delay");
+                throw new GivenUpException("gave up on slot " + Failure.quoted(slot.name) + " of job "
+                        + Failure.quoted(key) + " after attempt " + answer.tries
+                        + "; hint: to run the slot again, allow more attempts or wait for the retry delay");
             }
             limit.awaitUntil(next);
             allowed = answer.tries + 1;
         }
     }
 
-    private String askForSlot(Client client, Limit limit) throws InterruptedException {
+    private Slot askForSlot(Client client, Limit limit, OutageWatch outage) throws InterruptedException {
+        long called = Clock.now();
         var call = new Call("/v1/jobs/slot",
                 Json.members("schedule", when, "zone", zone, "time", System.currentTimeMillis() / 1000));
         call.job = jobHeader();
         call.isHasty = true;
-        call.decode = body -> body.get("slot").text();
-        return client.proxies.ask(call, client.sessions.slots, client.hub.closed, limit.forResponse()).result();
+        call.decode = body -> {
+            long nextIn = body.get("next_in_ms").number(Long.MAX_VALUE);
+            long next = nextIn < (Clock.NEVER - called) / Clock.MILLISECOND ? called + nextIn * Clock.MILLISECOND
+                    : Clock.NEVER;
+            return new Slot(body.get("slot").text(), body.get("zone").text(null), next, body.get("notice").text(null));
+        };
+        Slot slot = outage.during(limit.forResponse(), Clock.NEVER, watched -> {
+            var lane = client.sessions.slotLaneOf(client.sessions.shardOf(key, watched));
+            return client.proxies.ask(call, lane, client.hub.closed, watched).result();
+        });
+        if (Clock.hasReached(slot.next)) {
+            throw new Failure(Failure.Kind.UNAVAILABLE, "slot " + Failure.quoted(slot.name) + " of job "
+                    + Failure.quoted(key) + " was not run, because the cluster was unavailable until the next slot "
+                    + "was due");
+        } else if (slot.notice != null) {
+            client.proxies.limit().await(client.hub.warnBeforeExit("job " + Failure.quoted(key) + ": " + slot.notice));
+        }
+        return slot;
     }
 
     /** The header value that has the proxy store the schedule. Null if no job can have such a key. */

@@ -32,6 +32,8 @@ final class Proxies {
     final Set<Runnable> outageListeners = new HashSet<>();
     /** The route that has answered last, or null. */
     Route last;
+    /** How much of a call's patience is for each route. */
+    long routeTime = Request.ANSWER_TIME;
 
     private final boolean isDefault;
     /** When the first attempt failed since the last answer. */
@@ -71,7 +73,7 @@ final class Proxies {
 
     /** Long enough to try every route. */
     long patience() {
-        return Request.ANSWER_TIME * Math.max(2, routes().size());
+        return routeTime * Math.max(2, routes().size());
     }
 
     /** The limit of a call of the application. */

@@ -3,6 +3,7 @@ package palisade;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
 /** One run of a job's slot. {@link Client#once} passes the run to your work, and releases it afterward. */
@@ -33,6 +34,10 @@ public final class Run extends Grant {
     <E extends Exception> void perform(Work<Run, E> work) throws E, InterruptedException {
         try {
             work.run(this);
+            // Work that was told to stop may be only half done. The interrupt of a close has its own error.
+            if (Thread.currentThread().isInterrupted() && !isStoppedByClose() && Thread.interrupted()) {
+                throw new InterruptedException("the job's thread was interrupted before its work returned");
+            }
         } catch (Throwable failure) {
             recordFailure(failure, isInterrupt(failure) || Thread.currentThread().isInterrupted());
             throw failure;
@@ -55,18 +60,26 @@ public final class Run extends Grant {
     }
 
     CompletableFuture<Boolean> performAsync(Function<Run, ? extends CompletionStage<?>> work) {
-        var done = CompletableFuture.completedFuture(this).thenCompose(run -> work.apply(run).thenApply(any -> true));
-        return Futures.holdUntil(this, done, failure -> {
+        var call = new AtomicReference<>(new CompletableFuture<Boolean>());
+        // `getNow` throws if the caller has canceled the call or let it time out, so the work may be only half done.
+        var done = CompletableFuture.completedFuture(this)
+                .thenCompose(run -> work.apply(run).thenApply(any -> call.get().getNow(true)));
+        call.set(Futures.holdUntil(this, done, failure -> {
             if (failure == null) {
                 recordReturn();
             } else {
                 record(1, isInterrupt(failure) || failure.getCause() instanceof CancellationException);
             }
-        });
+        }));
+        return call.get();
+    }
+
+    private boolean isStoppedByClose() {
+        return hub.get(() -> isCutShort || mayHaveStoppedEarly());
     }
 
     private void recordReturn() {
-        if (hub.get(() -> isCutShort || mayHaveStoppedEarly())) {
+        if (isStoppedByClose()) {
             record(1, true);
             hub.run(() -> hub.jobs.cutShort(run -> run.number <= jobsBefore && hub.closing.isSet()));
             throw stoppedEarly();

@@ -88,6 +88,11 @@ final class Session {
         return over.isSet() && over.cause().kind == Failure.Kind.LAPSED;
     }
 
+    /** Whether the session has ended, or its present renewal has failed so far. */
+    boolean isFailing() {
+        return over.isSet() || leaseCall.tour != null;
+    }
+
     boolean isValid() {
         return handle != null && remaining() > 0;
     }
@@ -265,6 +270,24 @@ final class Session {
      */
     void releaseLater(long ticket) {
         all.lateReleases.add(life -> release(ticket, life), abandonedWrites.over);
+    }
+
+    /**
+     * The same for a job's claim whose grant an outage may have swallowed. A release alone would count that grant as an
+     * attempt. The cluster refuses the result if the claim holds nothing.
+     */
+    void withdrawRunLater(long claimed) {
+        long ticket = nextTicket();
+        all.lateReleases.add(life -> {
+            var stop = call(Request.FINISH, Json.members("holds", claimed, "status", 1, "stopped", true));
+            stop.ticket = ticket;
+            stop.done.listen(() -> {
+                if (!life.isSet()) {
+                    releaseLater(claimed);
+                }
+            });
+            return proxies.start(stop, lane, life);
+        }, abandonedWrites.over);
     }
 
     /** The same for a registration. */

@@ -22,8 +22,6 @@ final class Sessions {
     final Lane lookups;
     /** For reads that need every shard, and for stale reads. */
     final Lane lists;
-    /** A request for a slot has a header of its own, so it goes alone. */
-    final Lane slots;
     /** Of all sessions that this client has opened. */
     final Set<String> ids = new HashSet<>();
     /** The family that new sessions join, or null. */
@@ -31,6 +29,7 @@ final class Sessions {
 
     private final Map<Long, Session> latest = new HashMap<>();
     private final Map<Long, Lane> lanes = new HashMap<>();
+    private final Map<Long, Lane> slotLanes = new HashMap<>();
     private final Map<Long, AbandonedWrites> abandonedWrites = new HashMap<>();
     private final Map<String, Shard> shards = new HashMap<>();
     private boolean hasOneShard;
@@ -48,7 +47,6 @@ final class Sessions {
         this.isTied = isTied;
         explainer = new Explainer(this, holding);
         lookups = new Lane(proxies);
-        slots = new Lane(proxies, 1);
         lists = new Lane(proxies);
         proxies.identity.onMove = () -> {
             forgetShards();
@@ -134,6 +132,11 @@ final class Sessions {
 
     Lane laneOf(Shard shard) {
         return lanes.computeIfAbsent(shard.number, unused -> new Lane(proxies));
+    }
+
+    /** A request for a slot has a header of its own, so it goes alone. It needs the shard of the job's record. */
+    Lane slotLaneOf(Shard shard) {
+        return slotLanes.computeIfAbsent(shard.number, unused -> new Lane(proxies, 1));
     }
 
     private Session presentOrNew(Shard shard, String key) {

@@ -18,6 +18,8 @@ final class Wish {
     boolean hasQuarantine;
     /** What the same call of lockAll has acquired. */
     List<Lock> earlier = List.of();
+    /** Null except for a job. */
+    OutageWatch outage;
 
     private final String path;
     private final String key;
@@ -88,6 +90,9 @@ final class Wish {
             if (claim != null && (failure.is("held") || failure.is("ticket_finished"))) {
                 claim.forget();
             }
+            if (outage != null) {
+                leaveJob(session, claim, failure);
+            }
             turn.retryIfCrowdedOut(failure);
             throw failure;
         } finally {
@@ -100,7 +105,20 @@ final class Wish {
         }
     }
 
+    private void leaveJob(Session session, Claim claim, Failure why) {
+        if (why.isLoss()) {
+            holder = null; // If the wait ends before the cluster is back, the job is not known to be running.
+        }
+        if (claim != null && claim.mayBeGranted && (session.hasLapsed() || why.kind == Failure.Kind.UNAVAILABLE)) {
+            session.withdrawRunLater(claim.ticket);
+            claim.forget();
+        }
+    }
+
     private void explain(Session session, LocalQueue.Turn turn, Claim claim, long since) {
+        if (outage != null) {
+            outage.queuedIn = session;
+        }
         if (!path.equals(Request.CAMPAIGN)) {
             session.all.explainer.add(turn, claim, since, earlier);
         }
@@ -163,6 +181,7 @@ final class Wish {
             if (answer.state != ClaimAnswer.State.QUEUED) {
                 return answer;
             }
+            claim.mayBeGranted = false;
             holder = answer.holder;
             turn.hear(holder);
             if (isFirst) {
@@ -205,6 +224,7 @@ final class Wish {
             return session.proxies.ask(call, isPlain || isOwn ? null : session.lane, claim.over, response).result();
         } finally {
             session.waits.own -= isOwn ? 1 : 0;
+            claim.mayBeGranted = call.unheard > 0;
         }
     }
 

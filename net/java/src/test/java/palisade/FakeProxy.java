@@ -43,6 +43,11 @@ final class FakeProxy implements AutoCloseable {
         return this;
     }
 
+    FakeProxy unscript(String path) {
+        scripts.remove(path);
+        return this;
+    }
+
     static String problem(int status, String code, String members) {
         return status + " {'status':" + status + ",'code':'" + code + "'" + members + "}";
     }

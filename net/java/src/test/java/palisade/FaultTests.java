@@ -48,6 +48,7 @@ final class FaultTests {
     void eachRequestForASlotGoesAloneAndNamesItsJob() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
             proxy.script("/v1/jobs/slot", "200 {'slot':'s'}").script(Request.ONCE, problem(400, "bad_request", ""));
+            client.hub.call(() -> client.sessions.shardOf("nightly", client.proxies.limit()));
             var runs = new TreeMap<String, Suite.Aside<?>>();
             var keys = List.of("nightly", "a/\u00e9 +%\r\n", "k".repeat(512), "", "\ud800", "\u00e9".repeat(257));
             for (String key : keys) {

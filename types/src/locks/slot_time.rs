@@ -12,7 +12,7 @@ pub struct SlotTime {
 }
 
 impl SlotTime {
-    /// Reads the names of a schedule, of `hour`, `day` and `week`, and of a month such as `2026-10`.
+    /// Reads the names of a schedule, of `hour`, `day` and `week`, of a month such as `2026-10`, and `20261025`.
     pub fn of(slot: &str) -> Option<SlotTime> {
         let name = slot.as_bytes();
         let number = |at: usize, digits: usize, most: u64| {
@@ -46,6 +46,7 @@ impl SlotTime {
                     is_whole_name: rest.is_empty(),
                 }))
             }
+            [_, _, _, _] => Some(whole(days(year, ordinal(4, 12)?, ordinal(6, 31)?) * DAY, DAY)),
             _ => None,
         }
     }

@@ -29,11 +29,14 @@ pub(crate) fn shape(slot: &str) -> impl Iterator<Item = u8> {
 }
 
 /// Whether names of this shape that have risen so far will go on rising. They may not if they begin with another number
-/// than a date, as `shard-3-2026-10-25` does.
+/// than a date, as `shard-3-2026-10-25` does, or if their one number is a date that does not begin with the year.
 pub(crate) fn can_rise(slot: &str) -> bool {
     let from_digits = slot.trim_start_matches(|it: char| !it.is_ascii_digit());
     let rest = from_digits.trim_start_matches(|it: char| it.is_ascii_digit());
-    SlotTime::of(from_digits).is_some() || !rest.contains(|it: char| it.is_ascii_digit())
+    let pair = |at: usize| from_digits.get(at..at + 2)?.parse::<u8>().ok();
+    let has_year_third =
+        matches!([0, 2, 4].map(pair), [Some(1..=12), Some(1..=31), Some(_)] | [_, _, Some(20)]);
+    SlotTime::of(from_digits).is_some() || !(has_year_third || rest.contains(|it: char| it.is_ascii_digit()))
 }
 
 fn of_name(key: &Key, slot: &Name) -> (Key, u64) {

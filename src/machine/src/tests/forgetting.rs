@@ -91,7 +91,7 @@ fn day(n: usize) -> String {
 const MANY: usize = SLOTS_KEPT + 400;
 
 /// Ways to name the nth slot, and whether the names need no room once they are forgotten.
-const NAMES: [(fn(usize) -> String, bool); 11] = [
+const NAMES: [(fn(usize) -> String, bool); 13] = [
     (day, true),
     (|n| day(5_000 - n), true),
     (|n| format!("{}T{:02}:00Z", day(n / 24), n % 24), true),
@@ -102,6 +102,8 @@ const NAMES: [(fn(usize) -> String, bool); 11] = [
     (|n| format!("{:07x}", Rng::new(n as u64).below(1 << 28)), false),
     (|n| format!("{}", 100_000_000 + Rng::new(n as u64).below(800_000_000)), false),
     (|n| format!("{:02}{:02}{}", date(n)[2], date(n)[1], date(n)[0]), false),
+    (|n| day(n).replace('-', ""), true),
+    (|n| format!("{:02}{:02}{}{:02}", date(n / 4)[1], date(n / 4)[2], date(n / 4)[0], n % 4), false),
     (|n| format!("customer-{:04}-{}", n % 1_200, day(n / 1_200)), false),
 ];
 
@@ -133,6 +135,21 @@ fn a_long_backfill_pushes_out_no_recent_slot_and_a_missed_one_can_be_caught_up()
     let listed: Vec<_> = record.runs.iter().take(4).map(|run| run.slot.clone()).collect();
     assert_eq!(listed, [3_002, 3_001, 3_000, MANY - 1].map(|n| name(&day(n))));
     assert!(record.has_older_runs);
+}
+
+#[test]
+fn a_job_keeps_its_newest_run_even_if_that_has_the_earliest_slot() {
+    for (status, first_status) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        let mut jobs = Jobs::new(ClusterVersion::TRACES);
+        assert_eq!(jobs.try_with("job", &day(5_000), first_status), Got::Ran);
+        // The first slots are too many, and the backfill then runs one that is earlier than all of them.
+        for slot in (100..SLOTS_KEPT + 110).chain([0]).map(day) {
+            assert_eq!(jobs.try_with("job", &slot, status), Got::Ran, "{status}, {first_status}, {slot}");
+            let newest = jobs.machine.list_runs(&name("job"), None, 1, 0).0.remove(0);
+            assert_eq!(newest.slot, name(&slot), "{status}, {first_status}");
+        }
+        jobs.restart();
+    }
 }
 
 #[test]
@@ -170,6 +187,25 @@ fn the_largest_job_makes_room_for_all_others_also_under_a_lowered_quota() {
         ["small", "a", "b"].map(|key| jobs.try_with(key, &day(0), 0)),
         [Got::Over, Got::Forgotten, Got::Forgotten]
     );
+}
+
+#[test]
+fn a_job_that_keeps_few_slots_refuses_no_new_one_after_a_mistyped_year_or_a_new_year() {
+    let names: [fn(usize) -> String; 3] = [
+        |n| if n == 50 { "2072-01-01".into() } else { day(n) },
+        |n| format!("{:02}{:02}{}", date(n)[1], date(n)[2], date(n)[0]),
+        |n| format!("{:02}{:02}{}", date(n)[2], date(n)[1], date(n)[0]),
+    ];
+    for (slot, kept) in names.into_iter().flat_map(|slot| [1, 20].map(|kept| (slot, kept))) {
+        let mut jobs = Jobs::new(ClusterVersion::TRACES);
+        for n in 0..400 {
+            assert_eq!(jobs.run(&slot(n)), Got::Ran, "{}, {kept}", slot(n));
+            if n >= kept {
+                jobs.machine.jobs.forget_slot(&name("job"), crate::records::jobs::Among::All);
+            }
+        }
+        assert!((0..400).all(|n| jobs.run(&slot(n)) != Got::Ran), "{}, {kept}", slot(0));
+    }
 }
 
 #[test]

@@ -66,7 +66,9 @@ impl Jobs {
         if SlotTime::of(name).is_some_and(|time| time.is_whole_name) {
             let newest = job.done.last().max(job.undone.last());
             let mut by_time = job.by_time.iter().map(|(_, epoch)| *epoch);
-            return (by_time.find(|it| Some(it) != newest && is_alike(run(*it))).unwrap_or(oldest), true);
+            let earliest = by_time.find(|it| Some(it) != newest && is_alike(run(*it))).unwrap_or(oldest);
+            // A span up to the job's latest time could cover slots that are yet to come, as after a mistyped year.
+            return (earliest, job.by_time.last().is_some_and(|(_, latest)| *latest != earliest));
         }
         let runs = self.runs_before(key, Epoch(u64::MAX)).filter(|(_, run)| is_alike(run));
         let newest_first: Vec<&Name> = runs.map(|(_, run)| &run.slot).collect();

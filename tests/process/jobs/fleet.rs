@@ -49,6 +49,10 @@ pub(super) struct Outcome {
     pub(super) done: BTreeMap<Option<i64>, Vec<String>>,
     /// The occurrences for which some host has printed a line.
     pub(super) told: BTreeSet<Option<i64>>,
+    /// The slots whose trial by hand has failed, in front of the person who started it.
+    pub(super) failed_trials: Vec<String>,
+    /// When a host first stored the schedule.
+    pub(super) stored_at: Option<i64>,
     /// What the looks have shown as missed.
     pub(super) missed: Vec<SlotReport>,
 }
@@ -179,6 +183,7 @@ impl Fleet<'_> {
         let Open { start, chosen, .. } = self.open[&session].clone();
         self.plan(self.now + start.lasts, Event::Finish(session));
         if let Some(chosen) = chosen {
+            self.outcome.stored_at.get_or_insert(self.now);
             self.update(chosen.schedule.announcement(!start.is_by_hand).expect("a short schedule"));
             self.outcome.told.extend(chosen.change.filter(|_| !start.is_by_hand).map(|_| start.meant));
         }
@@ -230,6 +235,8 @@ impl Fleet<'_> {
         self.apply(&Command::FinishRun { session, ticket, holds, status, stopped: false });
         if status == 0 {
             self.outcome.done.entry(start.meant).or_default().push(slot);
+        } else if start.is_by_hand {
+            self.outcome.failed_trials.push(slot);
         }
         self.end(session, status != 0);
     }

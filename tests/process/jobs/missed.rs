@@ -257,6 +257,29 @@ fn a_job_waits_for_the_cluster_unless_its_caller_has_asked_for_a_quick_answer() 
 }
 
 #[test]
+fn the_wait_for_the_cluster_ends_with_wait_or_at_the_next_slot_whichever_is_sooner() {
+    let _one = one_cluster();
+    let mut cluster = newest_cluster();
+    (1..=3).for_each(|node| cluster.kill_node(node));
+    // A start takes the coming slot at most five minutes early, so its next slot is at most 15 minutes away.
+    let hosts = [
+        ("--schedule '*/10 * * * *' --wait 50m", 1..=15),
+        ("--schedule '*/10 * * * *'", 1..=15),
+        ("--schedule '0 0 29 2 *' --wait 50m", 40..=50),
+        ("--slot s --wait 50m", 40..=50),
+    ]
+    .map(|(options, minutes)| {
+        (cluster.spawn(&format!("palisade once j {options} -- true 2>&1")), options, minutes)
+    });
+    for (mut host, options, minutes) in hosts {
+        let line = host.line();
+        let wait = line.split_once("waiting for up to ").and_then(|(_, wait)| wait.split_once(" min"));
+        let wait = wait.and_then(|(number, _)| number.parse::<u32>().ok());
+        assert!(wait.is_some_and(|wait| minutes.contains(&wait)), "{options}: {line}");
+    }
+}
+
+#[test]
 fn the_record_names_killed_processes_and_slots_that_were_given_up() {
     let _one = one_cluster();
     let cluster = newest_cluster();

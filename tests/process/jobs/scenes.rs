@@ -284,20 +284,24 @@ fn each_scheduled_time_has_one_success_or_a_printed_line_or_a_reported_miss() {
         let looks =
             dues.windows(2).flat_map(|pair| [55, 65, 80].map(|it| pair[0] + (pair[1] - pair[0]) * it / 100));
         let outcome = play(scene, ClusterVersion::NEWEST, |_| None, &looks.collect::<Vec<_>>());
-        // The first times can pass before any host has stored the schedule, and the last ones after the last look.
-        let first = scene.starts.iter().filter_map(|it| it.meant).min().expect("a start");
+        // Nobody knows of a time without a start until the schedule is stored. The last times come after the last look.
+        let is_known = |due| {
+            outcome.stored_at.is_some_and(|at| at < due)
+                || scene.starts.iter().any(|it| it.meant == Some(due))
+        };
         let all = times(stage.schedule, BERLIN, stage.middle);
         let is_paused = |due| scene.pause.is_some_and(|[from, to]| (from..to).contains(&due));
-        for due in dues[..SLOTS - 2].iter().filter(|due| **due >= first && !is_paused(**due)) {
+        for due in dues[..SLOTS - 2].iter().filter(|due| is_known(**due) && !is_paused(**due)) {
             let is_near = |time: i64| nearest(&all, time) == *due;
+            let is_its = |slot: &String| is_near(slot.parse::<Timestamp>().expect("a time").as_second());
             // A host that takes over yesterday's slot succeeds for yesterday.
             let successes = |by_hand: bool| {
                 let slots = outcome.done.iter().filter(|it| it.0.is_none() == by_hand).flat_map(|it| it.1);
-                slots.filter(|slot| is_near(slot.parse::<Timestamp>().expect("a time").as_second())).count()
+                slots.filter(|slot| is_its(slot)).count()
             };
             let is_missed = outcome.missed.iter().any(|it| is_near(it.time_ms as i64 / 1_000));
             let is_right = match successes(false) {
-                0 => is_missed || successes(true) > 0,
+                0 => is_missed || successes(true) > 0 || outcome.failed_trials.iter().any(is_its),
                 count => count == 1,
             };
             assert!(
@@ -350,7 +354,9 @@ fn max_early_lets_a_scheduler_start_early_on_purpose() {
 #[test]
 fn a_backfill_of_days_weeks_or_hours_hides_no_miss_and_invents_none() {
     let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
-    for (schedule, format) in [(3, "%F"), (6, "%G-W%V"), (2, "%FT%H%z"), (7, "%Y-%m"), (3, "%F/all")] {
+    for (schedule, format) in
+        [(3, "%F"), (6, "%G-W%V"), (2, "%FT%H%z"), (7, "%Y-%m"), (3, "%F/all"), (3, "%Y%m%d")]
+    {
         let mut stage = Stage { schedule: SCHEDULES[schedule], middle, rng: Rng::new(0) };
         let (dues, gap) = (stage.occurrences(BERLIN), stage.schedule.1);
         let name = |time| {
@@ -374,6 +380,36 @@ fn a_backfill_of_days_weeks_or_hours_hides_no_miss_and_invents_none() {
 }
 
 #[test]
+fn catching_up_in_order_leaves_the_slots_missed_that_were_not_caught_up() {
+    let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
+    // Some jobs name their slots by the occurrence before.
+    let kinds =
+        [(3, "%F", 0), (3, "%F", 1), (3, "%Y%m%d", 0), (5, "%F", 1), (6, "%G-W%V", 0), (7, "%Y-%m", 1)];
+    for (schedule, format, back) in kinds {
+        let mut stage = Stage { schedule: SCHEDULES[schedule], middle, rng: Rng::new(0) };
+        let dues = stage.occurrences(BERLIN);
+        let name = |nth: usize| {
+            let time = Timestamp::from_second(dues[nth - back]).unwrap().in_tz(BERLIN).unwrap();
+            Some(time.strftime(format).to_string())
+        };
+        let plain = Scene { declared: Some((BERLIN, dues[1] - MINUTE)), ..stage.scene("plain").unwrap() };
+        let start = |time, nth| Start { time, name: name(nth), ..plain.starts[0].clone() };
+        let looks: Vec<i64> = dues.windows(2).map(|pair| pair[0].midpoint(pair[1]) + 1).collect();
+        let missed = |starts: Vec<Start>, looks| {
+            let outcome = play(&Scene { starts, ..plain.clone() }, ClusterVersion::NEWEST, |_| None, looks);
+            outcome.missed.into_iter().map(|it| it.slot).collect::<Vec<_>>()
+        };
+        let punctual = |until| (1..until).map(|nth| start(dues[nth] + 1, nth));
+        assert_eq!(missed(punctual(SLOTS).collect(), &looks), [""; 0], "{format}, {back}");
+        for (until, wanted) in [(13, vec![slot(dues[14])]), (14, vec![slot(dues[14])]), (15, vec![])] {
+            let late = (12..until).map(|nth| start(dues[14] + 5 * HOUR + 9 * nth as i64, nth));
+            let reported = missed(punctual(12).chain(late).collect(), &looks[14..15]);
+            assert_eq!(reported, wanted, "{schedule}, {format}, {back}, {until}");
+        }
+    }
+}
+
+#[test]
 fn a_second_schedule_on_one_key_is_never_dropped_silently() {
     let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
     for (other, is_other) in [("0 4 * * 0-6", true), ("0 4 1-31 * *", true), ("00 04 * * *", false)] {
@@ -386,6 +422,24 @@ fn a_second_schedule_on_one_key_is_never_dropped_silently() {
             let outcome = stage.play(&scene, 0);
             let dropped = if outcome.done.contains_key(&None) { Some(due) } else { None };
             assert_eq!(outcome.told.contains(&dropped), is_other, "{other}, {delay}");
+        }
+    }
+}
+
+#[test]
+fn a_skip_is_silent_only_within_a_minute_or_half_an_interval_of_the_first_run() {
+    let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
+    for schedule in SCHEDULES {
+        let mut stage = Stage { schedule, middle, rng: Rng::new(0) };
+        let (plain, due) = (stage.scene("plain").expect("a scene"), stage.occurrences(BERLIN)[0]);
+        // It is early, so that half a minute later a job that is due every minute still gets the same slot.
+        let first = Start { time: due - 20, ..plain.starts[0].clone() };
+        let together = MINUTE.min(schedule.1 / 2);
+        for (delay, is_told) in [(together - 1, false), (together, true)] {
+            let starts = vec![first.clone(), Start { time: first.time + delay, host: 1, ..first.clone() }];
+            let outcome = stage.play(&Scene { starts, ..plain.clone() }, 0);
+            assert_eq!(outcome.done[&Some(due)], [slot(due)], "{}, {delay} s", schedule.0);
+            assert_eq!(outcome.told.contains(&Some(due)), is_told, "{}, {delay} s", schedule.0);
         }
     }
 }
@@ -410,6 +464,35 @@ fn a_slot_that_all_hosts_gave_up_on_is_reported_as_such() {
         let states: Vec<_> = stage.play(scene, 0).missed.iter().map(|it| it.state).collect();
         assert_eq!(states, [SlotState::GivenUp], "{what}");
     });
+}
+
+#[test]
+fn without_a_schedule_a_slot_that_was_given_up_is_reported_until_a_run_that_is_not_a_backfill() {
+    let middle = "2027-07-01T00:00Z".parse::<Timestamp>().expect("a time").as_second();
+    let mut stage = Stage { schedule: SCHEDULES[3], middle, rng: Rng::new(0) };
+    let plain = stage.scene("plain").expect("a scene");
+    let start = |after, name: &str, lasts| Start {
+        time: middle + after,
+        name: Some(name.into()),
+        lasts,
+        waits: MINUTE,
+        ..plain.starts[0].clone()
+    };
+    for [earlier, slow, given_up, later] in [
+        ["2027-06-01", "2027-06-29", "2027-06-30", "2027-07-01"],
+        ["2027-W20", "2027-W24", "2027-W25", "2027-W26"],
+        ["2027-06-30T20+0200", "2027-06-30T21+0200", "2027-06-30T22+0200", "2027-06-30T23+0200"],
+        ["2027-06-01/all", "2027-06-29/all", "2027-06-30/all", "2027-07-01/all"],
+    ] {
+        for (next, is_reported) in [(earlier, true), (given_up, false), (later, false), ("other", false)] {
+            let starts = vec![start(0, slow, HOUR), start(MINUTE, given_up, 2), start(2 * HOUR, next, 2)];
+            let scene = Scene { starts, ..plain.clone() };
+            let missed = play(&scene, ClusterVersion::NEWEST, |_| None, &[middle + 3 * HOUR]).missed;
+            let reported: Vec<_> = missed.iter().map(|it| (it.slot.as_str(), it.state)).collect();
+            let wanted = Vec::from_iter(is_reported.then_some((given_up, SlotState::GivenUp)));
+            assert_eq!(reported, wanted, "{given_up}, then {next}");
+        }
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Works out which runs of a job were missed, from the record that the cluster keeps (`docs/use/once.md`).
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use jiff::Timestamp;
@@ -184,15 +185,20 @@ fn check(record: &JobRecord, schedule: &JobSchedule) -> Result<Verdict, Diagnost
     // A declared grace can be longer than many intervals.
     let times = timetable::around(schedule, now, schedule.grace_ms.unwrap_or(0))?;
     let early = times.windows(2).map(|pair| (pair[1] - pair[0]) / 2).fold(EARLY_MS, u64::min);
+    let interval = |at: u64| times.partition_point(|due| *due <= at + early);
+    let own_start = |run: &RunTimes| Some(run.first_ms).filter(|_| !is_backfill(run, record));
+    let mut taken: BTreeSet<usize> = record.runs.iter().filter_map(own_start).map(interval).collect();
+    let usual_lag = usual_lag(record);
     let start = |run: &RunTimes| {
+        let caught_up = || usual_start(run, usual_lag?).filter(|at| taken.insert(interval(*at)));
         let named = due_of(&run.slot);
-        Start { counts_at: named.unwrap_or(run.first_ms) + early, named, began: run.first_ms }
+        let at = named.or_else(caught_up).or_else(|| own_start(run))?;
+        Some(Start { counts_at: at + early, named, began: run.first_ms })
     };
-    let counted =
-        || record.runs.iter().filter(|run| due_of(&run.slot).is_some() || !is_backfill(run, record));
-    let starts: Vec<Start> = counted().map(start).collect();
+    let starts: Vec<Start> = record.runs.iter().rev().filter_map(start).collect();
+    let counted = record.runs.iter().filter(|run| due_of(&run.slot).is_some() || !is_backfill(run, record));
     // The record may lack the runs of the slots that were due before its oldest slot.
-    let oldest = counted().map(|run| due_of(&run.slot).unwrap_or(run.last_ms)).min();
+    let oldest = counted.map(|run| due_of(&run.slot).unwrap_or(run.last_ms)).min();
     let horizon = oldest.filter(|_| record.has_older_runs).unwrap_or(0);
     let (mut missed, mut delays) = (Vec::new(), Vec::<Option<u64>>::new());
     for pair in times.windows(2) {
@@ -217,6 +223,27 @@ fn is_backfill(run: &RunTimes, record: &JobRecord) -> bool {
     let mut before =
         record.runs.iter().filter(|it| it.first_ms < run.first_ms).filter_map(|it| SlotTime::of(&it.slot));
     SlotTime::of(&run.slot).is_some_and(|own| before.any(|other| own.precedes(other)))
+}
+
+/// How long after the time in its name a run has started, and the length of that period.
+fn lag(run: &RunTimes) -> Option<(i64, u64)> {
+    let time = SlotTime::of(&run.slot)?;
+    Some((run.first_ms.checked_signed_diff(time.start * MINUTE_MS)?, time.minutes * MINUTE_MS))
+}
+
+/// The median, because a job may well name its slots by yesterday's date.
+fn usual_lag(record: &JobRecord) -> Option<i64> {
+    let in_order = record.runs.iter().filter(|run| !is_backfill(run, record));
+    let mut lags: Vec<i64> = in_order.filter_map(|run| Some(lag(run)?.0)).collect();
+    lags.compact_sort_by(Ord::cmp);
+    lags.get(lags.len().saturating_sub(1) / 2).copied()
+}
+
+/// When a run that catches up on an earlier period would have started in that period.
+fn usual_start(run: &RunTimes, usual_lag: i64) -> Option<u64> {
+    let (lag, period) = lag(run)?;
+    let periods = u64::try_from(lag - usual_lag).ok()? / period;
+    run.first_ms.checked_sub(periods * period).filter(|_| periods > 0)
 }
 
 /// `delays` has how late each earlier slot started, oldest first.

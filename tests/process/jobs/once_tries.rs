@@ -64,13 +64,13 @@ fn stops_are_no_tries_up_to_a_bound_and_never_for_work_that_must_not_begin_twice
 }
 
 /// Exits with 0 halfway when it is told to stop.
-const POLITE: &str = "trap \"exit 0\" TERM INT HUP; echo $$; echo $PPID; while :; do sleep 0.02; done";
+const POLITE: &str = "trap \"exit 0\" TERM INT HUP QUIT; echo $$; echo $PPID; while :; do sleep 0.02; done";
 
 #[test]
 fn a_run_that_answers_a_stop_with_0_is_stopped_and_the_next_host_does_the_work() {
     let _one = one_cluster();
     let cluster = newest_cluster();
-    for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
+    for signal in [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT] {
         for (options, reaches_all) in [("", false), ("", true), ("--leave", false)] {
             let mut host = cluster.spawn(&format!("palisade once j --slot s {options} -- sh -c '{POLITE}'"));
             let others = [host.line(), host.line()].map(|pid| Pid::from_raw(pid.parse().expect("a number")));

@@ -189,6 +189,26 @@ fn work_may_be_paused_but_is_terminated_if_it_stays_stopped() {
 }
 
 #[test]
+fn work_of_which_only_a_part_is_stopped_outlasts_the_lease() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let stop = "sh -c \"kill -STOP \\$\\$\" & echo $!";
+    let script = format!("{stop}; part=$!; ({UNTIL_GO}; kill -CONT $part) &");
+    let all = ["once j --slot s", "lock --advisory k"].map(|verb| {
+        let mut wrapper = exited(&cluster, &format!("palisade {verb} --ttl 5s"), &script);
+        until_state(pid_in_line(&mut wrapper), "T");
+        wrapper
+    });
+    // This work stops later and has the same TTL, so its end shows that a whole lease has passed.
+    assert_eq!(exited(&cluster, "palisade once stopped --slot s --ttl 5s", stop).wait().code(), Some(84));
+    cluster.prints("touch go");
+    for mut wrapper in all {
+        assert_eq!(wrapper.wait().code(), Some(0), "{}", wrapper.stderr());
+    }
+    assert_eq!(state(&cluster, "j"), "done");
+}
+
+#[test]
 fn work_is_awaited_in_a_pid_namespace_with_or_without_its_own_proc() {
     let may = program("unshare").args(["--pid", "--fork", "--mount-proc", "true"]).output();
     if !may.is_ok_and(|end| end.status.success()) {

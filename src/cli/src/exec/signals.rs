@@ -34,7 +34,7 @@ const CAUGHT: [i32; 17] = [
 ];
 
 /// What tells a program to stop.
-const ENDS: [i32; 3] = [libc::SIGINT, libc::SIGTERM, libc::SIGHUP];
+const ENDS: [i32; 4] = [libc::SIGINT, libc::SIGTERM, libc::SIGHUP, libc::SIGQUIT];
 /// How much later than its command this process may get one of those.
 const LATE_SIGNAL: Duration = Duration::from_millis(200);
 
@@ -177,7 +177,7 @@ pub(crate) struct Ends(Signals);
 impl Ends {
     /// Starts catching.
     pub(crate) fn listen() -> Result<Ends, Failure> {
-        Signals::catch(ENDS).map(Ends)
+        Signals::catch([libc::SIGINT, libc::SIGTERM, libc::SIGHUP]).map(Ends)
     }
 
     /// The same without SIGHUP.

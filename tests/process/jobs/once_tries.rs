@@ -72,7 +72,8 @@ fn a_run_that_answers_a_stop_with_0_is_stopped_and_the_next_host_does_the_work()
     let cluster = newest_cluster();
     for signal in [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT] {
         for (options, reaches_all) in [("", false), ("", true), ("--leave", false)] {
-            let mut host = cluster.spawn(&format!("palisade once j --slot s {options} -- sh -c '{POLITE}'"));
+            let slot = signal.as_raw();
+            let mut host = cluster.spawn(&format!("palisade once j --slot {slot} {options} -- sh -c '{POLITE}'"));
             let others = [host.line(), host.line()].map(|pid| Pid::from_raw(pid.parse().expect("a number")));
             if reaches_all {
                 // As a service manager signals, but the wrapper learns of its own signal only after the command's exit.
@@ -89,7 +90,7 @@ fn a_run_that_answers_a_stop_with_0_is_stopped_and_the_next_host_does_the_work()
             assert_eq!(newest(&cluster), json!(["failed", 0]), "{signal:?} {options} {reaches_all}");
         }
     }
-    assert_eq!(cluster.prints("palisade once j --slot s -- echo ran"), "ran");
+    assert_eq!(cluster.prints("palisade once j --slot 15 -- echo ran"), "ran");
 
     let mut lock = cluster.spawn(&format!("palisade lock --advisory k -- sh -c '{POLITE}'"));
     lock.line();

@@ -311,8 +311,8 @@ fn every_limit_of_a_cluster_is_that_of_its_row() {
     limit_is("Transitions remembered", limits::TRANSITIONS_KEPT);
     limit_is("Members", format!("{MEMBERS_MAX}, of which {VOTERS_MAX} vote"));
     limit_is("Commands by which a learner", count(limits::BEHIND_MAX));
-    limit_is("Keys per session", count(cluster.keys_per_session));
-    limit_is("Force-released locks", count(limits::LOST_KEPT));
+    limit_is("Keys per session", count(limits::KEYS_PER_SESSION_MAX));
+    limit_is("Force-released locks", count(limits::KEYS_PER_SESSION_MAX));
     limit_is("Finished tickets", limits::OUTCOMES_KEPT);
     let (shortest, longest) = (limits::TTL_MIN.as_millis(), limits::TTL_MAX_DEFAULT.as_secs() / 60);
     limit_is("Session TTL", format!("{shortest} ms to {longest} min"));

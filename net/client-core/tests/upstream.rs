@@ -513,7 +513,11 @@ fn grant_of(ticket: u64) -> Push {
 impl Proxy {
     /// Awaits the tickets 1 to 3.
     fn await_three(&mut self, call: u64) {
-        let request = Request::Await { session: session_id(7), tickets: (1..=3).map(Ticket).collect() };
+        self.await_up_to(call, 3);
+    }
+
+    fn await_up_to(&mut self, call: u64, last: u64) {
+        let request = Request::Await { session: session_id(7), tickets: (1..=last).map(Ticket).collect() };
         let request = Request::WithToken { token: SessionToken(7), request: Box::new(request) };
         self.upstream.call(self.now, CallId(call), request, POLL);
         self.run();
@@ -570,6 +574,48 @@ fn an_await_ends_at_its_time_or_when_a_later_one_is_accepted_here_or_elsewhere()
     assert_eq!((p.awaited(2), p.awaited(3)), (nothing.clone(), None));
     p.advance(POLL);
     assert_eq!(p.awaited(3), nothing);
+}
+
+/// Answers the next request, which must be an await, and returns its first and last ticket.
+fn answer_part(p: &mut Proxy, ask_again: &[u64]) -> (u64, u64) {
+    let request = p.answer(&awaiting(ask_again));
+    let Request::Await { tickets, .. } = request.inner() else { panic!("{request:?}") };
+    (tickets[0].0, tickets[tickets.len() - 1].0)
+}
+
+#[test]
+fn a_long_await_is_sent_in_parts_and_hears_of_all_its_tickets() {
+    let parts = [(1, 1_000), (1_001, 2_000), (2_001, 2_001)];
+    let mut p = Proxy::new();
+    p.await_up_to(1, 2_001);
+    assert_eq!([(); 3].map(|()| answer_part(&mut p, &[])), parts);
+    p.cut();
+    assert_eq!([(); 3].map(|()| answer_part(&mut p, &[])), parts);
+    assert_eq!(p.awaited(1), None);
+    p.push(&grant_of(5));
+    assert_eq!(p.awaited(1), Some((vec![5], vec![])));
+
+    p.await_up_to(2, 2_001);
+    answer_part(&mut p, &[6]);
+    p.push(&grant_of(7));
+    answer_part(&mut p, &[]);
+    assert_eq!(p.awaited(2), None);
+    answer_part(&mut p, &[2_001]);
+    assert_eq!(p.awaited(2), Some((vec![7], vec![6, 2_001])));
+}
+
+#[test]
+fn a_long_await_that_may_have_missed_a_push_between_its_parts_does_not_wait() {
+    let gaps: [fn(&mut Proxy); 2] =
+        [|p| p.cut(), |p| p.push(&Push::AwaitedElsewhere { session: session_id(7) })];
+    for gap in gaps {
+        let mut p = Proxy::new();
+        p.await_up_to(1, 2_000);
+        answer_part(&mut p, &[]);
+        gap(&mut p);
+        answer_part(&mut p, &[]);
+        assert_eq!(p.awaited(1), Some((vec![], vec![])));
+    }
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The invariants that the state alone can show. The numbers are those of the list of invariants in
 //! `tests/SIMULATION.md`.
 
-use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Class, Epoch};
 
 use crate::containers::slab::{NONE, Slot};
@@ -146,7 +145,7 @@ impl Machine {
             assert!(
                 self.ended.find(session.opened).is_none() && self.ended.spender_of(session.token).is_none()
             );
-            assert!(session.tickets.count() + session.open.len() <= TICKET_RANGES_MAX, "S10");
+            assert!(session.tickets.count() + session.open.len() <= self.ticket_ranges_max(), "S10");
         }
         assert_eq!(listed, self.claims.records.len());
     }

@@ -180,6 +180,8 @@ struct Left {
 pub struct Model {
     limits: ClusterLimits,
     limits_changed: Revision,
+    /// The highest limit of keys per session so far, and at least 1,000.
+    most_keys: u32,
     lasting_keys: u64,
     ttl_max: Option<u64>,
     /// The TTLs that an upgrade must go on admitting.
@@ -245,6 +247,7 @@ impl Model {
         Model {
             limits,
             limits_changed: Revision(0),
+            most_keys: limits.keys_per_session.max(1_000),
             lasting_keys: 100_000,
             ttl_max: None,
             seen_ttls: Vec::new(),
@@ -316,6 +319,9 @@ impl Model {
         }
         if self.version.0 < 12 && version.0 >= 12 {
             self.seen_ttls.extend(self.sessions.iter().map(|session| session.ttl_ms));
+            if self.limits.keys_per_session == 1_000 {
+                (self.limits.keys_per_session, self.most_keys) = (10_000, 10_000);
+            }
         }
         self.version = self.version.max(version);
         Ok(())
@@ -465,7 +471,7 @@ fn bad_ticket() -> Reply {
     Reply::Refused(Refusal::bad_request(reason))
 }
 
-fn tickets_full() -> Reply {
+fn tickets_full(most_keys: u32) -> Reply {
     let what = "open tickets and ranges of finished ones".to_string();
-    Reply::Refused(Refusal::SessionFull { what, limit: 2_000 })
+    Reply::Refused(Refusal::SessionFull { what, limit: (2 * most_keys).into() })
 }

@@ -2,7 +2,7 @@
 
 use palisade_client::{Client, ClientConfig};
 use palisade_types::ShardId;
-use palisade_types::limits::TICKET_RANGES_MAX;
+use palisade_types::limits::KEYS_PER_SESSION_MAX;
 use serde_json::{Value, json};
 
 use super::http::{four_shards, keys};
@@ -268,7 +268,7 @@ fn tickets_that_alternate_between_shards_leave_no_gaps() {
     let proxies = ["a", "b"].map(|name| Proxy::start(&cluster, name, ""));
     let (me, keys) = (&Naive::open(&proxies, 1), &keys("k"));
     // A put needs no release, which would finish its ticket everywhere. Each shard gets every other ticket.
-    let (threads, last) = (20, 2 * TICKET_RANGES_MAX + 200);
+    let (threads, last) = (20, 4 * KEYS_PER_SESSION_MAX as usize + 200);
     std::thread::scope(|scope| {
         for first in 1..=threads {
             let (mut caller, session) = (proxies[0].tcp(), &me.opened["session"]);

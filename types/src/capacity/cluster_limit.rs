@@ -10,7 +10,8 @@ use crate::base::codec::{DecodeError, Reader, Writer};
 use crate::base::ids::Revision;
 use crate::base::time::millis;
 use crate::capacity::limits::{
-    ClusterLimits, LASTING_KEYS_DEFAULT, LOST_KEPT, TTL_DEFAULT, TTL_MAX, TTL_MAX_DEFAULT,
+    ClusterLimits, KEYS_PER_SESSION_FORMATTED, KEYS_PER_SESSION_MAX, LASTING_KEYS_DEFAULT, TTL_DEFAULT,
+    TTL_MAX, TTL_MAX_DEFAULT,
 };
 use crate::cluster::version::ClusterVersion;
 use crate::explain;
@@ -102,7 +103,7 @@ impl ClusterLimit {
     pub fn bounds(self) -> RangeInclusive<u64> {
         match self {
             // The end of a session withdraws all its waits in one step.
-            ClusterLimit::KeysPerSession => 1..=LOST_KEPT as u64,
+            ClusterLimit::KeysPerSession => 1..=KEYS_PER_SESSION_MAX.into(),
             // The end of a run answers all waiters of its slot in one step.
             ClusterLimit::WaitersPerKey => 1..=100_000,
             ClusterLimit::StateBytes => (16 << 10)..=(64 << 30),
@@ -201,7 +202,13 @@ impl LimitChanges {
 
     /// The lowest cluster version that supports all of these changes.
     pub fn min_version(&self) -> ClusterVersion {
-        self.iter().map(|(limit, _)| limit.min_version()).fold(ClusterVersion::LIMITS, ClusterVersion::max)
+        let needed = |(limit, value): (ClusterLimit, u64)| match limit {
+            ClusterLimit::KeysPerSession if value > KEYS_PER_SESSION_FORMATTED.into() => {
+                ClusterVersion::LARGE_SESSIONS
+            }
+            _ => limit.min_version(),
+        };
+        self.iter().map(needed).fold(ClusterVersion::LIMITS, ClusterVersion::max)
     }
 
     /// Appends a count u8, then for each change the limit's number u8 and the value u64.

@@ -18,11 +18,10 @@ pub const TTL_MAX_DEFAULT: Duration = Duration::from_secs(300);
 pub const TTL_DEFAULT: Duration = Duration::from_secs(30);
 /// How many finished tickets of a session keep their outcome.
 pub const OUTCOMES_KEPT: usize = 256;
-/// The most claims of a session that were released by force, and are kept until it releases them too. A session holds
-/// no more keys than this, so all of them may be taken between two renewals.
-pub const LOST_KEPT: usize = 1_000;
-/// The most ranges of finished tickets plus open tickets of a session.
-pub const TICKET_RANGES_MAX: usize = 2_000;
+/// The most keys that a session can be allowed, and its limit from [`crate::ClusterVersion::LARGE_SESSIONS`] on.
+pub const KEYS_PER_SESSION_MAX: u32 = 10_000;
+/// The limit that a cluster is formatted with, which is the highest that earlier cluster versions allow.
+pub const KEYS_PER_SESSION_FORMATTED: u32 = 1_000;
 /// The most keys one entry releases when a session ends.
 pub const RELEASES_PER_ENTRY: u32 = 50;
 /// The most waiters one entry lets in beside others that hold their keys. With the at most 50 that it
@@ -149,7 +148,7 @@ impl Default for ClusterLimits {
     fn default() -> Self {
         ClusterLimits {
             sessions: 200_000,
-            keys_per_session: 1_000,
+            keys_per_session: KEYS_PER_SESSION_FORMATTED,
             waiters_per_key: 100_000,
             idle_keys: 1_000_000,
             claims: 2_000_000,

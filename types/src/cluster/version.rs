@@ -83,6 +83,8 @@ impl ClusterVersion {
     /// The first version in which a forgotten slot leaves a trace, and old slots make room for new slots. From this
     /// version on, the names of one hour are also one slot, and a run replaces a declared schedule.
     pub const TRACES: ClusterVersion = ClusterVersion::LEAPS;
+    /// The first version in which a session can have more than 1,000 keys.
+    pub const LARGE_SESSIONS: ClusterVersion = ClusterVersion::LEAPS;
     /// The lowest version at which this build serves. Lower versions occur only in stored data.
     pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::SCHEDULES;
     /// The highest version that this build supports.

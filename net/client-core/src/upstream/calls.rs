@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use palisade_types::access::Ask;
 use palisade_types::reply::Consistency;
 use palisade_types::{Mutant, Refusal, Reply, RequestId, SessionId, SessionToken, Signature, Ticket, Time};
-use palisade_wire::{Log, Permission, Push, Request};
+use palisade_wire::{AWAIT_TICKETS_MAX, Log, Permission, Push, Request};
 
 use super::types::{Action, Answer, Awaited, CallId, CallerId, Channel, Failure, Subject, Timeout};
 use super::unsent::{Rank, Sender, Unsent};
@@ -64,6 +64,8 @@ pub(super) struct Call {
     wait_until: Time,
     /// What an await has heard so far.
     awaited: Option<Box<Awaited>>,
+    /// An await with more tickets than a request can name is sent in parts. The leader has answered for this many tickets.
+    tickets_asked: usize,
     timer: Time,
 }
 
@@ -96,7 +98,34 @@ impl Call {
             timeout,
             wait_until,
             awaited,
+            tickets_asked: 0,
             timer: Time::FAR,
+        }
+    }
+
+    /// The tickets of an await that the leader has yet to answer for.
+    fn tickets_left(&self) -> &[Ticket] {
+        let Request::Await { tickets, .. } = self.request.inner() else { return &[] };
+        &tickets[self.tickets_asked..]
+    }
+
+    /// What to send next, if that is only a part of the request.
+    fn next_part(&self) -> Option<Request> {
+        let left = self.tickets_left();
+        if self.tickets_asked == 0 && left.len() <= AWAIT_TICKETS_MAX {
+            return None;
+        }
+        let (session, tickets) = (self.claim?.0, left[..left.len().min(AWAIT_TICKETS_MAX)].to_vec());
+        Some(Request::WithToken {
+            token: self.token()?,
+            request: Box::new(Request::Await { session, tickets }),
+        })
+    }
+
+    /// An await may miss a push for the parts that it has sent, so it must not wait after its last part.
+    fn interrupt_parts(&mut self) {
+        if self.tickets_asked > 0 {
+            self.wait_until = Time::ZERO;
         }
     }
 
@@ -256,8 +285,9 @@ impl Calls {
     fn take_equal(&mut self, call: &Call) -> Option<Call> {
         let token = call.token()?;
         let mut orphans = self.orphans.range((token, CallId(0))..=(token, CallId(u64::MAX)));
-        let &(_, id) =
-            orphans.find(|(_, id)| self.all.get(id).is_some_and(|it| it.request == call.request))?;
+        let &(_, id) = orphans.find(|(_, id)| {
+            self.all.get(id).is_some_and(|it| it.tickets_asked == 0 && it.request == call.request)
+        })?;
         self.remove_orphan(id)
     }
 
@@ -265,6 +295,7 @@ impl Calls {
         self.remove_orphan(id);
         if let Some(call) = self.all.get_mut(&id) {
             call.is_in_doubt = call.may_have_written() && !channel.mutants.has(Mutant::ProxyForgetsAttempt);
+            call.interrupt_parts();
             call.enter(Stage::Unsent, &mut self.window);
             self.unsent.insert(call.rank, id, call.sender());
         }
@@ -272,6 +303,7 @@ impl Calls {
 
     /// The leader has forgotten this proxy, so the ends of queued claims would be pushed to nobody.
     pub(super) fn repeat_queued(&mut self, channel: &Channel) {
+        self.all.values_mut().for_each(|call| call.interrupt_parts());
         for (&id, call) in self.all.iter_mut().filter(|(_, call)| matches!(call.stage, Stage::Queued(_))) {
             if call.awaited.is_some() && channel.mutants.has(Mutant::AwaitNotRepeated) {
                 continue;
@@ -298,7 +330,9 @@ impl Calls {
             };
             let Some(id) = self.unsent.pop(can_send) else { break };
             let Some(call) = self.all.get_mut(&id) else { continue };
-            let request = channel.send(self.connection, Subject::Call(id), &call.request);
+            let part = call.next_part();
+            let request =
+                channel.send(self.connection, Subject::Call(id), part.as_ref().unwrap_or(&call.request));
             call.enter(Stage::Sent(request, None), &mut self.window);
         }
     }
@@ -350,8 +384,18 @@ impl Calls {
                 self.timers.set(id, &mut call.timer, again);
             }
             Reply::Refused(refusal) => self.end(channel, id, Err(Failure::Refused(refusal))),
+            Reply::Awaiting { ask_again } if call.tickets_left().len() > AWAIT_TICKETS_MAX => {
+                channel.touch(self.connection).expect_push(now);
+                call.tickets_asked += AWAIT_TICKETS_MAX;
+                call.enter(Stage::Unsent, &mut self.window);
+                self.unsent.insert(call.rank, id, call.sender());
+                if let Some((session, _)) = call.claim {
+                    ask_again.into_iter().for_each(|ticket| self.wait_ended(now, session, ticket, None));
+                }
+            }
             Reply::Queued { .. } | Reply::Awaiting { .. } => {
                 channel.touch(self.connection).expect_push(now);
+                call.tickets_asked = 0;
                 let ask_again =
                     if let Reply::Awaiting { ask_again } = &reply { Some(ask_again.clone()) } else { None };
                 let (claim, queued) = (call.claim, Stage::Queued(Box::new(Answer { reply, signature })));
@@ -445,7 +489,7 @@ impl Calls {
     }
 
     /// Visits the awaits of a session that the leader has answered, each with its tickets and what it has heard. Those for
-    /// which `ends` is true end at the next tick.
+    /// which `ends` is true end at the next tick, or after their last part.
     fn end_awaits(
         &mut self,
         now: Time,
@@ -454,12 +498,16 @@ impl Calls {
     ) {
         let awaits = (session, WaitsFor::Several, CallId(0))..=(session, WaitsFor::Several, CallId(u64::MAX));
         for &(.., id) in self.by_claim.range(awaits) {
-            if let Some(Call { stage: Stage::Queued(_), request, awaited: Some(awaited), timer, .. }) =
-                self.all.get_mut(&id).map(Box::as_mut)
-                && let Request::Await { tickets, .. } = request.inner()
+            if let Some(call) = self.all.get_mut(&id).map(Box::as_mut)
+                && (call.tickets_asked > 0 || matches!(call.stage, Stage::Queued(_)))
+                && let (Request::Await { tickets, .. }, Some(awaited)) =
+                    (call.request.inner(), &mut call.awaited)
                 && ends(id, tickets, awaited)
             {
-                self.timers.set(id, timer, now);
+                match call.stage {
+                    Stage::Queued(_) => self.timers.set(id, &mut call.timer, now),
+                    _ => call.interrupt_parts(),
+                }
             }
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use palisade_client::upstream::Awaited;
 use palisade_types::Explain;
-use palisade_wire::AWAIT_TICKETS_MAX;
+use palisade_types::limits::KEYS_PER_SESSION_MAX;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,9 @@ use crate::call::Call;
 use crate::fields::{Session, Ticket, Whole};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
+
+/// One wait can name all claims of a session.
+const TICKETS_MAX: usize = KEYS_PER_SESSION_MAX as usize;
 
 pub(super) fn operations() -> Vec<Operation> {
     let wait = Operation::post("/v1/wait", "Wait until one of several queued claims stops waiting.", wait);
@@ -28,7 +31,7 @@ struct Wait {
     /// The session, which must be limited to one shard. This request ends the session's previous wait.
     session: Session,
     /// The tickets of claims that returned `queued`.
-    #[schemars(length(min = 1, max = AWAIT_TICKETS_MAX))]
+    #[schemars(length(min = 1, max = TICKETS_MAX))]
     tickets: Vec<Ticket>,
     /// The maximum time to wait, in milliseconds.
     wait_ms: Whole<0, 60_000>,
@@ -46,11 +49,9 @@ struct Waited {
 }
 
 async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Json<Waited>, Problem> {
-    if !(1..=AWAIT_TICKETS_MAX).contains(&tickets.len()) {
-        let why = format!(
-            "the list must have 1 to {AWAIT_TICKETS_MAX} tickets, and this list has {}",
-            tickets.len()
-        );
+    if !(1..=TICKETS_MAX).contains(&tickets.len()) {
+        let why =
+            format!("the list must have 1 to {TICKETS_MAX} tickets, and this list has {}", tickets.len());
         return Err(Problem::bad_field("tickets", why));
     }
     if session.parts().count() > 1 {

@@ -3,7 +3,6 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Class, HolderInfo, LimitKind, Mutant, Outcome, Refusal, Reply, SessionId, Ticket};
 
 use crate::account::{cost_of_new, unreserved};
@@ -48,8 +47,8 @@ impl Machine {
         }
         // An acquire's ticket may stay open, and then takes an entry of its own whatever its number. So one
         // entry must be free. `new_ticket` asks for less, because a put's ticket finishes at once.
-        if record.tickets.count() + record.open.len() >= TICKET_RANGES_MAX {
-            return effects.push(Effect::Reply(tickets_full()));
+        if record.tickets.count() + record.open.len() >= self.ticket_ranges_max() {
+            return effects.push(Effect::Reply(tickets_full(self.ticket_ranges_max())));
         }
         if !self.access.may_claim(owner, wish.spelled) && !self.mutants.has(Mutant::AdmittedIsAllowed) {
             return effects.push(Effect::Reply(self.no_claim(owner, ticket, &wish.key)));
@@ -289,6 +288,6 @@ pub(crate) fn bad_ticket() -> Reply {
     Reply::Refused(Refusal::bad_request("a ticket must be at least 1 and below 2^60"))
 }
 
-pub(crate) fn tickets_full() -> Reply {
-    Reply::Refused(LimitKind::TicketsPerSession.exceeded(TICKET_RANGES_MAX as u64))
+pub(crate) fn tickets_full(limit: usize) -> Reply {
+    Reply::Refused(LimitKind::TicketsPerSession.exceeded(limit as u64))
 }

@@ -3,7 +3,6 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{
     Class, Happened, Mode, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, TransitionKind,
 };
@@ -44,8 +43,8 @@ impl Machine {
             }
         };
         let record = &self.sessions.records[owner];
-        if record.tickets.count_with(holds) + record.open.len() > TICKET_RANGES_MAX {
-            return effects.push(Effect::Reply(tickets_full()));
+        if record.tickets.count_with(holds) + record.open.len() > self.ticket_ranges_max() {
+            return effects.push(Effect::Reply(tickets_full(self.ticket_ranges_max())));
         }
         let lock = self.claims.records[claim].lock;
         self.convert(at, owner, claim, ticket);

@@ -9,12 +9,32 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Need, Verb};
 use palisade_types::actions::Setting;
+use palisade_types::limits::{KEYS_PER_SESSION_FORMATTED, KEYS_PER_SESSION_MAX};
 use palisade_types::{Caller, ClusterLimit, Explain, LimitChanges, Refusal, Revision};
 
 use crate::machine::Machine;
 use crate::records::past::When;
 
 impl Machine {
+    /// The most claims of a session that were released by force, and are kept until it releases them too. A session holds
+    /// no more keys than this, so all of them may be taken between two renewals.
+    pub(crate) fn lost_kept(&self) -> usize {
+        self.limits_past.highest.keys_per_session.max(KEYS_PER_SESSION_FORMATTED) as usize
+    }
+
+    /// The most ranges of finished tickets plus open tickets of a session. Each open ticket can begin a range.
+    pub(crate) fn ticket_ranges_max(&self) -> usize {
+        2 * self.lost_kept()
+    }
+
+    /// The formatted limit is part of the cluster's identity, so the log raises it. An operator's own value stays.
+    pub(crate) fn begin_large_sessions(&mut self) {
+        if self.limits.keys_per_session == KEYS_PER_SESSION_FORMATTED {
+            self.limits.keys_per_session = KEYS_PER_SESSION_MAX;
+            self.limits_past.highest.keys_per_session = KEYS_PER_SESSION_MAX;
+        }
+    }
+
     /// Returns the revision of the last change. Values that are in force already change nothing and are no conflict, so
     /// a repetition is answered as the first was.
     pub(crate) fn set_limits(

@@ -5,7 +5,6 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::limits::LOST_KEPT;
 use palisade_types::{ClusterVersion, Revision, Ticket};
 
 use crate::machine::Machine;
@@ -20,8 +19,13 @@ impl Machine {
         let kept_lost = self.keeps_lost();
         let birth = self.birth();
         let had_ttl_limit = self.version >= ClusterVersion::TTL_LIMIT;
-        if self.version < ClusterVersion::TRACES && version >= ClusterVersion::TRACES {
+        let before = self.version;
+        let begins = |feature| before < feature && feature <= version;
+        if begins(ClusterVersion::TRACES) {
             self.begin_traces();
+        }
+        if begins(ClusterVersion::LARGE_SESSIONS) {
+            self.begin_large_sessions();
         }
         self.version = self.version.max(version);
         if !had_ttl_limit {
@@ -48,7 +52,7 @@ impl Machine {
             return;
         }
         let mut tickets = self.lost.remove(&session).unwrap_or_default();
-        if tickets.len() == LOST_KEPT {
+        if tickets.len() == self.lost_kept() {
             tickets.remove(0);
         }
         tickets.push(ticket);
@@ -73,6 +77,8 @@ impl Machine {
         distinct.sort_unstable();
         distinct.dedup();
         distinct.retain(|&ticket| ticket.0 > 0 && self.sessions.records[slot].tickets.is_finished(ticket));
-        self.keeps_lost() && (1..=LOST_KEPT).contains(&tickets.len()) && distinct.len() == tickets.len()
+        self.keeps_lost()
+            && (1..=self.lost_kept()).contains(&tickets.len())
+            && distinct.len() == tickets.len()
     }
 }

@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use palisade_types::limits::{TICKET_RANGES_MAX, VALUE_COST};
+use palisade_types::limits::VALUE_COST;
 use palisade_types::{
     Cause, Happened, Key, LimitKind, Mutant, Outcome, Refusal, Reply, Revision, SessionId, Ticket,
 };
@@ -79,8 +79,8 @@ impl Machine {
         }
         // A put's ticket finishes in this step, so it may join a range and need no entry: with 1..=4
         // finished, ticket 5 fits even a full record. An acquire's ticket may stay open and cannot count on that.
-        if record.tickets.count_with(ticket) + record.open.len() > TICKET_RANGES_MAX {
-            return Err(tickets_full());
+        if record.tickets.count_with(ticket) + record.open.len() > self.ticket_ranges_max() {
+            return Err(tickets_full(self.ticket_ranges_max()));
         }
         Ok(owner)
     }

@@ -2,7 +2,6 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Outcome, Reply, SessionId, Ticket, TransitionKind};
 
 use crate::containers::slab::Slot;
@@ -98,6 +97,7 @@ impl Machine {
         if ticket.0 == 0 || ticket > crate::TICKET_MAX {
             return Err(bad_ticket());
         }
+        let tickets_max = self.ticket_ranges_max();
         let record = &mut self.sessions.records[owner];
         if let Some(claim) = record.open.find(ticket) {
             return Ok((owner, claim));
@@ -106,8 +106,8 @@ impl Machine {
             let outcome = record.tickets.outcome(ticket);
             return Err(Reply::Finished { session, ticket, outcome });
         }
-        if record.tickets.count_with(ticket) + record.open.len() > TICKET_RANGES_MAX {
-            return Err(tickets_full());
+        if record.tickets.count_with(ticket) + record.open.len() > tickets_max {
+            return Err(tickets_full(tickets_max));
         }
         record.tickets.finish(ticket, Outcome::Cancelled);
         Err(Reply::Finished { session, ticket, outcome: Outcome::Cancelled })

@@ -44,8 +44,11 @@ impl Model {
                 return effects.push(Effect::Reply(Reply::Refused(refusal)));
             }
         };
-        if self.live(session).is_some_and(|s| self.ticket_weight(s, Some(holds)) > 2_000) {
-            return effects.push(Effect::Reply(tickets_full()));
+        if self
+            .live(session)
+            .is_some_and(|s| self.ticket_weight(s, Some(holds)) > 2 * self.most_keys as usize)
+        {
+            return effects.push(Effect::Reply(tickets_full(self.most_keys)));
         }
         self.finish(session, holds, Outcome::Downgraded);
         let lock = self.locks.get_mut(&key).expect("held");

@@ -39,6 +39,7 @@ impl Model {
         let detail = told.collect::<Vec<_>>().join(", ");
         self.record_change(at, caller, Setting::Limits, &detail);
         (self.limits, self.limits_changed) = (self.limits.with(changes), self.now);
+        self.most_keys = self.most_keys.max(self.limits.keys_per_session);
         let lasting_keys = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys);
         self.lasting_keys = lasting_keys.map_or(self.lasting_keys, |(_, value)| value);
         let ttl_max = changes.iter().find(|(limit, _)| *limit == ClusterLimit::TtlMax);

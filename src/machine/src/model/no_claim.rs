@@ -43,8 +43,8 @@ impl Model {
         if let Some(reply) = self.repeated(s, ticket) {
             return Some(reply);
         }
-        if self.ticket_weight(s, None) + 1 > 2_000 {
-            return Some(tickets_full());
+        if self.ticket_weight(s, None) + 1 > 2 * self.most_keys as usize {
+            return Some(tickets_full(self.most_keys));
         }
         None
     }

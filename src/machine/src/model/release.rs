@@ -104,8 +104,8 @@ impl Model {
             if let Some(outcome) = Model::outcome(s, ticket) {
                 break 'reply Reply::Finished { session, ticket, outcome };
             }
-            if self.ticket_weight(s, Some(ticket)) > 2_000 {
-                break 'reply tickets_full();
+            if self.ticket_weight(s, Some(ticket)) > 2 * self.most_keys as usize {
+                break 'reply tickets_full(self.most_keys);
             }
             self.finish(session, ticket, Outcome::Cancelled);
             Reply::Finished { session, ticket, outcome: Outcome::Cancelled }

@@ -41,7 +41,7 @@ impl Model {
         s.lost.extend((outcome == Outcome::Forced).then_some(ticket));
         if self.version.0 < 6 {
             s.lost.retain(|lost| s.order.iter().rev().take(256).any(|kept| kept == lost));
-        } else if s.lost.len() > 1_000 {
+        } else if s.lost.len() > self.most_keys as usize {
             s.lost.remove(0);
         }
     }

@@ -161,7 +161,8 @@ impl Model {
         if let Some(reply) = self.repeated(s, ticket) {
             return Some(reply);
         }
-        (self.ticket_weight(s, Some(ticket)) > 2_000).then(tickets_full)
+        (self.ticket_weight(s, Some(ticket)) > 2 * self.most_keys as usize)
+            .then(|| tickets_full(self.most_keys))
     }
 
     /// Why a session may have no key more.

@@ -98,7 +98,7 @@ impl Machine {
     }
 
     /// The claims of a live session that were released by force and not yet by their owner, oldest first: the last
-    /// [`LOST_KEPT`](palisade_types::limits::LOST_KEPT) of them. Below [`ClusterVersion::LIMITS`](palisade_types::ClusterVersion::LIMITS) it gives those whose outcome is kept, released or not.
+    /// as many as a session can hold. Below [`ClusterVersion::LIMITS`](palisade_types::ClusterVersion::LIMITS) it gives those whose outcome is kept, released or not.
     pub fn lost(&self, session: SessionId) -> impl Iterator<Item = Ticket> {
         let kept = self.lost.get(&session.opened).filter(|_| session.shard == self.shard);
         let slot = if self.keeps_lost() { None } else { self.find_session(session) };

@@ -1,7 +1,6 @@
 //! What must hold between records that are well linked: what [`Machine::check`] asserts beyond that.
 
 use palisade_types::Class;
-use palisade_types::limits::TICKET_RANGES_MAX;
 
 use super::links::{Checked, require};
 use crate::containers::slab::NONE;
@@ -33,7 +32,7 @@ impl Machine {
                     || self.ended.spender_of(session.token).is_some();
                 require(!is_ended, "a session is both live and ended")?;
                 let tickets = session.tickets.count() + session.open.len();
-                require(tickets <= TICKET_RANGES_MAX, "a session has too many tickets")?;
+                require(tickets <= self.ticket_ranges_max(), "a session has too many tickets")?;
             }
         }
         Ok(())

@@ -2,9 +2,11 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::limits::POOLS_MAX;
+use palisade_types::limits::{KEYS_PER_SESSION_MAX, POOLS_MAX};
 use palisade_types::pool::place_key;
-use palisade_types::{Class, ClusterLimit, ClusterLimits, Key, PoolSize, Reader, Revision, Ticket};
+use palisade_types::{
+    Class, ClusterLimit, ClusterLimits, ClusterVersion, Key, PoolSize, Reader, Revision, Ticket,
+};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
@@ -96,7 +98,14 @@ impl Machine {
         (self.limits, self.limits_past) = (limits, LimitsPast { formatted, highest, changed });
         let fits = |&limit: &ClusterLimit| {
             let [first, now, most] = [formatted, limits, highest].map(|limits| limits.get(limit));
-            let was_set = |value| value == first || (changed.0 > 0 && limit.bounds().contains(&value));
+            let is_raised = |value| {
+                limit == ClusterLimit::KeysPerSession
+                    && self.version >= ClusterVersion::LARGE_SESSIONS
+                    && value == u64::from(KEYS_PER_SESSION_MAX)
+            };
+            let was_set = |value| {
+                value == first || is_raised(value) || (changed.0 > 0 && limit.bounds().contains(&value))
+            };
             was_set(now) && was_set(most) && first.max(now) <= most
         };
         changed <= self.applied && ClusterLimit::ALL.iter().all(fits)

@@ -1,6 +1,6 @@
 //! A session keeps what was taken from it by force, however busy it is.
 
-use palisade_types::limits::{LOST_KEPT, OUTCOMES_KEPT};
+use palisade_types::limits::{KEYS_PER_SESSION_FORMATTED, OUTCOMES_KEPT};
 
 use super::operators::force;
 use super::*;
@@ -69,7 +69,7 @@ fn the_raise_keeps_the_losses_whose_outcomes_are_still_known() {
 fn an_owner_that_never_releases_keeps_its_last_losses() {
     let mut w = World::new();
     w.apply(&RAISE);
-    let (session, last) = (w.open(1), LOST_KEPT as u64 + 2);
+    let (session, last) = (w.open(1), u64::from(KEYS_PER_SESSION_FORMATTED) + 2);
     (1..=last).for_each(|ticket| w.lose(session, ticket));
     assert_eq!(w.lost(session), Vec::from_iter(3..=last));
     let chunks = snapshot::chunks(&mut w.machine);

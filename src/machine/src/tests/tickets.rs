@@ -179,7 +179,7 @@ fn numbers_that_are_no_tickets_are_refused_and_not_recorded() {
 
 #[test]
 fn ranges_and_open_tickets_number_at_most_2000_and_beyond_only_new_numbers_are_refused() {
-    let mut w = World::with(ClusterLimits { keys_per_session: 5_000, ..ClusterLimits::default() });
+    let mut w = World::new();
     let a = w.open(1);
     // Tickets 2, 4 … 3000 finished and 3002, 3004 … 4000 open: 1500 ranges and 500 claims.
     for ticket in (2..=3000).step_by(2) {

@@ -24,7 +24,7 @@ use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
 
 /// With so many lost claims an answer is full, and further sessions that have lost any must ask again. One session has at most
-/// [`palisade_types::limits::LOST_KEPT`], so the answer stays far below a frame.
+/// [`palisade_types::limits::KEYS_PER_SESSION_MAX`], so the answer stays far below a frame.
 const LOST_MAX: usize = 2_000;
 
 /// What a leader keeps for connections that show tokens.

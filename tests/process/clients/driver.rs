@@ -109,10 +109,11 @@ impl Driver {
         serve: impl FnOnce(BufReader<PipeReader>, PipeWriter) + Send + 'static,
         owner: &str,
         ttl: Duration,
+        options: Value,
     ) -> Driver {
         let [(input, stdin), (stdout, output)] = [(); 2].map(|()| io::pipe().expect("a pipe"));
         std::thread::spawn(|| serve(BufReader::new(input), output));
-        Driver::over(stdin, stdout, owner, ttl).make_client(json!({}))
+        Driver::over(stdin, stdout, owner, ttl).make_client(options)
     }
 
     fn over(
@@ -348,6 +349,13 @@ impl<'a> Held<'a> {
     #[track_caller]
     pub(super) fn release(&self) {
         self.ask("release", json!({})).done();
+    }
+
+    /// Ends a level whose lock is lost. A library may report the loss once more.
+    #[track_caller]
+    pub(super) fn release_lost(&self) {
+        let outcome = self.ask("release", json!({})).outcome();
+        assert!(outcome.as_ref().err().is_none_or(|kind| kind == "lost"), "{outcome:?}");
     }
 
     #[track_caller]

@@ -8,6 +8,8 @@ use crate::support::{note, program};
 
 const GO_DRIVER: &str = "go-driver";
 const JAVA_CLASSES: &str = "java-classes";
+/// The libraries that the released jar includes.
+const JAVA_LIBRARIES: &str = "java-libraries";
 /// They make a short run cheap.
 const JAVA_OPTIONS: [&str; 3] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"];
 
@@ -78,7 +80,9 @@ impl Language {
                     && is_installed(&["test", "-e", &compiler.to_string_lossy()], "`npm ci`")
             }
             Language::Go => is_installed(&["go", "version"], "Go"),
-            Language::Java => is_installed(&["javac", "-version"], "a JDK"),
+            Language::Java => {
+                is_installed(&["javac", "-version"], "a JDK") && is_installed(&["mvn", "--version"], "Maven")
+            }
         }
     }
 
@@ -96,7 +100,12 @@ impl Language {
                 succeeds(build.current_dir(source.join("net/go")));
             }
             Language::Java => {
+                let libraries = format!("-DoutputDirectory={}", built(source, JAVA_LIBRARIES).display());
+                let mut copy = program("mvn");
+                copy.env("MAVEN_OPTS", JAVA_OPTIONS.join(" ")).current_dir(source.join("net/java"));
+                succeeds(copy.args(["-B", "-q", "dependency:copy-dependencies", &libraries]));
                 let mut build = program("javac");
+                build.arg("-cp").arg(java_class_path(source));
                 build.args(JAVA_OPTIONS.map(|option| format!("-J{option}"))).args([
                     "-encoding",
                     "UTF-8",
@@ -133,8 +142,12 @@ impl Language {
 /// Runs a class that [`Language::build`] has compiled.
 pub(super) fn java(source: &Path, class: &str) -> Command {
     let mut command = program("java");
-    command.args(JAVA_OPTIONS).arg("-cp").arg(built(source, JAVA_CLASSES)).arg(class);
+    command.args(JAVA_OPTIONS).arg("-cp").arg(java_class_path(source)).arg(class);
     command
+}
+
+fn java_class_path(source: &Path) -> String {
+    format!("{}:{}/*", built(source, JAVA_CLASSES).display(), built(source, JAVA_LIBRARIES).display())
 }
 
 fn java_files(path: &Path) -> Vec<PathBuf> {

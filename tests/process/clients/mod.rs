@@ -93,6 +93,7 @@ mod operations {
     mod restore;
     mod routes;
     mod tls;
+    mod trust;
 }
 
 mod contract;

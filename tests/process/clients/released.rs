@@ -110,6 +110,7 @@ fn a_rollback_with_hold_version_keeps_the_holders_and_what_the_new_nodes_wrote()
         |input, output| rust::serve(false, endpoints, input, output),
         "Rust",
         TTL,
+        serde_json::json!({}),
     ));
     under_load(&mut site, "palisade", &drivers, |site, load| {
         site.roll_nodes(ours, load);

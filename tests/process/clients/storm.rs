@@ -101,7 +101,12 @@ fn storm(length: Duration, renewals: fn(Call)) -> Option<Vec<String>> {
             let (field, host, random) = (&field, rust_host.name(), random.fork());
             threads.spawn(move || {
                 enter(host);
-                deploy_repeatedly(kind, |name| Driver::on_thread(serve, name, TTL), field, random);
+                deploy_repeatedly(
+                    kind,
+                    |name| Driver::on_thread(serve, name, TTL, serde_json::json!({})),
+                    field,
+                    random,
+                );
             });
         }
         for worker in &workers {

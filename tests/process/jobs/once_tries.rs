@@ -73,7 +73,8 @@ fn a_run_that_answers_a_stop_with_0_is_stopped_and_the_next_host_does_the_work()
     for signal in [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT] {
         for (options, reaches_all) in [("", false), ("", true), ("--leave", false)] {
             let slot = signal.as_raw();
-            let mut host = cluster.spawn(&format!("palisade once j --slot {slot} {options} -- sh -c '{POLITE}'"));
+            let mut host =
+                cluster.spawn(&format!("palisade once j --slot {slot} {options} -- sh -c '{POLITE}'"));
             let others = [host.line(), host.line()].map(|pid| Pid::from_raw(pid.parse().expect("a number")));
             if reaches_all {
                 // As a service manager signals, but the wrapper learns of its own signal only after the command's exit.

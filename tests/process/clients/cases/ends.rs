@@ -2,46 +2,42 @@
 
 use serde_json::{Value, json};
 
-use crate::clients::driver::Driver;
+use crate::clients::driver::{Driver, Held};
 use crate::clients::scene::{HOUR, SHORT, Scene};
 use crate::support::until;
 
-for_each_client!(a_close_releases_all, an_exit_releases_all);
+for_each_client!(a_close_ends_the_session_after_the_last_release, an_exit_releases_all);
 for_each_client!(uncrowded; a_tied_crash_releases_all, a_tied_crash_lifts_no_quarantine);
 
-fn releases_all(scene: &Scene, client: &Driver, end: impl FnOnce()) {
+fn releases_all(scene: &Scene, client: &Driver, end: impl FnOnce(Held)) {
     let key = scene.key("k");
-    client.lock(&key);
+    let lock = client.lock(&key);
     client.run("put", json!({ "key": key, "value": "v" }));
     scene.rival().claim(&key);
     scene.until_held_by(&key, &client.owner);
-    end();
+    end(lock);
     scene.until_held_by(&key, "rival");
     until("its session ends", || scene.sessions_of(client).is_empty().then_some(()));
     assert_eq!(scene.post("/v1/keys/get", json!({ "key": key }))["item"], Value::Null);
 }
 
-fn a_close_releases_all(scene: &Scene) {
+fn a_close_ends_the_session_after_the_last_release(scene: &Scene) {
     let client = scene.client(HOUR);
-    let lock = client.lock(&scene.key_beside_k("other"));
-    let closes = scene.meddler.trap("/v1/sessions/close");
-    releases_all(scene, &client, || {
+    releases_all(scene, &client, |lock| {
         let close = client.ask("close", json!({}));
-        let call = closes.next();
-        assert!(!lock.is_valid(), "it believes in a lock that it gives up");
-        call.pass();
+        lock.release_lost();
         close.done();
     });
 }
 
 fn an_exit_releases_all(scene: &Scene) {
     let client = scene.client(HOUR);
-    releases_all(scene, &client, || client.exit());
+    releases_all(scene, &client, |_| client.exit());
 }
 
 fn a_tied_crash_releases_all(scene: &Scene) {
     let client = scene.tied_client(&scene.stage.socket);
-    releases_all(scene, &client, || client.kill());
+    releases_all(scene, &client, |_| client.kill());
 }
 
 fn a_tied_crash_lifts_no_quarantine(scene: &Scene) {

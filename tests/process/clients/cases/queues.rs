@@ -82,10 +82,10 @@ fn many_waiters_on_one_key_are_served_in_order_and_starve_nobody(scene: &Scene) 
     scene.until_held_by(&key, "rival");
     late.release(queued);
     [three, four].into_iter().for_each(|waiter| take_turn(waiter, 2));
-    five.done();
-    client.run("close", json!({}));
-    // The close may free the key before it has ended the last waiter.
-    rest.into_iter().filter_map(|waiter| waiter.end().ok()).for_each(|lock| assert!(!lock.is_valid()));
+    let (last, close) = (five.done(), client.ask("close", json!({})));
+    rest.into_iter().for_each(|waiter| drop(waiter.outcome().expect_err("a wait outlasts the grace")));
+    last.release_lost();
+    close.done();
     scene.until_claims(&key, 0, 0);
 }
 

@@ -89,9 +89,10 @@ fn a_session_that_has_ended_is_replaced_under_a_new_secret(scene: &Scene) {
     scene.close_session_of(&key(1, "k"));
     let next = client.lock(&key(1, "k"));
     assert!(next.is_valid() && kept.is_valid() && !lost.is_valid());
-    [1, 2].into_iter().for_each(|shard| drop(client.lock(&key(shard, "later"))));
+    let later = [1, 2].map(|shard| client.lock(&key(shard, "later")));
     assert_ne!(secret(key(1, "later")), secret(key(1, "k")));
     assert_eq!(secret(key(1, "later")), secret(key(2, "later")));
+    later.into_iter().chain([kept, next]).for_each(|lock| lock.release());
     client.run("close", json!({}));
     until("the sessions of both secrets end", || scene.sessions_of(&client).is_empty().then_some(()));
 }
@@ -153,16 +154,18 @@ fn locks_in_three_shards<'a>(scene: &Scene, client: &'a Driver, name: &str) -> [
     [3, 0, 1].map(|shard| client.lock(&scene.key_in(shard, name)))
 }
 
-fn ends_all_sessions(scene: &Scene, client: &Driver, end: impl FnOnce()) {
-    locks_in_three_shards(scene, client, "k");
-    end();
+fn ends_all_sessions(scene: &Scene, client: &Driver, end: impl FnOnce([Held; 3])) {
+    end(locks_in_three_shards(scene, client, "k"));
     (0..4).for_each(|shard| scene.until_claims(&scene.key_in(shard, "k"), 0, 0));
     assert_eq!(scene.sessions_of(client), [] as [Value; 0]);
 }
 
 fn a_close_reaches_all_sessions(scene: &Scene) {
     let client = scene.client(HOUR);
-    ends_all_sessions(scene, &client, || drop(client.run("close", json!({}))));
+    ends_all_sessions(scene, &client, |locks| {
+        locks.iter().for_each(Held::release);
+        client.run("close", json!({}));
+    });
 }
 
 fn a_tie_reaches_the_sessions_that_came_after_it(scene: &Scene) {
@@ -171,5 +174,5 @@ fn a_tie_reaches_the_sessions_that_came_after_it(scene: &Scene) {
     locks_in_three_shards(scene, &client, "evicted");
     scene.evict(&client);
     until("all its sessions end", || scene.sessions_of(&client).is_empty().then_some(()));
-    ends_all_sessions(scene, &client, || client.kill());
+    ends_all_sessions(scene, &client, |_| client.kill());
 }

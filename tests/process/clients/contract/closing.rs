@@ -1,135 +1,54 @@
-//! A close waits a limited time for all open blocks, and never hands over a lock whose block still runs.
+//! The closing rule: work that ends before the signal counts, later work does not, and no key passes on under its work.
 
-use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::relay::Fate;
-use super::row::{Flavour, Rival, Row};
+use super::row::{Flavour, Row};
 use crate::clients::driver::{Asked, Driver, Held};
-use crate::clients::meddler::{ACQUIRE, CAMPAIGN};
+use crate::clients::meddler::ACQUIRE;
+use crate::clients::scene::HOUR;
+use crate::support::until;
 
 rows!(
-    a_close_waits_for_every_block_and_then_frees_all,
+    the_client_works_as_usual_until_the_last_lock_or_job_has_ended,
+    a_close_has_a_grace_by_default,
+    no_job_starts_during_a_close_and_its_call_fails_only_at_the_signal,
+    leaders_and_registrations_do_not_delay_the_signal,
+    a_lost_handle_does_not_delay_a_close,
+    work_that_ends_after_the_signal_can_write_but_has_failed,
     a_close_that_gives_up_frees_nothing_until_the_last_block_ends,
     a_run_that_a_close_stops_uses_no_attempt,
-    a_job_that_needs_locks_for_too_long_is_stopped_in_time_to_keep_its_attempt,
-);
-// A close cancels the jobs of asyncio and async Rust.
-rows!(
-    [python_sync PythonSync, node Node, go Go, java Java, rust_blocking RustBlocking];
-    a_job_gets_its_locks_during_a_close_and_is_not_repeated,
-    waits_for_locks_go_on_until_the_last_job_ends_and_repeat_no_job,
-    a_job_is_no_success_if_the_close_has_failed_a_call_that_may_be_its_own,
 );
 
-const CLOSE_TIME: Duration = Duration::from_secs(10);
+/// The default grace, and also the time that work has to stop after the grace.
+const FIVE_SECONDS: Duration = Duration::from_secs(5);
 
-/// A block of each kind that can go on after it is told to stop, and its key.
-fn open_blocks<'a>(row: &Row, client: &'a Driver) -> Vec<(Held<'a>, String)> {
-    let [wrapped, job, led] = ["wrapped", "job", "led"].map(|name| row.key(name));
-    let mut blocks = vec![(client.begin("wrap", row.stubborn(&wrapped)), wrapped)];
-    if row.flavour != Flavour::RustAsync {
-        blocks.push((client.begin("job", json!({ "key": job, "slot": "a" })), job));
-        blocks.push((client.begin("lead", json!({ "key": led, "value": "v", "work": "steered" })), led));
-    }
-    blocks
+fn job(key: &str) -> Value {
+    json!({ "key": key, "slot": "a" })
 }
 
-fn a_close_waits_for_every_block_and_then_frees_all(row: &Row) {
-    let (client, [plain, busy]) = (row.client(), ["plain", "busy"].map(|name| row.key(name)));
-    let (blocks, handle) = (open_blocks(row, &client), client.lock(&plain));
-    row.rival().lock(&busy);
-    let mut waiter = Some(client.wait_for(&busy));
-    row.until_waiting(&busy);
-
-    let closes = [(); 2].map(|()| client.ask("close", json!({})));
-    blocks.iter().for_each(|(block, _)| block.until_told());
-    for (at, (block, key)) in blocks.iter().enumerate() {
-        // The last block is not a job, so the wait must fail while that block is still running.
-        if let Some(waiter) = waiter.take_if(|_| at + 1 == blocks.len()) {
-            waiter.outcome().expect_err("a wait outlasts the jobs");
-        }
-        assert!(row.is_held(key) && handle.is_valid(), "a lock ended while {key} ran");
-        block.finish("write");
-        row.until_free(key);
-        assert_eq!(row.stored(key), "written");
-    }
-    for close in closes.into_iter().rev() {
-        close.done();
-        assert!(!row.is_held(&plain), "a close returned before the keys were free");
-    }
-    // Work that returns after it has seen the signal may be only half done.
-    blocks[0].0.ended().outcome().expect_err("work that was cut short has succeeded");
-    assert!(blocks.get(1).is_none_or(|(_, job)| row.result_of(job) != "done"));
+fn lead(key: &str) -> Value {
+    json!({ "key": key, "value": "v", "work": "steered" })
 }
 
-/// The three closes share one scenario, because each runs into the time limit.
-fn a_close_that_gives_up_frees_nothing_until_the_last_block_ends(row: &Row) {
-    let outage = row.behind_another_relay();
-    let stranded = outage.client();
-    stranded.lock(&outage.key("k"));
-    outage.relay.inject(|_| Fate::Lose);
-    let in_outage = stranded.ask("close", json!({}));
-
-    let (client, plain) = (row.client(), row.key("plain"));
-    let (blocks, handle) = (open_blocks(row, &client), client.lock(&plain));
-    let closer = client.begin("wrap", row.stubborn(&row.key("closer")));
-    closer.finish("close");
-    client.ask("close", json!({})).answer();
-    closer.ended().answer();
-    assert!(!handle.is_valid(), "a lock that is no longer renewed counts as valid");
-    for (block, key) in &blocks {
-        if row.flavour.language().is_some() {
-            client.until_logged(key);
-        }
-        assert!(row.is_held(key) && row.is_held(&plain), "a lock was released while {key} ran");
-        block.finish("return");
-        block.ended().answer();
-    }
-    blocks.iter().map(|(_, key)| key).chain([&plain]).for_each(|key| row.until_free(key));
-    in_outage.answer();
-}
-
-fn a_run_that_a_close_stops_uses_no_attempt(row: &Row) {
-    // A slot has two attempts.
-    for _ in 0..3 {
-        let client = row.client();
-        let run = client.begin("job", json!({ "key": row.key("job"), "slot": "a" }));
-        let close = client.ask("close", json!({}));
-        run.until_told();
-        run.ask("finish", json!({ "how": "stop" })).answer();
-        close.done();
-    }
-}
-
-fn blind_job(key: &str) -> serde_json::Value {
-    json!({ "key": key, "slot": "a", "blind": true })
-}
-
-/// A campaign that waits. It fails as soon as a close begins, which counts only against jobs that are older.
-fn standby<'a>(row: &Row, client: &'a Driver) -> Asked<'a> {
-    let key = row.key(&format!("election-of-{}", client.owner));
-    let campaign = json!({ "key": key, "value": "v" });
-    row.rival().send(CAMPAIGN, campaign.clone());
-    let standby = client.ask("elect", campaign);
+/// Returns when the close has begun, which shows in a waiting job that leaves the queue. Also returns that job.
+fn begin_close<'a>(row: &Row, client: &'a Driver) -> (Asked<'a>, Held<'a>) {
+    let key = row.key("standby");
+    row.rival().send("/v1/jobs/once", job(&key));
+    let standby = client.ask("job", job(&key)).done();
     row.until_waiting(&key);
-    standby
-}
-
-/// Returns when the close has begun, without looking at any signal to stop.
-fn begin_close<'a>(client: &'a Driver, standby: Asked) -> Asked<'a> {
     let close = client.ask("close", json!({}));
-    standby.outcome().expect_err("a campaign outlasts the close");
-    close
+    until("the job leaves the queue", || (row.describe(&key)["waiting"] == 0).then_some(()));
+    (close, standby)
 }
 
-/// A wait of each kind for keys that the rival holds, including one in the client's own queue.
-fn waits<'a>(row: &Row, client: &'a Driver, rival: &Rival, name: &str) -> Vec<Asked<'a>> {
+/// A wait of each kind for keys that a rival holds, including one in the client's own queue.
+fn waits<'a>(row: &Row, client: &'a Driver) -> Vec<Asked<'a>> {
     let [free, set, read, pool, crowded] =
-        ["free", "set", "read", "pool", "crowded"].map(|kind| row.key(&format!("{name}-{kind}")));
-    let busy = [&set, &read, &crowded];
+        ["free", "set", "read", "pool", "crowded"].map(|kind| row.key(kind));
+    let (rival, busy) = (row.rival(), [&set, &read, &crowded]);
     busy.iter().for_each(|key| drop(rival.lock(key)));
     rival.send(ACQUIRE, json!({ "key": pool, "resource": format!("test://{pool}"), "of": 1 }));
     let mut waits = vec![client.ask("lock", json!({ "key": pool, "of": 1 }))];
@@ -147,75 +66,177 @@ fn assert_first_attempt_is_left(row: &Row, job: &str) {
     assert_eq!(next["state"], "granted", "after a run that is {state}: {next}");
 }
 
-fn a_job_gets_its_locks_during_a_close_and_is_not_repeated(row: &Row) {
-    let (client, job) = (row.client(), row.key("job"));
-    let standby = standby(row, &client);
-    let run = client.begin("job", blind_job(&job));
-    let close = begin_close(&client, standby);
-    let next = client.ask("job", blind_job(&row.key("next"))).done();
-    client.lock(&row.key("customer")).release();
-    client.ask("lock_all", json!({ "keys": [row.key("a"), row.key("b")] })).done().release();
-    run.finish("return");
-    run.ended().done();
-    close.done();
-    assert_eq!(row.result_of(&job), "done");
-    next.ended().outcome().expect_err("a job has started during the close");
-}
-
-fn waits_for_locks_go_on_until_the_last_job_ends_and_repeat_no_job(row: &Row) {
-    let (client, leaving, jobs) = (row.client(), row.rival(), ["first", "last"].map(|name| row.key(name)));
-    let standby = standby(row, &client);
-    let [first, last] = jobs.each_ref().map(|job| client.begin("job", blind_job(job)));
-    let (lucky, hopeless) =
-        (waits(row, &client, &leaving, "lucky"), waits(row, &client, &row.rival(), "hopeless"));
-    let close = begin_close(&client, standby);
-    first.finish("return");
-    first.ended().done();
-    leaving.close();
-    // The callers of one key can get their turns in any order.
-    thread::scope(|scope| lucky.into_iter().for_each(|wait| drop(scope.spawn(|| wait.done().release()))));
-    last.finish("return");
-    last.ended().done();
-    for wait in hopeless {
-        wait.outcome().expect_err("a wait outlasts the jobs");
+/// Each kind of block is the last one once. The steered work watches its signal, which must not matter.
+fn the_client_works_as_usual_until_the_last_lock_or_job_has_ended(row: &Row) {
+    for last in 0..4 {
+        let row = &row.behind_another_relay();
+        let (client, rival, key) = (row.client_with_grace(HOUR), row.rival(), |name| row.key(name));
+        let leader = client.begin("lead", lead(&key("led")));
+        let mut blocks = vec![
+            (client.begin("wrap", json!({ "key": key("wrapped") })), "finish"),
+            (client.begin("job", job(&key("job"))), "finish"),
+            (client.lock(&key("handle")), "release"),
+        ];
+        rival.lock(&key("late"));
+        let (late, hopeless) = (client.wait_for(&key("late")), waits(row, &client));
+        let (close, _) = begin_close(row, &client);
+        rival.close();
+        blocks.push((late.done(), "release"));
+        blocks.rotate_left(last);
+        for (block, end) in blocks {
+            client.ask("lock_all", json!({ "keys": [key("a"), key("b")] })).done().release();
+            assert_eq!(row.describe(&key("read"))["waiting"], 1, "a wait has ended before the signal");
+            if end == "finish" {
+                block.finish("write");
+                block.ended().done();
+            } else {
+                assert!(block.is_valid());
+                block.release();
+            }
+        }
+        leader.until_told();
+        hopeless.into_iter().for_each(|wait| drop(wait.outcome().expect_err("a wait outlasts the signal")));
+        leader.ask("finish", json!({ "how": "return" })).answer();
+        close.done();
+        assert_eq!(row.result_of(&key("job")), "done");
+        assert!(["led", "wrapped", "handle", "late", "free"].iter().all(|name| !row.is_held(&key(name))));
     }
-    close.done();
-    assert_eq!(jobs.map(|job| row.result_of(&job)), ["done", "done"]);
 }
 
-/// One job lets the error of its lock pass, and the other job swallows it.
-fn a_job_that_needs_locks_for_too_long_is_stopped_in_time_to_keep_its_attempt(row: &Row) {
+fn a_close_has_a_grace_by_default(row: &Row) {
     row.until_conclusive(|row| {
-        let (client, busy, ends) = (row.client(), row.key("busy"), ["fail", "return"]);
-        row.rival().lock(&busy);
-        let standby = standby(row, &client);
-        let runs = ends.map(|how| (client.begin("job", blind_job(&row.key(how))), how));
-        let (older, began) = (waits(row, &client, &row.rival(), "older"), Instant::now());
-        let close = begin_close(&client, standby);
-        for wait in older.into_iter().chain([client.wait_for(&busy)]) {
-            wait.outcome().expect_err("a wait outlasts the close");
-        }
-        client
-            .wait_for(&row.key("customer"))
-            .outcome()
-            .expect_err("a lock is granted after the waits failed");
-        runs.iter().for_each(|(run, how)| drop(run.ask("finish", json!({ "how": how })).answer()));
-        for (run, _) in runs {
-            run.ended().outcome().expect_err("a job that was cut short has succeeded");
-        }
-        (began.elapsed() < CLOSE_TIME).then(|| {
+        let (client, key) = (row.client(), row.key("job"));
+        let (run, began) = (client.begin("job", job(&key)), Instant::now());
+        let (close, _) = begin_close(row, &client);
+        run.ask("finish", json!({ "how": "return" })).answer();
+        let outcome = run.ended().outcome();
+        (began.elapsed() < FIVE_SECONDS).then(|| {
             close.done();
-            ends.iter().for_each(|job| assert_first_attempt_is_left(row, &row.key(job)));
+            assert!(outcome.is_ok() && row.result_of(&key) == "done", "{outcome:?}");
         })
     });
 }
 
-fn a_job_is_no_success_if_the_close_has_failed_a_call_that_may_be_its_own(row: &Row) {
-    let (client, job) = (row.client(), row.key("job"));
-    let run = client.begin("job", blind_job(&job));
-    let close = begin_close(&client, standby(row, &client));
-    run.finish("return");
-    run.ended().outcome().expect_err("a job that was cut short has succeeded");
+/// A block that caught the error of such a call could end half done, and would count as a success.
+fn no_job_starts_during_a_close_and_its_call_fails_only_at_the_signal(row: &Row) {
+    let (client, key) = (row.client_with_grace(HOUR), row.key("next"));
+    let handle = client.lock(&row.key("handle"));
+    let (close, standby) = begin_close(row, &client);
+    let next = client.ask("job", job(&key)).done();
+    let ends =
+        [&standby, &next].map(|job| client.commands.post("ended", json!({ "name": job.name })).unwrap());
+    client.lock(&row.key("other")).release();
+    assert!(ends.iter().all(|id| client.commands.is_unanswered(*id)), "a call has failed before the signal");
+    handle.release();
+    for job in [standby, next] {
+        job.ended().outcome().expect_err("a job has run during the close");
+    }
     close.done();
-    assert_first_attempt_is_left(row, &job);
+    assert_eq!(row.post("/v1/jobs/runs", json!({ "key": key }))["items"], json!([]));
+}
+
+fn leaders_and_registrations_do_not_delay_the_signal(row: &Row) {
+    let client = row.client_with_grace(HOUR);
+    let [led, elected, member] = ["led", "elected", "member"].map(|name| row.key(name));
+    let leader = client.begin("lead", lead(&led));
+    let handle = client.ask("elect", json!({ "key": elected, "value": "v" })).done();
+    client.run("put", json!({ "key": member, "value": "v" }));
+    let closes = [(); 2].map(|()| client.ask("close", json!({})));
+    leader.until_told();
+    assert!(!handle.is_valid());
+    if row.flavour != Flavour::RustAsync {
+        assert!(row.is_held(&led), "a leadership has ended under its work");
+        leader.finish("return");
+    }
+    row.until_free(&led);
+    assert!(row.is_held(&elected), "a leadership has ended under its work");
+    handle.release_lost();
+    for close in closes.into_iter().rev() {
+        close.done();
+        assert!(!row.is_held(&elected) && row.stored(&member).is_null(), "a close has returned too early");
+    }
+}
+
+fn a_lost_handle_does_not_delay_a_close(row: &Row) {
+    let client = row.client_with_grace(HOUR);
+    let handle = client.lock(&row.key("k"));
+    row.lose(&client);
+    handle.until_lost();
+    client.run("close", json!({}));
+}
+
+fn work_that_ends_after_the_signal_can_write_but_has_failed(row: &Row) {
+    row.until_conclusive(|row| {
+        let client = row.client_with_grace(Duration::ZERO);
+        let [wrapped, blind, plain] = ["wrapped", "blind", "plain"].map(|name| row.key(name));
+        let (work, handle) = (client.begin("wrap", row.stubborn(&wrapped)), client.lock(&plain));
+        let run = client.begin("job", json!({ "key": blind, "slot": "a", "blind": true }));
+        let (hopeless, began) = (waits(row, &client), Instant::now());
+        let close = client.ask("close", json!({}));
+        work.until_told();
+        assert!(!handle.is_valid() && row.is_held(&wrapped) && row.is_held(&plain));
+        for wait in hopeless.into_iter().chain([client.wait_for(&row.key("new"))]) {
+            wait.outcome().expect_err("a lock is granted after the signal");
+        }
+        let checkpoint = handle.ask("set_note", json!({ "value": "halfway" })).outcome();
+        work.finish("write");
+        run.ask("finish", json!({ "how": "return" })).answer();
+        work.ended().outcome().expect_err("work that may be half done has succeeded");
+        run.ended().outcome().expect_err("a job that may be half done has succeeded");
+        handle.ask("release", json!({})).fails("lost");
+        let closed = close.outcome();
+        (began.elapsed() < FIVE_SECONDS).then(|| {
+            assert!(checkpoint.is_ok() && closed.is_ok(), "{checkpoint:?}, {closed:?}");
+            assert!(row.stored(&wrapped) == "written" && !row.is_held(&wrapped) && !row.is_held(&plain));
+            assert_first_attempt_is_left(row, &blind);
+        })
+    });
+}
+
+/// The three closes share one scenario, because each runs into the time limit.
+fn a_close_that_gives_up_frees_nothing_until_the_last_block_ends(row: &Row) {
+    let outage = row.behind_another_relay();
+    let stranded = outage.client();
+    stranded.lock(&outage.key("k")).release();
+    outage.relay.inject(|_| Fate::Lose);
+    let in_outage = stranded.ask("close", json!({}));
+
+    let client = row.client_with_grace(Duration::ZERO);
+    let [wrapped, run, led, plain] = ["wrapped", "job", "led", "plain"].map(|name| row.key(name));
+    let mut blocks = vec![(client.begin("wrap", row.stubborn(&wrapped)), wrapped)];
+    if row.flavour != Flavour::RustAsync {
+        blocks.extend([(client.begin("job", job(&run)), run), (client.begin("lead", lead(&led)), led)]);
+    }
+    let handle = client.lock(&plain);
+    let closer = client.begin("wrap", row.stubborn(&row.key("closer")));
+    closer.finish("close");
+    client.ask("close", json!({})).answer();
+    closer.ended().answer();
+    for (block, key) in &blocks {
+        if row.flavour.language().is_some() {
+            client.until_logged(key);
+        }
+        assert!(row.is_held(key), "{key} was released under its work");
+        block.finish("return");
+        block.ended().answer();
+    }
+    assert!(
+        row.is_held(&plain) && !handle.is_valid(),
+        "a lock without a callback was released under its work"
+    );
+    handle.release_lost();
+    blocks.iter().map(|(_, key)| key).chain([&plain]).for_each(|key| row.until_free(key));
+    in_outage.answer();
+}
+
+fn a_run_that_a_close_stops_uses_no_attempt(row: &Row) {
+    row.until_conclusive(|row| {
+        let (client, key) = (row.client_with_grace(Duration::ZERO), row.key("job"));
+        let (run, began) = (client.begin("job", job(&key)), Instant::now());
+        let close = client.ask("close", json!({}));
+        run.until_told();
+        run.ask("finish", json!({ "how": "stop" })).answer();
+        close.answer();
+        (began.elapsed() < FIVE_SECONDS).then(|| assert_first_attempt_is_left(row, &key))
+    });
 }

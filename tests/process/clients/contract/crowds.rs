@@ -3,20 +3,39 @@
 use serde_json::json;
 
 use super::row::Row;
+use crate::support::shell::has;
 use crate::support::until;
 
-rows!(all_readers_join_the_queue_and_give_way_to_other_keys);
+rows!(a_grant_reaches_the_last_of_more_than_a_thousand_waiters, a_call_past_the_cap_fails_immediately);
 
-fn all_readers_join_the_queue_and_give_way_to_other_keys(row: &Row) {
-    let (client, writer, key) = (row.client(), row.rival(), row.key("k"));
-    writer.lock(&key);
-    let readers = Vec::from_iter((0..100).map(|_| client.ask_lock(&key, true, None)));
-    until("all readers wait in the cluster", || (row.describe(&key)["waiting"] == 100).then_some(()));
-    // With the readers' key, these are the 1,000 keys that a client may have.
-    let others = Vec::from_iter((0..999).map(|n| row.key(&n.to_string())));
-    let sets = Vec::from_iter(others.chunks(37).map(|keys| client.ask("lock_all", json!({ "keys": keys }))));
-    let sets = Vec::from_iter(sets.into_iter().map(|set| set.done()));
-    sets[..6].iter().for_each(|set| set.release());
+fn a_grant_reaches_the_last_of_more_than_a_thousand_waiters(row: &Row) {
+    let (client, [writer, holder], [read, last]) =
+        (row.client(), [(); 2].map(|()| row.rival()), ["read", "last"].map(|name| row.key(name)));
+    writer.lock(&read);
+    holder.lock(&last);
+    let readers = Vec::from_iter((0..1_050).map(|_| client.ask_lock(&read, true, None)));
+    until("all readers wait in the cluster", || (row.describe(&read)["waiting"] == 1_050).then_some(()));
+    let waiter = client.wait_for(&last);
+    row.until_waiting(&last);
+    holder.close();
+    waiter.done();
     writer.close();
     readers.into_iter().for_each(|reader| drop(reader.done()));
+}
+
+/// The cap is the cluster's, so a library must not assume its value.
+fn a_call_past_the_cap_fails_immediately(row: &Row) {
+    let row = row.at_its_own_node();
+    row.operate("palisade limits set keys-per-session=20");
+    let (client, [read, pool, other]) = (row.client(), ["read", "pool", "other"].map(|name| row.key(name)));
+    let calls =
+        [json!({ "key": read, "shared": true }), json!({ "key": pool, "of": 100 }), json!({ "key": other })];
+    let mut held = Vec::from_iter((0..20).map(|n| client.ask("lock", calls[n % 2].clone()).done()));
+    let refused = Vec::from_iter((0..60).map(|n| client.ask("lock", calls[n % 3].clone())));
+    for call in refused.into_iter().chain([client.ask("lock_all", json!({ "keys": [other] }))]) {
+        has(&call.fails("other"), "session is full");
+    }
+    assert!(held.iter().all(|lock| lock.is_valid()));
+    held.pop().expect("a lock").release();
+    client.lock(&other);
 }

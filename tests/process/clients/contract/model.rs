@@ -234,9 +234,12 @@ impl<'a> Model<'a> {
 
     fn close(&mut self, caller: usize) -> Verdict {
         eprintln!("the client of {caller} is closed");
-        self.client(caller).run("close", json!({}));
+        let close = self.client(caller).ask("close", json!({}));
+        let levels = self.take_levels_beside(caller);
+        levels.iter().for_each(|level| level.handle.release_lost());
+        close.done();
         self.clients[caller % 2] = self.clients[0].max(self.clients[1]) + 1;
-        for Level { claim, handle } in self.take_levels_beside(caller) {
+        for Level { claim, handle } in levels {
             require(!handle.is_valid(), Step::Close, || format!("{claim:?} is still valid"))?;
         }
         self.check(Step::Close)

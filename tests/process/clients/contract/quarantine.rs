@@ -10,7 +10,7 @@ use crate::clients::stage::Proxy;
 use crate::support::shell::has;
 use crate::support::{palisade, until};
 
-rows!(a_lost_session_leaves_its_locks_in_quarantine, a_close_waits_for_a_handle_with_quarantine);
+rows!(a_lost_session_leaves_its_locks_in_quarantine);
 rows!(a_silent_waiter_blocks_neither_a_key_nor_an_election);
 rows!([python_aio PythonAio, rust_async RustAsync]; work_that_the_library_cancels_keeps_its_key);
 rows!(http; a_longest_hold_is_rejected);
@@ -39,21 +39,6 @@ fn a_lost_session_leaves_its_locks_in_quarantine(row: &Row) {
     for key in &keys {
         assert_eq!(row.describe(key)["holders"][0]["standing"], "quarantined", "{key}");
     }
-}
-
-fn a_close_waits_for_a_handle_with_quarantine(row: &Row) {
-    let (client, key) = (row.client(), row.key("k"));
-    let lock = client.ask("lock", with_quarantine(json!({ "key": key }))).done();
-    let work = client.begin("wrap", row.stubborn(&row.key("other")));
-    let close = client.ask("close", json!({}));
-    work.until_told();
-    work.finish("return");
-    work.ended().answer();
-    row.until_free(&row.key("other"));
-    assert!(row.is_held(&key), "the close has freed a lock whose work may still run");
-    lock.ask("release", json!({})).answer();
-    close.done();
-    assert!(!row.is_held(&key));
 }
 
 fn a_longest_hold_is_rejected(row: &Row) {
@@ -88,12 +73,12 @@ fn a_silent_waiter_blocks_neither_a_key_nor_an_election(row: &Row) {
 fn work_that_the_library_cancels_keeps_its_key(row: &Row) {
     let (client, [key, plain]) = (row.client(), ["k", "plain"].map(|name| row.key(name)));
     let work = client.begin("wrap", with_quarantine(json!({ "key": key })));
-    client.lock(&plain);
+    client.run("put", json!({ "key": plain, "value": "v" }));
     let close = client.ask("close", json!({}));
     work.until_told();
     work.ask("finish", json!({ "how": "stop" })).answer();
     close.done();
-    assert!(row.is_held(&key) && !row.is_held(&plain));
+    assert!(row.is_held(&key) && row.stored(&plain).is_null());
 }
 
 #[test]

@@ -119,21 +119,30 @@ impl Row {
     }
 
     pub(super) fn client_with(&self, ttl: Duration) -> Driver {
+        self.client_with_options(ttl, json!({}))
+    }
+
+    pub(super) fn client_with_grace(&self, grace: Duration) -> Driver {
+        self.client_with_options(HOUR, json!({ "close_grace_ms": grace.as_millis() as u64 }))
+    }
+
+    fn client_with_options(&self, ttl: Duration, options: Value) -> Driver {
         if let Some(language) = self.flavour.language() {
-            return self.start(language.driver(), ttl);
+            return self.start_with(language.driver(), ttl, options);
         }
         let (is_blocking, endpoints) =
             (self.flavour == Flavour::RustBlocking, vec![self.relay.address.to_string()]);
         let serve = move |input, output| rust::serve(is_blocking, endpoints, input, output);
-        Driver::on_thread(serve, &unique("client"), ttl)
+        Driver::on_thread(serve, &unique("client"), ttl, options)
     }
 
-    pub(super) fn start(&self, mut driver: Command, ttl: Duration) -> Driver {
-        Driver::start(
-            driver.env("PALISADE_URL", format!("http://{}", self.relay.address)),
-            &unique("client"),
-            ttl,
-        )
+    pub(super) fn start(&self, driver: Command, ttl: Duration) -> Driver {
+        self.start_with(driver, ttl, json!({}))
+    }
+
+    fn start_with(&self, mut driver: Command, ttl: Duration, options: Value) -> Driver {
+        driver.env("PALISADE_URL", format!("http://{}", self.relay.address));
+        Driver::start_with(&mut driver, &unique("client"), ttl, options)
     }
 
     /// A client of the HTTP API with several addresses.
@@ -293,13 +302,6 @@ impl<'a> Held<'a> {
     pub(super) fn events(&self, count: usize) -> Vec<Value> {
         let answer = self.ask("events", json!({ "count": count })).done().answer;
         answer["events"].as_array().cloned().unwrap_or_default()
-    }
-
-    /// Ends a level whose lock is lost. A library may report the loss once more.
-    #[track_caller]
-    pub(super) fn release_lost(&self) {
-        let outcome = self.ask("release", json!({})).outcome();
-        assert!(outcome.as_ref().err().is_none_or(|kind| kind == "lost"), "{outcome:?}");
     }
 }
 

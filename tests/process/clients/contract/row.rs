@@ -128,7 +128,7 @@ impl Row {
 
     fn client_with_options(&self, ttl: Duration, options: Value) -> Driver {
         if let Some(language) = self.flavour.language() {
-            return self.start_with(language.driver(), ttl, options);
+            return self.start(language.driver(), ttl, options);
         }
         let (is_blocking, endpoints) =
             (self.flavour == Flavour::RustBlocking, vec![self.relay.address.to_string()]);
@@ -136,11 +136,7 @@ impl Row {
         Driver::on_thread(serve, &unique("client"), ttl, options)
     }
 
-    pub(super) fn start(&self, driver: Command, ttl: Duration) -> Driver {
-        self.start_with(driver, ttl, json!({}))
-    }
-
-    fn start_with(&self, mut driver: Command, ttl: Duration, options: Value) -> Driver {
+    fn start(&self, mut driver: Command, ttl: Duration, options: Value) -> Driver {
         driver.env("PALISADE_URL", format!("http://{}", self.relay.address));
         Driver::start_with(&mut driver, &unique("client"), ttl, options)
     }

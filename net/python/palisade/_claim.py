@@ -13,18 +13,7 @@ from ._answers import CAMPAIGN, ONCE, PUT, Request
 from ._callers import Block, Caller, current_task, is_on_loop
 from ._cancellation import is_from_library
 from ._core import Core
-from ._errors import (
-    Busy,
-    Error,
-    LockLost,
-    Refused,
-    Unauthenticated,
-    Unavailable,
-    in_doubt,
-    is_session_full,
-    quoted,
-    unhinted,
-)
+from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt, quoted, unhinted
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._local_queue import Place
 from ._outage import Outage
@@ -33,7 +22,6 @@ from ._records import Json, conflict_of, holder_of
 from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
 from ._session import CLOSED, FORCED, Session, Ticket
-from ._waits import DISPLACED
 
 if TYPE_CHECKING:
     from ._futures import ReturnedFuture
@@ -292,8 +280,6 @@ class Claim:
         if timeout:
             place.late_at = self._deadline - min(timeout * 0.75, TURN_TIME)
         self._is_behind = timeout != 0 and queues.join(place, io)
-        if timeout == 0:
-            queues.pacer.asking.add(place)
         if self._is_behind and not place.is_admitted:
             self._explain(None, now())
             await self._until_admitted(io, place)
@@ -401,7 +387,7 @@ class Claim:
         """Asks under one ticket after the other."""
         misses, last_try = 0, max(self._deadline, now() + GRACE)
         while True:
-            ticket, was_ready, sent = None, False, now()
+            ticket, was_ready = None, False
             try:
                 self._check_wanted()
                 shards = self.core.shards
@@ -415,11 +401,7 @@ class Claim:
                     raise session.failure()
                 if self.outage:
                     self.outage.end()
-                if fields.get("shared") and now() < self._deadline and not session.room.admits_reader(self.key):
-                    ticket.finish()
-                    await session.room.wait(io, self.key, self._wait_ended, self._deadline)
-                    continue
-                session.room.enter(session.draw(ticket).number, self.key)
+                session.draw(ticket)
                 # The end of the program or of the wait may have passed over the ticket while it had no number.
                 self._check_wanted()
                 if answer := await (self._put if self.path == PUT else self._queue)(io, ticket, fields):
@@ -433,11 +415,6 @@ class Claim:
                 if ticket is None:
                     raise
                 code = error.code if isinstance(error, Refused) else ""
-                if isinstance(error, Refused) and code == "limit_reached":
-                    session.room.forget(ticket.number)
-                    ticket.abandon()
-                    await self._until_room(io, session, error, sent, last_try)
-                    continue
                 misses += 1
                 if isinstance(error, Refused) and code == "ticket_finished":
                     # The real answer was missed, and a new ticket gets it.
@@ -464,25 +441,6 @@ class Claim:
                 ticket.abandon()
                 await io.wait(self.stop, now() + jitter(0.02 * min(misses - 1, 25)))
             ticket.abandon()
-
-    async def _until_room(self, io: Io, session: Session, error: Refused, sent: float, last_try: float) -> None:
-        """Raises the error, unless the limit was reached only because keys have several callers."""
-        room = session.room
-        room.hear(error)
-        # Readers can also fill the queue of their key.
-        if room.has(self.key) and (is_session_full(error.problem) or self.fields.get("shared")):
-            until = self._deadline
-        elif room.is_taken_by_extras(error, sent) and (
-            room.displace_extra(session.waits.displace) or not room.has_stalled_since(self.began_at)
-        ):
-            until = last_try
-        else:
-            raise error
-        if now() >= until:
-            raise Busy(
-                f"timed out while {quoted(self.key)} waited behind other callers of this client: {error}"
-            ) from None
-        await room.wait(io, self.key, self._wait_ended, until)
 
     async def _new_ticket(self, io: Io, shard: int | None) -> Ticket | None:
         core, deadline = self.core, self._deadline
@@ -523,8 +481,6 @@ class Claim:
                 self.outage.end()
             while answer["state"] == "queued":
                 self._queued = answer
-                if self._place:
-                    self.core.queues.note_queued(self._place)
                 if now() >= self._deadline:
                     try:
                         await ticket.withdraw(io, session.terms(now(), now() + HURRY))
@@ -538,10 +494,6 @@ class Claim:
                 raise
             ticket.finish()
             raise self._busy(error.problem) from None
-        if answer is DISPLACED or (self._place and self._place.is_paced and not await self._until_round(io, ticket)):
-            await ticket.withdraw(io, self._terms(self._wait_ended))
-            await session.room.wait(io, self.key, self._wait_ended, self._deadline)
-            return None
         if answer["state"] == "granted":
             # If a persistent session is overdue, the key may have passed to another holder since this answer.
             is_ready = session.is_ready or await session.until_ready(io, self._terms(self._wait_ended))
@@ -554,24 +506,6 @@ class Claim:
         ticket.finish()
         return answer
 
-    async def _until_round(self, io: Io, ticket: Ticket) -> bool:
-        """Returns False if a granted reader has to give way. If its time ends first, it starts anyway."""
-        place, held_back, ended = self._place, ticket.session.room.held_back, self._wait_ended
-        assert place is not None
-        assert place.bell is not None
-
-        def is_over() -> bool:
-            return ended.is_set or bool(self._interruption) or ticket.number not in held_back
-
-        try:
-            held_back[ticket.number] = place.bell
-            ended.listen(place.bell.ring)
-            await self.core.queues.pacer.wait(io, place, place.bell, self._deadline, is_over)
-            return held_back.pop(ticket.number, None) is not None
-        finally:
-            held_back.pop(ticket.number, None)
-            ended.forget(place.bell.ring)
-
     async def _wait(self, io: Io, ticket: Ticket, fields: Json) -> Json:
         """Returns the next answer of a queued claim. At the deadline it asks again, to name the present holder."""
         session = ticket.session
@@ -579,7 +513,7 @@ class Claim:
             claim = Request(self.path, {"ticket": ticket.number, **fields})
             stop = self._wait_ended
             if grant := await session.waits.wait(io, session, claim, stop, self._deadline, self._abandon_if_orphaned):
-                if "of" in fields and grant is not DISPLACED and grant["key"] != self.key:
+                if "of" in fields and grant["key"] != self.key:
                     grant.update(place=int(grant["key"].rpartition("#")[2]), of=self._queued.get("of"))
                 return grant
         elif answer := await self._poll(io, ticket, fields, NEVER):

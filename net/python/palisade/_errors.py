@@ -161,14 +161,10 @@ def in_doubt(key: str, cause: object, kind: type[Error] = Unavailable) -> Error:
     return error
 
 
-def is_session_full(problem: Json) -> bool:
-    return problem.get("code") == "limit_reached" and problem.get("cause") == "keys_per_session"
-
-
 def refusal(problem: Json) -> Refused:
     code = str(problem["code"])
     detail = str(problem.get("detail") or code)
-    if is_session_full(problem):
+    if code == "limit_reached" and problem.get("cause") == "keys_per_session":
         detail = with_hint(detail, "release some keys, or use an additional client")
     if code == "no_route":
         detail = with_hint(detail, "check the URL")

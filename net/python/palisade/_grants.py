@@ -6,6 +6,9 @@ from ._callers import Caller
 from ._claim import Claim
 from ._errors import quoted
 
+# Up to so many open grants of one object are reviewed at each new grant.
+FEW = 64
+
 
 class Grants:
     """The grants that were taken through one object.
@@ -19,6 +22,8 @@ class Grants:
         self.own = own
         self._open: dict[Claim, None] = {}
         self._last: Claim | None = None
+        # How many were open after the last review.
+        self._reviewed = 0
         # The last block that raised or lost its key. Threads that it has started may still be working.
         self._cut_short: Claim | None = None
         # The last grant that came while another caller had not yet released a lost one. That caller may still work.
@@ -33,11 +38,14 @@ class Grants:
 
     def add(self, claim: Claim) -> None:
         claim.caller.latest[self], claim.previous = claim, None
-        for earlier in self._held() if self._open else ():
-            if earlier.caller is claim.caller and not earlier.is_block and not earlier.remaining():
-                self._open.pop(earlier, None)
-            elif not earlier.is_block and earlier.why_lost():
-                self._after_loss = claim
+        # A crowd is reviewed only when it has doubled or lost its keys, so that the time stays linear.
+        if self._last and (not FEW < len(self._open) < 2 * self._reviewed or self._last.why_lost()):
+            for earlier in self._held():
+                if earlier.caller is claim.caller and not earlier.is_block and not earlier.remaining():
+                    self._open.pop(earlier, None)
+                elif not earlier.is_block and earlier.why_lost():
+                    self._after_loss = claim
+            self._reviewed = len(self._open)
         self._open[claim] = None
         self._last = claim
 

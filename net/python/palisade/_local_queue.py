@@ -1,7 +1,7 @@
 """Queues the callers of a client that want the same key.
 
 Only the first few send their claims. So they use little of the session's limit, and other processes get their turns.
-Consecutive readers that have to wait all send their claims, because they share one turn.
+Consecutive readers all send their claims, because they share one turn.
 """
 
 from __future__ import annotations
@@ -11,39 +11,22 @@ from collections import OrderedDict
 from collections.abc import Callable
 
 from ._io import NEVER, Bell, Io, Loop, now
-from ._pacer import Pacer
 
 # How many claims wait in the cluster for one key, so that the next holder is there when the key is released.
 AHEAD = 2
-AHEAD_SHARED = 16
-AHEAD_READERS = 1000
-# How many of those, on all keys together, may be behind another claim of this client. Readers do not count.
-EXTRAS_MAX = 64
+AHEAD_IN_POOL = 16
 
 
 class Place:
     """The position of one caller, from when it asks until it has given the key up."""
 
-    __slots__ = (
-        "abandon",
-        "bell",
-        "failure",
-        "is_admitted",
-        "is_paced",
-        "is_reader",
-        "is_shared",
-        "late_at",
-        "loop",
-        "name",
-    )
+    __slots__ = ("abandon", "bell", "failure", "is_admitted", "is_reader", "is_shared", "late_at", "loop", "name")
 
     def __init__(self, name: object, is_shared: bool, loop: Loop | None, abandon: Callable[[], object]) -> None:
         self.name = name
         self.is_shared = is_shared
         # Whether it wants a shared lock, as opposed to a place in a pool.
         self.is_reader = False
-        # Whether it waits for a round of the pacer after its grant.
-        self.is_paced = False
         self.loop = loop
         self.abandon = abandon
         # Only a caller that has to queue has one.
@@ -61,14 +44,14 @@ class Place:
 
 
 class _Line:
-    __slots__ = ("holder", "is_blocked", "queued", "sent")
+    __slots__ = ("holder", "is_shared", "queued", "sent")
 
     def __init__(self) -> None:
         self.queued: OrderedDict[Place, None] = OrderedDict()
         self.sent: set[Place] = set()
         self.holder: Place | None = None
-        # Whether the latest answer has queued a claim. Otherwise readers are paced, so that they fill no session.
-        self.is_blocked = False
+        # Whether the claims that were sent are shared. They are all of one kind.
+        self.is_shared = False
 
 
 class LocalQueues:
@@ -76,20 +59,16 @@ class LocalQueues:
 
     def __init__(self) -> None:
         self._lines: dict[object, _Line] = {}
-        self._extras: set[Place] = set()
-        # The lines that wait only because there are too many extras.
-        self._starved: OrderedDict[_Line, None] = OrderedDict()
         # Re-entrant, because a signal handler or the garbage collector may end a claim.
         self._mutex = _thread.RLock()
-        self.pacer = Pacer(self._mutex)
 
     def join(self, place: Place, io: Io) -> bool:
         """Says whether the claim is behind another one of this client."""
         with self._mutex:
             if (line := self._lines.get(place.name)) is None:
                 line = self._lines[place.name] = _Line()
+                line.is_shared = place.is_shared
                 line.sent.add(place)
-                self.pacer.asking.add(place)
                 place.is_admitted = True
                 return False
             place.bell = io.bell(place.loop)
@@ -100,17 +79,8 @@ class LocalQueues:
             _abandon_orphans(line)
         return True
 
-    def note_queued(self, place: Place) -> None:
-        with self._mutex:
-            self.pacer.asking.discard(place)
-            if line := self._lines.get(place.name):
-                line.is_blocked = True
-                self._admit(line)
-
     def hold(self, place: Place) -> None:
         with self._mutex:
-            if line := self._lines.get(place.name):
-                line.is_blocked = False
             if not place.is_shared:
                 line = self._lines.get(place.name) or self._lines.setdefault(place.name, _Line())
                 line.holder = place
@@ -120,8 +90,6 @@ class LocalQueues:
         with self._mutex:
             if (line := self._lines.get(place.name)) and line.holder is place:
                 line.holder = None
-            if place.is_paced:
-                self.pacer.remove(place)
             self._stop_waiting(place)
 
     def fail(self, place: Place, why: str) -> None:
@@ -142,8 +110,6 @@ class LocalQueues:
             _abandon_orphans(line)
 
     def _stop_waiting(self, place: Place) -> None:
-        self._extras.discard(place)
-        self.pacer.stop_waiting(place)
         if line := self._lines.get(place.name):
             line.sent.discard(place)
             if line.queued:
@@ -151,32 +117,22 @@ class LocalQueues:
                 self._admit(line)
             if not (line.queued or line.sent or line.holder):
                 self._lines.pop(place.name, None)
-                self._starved.pop(line, None)
-        while self._starved and len(self._extras) < EXTRAS_MAX:
-            self._admit(self._starved.popitem(last=False)[0])
 
     def _admit(self, line: _Line) -> None:
         while line.queued:
             first = next(iter(line.queued))
             if first not in line.sent and not (first.is_orphaned or first.failure):
                 if line.sent or line.holder:
-                    most = AHEAD_SHARED if first.is_shared else AHEAD
-                    if len(line.sent) >= (AHEAD_READERS if first.is_reader and line.is_blocked else most):
+                    if not first.is_reader and len(line.sent) >= (AHEAD_IN_POOL if first.is_shared else AHEAD):
                         return
                     if first.late_at < now() < next(reversed(line.queued)).late_at:
                         # A later caller can make use of the turn. This one still asks once, at its deadline.
                         line.queued.pop(first, None)
                         continue
                     # Claims can pass each other on their way, and a reader must not pass a writer.
-                    if next(iter(line.sent.copy()), first).is_shared != first.is_shared:
+                    if line.sent and line.is_shared != first.is_shared:
                         return
-                    if first.is_reader:
-                        first.is_paced = self.pacer.is_needed(first, len(line.sent))
-                    else:
-                        if len(self._extras) >= EXTRAS_MAX and first not in self._extras:
-                            self._starved[line] = None
-                            return
-                        self._extras.add(first)
+                line.is_shared = first.is_shared
                 line.sent.add(first)
             first.is_admitted = True
             _wake(first)

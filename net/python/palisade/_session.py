@@ -14,7 +14,6 @@ from ._lanes import Call, Lanes
 from ._late_releases import LAST_CHANCE, LateReleases
 from ._proxies import ANSWER_TIME, Proxies, Race, Terms
 from ._records import Json
-from ._room import Room
 from ._runtime import INFO, WARNING, Worker, log, persist, spawn
 from ._waits import Waits
 
@@ -119,7 +118,6 @@ class Ticket:
 
     def finish(self) -> None:
         self.session.polling.discard(self)
-        self.session.room.leave(self.number)
         self.session.tickets.discard(self)
 
     def leave_to_quarantine(self) -> None:
@@ -247,7 +245,6 @@ class Session:
         self.tickets: set[Ticket] = set()
         # The claims that wait on requests of their own.
         self.polling: set[Ticket] = set()
-        self.room = Room()
         self.ready = Signal()
         self.ended = Signal()
         self.waits = Waits(proxies.settings.ttl / 3)
@@ -355,6 +352,9 @@ class Session:
             self.end(str(error))
 
     def hear(self, error: Refused) -> None:
+        if self.ended.is_set:
+            # Each call in flight brings the same news, and `end` visits every ticket.
+            return
         if error.code == "cluster_reset":
             self.end(RESET, has_lapsed=True)
         elif error.status == 410:

@@ -17,11 +17,8 @@ from ._records import Json
 from ._runtime import original, spawn
 
 WAIT_MAX = 60.0
-TICKETS_MAX = 1000
 # A new wait ends the previous one. That gets so long to return before a third takes its connection away.
 OVERLAP = 0.1
-# Tells a claim to leave the cluster's queue for now, because another key needs the session's capacity.
-DISPLACED: Json = {"state": "displaced"}
 
 
 class Waiting(Protocol):
@@ -61,7 +58,7 @@ class Waits:
     async def wait(
         self, io: Io, session: Waiting, claim: Request, stop: Signal, deadline: float, on_told: Callable[[], object]
     ) -> Json | None:
-        """Returns the grant of a queued claim, `DISPLACED`, or None if the claim's request is to be repeated."""
+        """Returns the grant of a queued claim, or None if the claim's request is to be repeated."""
         number, waiter = claim.body["ticket"], _Waiter(claim, io.bell(io.loop()), on_told)
         try:
             self._waiters[number] = waiter
@@ -119,12 +116,12 @@ class Waits:
             races[:] = [race for race in races if race is newest or race.is_open]
             if waiters := self._waiters.copy():
                 needed_at = now()
-            if waiters and not (newest and (named.issuperset(waiters) or len(named) == TICKETS_MAX < len(waiters))):
+            if waiters and not (newest and named.issuperset(waiters)):
                 third_at = min(third_at, now() + OVERLAP)
                 if len(races) > 1 and now() >= third_at:
                     races.pop(0).close()
                 if len(races) < 2:
-                    claims = [waiter.request for waiter in waiters.values()][:TICKETS_MAX]
+                    claims = [waiter.request for waiter in waiters.values()]
                     newest, third_at = self._new_race(session, claims), NEVER
                     named = set(newest.request.body["tickets"])
                     races.append(newest)
@@ -148,13 +145,8 @@ class Waits:
         request = Request(WAIT, {"session": session.handle, "tickets": tickets, "wait_ms": self.wait_ms}, claims)
         return Race(session.proxies, request, Terms(self.ended, NEVER, is_wait=True), session.shard)
 
-    def displace(self, number: int) -> bool:
-        """Returns whether the claim was waiting here."""
-        return self._tell(number, DISPLACED)
-
-    def _tell(self, number: int, grant: Json | None) -> bool:
+    def _tell(self, number: int, grant: Json | None) -> None:
         if waiter := self._waiters.pop(number, None):
             waiter.grant, waiter.is_told = grant, True
             waiter.bell.ring()
             waiter.on_told()
-        return waiter is not None

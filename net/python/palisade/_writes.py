@@ -154,10 +154,6 @@ class Write:
         if error.code == "other_shard":
             core.shards.forget()
             return
-        if not call.unanswered and (room := ticket.session.room).is_taken_by_extras(error, call.began):
-            room.hear(error)
-            if room.displace_extra(ticket.session.waits.displace) or not room.has_stalled_since(call.began):
-                return
         # Other refusals can come before the cluster has looked the ticket up.
         if error.code in ("class_mismatch", "owned_by_other"):
             ticket.finish()

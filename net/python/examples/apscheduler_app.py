@@ -4,16 +4,16 @@ from apscheduler.schedulers.blocking import BlockingScheduler
 
 import palisade
 
-jobs = palisade.Client()
+client = palisade.Client()
 scheduler = BlockingScheduler(timezone="Europe/Berlin")
 
 
 @scheduler.scheduled_job("cron", hour=4, misfire_grace_time=600)
-@jobs.once("nightly-report", schedule="0 4 * * *", zone="Europe/Berlin")
+@client.once("nightly-report", schedule="0 4 * * *", zone="Europe/Berlin")
 def report(run: palisade.Run) -> None:
     print("report of", run.slot, "with fence", run.fence, flush=True)
 
 
 if __name__ == "__main__":
-    with jobs:
+    with client:
         scheduler.start()

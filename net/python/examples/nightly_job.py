@@ -2,13 +2,10 @@
 
 import palisade
 
-jobs = palisade.Client()
 
-
-@jobs.once("nightly", slot="day")
+@palisade.once("nightly", slot="day")
 def backup(run: palisade.Run) -> None:
     print("backup of", run.slot, "with fence", run.fence)
 
 
-with jobs:
-    backup()
+backup()

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from ._errors import Failure, Unusable, refusal
-from ._http import Response
 from ._records import Json
 from ._runtime import raise_if_foreign
 
@@ -107,28 +106,24 @@ _SHAPES = {
 
 _decode = json.JSONDecoder().decode
 _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
-_quote = json.encoder.encode_basestring_ascii
 
 
 class Request:
     """The `parts` of a batch are its calls, and those of a wait are the requests of its claims."""
 
-    __slots__ = ("body", "data", "header", "parts", "path", "size", "unanswered")
+    __slots__ = ("body", "data", "job", "parts", "path", "size", "unanswered")
 
     def __init__(self, path: str, body: Json, parts: Sequence[Request] = ()) -> None:
         self.path = path
         self.body = body
         self.parts = parts
-        # A further header line. A call that has one must not go in a batch.
-        self.header = ""
+        # The header `Palisade-Job`. A call that has it must not go in a batch.
+        self.job = ""
         # How many attempts have been sent without a definite rejection. Each of them may have taken effect.
         self.unanswered = 0
         if path == BATCH:
             calls = b",".join([b'{"path":"%b","body":%b}' % (part.path.encode(), part.data) for part in parts])
             self.data: bytes = b'{"calls":[%b]}' % calls
-        elif path == RELEASE and "overheld" not in body:
-            # Half of all calls are releases, and the encoder takes longer to start than this to finish.
-            self.data = f'{{"session":{_quote(body["session"])},"ticket":{body["ticket"]}}}'.encode()
         else:
             # A lone surrogate becomes a JSON escape, which the proxy rejects.
             self.data = _encode(body).encode("utf-8", "backslashreplace")
@@ -153,12 +148,11 @@ def parse(body: bytes | bytearray) -> Json | None:
     return parsed if isinstance(parsed, dict) else None
 
 
-def check_envelope(response: Response, request_id: str) -> bool:
+def check_envelope(named: str, request_id: str) -> bool:
     """Says whether the answer names its request, as every answer of a proxy does."""
-    named = response.fields.get(b"palisade-answer")
-    if named not in (None, request_id.encode()):
+    if named not in ("", request_id):
         raise Failure("the response belongs to another request; hint: disable any cache in front of the proxy")
-    return named is not None
+    return bool(named)
 
 
 def is_real(request: Request, status: int, answer: Any) -> bool:
@@ -274,12 +268,11 @@ def error_of(problem: Json, request: Request) -> Exception:
     return failure
 
 
-def pause_of(response: Response | None, problem: Json | None) -> float:
-    """For how many seconds the server wants no further request."""
-    asked = response.fields.get(b"retry-after", b"").decode("ascii", "ignore") if response else ""
+def pause_of(asked: str, problem: Json | None) -> float:
+    """For how many seconds the server wants no further request. `asked` is the header `Retry-After`."""
     if problem and problem.get("retry_after_ms") is not None:
         pause = min(max(problem["retry_after_ms"], 0), PAUSE_MAX * 1000) / 1000
-    elif not asked or asked.isdigit():
+    elif not asked or asked.isdecimal():
         pause = float(asked or 0)
     else:
         from email.utils import mktime_tz, parsedate_tz

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from typing import Protocol
+import re
+from typing import TYPE_CHECKING, Protocol
 
 from ._answers import (
     BATCH,
@@ -25,12 +26,14 @@ from ._answers import (
 )
 from ._cluster import Cluster
 from ._connection import Connection
-from ._errors import Failure, refusal
-from ._http import Malformed, Response, Unanswered
+from ._errors import Failure, Malformed, Unanswered, refusal
 from ._io import now
 from ._records import Json
 from ._routes import Route, Url
 from ._settings import Settings
+
+if TYPE_CHECKING:
+    from ._http import Exchange
 
 BODY_MAX = 1024 * 1024
 # A grant with a note of 16 KiB, each byte escaped.
@@ -43,6 +46,7 @@ _PAGED = ("/v1/keys/list", "/v1/jobs/runs")
 class Sender(Protocol):
     settings: Settings
     cluster: Cluster
+    new_exchange: type[Exchange]
 
     def on_identified(self, url: Url) -> None: ...
 
@@ -78,8 +82,8 @@ class Attempt:
             self._send()
             return False
         self.body += self.connection.read()
-        response = self.connection.response
-        if response.status == 408 and self.is_reused and b"palisade-answer" not in response.fields:
+        response = self.connection.exchange
+        if response.status == 408 and self.is_reused and not response.header("Palisade-Answer"):
             raise Unanswered
         if len(self.body) > BODY_MAX and (response.status != 200 or len(self.body) > self._body_max()):
             raise Malformed("the response is too large")
@@ -98,13 +102,15 @@ class Attempt:
         if (address := self.route.address) is None:
             return
         settings, endpoint = self._sender.settings, self.route.url.endpoint
-        self._id, data = os.urandom(8).hex(), self.request.data
-        head = (
-            f"POST {endpoint.prefix}{self._path} HTTP/1.1\r\nHost: {endpoint.authority}\r\n"
-            f"Content-Type: application/json\r\nContent-Length: {len(data)}\r\nPalisade-Request: {self._id}\r\n"
-            f"Accept-Encoding: identity\r\n{self._sender.cluster.header}{settings.authorization()}"
-            f"{self.request.header}\r\n"
-        )
+        self._id = os.urandom(8).hex()
+        headers = {"Host": endpoint.authority, "Content-Type": "application/json", "Palisade-Request": self._id}
+        if cluster := self._sender.cluster.header:
+            headers["Palisade-Cluster"] = cluster
+        if authorization := settings.authorization():
+            headers["Authorization"] = authorization
+        if job := self.request.job:
+            headers["Palisade-Job"] = job
+        exchange = self._sender.new_exchange(endpoint.prefix + self._path, headers, self.request.data)
         self.connection = self.route.take(self._path in (OPEN, RENEW)) if self.is_reused else None
         if self.connection is None:
             self.is_reused = False
@@ -112,12 +118,12 @@ class Attempt:
             tls = settings.tls() if settings.tls and endpoint.scheme == "https" else None
             self.connection = Connection(address, tls, endpoint.host)
         self.request.count_attempt()
-        self.connection.send(head.encode() + data)
+        self.connection.send(exchange)
 
-    def _check(self, response: Response) -> bool:
-        is_named, status = check_envelope(response, self._id), response.status
+    def _check(self, response: Exchange) -> bool:
+        is_named, status = check_envelope(response.header("Palisade-Answer"), self._id), response.status
         if status == 200 and self._path == WATCH:
-            if response.fields.get(b"content-type", b"").partition(b";")[0].strip() != b"text/event-stream":
+            if response.header("Content-Type").partition(";")[0].strip() != "text/event-stream":
                 raise failure_of_stranger(status)
             if not is_named:
                 raise failure_of_stranger(status, lacks_only_header=True)
@@ -131,20 +137,21 @@ class Attempt:
                 self.close()
                 raise refusal({"code": "too_large" if status == 413 else "no_route", "status": status})
             failure = failure_of_stranger(status, lacks_only_header=fits)
-            failure.status, failure.pause, failure.pauses_frees = status, pause_of(response, None), True
+            failure.status, failure.pauses_frees = status, True
+            failure.pause = pause_of(response.header("Retry-After"), None)
             raise failure
         self.answer = answer
         return self._accept(response)
 
-    def _accept(self, response: Response) -> bool:
-        self.cluster = response.fields.get(b"palisade-cluster", b"")[:64].decode("ascii", "ignore") or None
+    def _accept(self, response: Exchange) -> bool:
+        self.cluster = re.sub("[^!-~]", "", response.header("Palisade-Cluster")[:64]) or None
         if response.status == 421 and self.answer["code"] == "other_cluster":
             raise self._sender.cluster.reject(self.route.url, self.cluster)
         if self._sender.cluster.admit(self.route.url, self.cluster):
             self._sender.on_identified(self.route.url)
         error = error_of(self.answer, self.request) if response.status >= 400 else None
         if isinstance(error, Failure):
-            error.pause = pause_of(response, self.answer)
+            error.pause = pause_of(response.header("Retry-After"), self.answer)
             error.pauses_frees = any(part.path in FREES for part in (self.request, *self.request.parts))
         elif self._path != TIE and (error or self._path != WATCH) and self.connection:
             kept, self.connection = self.connection, None

@@ -15,7 +15,7 @@ from ._io import Signal, jitter, now
 from ._records import Leader
 from ._runtime import ERROR, INFO, WARNING, log
 from ._session import CLOSED, FORKED
-from ._watch import Leaders
+from ._views import Leaders
 
 # The longest pauses after an outage and between two terms. Each pause takes at least half of that.
 PAUSE = 1.0
@@ -27,11 +27,7 @@ OnLeader = Callable[[Optional[Leader]], object]
 class Candidate:
     def __init__(self, election: Handle, on_leader: OnLeader | None, stops_on_leader_error: bool) -> None:
         self._core = core = election._core()
-        self._began_at = now()
-        if core.closing.is_set:
-            core.closer.note_failed_call(self._began_at)
-        core.check_not_stopped(core.closing)
-        election._is_internal = True
+        core.check_not_stopped(core.stopping)
         self._election = election
         self._io = election._io
         self._key = election.key
@@ -39,7 +35,7 @@ class Candidate:
         self._on_leader = on_leader
         self._stops_on_leader_error = stops_on_leader_error
         self._leader_error: Exception | None = None
-        self._leaders = Leaders(lambda: core, self._key, is_internal=True)
+        self._leaders = Leaders(lambda: core, self._key)
         self._first: Leader | None = None
         self._is_observing = on_leader is None
         self._has_warned = False
@@ -48,12 +44,11 @@ class Candidate:
     async def goes_on(self) -> bool:
         if self._leader_error:
             raise self._leader_error
-        # The program may exit as soon as `lead` returns.
-        if self._core.pid == os.getpid():
+        is_stopped = self._core.stopping.is_set
+        if is_stopped and self._core.pid == os.getpid():
+            # The program may exit as soon as `lead` returns.
             await self._core.closer.wait(self._io)
-        if is_closing := self._core.closing.is_set:
-            self._core.closer.note_failed_call(self._began_at)
-        return not is_closing
+        return not is_stopped
 
     def begin_term(self) -> None:
         if self._leader_error:
@@ -110,7 +105,7 @@ class Candidate:
                 log(WARNING, "the leader of %s failed after its leadership was lost", quoted(self._key), error=error)
             self._has_warned = False
             await self._pause(TERM_PAUSE)
-        elif not self._core.closing.is_set:
+        elif not self._core.stopping.is_set:
             # Only the beginning of an outage is worth a warning.
             is_known = self._has_warned or self._core.proxies.is_unreachable
             log(INFO if is_known else WARNING, "cannot campaign for %s, retrying: %s", quoted(self._key), error)
@@ -120,7 +115,7 @@ class Candidate:
     def _outlasts(self, error: Exception, leadership: Handle | None, loss: str) -> bool:
         if loss and loss not in (FORKED, CLOSED):
             return True
-        if self._core.closing.is_set:
+        if self._core.stopping.is_set:
             # After a close there is no next term, so the caller gets the work's own error.
             return isinstance(error, Error)
         if leadership:
@@ -131,7 +126,7 @@ class Candidate:
         return isinstance(error, (Unavailable, LockLost)) or bool(fence_at and fence_at.may_recover(error))
 
     async def _pause(self, longest: float) -> None:
-        await self._io.wait(self._core.closing, now() + jitter(longest))
+        await self._io.wait(self._core.stopping, now() + jitter(longest))
 
     def close(self) -> None:
         self._core.proxies.candidates.discard(self)

@@ -7,6 +7,7 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ._answers import CAMPAIGN, ONCE, PUT, Request
@@ -21,7 +22,7 @@ from ._proxies import ANSWER_TIME, Race, Terms
 from ._records import Json, conflict_of, holder_of
 from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
-from ._session import CLOSED, FORCED, Session, Ticket
+from ._session import CLOSED, FORCED, Ticket
 
 if TYPE_CHECKING:
     from ._futures import ReturnedFuture
@@ -49,8 +50,6 @@ class Claim:
 
     max_hold: float | None = None
     is_reentrant = has_quarantine = False
-    # Whether it is a campaign that a candidate makes, and not a call of the application.
-    is_internal = False
     # A weak reference to the task that has asked.
     task: Callable[[], Any] | None = None
     # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
@@ -65,8 +64,8 @@ class Claim:
     future: ReturnedFuture | None = None
     # If the caller leaves early, the block stays open until this signal: for a future, or for the result of a job.
     lasts_until: Signal | None = None
-    # Whether its work learns of a close without asking: through `on_lost`, or by a cancellation.
-    has_callback = was_cancelled = False
+    # Whether it has ended after the signal of a close.
+    _has_ended_late = False
     _listeners: tuple[Callable[[], object], ...] = ()
     # Why another thread has ended its wait.
     _interruption = ""
@@ -92,7 +91,7 @@ class Claim:
         self.began_at = now()
         self.ended_at = NEVER
         # Is set when a close rejects this acquisition.
-        self.stop = core.closing if path in (ONCE, CAMPAIGN) else core.closer.refusing
+        self.stop = core.closing if path == ONCE else core.stopping
         # Returns the object through which it can be released, unless the application has dropped that.
         self._user = user
         self.path = path
@@ -110,9 +109,9 @@ class Claim:
         return self.ended_at != NEVER
 
     @property
-    def is_term(self) -> bool:
-        """A leadership in a block shows a close in `valid`, because its work may loop on that."""
-        return self.path == CAMPAIGN and self.is_block and bool(self.grant)
+    def is_plain(self) -> bool:
+        """Whether it is a handle from `acquire`, without a `with` statement or quarantine."""
+        return not (self.is_block or self.has_quarantine)
 
     @property
     def is_confined(self) -> bool:
@@ -122,28 +121,30 @@ class Claim:
         return self.path == ONCE or (self.block is not None and self.block.is_statement)
 
     @property
-    def is_queued(self) -> bool:
-        """Whether it has had to wait for another caller, in this client or in the cluster."""
-        return self._is_behind or bool(self._queued)
-
-    @property
     def is_unfinished(self) -> bool:
         return self.lasts_until is not None and not self.lasts_until.is_set
 
     @property
     def is_forsaken(self) -> bool:
-        """Whether its grant has ended, and its block cannot end or was only a handle whose keys were revoked."""
+        """Whether its grant has ended, and a close has no reason to wait for its release."""
+        if self.is_plain:
+            return bool(self.why_lost())
         if not self.is_block and all(ticket and ticket.loss and ticket.given_up for ticket in self._tickets()):
             return True
         return self._user() is None and not self.is_unfinished and not self.remaining()
 
     @property
+    def is_stopped(self) -> bool:
+        """Whether it was held at the signal of a close. Its work may then be half done, so a return is no success."""
+        return bool(self.grant) and (self._has_ended_late if self.is_over else self.core.stopping.is_set)
+
+    @property
     def must_stop(self) -> bool:
-        return bool(self.why_lost()) or (bool(self.grant) and self.signal.is_set)
+        return bool(self.why_lost()) or self.is_stopped
 
     @property
     def signal(self) -> Signal:
-        """Is set when the grant is lost, or the client begins to close."""
+        """Is set when the grant is lost, or at the signal of a close."""
         assert self.ticket is not None
         return self.ticket.lost
 
@@ -152,9 +153,6 @@ class Claim:
         self.signal.listen(on_loss)
 
     def remaining(self) -> float:
-        # A candidate's work may also loop on `fence`.
-        if self.is_internal and self.is_term and self.signal.is_set:
-            return 0.0
         return self.ticket.remaining() if self.ticket and self.grant else 0.0
 
     def why_lost(self) -> str:
@@ -163,25 +161,12 @@ class Claim:
     def check(self) -> Ticket:
         if self.ticket and self.remaining():
             return self.ticket
-        if self.is_internal and self.must_stop and not self.why_lost():
-            self.core.closer.note_failed_call(now())
-            raise self._lost(CLOSED)
         raise self._lost(self.why_lost() or "it was released")
-
-    def read_lost(self) -> bool:
-        """What the application sees as `lost`."""
-        if (must_stop := self.must_stop) and self.core.closing.is_set:
-            self.core.closer.noticed.update((Caller.current(), *self._tickets()))
-        return must_stop
 
     def leave_to_expire(self) -> None:
         """For lost work whose end the client may not see."""
         for ticket in filter(None, self._tickets()):
             ticket.outlasts_lease = False
-
-    def unused_tickets(self) -> list[Ticket]:
-        """What an acquisition already holds while it waits. No work runs under these tickets yet."""
-        return []
 
     def parts_by_key(self) -> list[Claim]:
         """The claims that have a fence."""
@@ -195,23 +180,6 @@ class Claim:
     def _tickets(self) -> list[Ticket | None]:
         return [self.ticket]
 
-    @property
-    def may_have_stopped_early(self) -> bool:
-        """Work that has seen the stop signal of a close may return half done, so its return is not a success."""
-        return self.core.closing.is_set and (self.has_seen_stop or self.core.closer.may_have_disturbed(self))
-
-    @property
-    def has_seen_stop(self) -> bool:
-        if not (self.core.closing.is_set and self.must_stop):
-            return False
-        has_asked = not self.core.closer.noticed.isdisjoint((self.caller, *self._tickets()))
-        return has_asked or self.has_callback or self.was_cancelled
-
-    def note_failed_call(self) -> None:
-        # In a forked child, the mutex of the client may belong to a thread that is gone.
-        if not self.is_internal and self.core.pid == os.getpid():
-            self.core.closer.note_failed_call(self.began_at)
-
     def begin_work(self) -> None:
         """Quarantine protects work, so it does not apply to a grant that never reaches the application."""
         if self.ticket:
@@ -222,8 +190,11 @@ class Claim:
         if error is not None:
             self.is_cut_short = True
             self._is_interrupted = self.has_quarantine and is_from_library(error, self.caller, self.began_at)
-            if self.may_have_stopped_early:
-                self.note_failed_call()
+
+    def _mark_over(self) -> None:
+        if not self.is_over:
+            self._has_ended_late = self.core.stopping.is_set
+            self.ended_at = now()
 
     def _keep_if_interrupted(self) -> None:
         """A returned future that has outlived the cancellation has ended by itself."""
@@ -253,7 +224,7 @@ class Claim:
         until = NEVER if timeout is None else now() + timeout
         while not self.must_stop and now() < until:
             await io.wait(self.signal, min(until, now() + min(self.remaining() or GLANCE, GLANCE)))
-        return self.read_lost()
+        return self.must_stop
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
         """Returns the grant, or the answer that a job's slot is over."""
@@ -311,7 +282,7 @@ class Claim:
 
     def _leave_level(self, levels: list[Claim]) -> None:
         """If another hold is open, leaves the ticket to it, and keeps a finished one that tells how this hold ended."""
-        self.ended_at = min(self.ended_at, now())
+        self._mark_over()
         ticket, other = self.ticket, next((level for level in levels.copy() if not level.is_over), None)
         if ticket and ticket.number and other:
             ended = Ticket(ticket.session)
@@ -659,9 +630,7 @@ class Claim:
         """A future that succeeds although its caller was interrupted makes the run a success."""
         future, done = self.future, Signal()
 
-        def finish() -> None:
-            is_success = future and future.has_succeeded and not self.may_have_stopped_early
-            result = {"status": 0, "stopped": False} if is_success else fields
+        def finish(result: Json) -> None:
             try:
                 if held.is_open and not held.why_lost():
                     held.given_up = True
@@ -671,11 +640,15 @@ class Claim:
             finally:
                 done.set()
 
+        def begin() -> None:
+            is_success = future and future.has_succeeded and not self.is_stopped
+            held.session.sweeper.add(partial(finish, {"status": 0, "stopped": False} if is_success else fields))
+
         if future:
-            future.done.listen(lambda: held.session.sweeper.add(finish))
+            future.done.listen(begin)
         else:
             held.given_up = True
-            held.session.sweeper.add(finish)
+            begin()
         self.lasts_until = done
         return done
 
@@ -688,19 +661,20 @@ class Claim:
 
         If its block has raised, that exception says more than the loss.
         """
-        if has_stopped := self.may_have_stopped_early:
-            self.note_failed_call()
         if self.end():
             await self.send_release(io, *self._release_times())
-        if (has_stopped or self.why_lost()) and not has_raised:
-            raise self.stop_error()
+        # The exit has freed what the main thread's finalizers release, and it ends other threads without a traceback.
+        if self.core.is_exiting and threading.current_thread() is threading.main_thread():
+            return
+        if self.must_stop and not has_raised:
+            raise SystemExit if self.core.is_exiting else self.stop_error()
 
     def end(self) -> bool:
         """Ends the work under this hold, so that a later outage is not a loss. Says whether to send a release."""
         self._keep_if_interrupted()
         if self.levels:
             self._leave_level(self.levels)
-        self.ended_at = min(self.ended_at, now())
+        self._mark_over()
         if not (ticket := self.ticket) or not self.grant or ticket.why_lost() or ticket.given_up:
             return False
         ticket.given_up = True
@@ -737,7 +711,7 @@ class Claim:
                 # They refer to the handle, which would then live as long as its caller.
                 self.ticket.lost.listeners.clear()
         self._listeners = ()
-        self.ended_at = min(self.ended_at, now())
+        self._mark_over()
         self.disown()
         self.core.explainer.forget(self)
         self._leave_queue()

@@ -45,10 +45,6 @@ class Claims(Claim):
     def signal(self) -> Signal:
         return self._any_lost
 
-    @property
-    def is_queued(self) -> bool:
-        return any(part.is_queued for part in self.parts[-1:])
-
     def remaining(self) -> float:
         return min(part.remaining() for part in self.parts) if self.grant and not self.is_over else 0.0
 
@@ -119,11 +115,8 @@ class Claims(Claim):
 
     def end(self) -> bool:
         self._keep_if_interrupted()
-        self.ended_at = min(self.ended_at, now())
+        self._mark_over()
         return True
-
-    def unused_tickets(self) -> list[Ticket]:
-        return [part.ticket for part in self.parts if part.ticket and not part.levels]
 
     def parts_by_key(self) -> list[Claim]:
         return self.parts
@@ -133,7 +126,7 @@ class Claims(Claim):
 
     def abandon(self) -> None:
         self._keep_if_interrupted()
-        self.ended_at = min(self.ended_at, now())
+        self._mark_over()
         for part in self.parts:
             part.abandon()
         if not self.why_lost():
@@ -152,6 +145,6 @@ def _first_loss(parts: list[Claim]) -> str:
 
 
 def _interrupt_last(parts: list[Claim]) -> None:
-    # A close also sets the signal of a key that the set has re-entered.
+    # A close also sets the signal of each key.
     if _first_loss(parts):
         parts[-1].interrupt("an earlier key was lost")

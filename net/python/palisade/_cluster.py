@@ -35,8 +35,7 @@ class Cluster:
 
     @property
     def header(self) -> str:
-        known = self.pin if self.is_pinned else "-".join(filter(None, (self.pin, self.id)))
-        return f"Palisade-Cluster: {known}\r\n" if known else ""
+        return (self.pin or "") if self.is_pinned else "-".join(filter(None, (self.pin, self.id)))
 
     def inherit(self, other: Cluster) -> None:
         """Stays with the cluster that another client has found at the same URLs."""

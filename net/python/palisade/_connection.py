@@ -9,12 +9,13 @@ import weakref
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from ._errors import Failure, Unusable
-from ._http import Response, Unanswered
+from ._errors import Failure, Unanswered, Unusable
 from ._runtime import after_fork, raise_if_foreign
 
 if TYPE_CHECKING:
     from ssl import SSLContext
+
+    from ._http import Exchange
 
 Address = tuple[int, Any]
 
@@ -27,10 +28,10 @@ class Connection:
     gevent and eventlet do not patch `_socket` or TLS in memory, so it behaves the same under them.
     """
 
+    exchange: Exchange
     _socket: _socket.socket | None = None
 
     def __init__(self, address: Address, tls: SSLContext | None, host: str) -> None:
-        self.response = Response()
         self._tls = _Tls(tls, host) if tls else None
         self._unsent = bytearray()
         self._is_connecting = True
@@ -54,9 +55,9 @@ class Connection:
         assert self._socket is not None
         return self._socket.fileno(), bool(self._unsent)
 
-    def send(self, request: bytes) -> None:
+    def send(self, exchange: Exchange) -> None:
         """Sends what it can. `read` sends the rest."""
-        self.response = Response()
+        self.exchange, request = exchange, exchange.request
         self._unsent += self._tls.exchange(request, b"")[0] if self._tls else request
         self._flush()
 
@@ -71,11 +72,11 @@ class Connection:
             self._check(error)
             return b""
         if not (self._tls and data):
-            return self.response.feed(data)
+            return self.exchange.feed(data)
         to_send, data = self._tls.exchange(b"", data)
         self._unsent += to_send
         self._flush()
-        body = self.response.feed(data) if data else b""
+        body = self.exchange.feed(data) if data else b""
         if self._tls.is_closed:
             # The next read then finds the end, also if the peer leaves the socket open.
             self.interrupt()
@@ -101,8 +102,9 @@ class Connection:
 
     def _failure(self, error: OSError) -> Failure:
         raise_if_foreign(error)
-        is_cut = error.errno in (errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE) and not self.response.status
-        return (Unanswered if is_cut else Failure)(error.errno, error.strerror or str(error))
+        is_cut = error.errno in (errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE)
+        is_unanswered = is_cut and (self._is_connecting or not self.exchange.status)
+        return (Unanswered if is_unanswered else Failure)(error.errno, error.strerror or str(error))
 
     def interrupt(self) -> None:
         """Wakes whoever reads, from any thread."""
@@ -125,7 +127,7 @@ class _Tls:
 
         self.is_closed = False
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._session = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+        self._session = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host.removesuffix("."))
         self._is_established = False
         self._request = bytearray()
 

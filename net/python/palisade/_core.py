@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from ._answers import ONCE
 from ._callers import Caller
 from ._closer import Closer
 from ._errors import Closed, Unavailable, unhinted
@@ -43,13 +42,13 @@ class Core:
         # Re-entrant, because a signal handler may call the client.
         self.mutex = _thread.RLock()
         self.closer = Closer(self.proxies, self.shards.sessions, self.mutex)
-        self.closing, self.closed = self.closer.closing, self.closer.closed
+        self.closing, self.stopping, self.closed = self.closer.closing, self.closer.stopping, self.closer.closed
         self.queues = LocalQueues()
         self.max_holds = MaxHolds()
         self.callbacks = Worker("on-lost", spawn_for_application)
         # The grants, by the caller or the thread that has taken them, the kind of key, and the key.
         self.claims: dict[tuple[object, bool, str], Claim] = {}
-        self.explainer = Explainer(self.proxies, self.claims, self.closing)
+        self.explainer = Explainer(self.proxies, self.claims, self.stopping)
         self.registered: weakref.WeakValueDictionary[str, Ticket] = weakref.WeakValueDictionary()
         self.is_exiting = False
         # The pairs of resource and key whose conflict has been logged.
@@ -84,10 +83,7 @@ class Core:
 
     def admit(self, claim: Claim) -> None:
         """Call this before the application gets a grant, so that a close either sees the block or prevents it."""
-        if claim.is_block or claim.has_quarantine:
-            self.closer.blocks.add(claim)
-        if claim.path == ONCE:
-            self.closer.jobs[claim] = now()
+        self.closer.begin_block(claim)
         self.check_not_stopped(claim.stop)
         claim.begin_work()
 
@@ -125,7 +121,7 @@ class Core:
         return [claim for name in names if (claim := self.claims.get(name))]
 
     def holds(self, key: str) -> bool:
-        return any(claim.remaining() for claim in self.claims_of(Caller.current(), key))
+        return not self.stopping.is_set and any(claim.remaining() for claim in self.claims_of(Caller.current(), key))
 
     async def read(self, io: Io, path: str, body: Json) -> Json:
         self.check_open()
@@ -140,15 +136,16 @@ class Core:
         try:
             lane = self.shards.lanes.of_slots(io, await self.shards.shard_of(io, key, terms))
             call = Call("/v1/jobs/slot", body, terms)
-            call.header = job_header(key)
+            call.job = job_header(key)
             return await lane.send(call)
         except Unavailable:
             self.check_not_stopped(terms.stop)
             raise
 
-    async def close(self, io: Io) -> None:
+    async def close(self, io: Io, frees_handles: bool = False) -> None:
+        """With `frees_handles`, a plain handle counts as released."""
         if not self.is_exiting:
-            await self.closer.close(io)
+            await self.closer.close(io, frees_handles)
 
 
 class PerProcess:
@@ -171,9 +168,9 @@ class PerProcess:
         if core:
             run(core.close(BLOCKING))
 
-    def close(self) -> None:
+    def release_and_close(self) -> None:
         if core := self._cores.get(os.getpid()):
-            run(core.close(BLOCKING))
+            run(core.close(BLOCKING, frees_handles=True))
 
     @contextmanager
     def set_aside(self, settings: Callable[[], Settings]) -> Iterator[None]:
@@ -184,7 +181,7 @@ class PerProcess:
             yield
         finally:
             try:
-                self.close()
+                self.release_and_close()
             finally:
                 self._settings, self._cores = before
 

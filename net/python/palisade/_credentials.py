@@ -6,11 +6,11 @@ import os
 import re
 import stat
 from collections.abc import Callable
+from functools import cache
 from typing import TYPE_CHECKING, Generic, TypeVar, Union
 
-from ._errors import Failure, Unusable, unhinted
-from ._io import BLOCKING, Signal, now, run
-from ._runtime import WARNING, log, raise_if_foreign, spawn
+from ._errors import unhinted
+from ._runtime import WARNING, log, raise_if_foreign
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -19,22 +19,28 @@ T = TypeVar("T")
 Path = Union[str, os.PathLike[str]]
 
 FILE_MAX = 4 * 1024 * 1024
-# How long a new client waits for a pipe, so that it can report wrong content. Afterwards its calls wait.
-PIPE_TIME = 0.5
+# OpenSSL's flag to trust an intermediate CA. Python 3.9 lacks the name `ssl.VERIFY_X509_PARTIAL_CHAIN`.
+PARTIAL_CHAIN = 0x80000
 
 
 def authorization(token: str, source: str) -> str:
     token = token.lstrip("\ufeff").strip()
     if not re.fullmatch(r"[!-~]{1,8192}", token):
         raise ValueError(f"cannot use {source}: a token must be one word of printable ASCII")
-    return f"Authorization: Bearer {token}\r\n"
+    return f"Bearer {token}"
 
 
 def tls_context(authorities: Path | None) -> Callable[[], SSLContext]:
     import ssl
 
-    def trusting(text: str, source: str) -> SSLContext:
+    def new_context() -> SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.verify_flags |= PARTIAL_CHAIN
+        context.hostname_checks_common_name = False
+        return context
+
+    def trusting(text: str, source: str) -> SSLContext:
+        context = new_context()
         try:
             context.load_verify_locations(cadata=text.encode("ascii", "ignore").decode())
         except (ssl.SSLError, ValueError) as error:
@@ -44,7 +50,7 @@ def tls_context(authorities: Path | None) -> Callable[[], SSLContext]:
 
     if authorities is not None:
         return Reloading(authorities, "CA file", trusting, False).get
-    system = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    system = new_context()
     system.load_default_certs()
     return lambda: system
 
@@ -69,22 +75,14 @@ def _is_left_open(path: str, status: os.stat_result) -> bool:
     return not is_wanted and bool(mode & 0o022 or not is_given)
 
 
-class _Pipe:
-    """Is read once for all clients of the process, by a thread, because its writer may never come."""
-
-    def __init__(self, path: str) -> None:
-        self.text = ""
-        self.done = Signal()
-        spawn("pipe", lambda: self._read(path))
-
-    def _read(self, path: str) -> None:
-        try:
-            self.text = _text(path)
-        finally:
-            self.done.set()
+def _is_pipe(status: os.stat_result) -> bool:
+    return stat.S_ISFIFO(status.st_mode) or stat.S_ISCHR(status.st_mode)
 
 
-_pipes: dict[tuple[str, int], _Pipe] = {}
+@cache
+def _text_of_pipe(path: str, _inode: int) -> str:
+    """A pipe is read once for all clients of the process."""
+    return _text(path)
 
 
 class Reloading(Generic[T]):
@@ -95,14 +93,10 @@ class Reloading(Generic[T]):
         self._name = unhinted(f"the {kind} {self._path}")
         self._parse = parse
         self._version: object = None
-        self._content: T | None = None
-        self._pipe: _Pipe | None = None
         try:
             status = os.stat(self._path)
-            if stat.S_ISFIFO(status.st_mode) or stat.S_ISCHR(status.st_mode):
-                name = (self._path, status.st_ino)
-                self._pipe = _pipes[name] = _pipes.get(name) or _Pipe(self._path)
-                run(BLOCKING.wait(self._pipe.done, now() + PIPE_TIME))
+            if _is_pipe(status):
+                self._content = parse(_text_of_pipe(self._path, status.st_ino), self._name)
             elif is_secret and stat.S_ISREG(status.st_mode) and _is_left_open(self._path, status):
                 advice = "run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes"
                 log(WARNING, "other users can access %s; hint: %s", self._name, advice)
@@ -112,23 +106,16 @@ class Reloading(Generic[T]):
             raise ValueError(f"cannot read {self._name}: {error.strerror}") from None
 
     def _load(self) -> None:
-        if self._pipe is None:
-            status = os.stat(self._path)
-            version = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
-            if version != self._version and not stat.S_ISFIFO(status.st_mode):
-                self._content = self._parse(_text(self._path), self._name)
-                self._version = version
-        elif self._content is None and self._pipe.done.is_set:
-            self._content = self._parse(self._pipe.text, self._name)
+        status = os.stat(self._path)
+        version = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
+        if version != self._version and not _is_pipe(status):
+            self._content = self._parse(_text(self._path), self._name)
+            self._version = version
 
     def get(self) -> T:
         try:
             self._load()
         except (OSError, ValueError) as error:
-            raise_if_foreign(error)
             # A file that is being replaced may be absent or empty for a moment.
-            if self._content is None:
-                raise Unusable(str(error)) from None
-        if self._content is None:
-            raise Failure(f"cannot read {self._name}: no program has written to the pipe and closed it")
+            raise_if_foreign(error)
         return self._content

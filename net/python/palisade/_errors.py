@@ -131,6 +131,18 @@ class Failure(OSError):
     refusal: Refused | None = None
 
 
+class Malformed(Failure):
+    """The peer has broken the protocol."""
+
+
+class NotHttp(Malformed):
+    """The peer speaks another protocol."""
+
+
+class Unanswered(Failure):
+    """The peer has closed the connection before its answer began."""
+
+
 class Unusable(Failure):
     """What listens there will not serve this client, however often it asks."""
 

@@ -98,18 +98,16 @@ def _may_be_working(claim: Claim) -> bool:
     return claim.thread not in (threading.current_thread(), threading.main_thread()) and claim.thread.is_alive()
 
 
-def _relied_on(core: Core, was_closed: bool) -> set[Ticket]:
-    """A running block may rely on any grant of its client."""
+def _relied_on(core: Core) -> set[Ticket]:
+    """The work in a `with` block or a function may rely on any grant of its client."""
     grants = {ticket for session in core.shards.sessions.values() for ticket in session.tickets.copy() if ticket.holds}
-    if any(block.path != PUT and _may_be_working(block) for block in core.closer.blocks.copy()):
+    if any(block.path != PUT and not block.is_plain and _may_be_working(block) for block in core.closer.blocks.copy()):
         return grants
-    claims = [] if was_closed else core.claims.copy().values()
-    return grants.intersection(claim.ticket for claim in claims if _may_be_working(claim))
+    return grants.intersection(claim.ticket for claim in core.claims.copy().values() if _may_be_working(claim))
 
 
 async def _leave(sessions: list[Session], cores: set[Core], limit: float) -> None:
     """A daemon thread works until the process is gone, so its locks are left to the TTL or the tie."""
-    closed = {core for core in cores if core.closing.is_set}
     for core in cores:
         core.is_exiting = True
         core.closing.set()
@@ -120,7 +118,7 @@ async def _leave(sessions: list[Session], cores: set[Core], limit: float) -> Non
     # The result of a job may still be on its way.
     while not all(session.sweeper.is_idle for session in sessions) and now() < limit - EXIT_TIME / 2:
         await BLOCKING.wait(Signal(), now() + 0.01)
-    kept = {ticket for core in cores for ticket in _relied_on(core, core in closed) if ticket.deletes is None}
+    kept = {ticket for core in cores for ticket in _relied_on(core) if ticket.deletes is None}
     # Only a release by the application shows that the work under a quarantine has finished.
     for session in sessions:
         kept.update(ticket for ticket in session.tickets.copy() if ticket.has_quarantine and not ticket.given_up)

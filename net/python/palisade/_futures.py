@@ -68,10 +68,9 @@ class ReturnedFuture:
         except BaseException as error:
             is_from_client = claim.guard is not None and claim.guard.has_caused(error)
             is_hidden = _hides_its_work(self.last)
-            if is_hidden or not self.last.cancel():
-                # The cancellation has not reached the work.
-                claim.was_cancelled = False
-            if is_hidden and not (is_from_client or self.last.done()):
+            if not is_hidden:
+                self.last.cancel()
+            elif not (is_from_client or self.last.done()):
                 self._warn()
                 raise
             await self._until_done_or_lost()

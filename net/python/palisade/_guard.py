@@ -120,7 +120,7 @@ class Guard:
     def _fire(self) -> None:
         if self._is_armed and not self._has_fired:
             claim, message = self._claim, Cancellation(self._claim.stop_error())
-            self._has_fired = claim.was_cancelled = self._task.cancel(message)
+            self._has_fired = self._task.cancel(message)
             if self._has_fired:
                 claim.caller.cancelled_blocks[claim] = message.at = now()
 

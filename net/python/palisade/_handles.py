@@ -69,6 +69,7 @@ class BaseClient:
         authorities: Path | None = None,
         patience: float = 10.0,
         cluster_id: str | None = None,
+        close_grace: float = 5.0,
     ) -> None:
         """Creates a client and validates the settings. The client connects on first use.
 
@@ -88,11 +89,12 @@ class BaseClient:
                 respond. The call then raises `Unavailable`.
             cluster_id: Use only the cluster with this ID. Defaults to `PALISADE_CLUSTER_ID`, or else to the first
                 cluster that responds.
+            close_grace: How many seconds a close lets open locks and jobs finish before it tells them to stop.
 
         Raises:
             ValueError: A setting is invalid, or the token would be sent unencrypted to another host.
         """
-        settings = Settings(url, ttl, owner, tied, token, token_file, authorities, patience, cluster_id)
+        settings = Settings(url, ttl, owner, tied, token, token_file, authorities, patience, cluster_id, close_grace)
         self._core = PerProcess(lambda: settings)
 
     def holds(self, key: str) -> bool:
@@ -109,8 +111,6 @@ class Handle:
     # The object that the application has made, if this is the handle of a grant.
     _origin: Handle | None = None
     _is_acquired = False
-    # Whether a candidate makes the calls, and not the application.
-    _is_internal = False
     _claim_type = Claim
 
     def __init__(
@@ -140,8 +140,7 @@ class Handle:
         self._grants = Grants(None)
 
     def __repr__(self) -> str:
-        claim = self._grants.find(must_be_sure=False)
-        return f"<{type(self).__name__} {self.key!r}, {'held' if claim and claim.remaining() else 'not held'}>"
+        return f"<{type(self).__name__} {self.key!r}, {'held' if self.valid else 'not held'}>"
 
     def __str__(self) -> str:
         """What `acquire` returns also prints and compares as `True`, as the result of `threading.Lock.acquire` does."""
@@ -160,13 +159,11 @@ class Handle:
     def remaining(self) -> float:
         """How many seconds the key stays held if no further renewal succeeds, or 0 if the key is not held."""
         claim = self._grants.find(must_be_sure=False)
-        left = claim.remaining() if claim else 0.0
-        # A job inside a leader's work may stop for this answer, so the close must know who has seen it.
-        return 0.0 if claim and claim.is_term and claim.read_lost() else left
+        return claim.remaining() if claim and not claim.is_stopped else 0.0
 
     @property
     def valid(self) -> bool:
-        """Whether the key is held at this moment. This checks the local clock, and does not send a request."""
+        """Whether the key is held, and no close has told the work to stop. This checks only the local clock."""
         return self.remaining > 0
 
     def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
@@ -180,7 +177,7 @@ class Handle:
 
     def _new_claim(self, is_block: bool) -> Claim:
         claim = self._claim_type(self._core(), self.key, self._path, is_block, weakref.ref(self._origin or self))
-        claim.max_hold, claim.is_reentrant, claim.is_internal = self._max_hold, self._is_reentrant, self._is_internal
+        claim.max_hold, claim.is_reentrant = self._max_hold, self._is_reentrant
         self._grants.begin(claim)
         return claim
 
@@ -207,22 +204,14 @@ class Handle:
     async def _take(self, claim: Claim, timeout: float | None) -> Self:
         """Returns the handle of the grant."""
         origin, targets = self._origin or self, self._fence_at.resolve() if self._fence_at else []
-        try:
-            if claim is self._grants.own:
-                claim.check()
-                claim.stop = claim.core.closer.refusing
-                await self._take_over(claim, targets)
-                claim.core.admit(claim)
-                return self
-            claim.core.closer.acquiring.add(claim)
-            answer = await claim.take(self._io, origin._fields, timeout)
+        if claim is self._grants.own:
+            claim.check()
             await self._take_over(claim, targets)
             claim.core.admit(claim)
-        except Closed:
-            claim.note_failed_call()
-            raise
-        finally:
-            claim.core.closer.acquiring.discard(claim)
+            return self
+        answer = await claim.take(self._io, origin._fields, timeout)
+        await self._take_over(claim, targets)
+        claim.core.admit(claim)
         if size := answer.get("of"):
             log(WARNING, "pool %s has size %s, not the requested %s", quoted(self.key), size, self._fields.get("of"))
         self._grants.add(claim)
@@ -242,7 +231,6 @@ class Handle:
 
     def _listen(self, claim: Claim) -> None:
         if self._on_lost:
-            claim.has_callback = True
             claim.listen(self._notifier(claim, self._on_lost))
 
     def _drop(self, claim: Claim) -> None:
@@ -385,8 +373,11 @@ class BaseRun(Granted):
         try:
             return await self._take_slot(claim, pause)
         except Closed:
+            if claim.ticket:
+                claim.ticket.return_unused_run()
             claim.abandon()
-            await claim.core.closer.defer_rejection(self._io, claim)
+            # Work that caught this error during the grace could end half done, and would count as a success.
+            await self._io.wait(claim.core.stopping, NEVER)
             raise
 
     async def _take_slot(self, claim: Claim, pause: float) -> bool:
@@ -419,11 +410,7 @@ class BaseRun(Granted):
             error.last = record
             raise error
         if claim.grant:
-            try:
-                claim.core.admit(claim)
-            except Closed as closed:
-                await self._record_failure(claim, closed, is_cancelled=False)
-                raise
+            claim.core.admit(claim)
             self._grants.own = claim
             self._listen(claim)
         return bool(claim.grant)
@@ -457,7 +444,7 @@ class BaseRun(Granted):
 
     async def _succeed(self, claim: Claim, result: object) -> None:
         try:
-            if claim.may_have_stopped_early:
+            if claim.is_stopped:
                 await self._fail(claim, stop := claim.stop_error())
                 raise stop
             await claim.finish_run(self._io, 0, stopped=False)
@@ -469,11 +456,8 @@ class BaseRun(Granted):
             raise error from cause
 
     async def _fail(self, claim: Claim, error: BaseException, is_cancelled: bool = False) -> None:
-        claim.note_exit(error)
-        await self._record_failure(claim, error, is_cancelled)
-
-    async def _record_failure(self, claim: Claim, error: BaseException, is_cancelled: bool) -> None:
         """The status is the one that the process would end with, but never 0."""
+        claim.note_exit(error)
         status = 130 if isinstance(error, KeyboardInterrupt) else 1
         if isinstance(error, SystemExit) and isinstance(error.code, int) and 0 < error.code < 256:
             status = error.code
@@ -482,7 +466,7 @@ class BaseRun(Granted):
         if is_quiet_exit and claim.remaining() and not (claim.future or claim.core.closing.is_set):
             problem = "slot %s of job %s is not done, because the job exited with status 0 instead of returning"
             log(WARNING, problem + "; hint: return when the work is finished", quoted(self.slot), quoted(self.key))
-        was_asked_to_stop = is_cancelled or is_quiet_exit or status in STOPS or claim.core.closing.is_set
+        was_asked_to_stop = is_cancelled or is_quiet_exit or status in STOPS or claim.is_stopped
         stopped = self._awaits_takeover or (self._may_repeat and (was_asked_to_stop or isinstance(error, Deferred)))
         try:
             await claim.finish_run(self._io, status, stopped, is_cancelled or isinstance(error, TimeoutError))

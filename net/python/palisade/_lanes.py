@@ -361,7 +361,7 @@ class _Flight(Race):
                 self._lane.answered_at = now()
             elif outcome.is_real:
                 failure = failure or outcome
-                failure.pause = max(failure.pause, pause := pause_of(None, item["body"]))
+                failure.pause = max(failure.pause, pause := pause_of("", item["body"]))
                 failure.pauses_frees |= pause > 0 and call.path in FREES
             else:
                 self._calls[:] = [other for other in self._calls if other is not call]

@@ -6,7 +6,7 @@ from ._answers import WATCH, Request
 from ._attempt import Attempt
 from ._core import Core
 from ._errors import Failure, Refused, Unavailable, Unusable, quoted
-from ._http import EventStream
+from ._events import EventStream
 from ._io import GLANCE, Io, jitter, now
 from ._proxies import ANSWER_TIME, Race
 from ._records import Consistency, Event, Item
@@ -75,7 +75,7 @@ class Listing:
             if rows > self._most_rows:
                 self._most_rows, self._terms, heard_at = rows, self._core.read_terms(), now()
             until = min(max(self._terms.patience, heard_at + ANSWER_TIME), self._terms.limit)
-            if connection.response.done or now() >= until:
+            if connection.exchange.done or now() >= until:
                 raise Failure("the proxy did not complete the list")
             await io.wait(self._terms.stop, min(until, now() + GLANCE), [connection.interest])
             self._core.check_open()

@@ -11,8 +11,7 @@ from typing import NamedTuple
 from ._answers import FREES, OPEN, RENEW, WHICH_PORT, Request
 from ._attempt import Attempt
 from ._cluster import Cluster
-from ._errors import HINT, Error, Failure, OtherCluster, Refused, Unavailable, Unusable
-from ._http import NotHttp, Unanswered
+from ._errors import HINT, Error, Failure, NotHttp, OtherCluster, Refused, Unanswered, Unavailable, Unusable
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._outage import Outage
 from ._routes import Route, Routes, Url
@@ -46,6 +45,9 @@ class Proxies:
     """What all requests of a client have in common."""
 
     def __init__(self, settings: Settings) -> None:
+        from ._http import Exchange
+
+        self.new_exchange = Exchange
         self.settings = settings
         self.routes = Routes(settings.endpoints)
         self.cluster = Cluster(settings.pin, self.routes.urls)

@@ -333,10 +333,11 @@ class Session:
         self.ended.set()
         self.ready.set()
 
-    def ask_to_stop(self, spared: set[Ticket]) -> None:
-        """Tells the holders, whose grants stay valid."""
+    def ask_to_stop(self) -> None:
+        """Ends the waits, and tells the holders, whose keys stay held."""
+        self.waits.ended.set()
         for ticket in self.tickets.copy():
-            if ticket.holds and not ticket.given_up and ticket not in spared:
+            if ticket.holds and not ticket.given_up:
                 ticket.lost.set()
 
     def stop_renewing(self) -> None:

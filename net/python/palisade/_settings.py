@@ -116,6 +116,7 @@ class Settings:
         authorities: Path | None = None,
         patience: float = 10.0,
         cluster_id: str | None = None,
+        close_grace: float = 5.0,
         environment: Mapping[str, str] | None = None,
     ) -> None:
         def variable(name: str) -> str | None:
@@ -124,6 +125,7 @@ class Settings:
         self.has_url = url is not None or bool(variable("PALISADE_URL"))
         self.endpoints = endpoints((variable("PALISADE_URL") or DEFAULT_URL) if url is None else url)
         self.ttl, self.owner, self.tied, self.patience = ttl, owner, tied, seconds("patience", patience)
+        self.close_grace = seconds("close_grace", close_grace)
         self.pin = _pin(cluster_id, variable("PALISADE_CLUSTER_ID"))
         # The fences of the commands around this process.
         self.holding = _fences(variable("PALISADE_HOLDING") or "")
@@ -155,7 +157,7 @@ class Settings:
         return self.tls or tls_context(self._authorities)
 
     def authorization(self) -> str:
-        """The line of the header, or nothing."""
+        """The value of the header, or nothing."""
         return self._token_file.get() if self._token_file else self._token
 
     def on_unauthenticated(self) -> None:

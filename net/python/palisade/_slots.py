@@ -24,14 +24,14 @@ KEY_BYTES_MAX = 512
 
 
 def job_header(key: str) -> str:
-    """The header line that has the proxy store a job's schedule. It is empty if no job can have such a key."""
+    """The value of the header that has the proxy store a job's schedule. It is empty if no job can have such a key."""
     from urllib.parse import quote
 
     try:
         data = key.encode()
     except UnicodeEncodeError:
         return ""
-    return f"Palisade-Job: {quote(data, safe='')}\r\n" if 0 < len(data) <= KEY_BYTES_MAX else ""
+    return quote(data, safe="") if 0 < len(data) <= KEY_BYTES_MAX else ""
 
 
 def check(slot: str) -> None:

@@ -68,7 +68,7 @@ class Tie:
         """To close the connection frees all locks of the secret, so it stays open while any may be relied on."""
         try:
             is_tied = attempt.advance()
-            while (connection := attempt.connection) and not connection.response.done and self._is_needed():
+            while (connection := attempt.connection) and not connection.exchange.done and self._is_needed():
                 await BLOCKING.wait(Signal(), now() + GLANCE, [connection.interest])
                 if is_tied:
                     connection.read()

@@ -45,9 +45,9 @@ class _Waiter:
 class Waits:
     def __init__(self, longest: float) -> None:
         self.wait_ms = int(min(longest, WAIT_MAX) * 1000)
-        # Is set when the session ends, or earlier if a close refuses all acquisitions.
+        # Is set when the session ends, or earlier at the signal of a close.
         self.ended = Signal()
-        # Ends the waits of campaigns and job calls, which do not go on while a close waits for jobs.
+        # Ends the waits of job calls, which do not go on during the grace of a close.
         self.closing = Signal()
         self.closing.listen(self._wake_all)
         self.ended.listen(self.closing.set)

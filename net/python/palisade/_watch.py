@@ -1,4 +1,4 @@
-"""A watch that goes on at another proxy when its stream breaks, and the views that one gives."""
+"""A watch that goes on at another proxy when its stream breaks."""
 
 from __future__ import annotations
 
@@ -9,14 +9,13 @@ from typing import Protocol, TypeVar
 
 from ._answers import CHANGE, WATCH, Request, error_of, is_problem, parse
 from ._attempt import Attempt
-from ._callers import Caller
 from ._connection import Connection
 from ._core import Core
-from ._errors import Failure, Refused, Unavailable
-from ._http import EventStream, Malformed, Message
+from ._errors import Failure, Malformed, Refused, Unavailable
+from ._events import EventStream, Message
 from ._io import Io, Signal, jitter, now
 from ._proxies import Race, Terms
-from ._records import Event, Json, Leader, value_of
+from ._records import Event, Json, value_of
 from ._runtime import INFO, log
 
 # Three times the pause between a proxy's signs of life.
@@ -43,9 +42,6 @@ class Stream:
         if (key is None) == (prefix is None):
             raise ValueError('a watch needs either a key or a prefix; hint: use prefix="" to watch all keys')
         self.events: deque[Event] = deque()
-        # Whether the library watches for its own purposes, so that no work can stop because the watch ends.
-        self.is_internal = False
-        self._began_at = now()
         self._core = core
         self._selector = {"key": key, "prefix": prefix}
         self._cursor = cursor
@@ -75,14 +71,11 @@ class Stream:
         if not self.events:
             core = self._core()
             try:
-                core.closing.listen(self.close)
+                core.stopping.listen(self.close)
                 while not self.events and not self._closed.is_set:
                     await self._advance(core, io)
             finally:
-                core.closing.forget(self.close)
-            if core.closing.is_set and not self.is_internal:
-                core.closer.note_failed_call(self._began_at)
-                core.closer.noticed.add(Caller.current())
+                core.stopping.forget(self.close)
         return None if self._closed.is_set else self.events.popleft()
 
     async def _advance(self, core: Core, io: Io) -> None:
@@ -134,7 +127,7 @@ class Stream:
             self._heard_at = now()
         for message in parser.feed(body):
             self._hear(message)
-        if connection.response.done:
+        if connection.exchange.done:
             raise Failure("the proxy ended the watch")
         if now() >= self._heard_at + SILENCE:
             raise Failure("the watch was silent for too long")
@@ -203,7 +196,7 @@ def _number(data: Json, name: str) -> int | None:
     return None if data.get(name) is None else int(data[name])
 
 
-class _WholeRevisions(Stream):
+class WholeRevisions(Stream):
     """Holds changes back until their revision is complete."""
 
     def __init__(self, core: Callable[[], Core], prefix: str) -> None:
@@ -226,65 +219,3 @@ class _WholeRevisions(Stream):
                     super()._hear(change)
         else:
             super()._hear(message)
-
-
-class _View:
-    def __init__(self, stream: Stream) -> None:
-        self._stream = stream
-
-    @property
-    def is_closed(self) -> bool:
-        return self._stream.is_closed
-
-    def close(self) -> None:
-        self._stream.close()
-
-
-def _ends_revision(event: Event) -> bool:
-    """Within a listing or a revision, only the last event has a cursor."""
-    return event.kind == "listed" or bool(event.cursor)
-
-
-class Leaders(_View):
-    """The leader of an election, or None. A handover within one revision shows no gap."""
-
-    def __init__(self, core: Callable[[], Core], key: str, is_internal: bool = False) -> None:
-        super().__init__(Stream(core, key, None, None))
-        self._stream.is_internal = is_internal
-        self._leader: Leader | None = None
-        self._shown: tuple[Leader | None] | None = None
-
-    async def next(self, io: Io) -> Leader | None:
-        while event := await self._stream.next(io):
-            if event.space == "lock" and event.what in ("leads", "elected", "proclaimed"):
-                self._leader = Leader(event.value or "", event.owner, event.session_id or "", event.epoch or 0)
-                self._leader.standing = "ending" if event.ending else "live"
-            elif event.space == "lock" or event.kind == "listing":
-                self._leader = None
-            if _ends_revision(event) and (self._leader,) != self._shown:
-                self._shown = (self._leader,)
-                return self._leader
-        return None
-
-
-class Members(_View):
-    """The keys with a prefix. Changes that arrive together give one view, and half a listing or write gives none."""
-
-    def __init__(self, core: Callable[[], Core], prefix: str) -> None:
-        super().__init__(_WholeRevisions(core, prefix))
-        self._members: dict[str, str] = {}
-        self._shown: dict[str, str] | None = None
-
-    async def next(self, io: Io) -> dict[str, str] | None:
-        while event := await self._stream.next(io):
-            if event.kind == "listing":
-                self._members = {}
-            elif event.space in OF_KEYS and event.what in ("stands", "put"):
-                self._members[event.key] = event.value or ""
-            elif event.space in OF_KEYS:
-                self._members.pop(event.key, None)
-            is_newest = _ends_revision(event) and not any(map(_ends_revision, self._stream.events))
-            if is_newest and self._members != self._shown:
-                self._shown = self._members.copy()
-                return self._members.copy()
-        return None

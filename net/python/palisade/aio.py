@@ -84,7 +84,8 @@ from ._records import Transition as Transition
 from ._records import Value, lock_fields, value_field
 from ._records import Waiter as Waiter
 from ._sync import configure as configure
-from ._watch import Leaders, Members, Source, Stream
+from ._views import Leaders, Members
+from ._watch import Source, Stream
 from ._writes import Write, revision_of, update_key
 from .sql import fenced_async as fenced
 from .sql import first_time_async as first_time
@@ -119,8 +120,7 @@ _callbacks: builtins.set[asyncio.Future[object]] = builtins.set()
 class Lost:
     """A flag that is set when a key is lost, with the read methods of `asyncio.Event`. A release does not set it.
 
-    Closing the client sets the flag too, to ask the work to stop. The key stays `valid` while the close waits.
-    A block that has seen the flag may have stopped early, so it ends with `LockLost`.
+    The signal of a close sets the flag too. The work can then still write, but its block ends with `LockLost`.
     """
 
     def __init__(self, claim: Claim, io: Io) -> None:
@@ -129,7 +129,7 @@ class Lost:
 
     def is_set(self) -> bool:
         """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
-        return self._claim.read_lost()
+        return self._claim.must_stop
 
     __bool__ = is_set
 
@@ -564,7 +564,7 @@ class Client(BaseClient):
                 observer.cancel()
 
     def observe(self, key: str) -> Watch[Leader | None]:
-        """Returns an iterator that yields an election's current leader (or `None`), and again after each change."""
+        """Returns an iterator that yields an election's current leader (or `None`), and the newest after a change."""
         return Watch(Leaders(self._core, key), self._io)
 
     def register(
@@ -617,7 +617,7 @@ class Client(BaseClient):
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.
 
-        The dict maps both lasting and ephemeral keys to their values. Changes that arrive together yield one dict.
+        The dict maps both lasting and ephemeral keys to their values. A slow reader gets only the newest dict.
         """
         return Watch(Members(self._core, prefix), self._io)
 
@@ -720,11 +720,10 @@ class Client(BaseClient):
         return await _reads.runs(self._core(), self._io, key, consistency)
 
     async def aclose(self) -> None:
-        """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too.
+        """Gives open locks and jobs `close_grace` seconds to finish, tells all work to stop, and ends the sessions.
 
-        Open blocks are told to stop, as after a loss, and keep their keys until they end. If any block is still running
-        after 10 s, the client stops renewing and releases nothing. The call does not wait for the caller's own blocks.
-        While a job is running, for at most 8.5 s, waits for locks go on and new locks are granted.
+        Release your locks first. A block that ends after the signal fails. If any block is still open 5 s after the
+        grace, the client stops renewing and releases nothing. The call does not wait for this task's own blocks.
         """
         await self._core().close(self._io)
 

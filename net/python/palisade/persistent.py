@@ -87,6 +87,10 @@ class Client(_sync.Client):
         self.close()
         return True
 
+    def release_and_close(self) -> None:
+        """Closes the client, and treats every handle from `acquire` as released, unless the handle has quarantine."""
+        self._core.release_and_close()
+
 
 def confirm(grant: _sync.Lock | _sync.Election) -> bool:
     """Returns whether a grant is certainly held, and has been held without interruption.

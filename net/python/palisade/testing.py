@@ -206,7 +206,7 @@ class Cluster:
             yield
 
     def stop(self) -> None:
-        """Closes the cluster's clients. Unless the cluster is attached, also stops it and deletes its data."""
+        """Frees the locks of the cluster's clients, closes them, and deletes the cluster unless it is attached."""
         if self._process is None:
             self._close_clients()
             return
@@ -224,7 +224,7 @@ class Cluster:
 
     def _close_clients(self) -> None:
         for client in list(self._clients):
-            client.close()
+            client.release_and_close()
 
     def __enter__(self) -> Self:
         return self

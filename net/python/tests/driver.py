@@ -83,9 +83,10 @@ class Driver:
         self.orders = defaultdict(self.new_queue)
         self.changed = asyncio.Condition()
 
-    async def op_client(self, ttl_ms=None, owner=None, tied=False, cluster_id=None):
+    async def op_client(self, ttl_ms=None, owner=None, tied=False, cluster_id=None, close_grace_ms=None):
+        grace = {} if close_grace_ms is None else {"close_grace": seconds(close_grace_ms)}
         self.client = self.api.Client(
-            ttl=(ttl_ms or 30_000) / 1000, owner=owner, tied=bool(tied), cluster_id=cluster_id
+            ttl=(ttl_ms or 30_000) / 1000, owner=owner, tied=bool(tied), cluster_id=cluster_id, **grace
         )
 
     async def op_lock(self, name, key, shared=False, of=None, on_lost=None, **options):
@@ -509,8 +510,7 @@ class Blocking(Driver):
                     how = orders.get(timeout=0.02)
             except KeyboardInterrupt as error:
                 stop = error
-            # Work that has seen the signal of a close cannot succeed, so it looks only once `told` was asked.
-            if stop or (name in self.told and name not in self.blind and grant.lost):
+            if stop or (name not in self.blind and grant.lost):
                 self.tell(name)
         if how == "fail":
             raise Failed

@@ -10,7 +10,8 @@ import zlib
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from palisade._http import EventStream, Message, Response
+from palisade._events import EventStream, Message
+from palisade._http import Exchange
 
 STREAM = b": hello\n\nevent: row\ndata: a\ndata:  b\n\nid: 7\nretry: 1\nevent:listed\ndata:{}\n\nevent: cut\ndata: x\n"
 
@@ -40,15 +41,19 @@ def some_response(draw: random.Random) -> tuple[bytes, bytes, str]:
     return head + b"Transfer-Encoding: Chunked\r\n\r\n" + chunks + end, body, framing
 
 
-def read(parts: Iterable[bytes]) -> tuple[int, bytes, dict[bytes, bytes]] | None:
-    response, body = Response(), b""
+def exchange() -> Exchange:
+    return Exchange("/", {"Host": "localhost"}, b"")
+
+
+def read(parts: Iterable[bytes]) -> tuple[int, bytes, str] | None:
+    response, body = exchange(), b""
     try:
         for part in [*filter(None, parts), b""]:
             if not response.done:
                 body += response.feed(part)
     except OSError:
         return None
-    return response.status, body, response.fields
+    return response.status, body, response.header("Server")
 
 
 def messages(parts: Iterable[bytes]) -> list[Message]:
@@ -94,7 +99,7 @@ if __name__ == "__main__":
     check, some_input = TARGETS[os.environ["FUZZ_TARGET"]]
     for seed in range(20) if "FUZZ_CORPUS" in os.environ else ():
         Path(os.environ["FUZZ_CORPUS"], f"seed-{seed}").write_bytes(some_input(random.Random(seed)))
-    for method in [*vars(Response).values(), *vars(EventStream).values()]:
+    for method in [*vars(Exchange).values(), *vars(EventStream).values()]:
         if callable(method):
             atheris.instrument_func(method)
     atheris.Setup(sys.argv, check)

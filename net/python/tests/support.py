@@ -114,16 +114,19 @@ class WithCluster(Programs):
 
     def new_client(self, *arguments, ttl=HOUR, **options):
         client = palisade.Client(*arguments, ttl=ttl, **options)
-        self.addCleanup(client.close)
+        self.addCleanup(client._core.release_and_close)
         return client
 
     def lock(self, client=None, **options):
         return (client or self.client).lock(self.key, advisory=True, **options)
 
-    def run_with(self, main, ttl=HOUR):
+    def run_with(self, main, ttl=HOUR, **options):
         async def within():
-            async with palisade.aio.Client(ttl=ttl, patience=PATIENCE) as client:
+            client = palisade.aio.Client(ttl=ttl, patience=PATIENCE, **options)
+            try:
                 return await asyncio.wait_for(main(client), PATIENCE * 2)
+            finally:
+                await client._core().close(client._io, frees_handles=True)
 
         return asyncio.run(within())
 
@@ -156,6 +159,15 @@ def response(body, status=200, **headers):
 
 def problem(status, code, **headers):
     return response({"status": status, "code": code}, status, **headers)
+
+
+def events(*messages):
+    lines = (f"event: {kind}\nid: {cursor}\ndata: {json.dumps(data)}\n\n" for kind, cursor, data in messages)
+    return b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n" + "".join(lines).encode()
+
+
+def put(key, revision):
+    return {"what": "put", "space": "ephemeral", "key": key, "value": "v", "revision": str(revision)}
 
 
 def granting(path, body, **headers):

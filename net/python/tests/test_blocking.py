@@ -104,6 +104,7 @@ class Locks(WithCluster, unittest.TestCase):
             self.assertRaisesRegex(palisade.LockLost, "evicted", waiter.result, PATIENCE)
 
     def test_close_ends_locks_waits_and_watches(self):
+        self.client = self.new_client(close_grace=0)
         lock, views = self.lock(), self.client.follow(self.key)
         lock.acquire()
         self.assertEqual(next(views), {})
@@ -112,6 +113,7 @@ class Locks(WithCluster, unittest.TestCase):
         self.client.close()
         self.assertRaises(palisade.Closed, waiter.result, PATIENCE)
         self.assertEqual((follower.result(PATIENCE), lock.lost.is_set()), ([], True))
+        self.assertRaisesRegex(palisade.LockLost, "closed", lock.release)
         self.until_claims(0, 0)
 
     def test_dropped_locks_cost_the_thread_that_renews_one_chore_however_many_they_are(self):

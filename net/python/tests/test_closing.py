@@ -2,10 +2,12 @@
 
 import asyncio
 import contextvars
+import gc
 import os
 import sys
 import threading
 import unittest
+import weakref
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from unittest import mock
@@ -33,6 +35,11 @@ def blocks(client, key):
         with client.lock(name, advisory=True).acquire() as lock:
             work(lock)
 
+    def plain(name, work):
+        lock = client.lock(name, advisory=True).acquire()
+        work(lock)
+        lock.release()
+
     def quarantined(name, work):
         lock = client.lock(name, advisory=True, quarantine=True).acquire()
         work(lock)
@@ -47,73 +54,111 @@ def blocks(client, key):
     def leader(name, work):
         client.lead(name, "v", work)
 
-    return {f"{key}/{way.__name__}": way for way in (statement, stacked, acquired, quarantined, future, job, leader)}
+    ways = (statement, stacked, acquired, plain, quarantined, future, job, leader)
+    return {f"{key}/{way.__name__}": way for way in ways}
+
+
+def until_closing(client):
+    until(lambda: client._core().closing.is_set)
 
 
 @mock.patch(STOP_TIME, HOUR)
-class Waiting(WithCluster, unittest.TestCase):
-    def test_every_block_can_still_write_and_succeeds(self):
+class Grace(WithCluster, unittest.TestCase):
+    def setUp(self):
+        super().setUp()
+        self.client = self.new_client(close_grace=HOUR)
+
+    def test_every_block_delays_the_signal_works_as_usual_and_succeeds(self):
+        def work(held):
+            closes.append(in_thread(client.close))
+            until_closing(client)
+            with self.lock(client):
+                self.assertEqual((held.valid, held.lost.is_set()), (True, False))
+
+        for key in list(blocks(self.client, self.key))[:-1]:
+            client, closes = self.new_client(close_grace=HOUR), []
+            blocks(client, self.key)[key](key, work)
+            closes[0].result(PATIENCE)
+            self.assertEqual(self.claims(key), (0, 0))
+        self.assertFalse(self.rival.once(f"{self.key}/job", slot="s").run(self.fail))
+
+    def test_a_job_that_closes_its_client_does_not_wait_for_a_leader_and_is_done(self):
+        leading = in_thread(self.client.lead, self.key, "v", lambda leader: leader.lost.wait())
+        self.until_claims(1, 0)
+        self.assertTrue(elsewhere(self.client.once(self.a, slot="s").run, lambda _: self.client.close()))
+        leading.result(PATIENCE)
+        self.assertEqual(self.claims(), (0, 0))
+
+    def test_a_close_neither_waits_for_a_handle_of_its_own_thread_nor_frees_it(self):
+        lock = self.lock().acquire()
+        self.client.close()
+        self.assertEqual((lock.valid, self.claims()), (True, (1, 0)))
+        lock.release()
+        self.client.close()
+        self.assertFalse(lock.lost)
+        self.assertRaises(palisade.Closed, self.client.get, self.key)
+
+    def test_candidates_and_views_go_on_until_the_signal(self):
+        lock, views = self.lock().acquire(), self.client.follow(self.b)
+        self.client.close()
+        leading = in_thread(
+            self.client.lead, self.a, "v", lambda leader: leader.set(self.b, "v") and leader.lost.wait()
+        )
+        self.assertIn({self.b: "v"}, views)
+        lock.release()
+        self.assertEqual((leading.result(PATIENCE), list(views)), (None, []))
+
+    def test_a_job_that_fails_during_the_grace_uses_an_attempt(self):
+        job = self.client.once(self.key, slot="s")
+        self.assertRaises(ZeroDivisionError, job.run, lambda _: self.client.close() or 1 / 0)
+        self.assertRaises(palisade.GivenUp, self.rival.once(self.key, slot="s", tries=1).run, self.fail)
+
+    def test_a_lost_handle_does_not_stay_in_memory(self):
+        claim = weakref.ref(elsewhere(lambda: self.lock().acquire()._claim()))
+        Cluster.attach(os.environ["PALISADE_URL"]).revoke(self.key)
+        self.client._core().review()
+        until(lambda: gc.collect() >= 0 and claim() is None)
+
+
+@mock.patch(STOP_TIME, HOUR)
+class Signal(WithCluster, unittest.TestCase):
+    def setUp(self):
+        super().setUp()
+        self.client = self.new_client(close_grace=0)
+
+    def test_every_block_can_still_write_but_has_failed(self):
         def work(held):
             inside.wait()
-            elsewhere(plain.lost.wait)
+            until(lambda: not probe.valid)
             self.client.update(self.b, lambda old: (old or "") + "x")
-            self.assertEqual((held.valid, plain.valid), (not held.key.endswith("leader"), True))
 
-        ways, plain = blocks(self.client, self.key), self.lock().acquire()
+        ways, probe = blocks(self.client, self.key), self.client.register(self.c, "v").acquire()
         inside = threading.Barrier(len(ways) + 1, timeout=PATIENCE)
         calls = [in_thread(way, key, work) for key, way in ways.items()]
         inside.wait()
         for close in [in_thread(lambda: self.client.close() or self.rival.get(self.b)) for _ in range(2)]:
             self.assertEqual(close.result(PATIENCE), "x" * len(ways))
+        calls.pop().result(PATIENCE)
         for call in calls:
-            call.result(PATIENCE)
-        self.assertFalse(self.rival.once(f"{self.key}/job", slot="s").run(self.fail))
-        self.until_claims(0, 0)
+            self.assertRaisesRegex(palisade.LockLost, "closed", call.result, PATIENCE)
+        self.assertEqual({self.claims(key) for key in ways}, {(0, 0)})
+        self.assertTrue(self.rival.once(f"{self.key}/job", slot="s", tries=1).run(lambda _: None))
 
-    def test_work_that_has_seen_the_signal_and_returns_is_not_a_success(self):
-        def work(held):
-            inside.wait()
-            look(held)
-
-        def of_the_block(held):
-            elsewhere(held.lost.wait)
-
-        def of_another_lock(_):
-            until(plain.lost.is_set)
-
-        def of_a_watch(_):
-            list(watches.pop())
-
-        for look in (of_the_block, of_another_lock, of_a_watch):
-            client = self.new_client()
-            ways, plain = blocks(client, self.key), self.lock(client).acquire()
-            del ways[f"{self.key}/leader"]
-            watches = [client.watch(self.a) for _ in ways]
-            if look is not of_the_block:
-                del ways[f"{self.key}/future"]
-            inside = threading.Barrier(len(ways) + 1, timeout=PATIENCE)
-            calls = [in_thread(way, key, work) for key, way in ways.items()]
-            inside.wait()
-            elsewhere(client.close)
-            for call in calls:
-                self.assertRaisesRegex(palisade.LockLost, "closed", call.result, PATIENCE)
-        self.assertTrue(self.rival.once(f"{self.key}/job", slot="s").run(lambda _: None))
-
-    def test_a_leadership_is_invalid_but_held_and_a_job_that_stops_for_it_is_not_done(self):
-        def job(_, leadership):
+    def test_a_leader_is_invalid_but_can_save_a_checkpoint(self):
+        def work(leader):
             self.client.close()
-            self.assertRaisesRegex(palisade.LockLost, "closed", lambda: leadership.fence)
-            self.assertEqual((leadership.valid, self.claims()), (False, (1, 0)))
+            self.assertEqual((leader.valid, self.client.holds(self.a), self.claims(self.a)), (False, False, (1, 0)))
+            leader.set_note("saved")
+            leader.set(self.b, leader.fence)
 
-        self.client.lead(self.key, "v", lambda leadership: self.client.once(self.a, slot="s").run(job, leadership))
-        self.until_claims(0, 0)
-        self.assertTrue(self.rival.once(self.a, slot="s").run(lambda _: None))
+        self.client.lead(self.a, "v", work)
+        self.assertEqual((self.rival.get_note(self.a), bool(self.rival.get(self.b))), ("saved", True))
 
     def test_a_job_that_exits_after_a_close_is_not_done(self):
         self.assertRaises(SystemExit, self.client.once(self.key, slot="s").run, lambda _: sys.exit(self.client.close()))
         self.assertTrue(self.rival.once(self.key, slot="s", tries=1).run(lambda _: None))
 
-    def test_a_callback_or_a_swallowed_cancellation_counts_as_seeing_the_signal(self):
+    def test_a_block_that_swallows_its_cancellation_has_failed(self):
         async def main(client):
             with self.assertRaises(palisade.LockLost):
                 async with self.lock(client):
@@ -121,8 +166,7 @@ class Waiting(WithCluster, unittest.TestCase):
                         await client.aclose()
                         await asyncio.Event().wait()
 
-        self.run_with(main)
-        self.assertRaises(palisade.LockLost, self.lock(on_lost=bool)(self.client.close))
+        self.run_with(main, close_grace=0)
 
     def test_a_close_from_a_context_that_the_work_has_passed_on_waits_like_any_other(self):
         def work(leadership):
@@ -145,19 +189,19 @@ class Waiting(WithCluster, unittest.TestCase):
                     close.cancel()
 
             inside = asyncio.Event()
-            await self.lock(client).acquire()
+            await client.register(self.b, "v").acquire()
             block = asyncio.create_task(client.lock(self.a, advisory=True)(work)())
             await inside.wait()
             close = asyncio.create_task(client.aclose())
             with self.assertRaisesRegex(palisade.LockLost, "closed"):
                 await block
-            await asyncio.to_thread(self.until_claims, 0, 0)
+            await asyncio.to_thread(until, lambda: self.rival.get(self.b) is None)
 
-        self.run_with(main)
+        self.run_with(main, close_grace=0)
 
     def test_the_wait_of_a_block_ends_although_it_gets_no_answer(self):
         server = Server(self, lambda path, body: b"" if body.get("key") == "silent" else granting(path, body))
-        client = self.new_client(server.url)
+        client = self.new_client(server.url, close_grace=0)
         block = in_thread(self.lock(client)(client.lock("silent", advisory=True).acquire))
         until(lambda: "silent" in str(server.requests))
         elsewhere(client.close)
@@ -168,7 +212,7 @@ class Waiting(WithCluster, unittest.TestCase):
         source = """
             from gevent import monkey; monkey.patch_all()
             import contextlib, gevent, palisade
-            client = palisade.Client(ttl=3600)
+            client = palisade.Client(ttl=3600, close_grace=0)
             with contextlib.suppress(palisade.LockLost), client.lock(KEY, advisory=True) as lock:
                 close = gevent.spawn(lambda: print(client.close() or "closed"))
                 lock.lost.wait()
@@ -176,94 +220,7 @@ class Waiting(WithCluster, unittest.TestCase):
                 print(lock.valid)
             close.get()
         """
-        self.assertEqual(self.output(self.script(source)), "True\nclosed\n")
-
-
-@mock.patch(STOP_TIME, HOUR)
-class Jobs(WithCluster, unittest.TestCase):
-    def job(self, work, name="job", client=None):
-        return (client or self.client).once(f"{self.key}/{name}", slot="s").run(work)
-
-    def test_a_job_that_closes_its_client_can_wait_for_locks_until_it_ends(self):
-        def work(_):
-            self.client.close()
-            in_thread(lambda: self.until_claims(1, 1) or held.release())
-            with self.client.lock_all([self.key, self.b], advisory=True, quarantine=True) as locks:
-                self.client.close()
-                self.assertFalse(locks.lost)
-            handles.append(self.lock().acquire())
-
-        held, handles = self.lock(self.rival).acquire(), []
-        with self.client.lock(self.a, advisory=True):
-            self.assertTrue(self.job(work))
-            self.assertTrue(elsewhere(handles[0].lost.is_set))
-            self.assertRaises(palisade.Closed, self.client.lock(self.b, advisory=True).acquire)
-
-    def test_a_failure_that_the_job_ignores_makes_it_run_again(self):
-        @mock.patch("palisade._closer.WIND_UP_TIME", HOUR)
-        def wait():
-            waiter = in_thread(self.lock(client).acquire)
-            self.until_claims(1, 1)
-            client.close()
-            waiter.exception(PATIENCE)
-
-        def watch():
-            client.close()
-            elsewhere(list, client.watch(self.a))
-
-        def inner_job():
-            client.close()
-            self.assertRaises(palisade.Closed, self.job, self.fail, "inner", client)
-
-        def inner_block():
-            self.assertRaises(palisade.LockLost, client.lock(self.a, advisory=True, on_lost=bool)(client.close))
-
-        self.lock(self.rival).acquire()
-        for step in (wait, watch, inner_job, inner_block):
-            client = self.new_client()
-            self.assertRaises(palisade.NotRecorded, self.job, lambda _, step=step: step(), client=client)
-
-    @mock.patch("palisade._closer.WIND_UP_TIME", HOUR)
-    def test_a_job_call_from_a_pool_fails_in_time_for_the_outer_job_to_stop(self):
-        def work(_):
-            self.client.close()
-            inner = in_thread(contextvars.Context().run, self.job, self.fail, "inner")
-            self.assertRaises(palisade.Closed, inner.result, PATIENCE)
-
-        self.assertRaises(palisade.NotRecorded, self.job, work)
-
-    def test_the_callback_of_an_enclosing_block_may_have_stopped_the_job(self):
-        with self.assertRaises(palisade.NotRecorded), self.lock(on_lost=bool):
-            self.job(lambda _: self.client.close())
-
-    def test_other_workers_neither_spoil_a_job_nor_block_its_close(self):
-        def work(_):
-            calls.append(in_thread(self.client.lock(self.a, advisory=True)(self.job), self.fail))
-            until(lambda: self.claims(f"{self.key}/job") == (1, 1))
-            self.client.close()
-            until(lambda: self.claims(f"{self.key}/job") == (1, 0))
-            self.assertFalse(calls[0].done() or calls[1].done())
-
-        self.lock(self.rival).acquire()
-        calls = [in_thread(self.lock().acquire)]
-        self.until_claims(1, 1)
-        self.assertTrue(elsewhere(self.job, work))
-        for call in calls:
-            self.assertRaises(palisade.Closed, call.result, PATIENCE)
-
-    def test_an_elected_leader_can_write_during_a_close(self):
-        with self.assertRaises(palisade.LockLost), self.client.elect(self.a) as leader:
-            self.client.close()
-            self.assertFalse(leader.valid)
-            leader.set_note("saved")
-            self.client.write(set={self.b: leader.fence}, if_held=leader)
-        self.assertTrue(self.rival.get(self.b))
-
-    def test_printing_a_leadership_does_not_count_as_seeing_the_signal(self):
-        with self.assertRaises(palisade.LockLost), self.client.elect(self.key) as leader:
-            self.job(lambda _: self.client.close() or repr(leader))
-            self.assertFalse(leader.valid)
-        self.assertFalse(self.job(self.fail, client=self.rival))
+        self.assertEqual(self.output(self.script(source)), "False\nclosed\n")
 
 
 @mock.patch(STOP_TIME, HOUR)
@@ -282,7 +239,7 @@ class Cancellations(WithCluster, unittest.TestCase):
                     await asyncio.Event().wait()
 
         with self.assertLogs("palisade") as logged:
-            self.run_with(main)
+            self.run_with(main, close_grace=0)
         self.assertIn(self.a, str(logged.output))
         self.assertEqual((self.claims(self.a), self.claims(self.b), self.rival.get(self.c)), ((1, 0), (0, 0), None))
 
@@ -345,17 +302,17 @@ class GivingUp(WithCluster, unittest.TestCase):
 
         steps = threading.Barrier(2, timeout=PATIENCE)
         for key in blocks(self.client, self.key):
-            client = self.new_client()
-            plain = self.lock(client).acquire()
+            client = self.new_client(close_grace=0)
+            member = client.register(self.a, "v").acquire()
             in_thread(blocks(client, self.key)[key], key, work)
             steps.wait()
             with self.assertLogs("palisade") as logged:
                 client.close()
                 until(lambda key=key: key in str(logged.output))
             client.close()
-            self.assertEqual((plain.valid, self.claims(), self.claims(key)), (False, (1, 0), (1, 0)), key)
+            self.assertEqual((member.valid, self.rival.get(self.a), self.claims(key)), (False, "v", (1, 0)), key)
             steps.wait()
-            until(lambda key=key: self.claims() == self.claims(key) == (0, 0))
+            until(lambda key=key: (self.rival.get(self.a), self.claims(key)) == (None, (0, 0)))
 
 
 class Quarantine(WithCluster, unittest.TestCase):
@@ -363,7 +320,7 @@ class Quarantine(WithCluster, unittest.TestCase):
         source = """
             import palisade
             palisade._closer.STOP_TIME = 0
-            closed = palisade.Client(ttl=3600)
+            closed = palisade.Client(ttl=3600, close_grace=0)
             closed.lock_all([KEY + "/closed"], advisory=True, quarantine=True).acquire()
             closed.close()
             palisade.configure(ttl=3600)

@@ -50,7 +50,8 @@ class Greenlets(WithCluster):
             hasty = [spawn(work, key, number / 1000) for number, key in enumerate(keys)]
             patient = [spawn(work, key, None) for key in keys * 3]
             print(any(map(result, hasty)))
-            rival.close()
+            for lock in held:
+                lock.release()
             print(all(map(result, patient)))
         """
         self.assertEqual(self.output(self.patched(source)), "False\nTrue\n")
@@ -85,6 +86,17 @@ class Greenlets(WithCluster):
         self.assertEqual(program.stdout.readline(), "taken\n")
         self.until_claims(0, 0)
         self.assertEqual(self.output(program, ".* maximum hold time .*"), "False True\n")
+
+    def test_a_view_is_read_while_other_greenlets_run(self):
+        source = """
+            import palisade
+            views = palisade.follow(KEY)
+            print(next(views))
+            reader = spawn(next, views)
+            palisade.set(KEY, "v")
+            print(result(reader) == {KEY: "v"})
+        """
+        self.assertEqual(self.output(self.patched(source)), "{}\nTrue\n")
 
     def test_each_greenlet_reenters_only_its_own_locks(self):
         source = """

@@ -1,9 +1,11 @@
 import random
 import unittest
 
-from palisade._http import EVENT_MAX, HEAD_MAX, Malformed, Message, Response
+from palisade._errors import Malformed
+from palisade._events import EVENT_MAX, Message
+from palisade._http import HEAD_MAX
 
-from .fuzz import STREAM, TARGETS, messages, pieces, read, some_response
+from .fuzz import STREAM, TARGETS, exchange, messages, pieces, read, some_response
 
 
 def damaged(draw, data):
@@ -43,22 +45,20 @@ class Responses(unittest.TestCase):
             (b"HTTP/1.0 200 OK\r\nContent-Length: 1\r\n\r\na", False),
             (b"HTTP/1.1 200 OK\r\nConnection: x, Close\r\nContent-Length: 1\r\n\r\na", False),
         ]:
-            response = Response()
+            response = exchange()
             self.assertEqual((response.feed(data), response.done, response.reusable), (b"a", True, reusable))
 
-    def test_what_is_endless_or_ambiguous_is_refused(self):
+    def test_what_is_endless_or_malformed_is_refused(self):
         chunked = b"Transfer-Encoding: chunked\r\n\r\n"
         for rest in [
-            b"x" * HEAD_MAX,
-            chunked + b"1" * HEAD_MAX,
-            chunked + b"-1\r\n",
-            chunked + b"1\r\nab\r\n",
-            b"Content-Length: 1\r\nContent-Length: 2\r\n\r\n",
-            b"Content-Length: 1_0\r\n\r\n",
-            b"Transfer-Encoding: gzip\r\n\r\n",
+            b"x" * 2 * HEAD_MAX,
+            b"X: y\r\n" * 200,
+            chunked + b"1" * 2 * HEAD_MAX,
+            chunked + b"0\r\n" + b"X: y\r\n" * HEAD_MAX,
+            chunked + b"z\r\n",
         ]:
             with self.assertRaises(Malformed):
-                Response().feed(b"HTTP/1.1 200 OK\r\n" + rest)
+                exchange().feed(b"HTTP/1.1 200 OK\r\n" + rest)
 
 
 class Events(unittest.TestCase):

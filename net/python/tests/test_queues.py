@@ -80,60 +80,21 @@ class Crowds(WithCluster, unittest.TestCase):
         asyncio.run(main())
         self.assertEqual(order, list(range(8)))
 
-    def test_callers_behind_the_clients_own_locks_stay_within_the_limit_of_the_session(self):
-        async def main():
-            locks = [self.tasks.lock(f"{self.key}/{number}", advisory=True) for number in range(600)]
-            held = await asyncio.gather(*(lock.acquire() for lock in locks))
-            crowd = asyncio.gather(*(lock.acquire() for lock in locks))
-            await asyncio.to_thread(until, lambda: self.queued() == 600 - 64)
-            await asyncio.gather(*(lock.release() for lock in held))
-            self.assertTrue(all(await asyncio.wait_for(crowd, PATIENCE)))
-
-        asyncio.run(main())
-
-    def test_readers_queue_together_but_leave_capacity_for_their_inner_locks(self):
-        async def read(number):
-            async with self.lock(self.tasks, shared=True), self.tasks.lock(f"{self.key}/{number % 50}", advisory=True):
-                pass
-
-        async def main():
-            with self.lock(self.rival):
-                crowd = asyncio.gather(*map(read, range(1200)))
-                await asyncio.to_thread(until, lambda: self.claims()[1] >= 900)
-            await asyncio.wait_for(crowd, PATIENCE)
-
-        asyncio.run(main())
-
-    def test_readers_that_fill_a_session_and_are_granted_together_all_get_their_inner_locks(self):
+    def test_readers_queue_together_and_all_get_their_inner_locks(self):
         async def read(number):
             keys = [f"{self.key}/{number}/{name}" for name in "ab"]
-            async with self.lock(self.tasks, shared=True), self.tasks.lock_all(keys, advisory=True):
+            async with reader, self.tasks.lock_all(keys, advisory=True):
                 pass
 
         async def main():
-            others = [self.tasks.lock(f"{self.key}/{number}", advisory=True) for number in range(600)]
-            held = await asyncio.gather(*(lock.acquire() for lock in others))
             with self.lock(self.rival):
-                crowd = asyncio.gather(*map(read, range(400)))
-                await asyncio.to_thread(until, lambda: self.claims()[1] == 400)
+                crowd = asyncio.gather(*map(read, range(1100)))
+                await asyncio.to_thread(self.until_claims, 1, 1100)
             await asyncio.wait_for(crowd, PATIENCE)
-            await asyncio.gather(*(lock.release() for lock in held))
 
+        reader = self.lock(self.tasks, shared=True)
         asyncio.run(main())
-
-    def test_waiting_extras_give_way_until_the_session_is_full_of_different_keys(self):
-        async def main():
-            locks = [self.tasks.lock(f"{self.key}/{number}", advisory=True) for number in range(1001)]
-            held = await asyncio.gather(*(lock.acquire() for lock in locks[:100]))
-            extras = asyncio.gather(*(lock.acquire() for lock in locks[:100]))
-            await asyncio.to_thread(until, lambda: self.sharing_the_wait() == 64)
-            await asyncio.gather(*(lock.acquire() for lock in locks[100:1000]))
-            with self.assertRaisesRegex(palisade.Refused, "full"):
-                await locks[1000].acquire()
-            await asyncio.gather(*(lock.release() for lock in held))
-            await extras
-
-        asyncio.run(asyncio.wait_for(main(), PATIENCE))
+        self.until_claims(0, 0)
 
     def test_threads_and_event_loops_share_one_wait_and_few_connections(self):
         async def take(keys):

@@ -11,7 +11,7 @@ from unittest import mock
 import palisade
 from palisade.testing import Cluster
 
-from .support import HOUR, PATIENCE, ROOT, WithCluster, in_thread, need, until
+from .support import HOUR, PATIENCE, ROOT, WithCluster, elsewhere, in_thread, need, until
 
 
 class Attached(WithCluster, unittest.TestCase):
@@ -23,8 +23,8 @@ class Attached(WithCluster, unittest.TestCase):
     def test_it_closes_its_clients_and_leaves_the_cluster_alone(self):
         with self.cluster, self.cluster.as_default():
             palisade.set(self.a, "kept")
-            self.lock(self.cluster.client(ttl=HOUR)).acquire()
-        self.until_claims(0, 0)
+            elsewhere(self.lock(self.cluster.client(ttl=HOUR, close_grace=HOUR)).acquire)
+        self.assertEqual(self.claims(), (0, 0))
         self.assertEqual(self.client.get(self.a), "kept")
 
     def test_revoke_tells_every_kind_of_holder_before_it_returns(self):

@@ -10,21 +10,13 @@ import subprocess
 import tempfile
 import threading
 import unittest
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from unittest import mock
 
 import palisade
 
-from .support import HOUR, PATIENCE, Programs, Server, granting, in_thread, problem, response, skip, until
-
-
-def events(*messages):
-    lines = (f"event: {kind}\nid: {cursor}\ndata: {json.dumps(data)}\n\n" for kind, cursor, data in messages)
-    return b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n" + "".join(lines).encode()
-
-
-def put(key, revision):
-    return {"what": "put", "space": "ephemeral", "key": key, "value": "v", "revision": str(revision)}
+from .support import HOUR, PATIENCE, Programs, Server, events, granting, in_thread, problem, put, response, skip, until
 
 
 class Transport(Programs, unittest.TestCase):
@@ -39,17 +31,8 @@ class Transport(Programs, unittest.TestCase):
             replies = [failure] * 4
             server = Server(self, lambda *request, left=replies: left.pop() if left else granting(*request))
             with self.assertLogs("palisade") as logged, palisade.Client(server.url, patience=PATIENCE) as client:
-                client.lock("k", advisory=True).acquire()
+                client.lock("k", advisory=True).acquire().release()
             self.assertEqual(str(logged.output).count("cannot reach the cluster"), 1)
-
-    @mock.patch("palisade._room.STALL_TIME", 0)
-    def test_a_lock_fails_if_granted_readers_keep_the_session_full(self):
-        full = {"status": 409, "code": "limit_reached", "limit": 1000, "cause": "keys_per_session"}
-        server = Server(self, lambda path, body: response(full, 409) if "resource" in body else granting(path, body))
-        with palisade.Client(server.url) as client:
-            for _ in range(2):
-                in_thread(client.lock("k", advisory=True, shared=True).acquire).result(PATIENCE)
-            self.assertRaises(palisade.Refused, client.lock("inner", resource="test://r", timeout=PATIENCE).acquire)
 
     def test_the_cause_decides_whether_the_session_is_full(self):
         for cause, is_full in [("keys_per_session", True), ("claims", False), ("", False)]:
@@ -161,6 +144,7 @@ class Transport(Programs, unittest.TestCase):
             with self.assertLogs("palisade", "ERROR") as logged:
                 new = client.lock("new", advisory=True).acquire()
             self.assertEqual((old.lost.is_set(), new.valid, cluster in logged.output[-1]), (True, True, True))
+            new.release()
 
     def test_the_success_of_a_job_is_recorded_after_a_moment_with_a_wrong_token(self):
         def answer(path, body):
@@ -209,15 +193,11 @@ class Transport(Programs, unittest.TestCase):
             client.get("k")
         self.assertEqual([head["Authorization"] for head in server.heads], ["Bearer first"] * 2 + ["Bearer second"])
 
-    def test_a_pipe_is_read_once_and_its_writer_may_be_late(self):
+    def test_a_pipe_is_read_once_for_all_clients(self):
         server, pipe = Server(self, granting), self.folder() / "pipe"
         os.mkfifo(pipe)
-        self.assertRaisesRegex(
-            palisade.Unavailable, "pipe", palisade.Client(server.url, token_file=pipe, patience=0).get, "k"
-        )
-        pipe.write_text("piped\n")
-        client = palisade.Client(server.url, token_file=pipe, patience=PATIENCE)
-        self.assertEqual((client.get("a"), client.get("b")), ("a", "b"))
+        in_thread(pipe.write_text, "piped\n")
+        self.assertEqual([palisade.Client(server.url, token_file=pipe).get(key) for key in "ab"], ["a", "b"])
         self.assertEqual([head["Authorization"] for head in server.heads], ["Bearer piped"] * 2)
 
     def test_an_open_token_file_and_a_plain_url_beside_a_ca_are_warned_of(self):
@@ -257,6 +237,37 @@ class Transport(Programs, unittest.TestCase):
         for client in (palisade.Client(by_name), palisade.Client(by_address, authorities=folder / "crt")):
             with self.assertRaisesRegex(palisade.Unavailable, "not trusted"):
                 client.get("k")
+
+    def test_a_gate_is_trusted_through_an_intermediate_ca_and_by_a_name_that_ends_with_a_dot(self):
+        class Gate(BaseHTTPRequestHandler):
+            def do_OPTIONS(self):
+                fences.append(self.headers["Palisade-Fence"])
+                self.wfile.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+        if not shutil.which("openssl"):
+            skip("openssl is not installed")
+        folder, fences = self.folder(), []
+        for name, more in [
+            ("root", ""),
+            ("issuing", "-CA root.crt -CAkey root.key"),
+            ("localhost", "-CA issuing.crt -CAkey issuing.key -addext subjectAltName=DNS:gate.example"),
+        ]:
+            command = f"openssl req -x509 -newkey ed25519 -nodes -keyout {name}.key -out {name}.crt -subj /CN={name}"
+            subprocess.run(f"{command} {more}".split(), cwd=folder, check=True, capture_output=True)
+        tls, gate = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), HTTPServer(("127.0.0.1", 0), Gate)
+        tls.load_cert_chain(folder / "localhost.crt", folder / "localhost.key")
+        gate.socket = tls.wrap_socket(gate.socket, server_side=True)
+        self.addCleanup(gate.server_close)
+        self.addCleanup(gate.shutdown)
+        in_thread(gate.serve_forever, 0.01)
+        proxy = Server(self, lambda *request: granting(*request, Palisade_Cluster="a" * 16))
+        client = palisade.Client(proxy.url, authorities=folder / "issuing.crt")
+        address = (socket.AF_INET, socket.SOCK_STREAM, 0, "", gate.server_address)
+        with client, mock.patch("socket.getaddrinfo", return_value=[address]):
+            client.lock("k", resource="r", fence_at="https://gate.example.").acquire().release()
+            with self.assertRaisesRegex(palisade.Error, "certificate"):
+                client.lock("k", resource="r", fence_at="https://localhost").acquire()
+        self.assertEqual(fences, ["k@1/1"])
 
     def test_a_watch_that_breaks_within_a_revision_gives_each_change_once(self):
         streams = {

@@ -56,4 +56,4 @@ class Clients:
         with self._mutex():
             self._is_closed = True
         for client in self._all.copy():
-            client.close()
+            client.release_and_close()

@@ -60,19 +60,20 @@ class GateTarget(Target):
             _check(failed, status, body)
 
     def _ask(self, fence: Fence, cluster: str) -> tuple[int, bytes]:
-        from http.client import HTTPConnection, HTTPSConnection
+        from http.client import HTTPConnection
 
         url, host = self._url, self._url.hostname or ""
         headers = {"Palisade-Fence": str(fence), "Palisade-Cluster": cluster}
         if signature := self._signatures[fence]:
             headers["Palisade-Signature"] = signature
-        connection = (
-            HTTPSConnection(host, self._port, timeout=TIMEOUT, context=self._settings.gate_tls())
-            if url.scheme == "https"
-            else HTTPConnection(host, self._port, timeout=TIMEOUT)
-        )
+        connection = HTTPConnection(host, self._port, timeout=TIMEOUT)
         target = (url.path or "/") + (f"?{url.query}" if url.query else "")
         with closing(connection):
+            if url.scheme == "https":
+                # `HTTPSConnection` would look for the host's final dot in the certificate too.
+                connection.default_port, tls = 443, self._settings.gate_tls()
+                connection.connect()
+                connection.sock = tls.wrap_socket(connection.sock, server_hostname=host.removesuffix("."))
             connection.request("OPTIONS", quote(target, safe="%/?:@!$&'()*+,;="), headers=headers)
             with connection.getresponse() as response:
                 return response.status, response.read(_BODY_MAX)

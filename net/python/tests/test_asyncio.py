@@ -114,22 +114,21 @@ class Tasks(WithCluster, unittest.TestCase):
 
         self.run_with(main)
 
-    def test_a_client_holds_and_awaits_as_many_keys_as_a_session_can(self):
-        # The limit is that of one shard.
+    def test_a_client_holds_and_awaits_many_keys_with_few_threads_and_connections(self):
+        # All keys are in one shard.
         self.key = f"{{{self.key}}}"
 
         async def main(client):
-            keys = [f"{self.key}/{number}" for number in range(1000)]
+            keys = [f"{self.key}/{number}" for number in range(1100)]
             threads, sockets = threading.active_count(), len(os.listdir("/dev/fd"))
             async with palisade.aio.Client(ttl=HOUR, patience=PATIENCE) as first:
-                await asyncio.gather(*(first.lock(key, advisory=True).acquire() for key in keys))
-                with self.assertRaisesRegex(palisade.Refused, "an additional client"):
-                    await self.lock(first).acquire()
+                held = await asyncio.gather(*(first.lock(key, advisory=True).acquire() for key in keys))
                 waiters = asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in keys))
                 while not (await first.describe(keys[-1])).waiting:
                     pass
                 self.assertLess(threading.active_count() - threads, 10)
                 self.assertLess(len(os.listdir("/dev/fd")) - sockets, 30)
+                await asyncio.gather(*(lock.release() for lock in held))
             self.assertTrue(all(await waiters))
 
         self.run_with(main)

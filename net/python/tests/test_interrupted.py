@@ -32,7 +32,8 @@ class Interrupted(WithCluster, unittest.TestCase):
             call = asyncio.create_task(client.once(self.key, slot=str(turns)).run(work))
             await asyncio.wait([call])
 
-        for turns in range(5):
+        # Without a turn, the cancellation would come before the job has returned.
+        for turns in range(1, 6):
             self.run_with(main)
             self.assertFalse(self.rival.once(self.key, slot=str(turns)).run(self.fail))
 

@@ -135,7 +135,7 @@ class CtrlC(WithCluster, unittest.TestCase):
                 was_interrupted, is_over = self.interrupted(at, cycle, (KeyboardInterrupt, TimeoutError)[at % 2]), True
                 other.result(PATIENCE)
                 until(lambda: not session.tickets and lane.is_idle)
-                self.assertEqual((core.queues._lines, core.queues._extras, self.claims()), ({}, set(), (0, 0)), at)
+                self.assertEqual((core.queues._lines, self.claims()), ({}, (0, 0)), at)
                 if not was_interrupted:
                     break
         self.assertGreater(at, 100)

@@ -155,6 +155,7 @@ func requestFor(calls []*call) *request {
 	for i, c := range calls {
 		batch.parts[i] = &c.request
 	}
+	_ = batch.encode() // Its calls are valid.
 	return batch
 }
 

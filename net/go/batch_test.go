@@ -250,23 +250,6 @@ func TestAProxyWithoutBatchesGetsPlainRequestsForAMinute(t *testing.T) {
 	equal(t, j.client.proxies.batchLimit.Load().until, time.Hour+time.Minute)
 }
 
-func TestFieldsAndValuesAgreeWithPackageJSON(t *testing.T) {
-	for _, text := range []string{"", `"\`, "a\x00\n\x1f\x7f", `}],:{[ \"`, "ü\u2028😀"} {
-		var decoded map[string]string
-		check(t, json.Unmarshal((&request{fields: fields{}.with("key", text)}).appendBody(nil), &decoded))
-		equal(t, decoded["key"], text)
-
-		nested := object{"a": []any{object{"b": text}, nil}, "b": text, "c": nil, "d": 7}
-		encoded, err := json.MarshalIndent(nested, "", " ")
-		check(t, err)
-		got := parseValue(encoded)
-		equal(t, got.get("b").text(), text)
-		equal(t, got.get("c") == nil, true)
-		equal(t, got.get("d").number(), 7)
-		equal(t, parseValue(encoded[:len(encoded)-1]) == nil, true)
-	}
-}
-
 func TestAStaleReadNeedsNeitherALookupNorAPlaceInItsShard(t *testing.T) {
 	j := newJam(t)
 	j.client.forgetShards()

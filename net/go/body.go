@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"net/http"
@@ -10,24 +11,27 @@ import (
 )
 
 // readBody puts the body of an answer into the reply. It tells whether only a proxy would answer the request like this.
-func (answer *reply) readBody(r *request, status int, body value) bool {
+func (answer *reply) readBody(r *request, status int, body []byte) bool {
 	switch {
-	case body.kind() != anObject:
+	case !bytes.HasPrefix(bytes.TrimSpace(body), []byte("{")):
 		return false
 	case status >= http.StatusBadRequest:
 		answer.refusal = decodeRefusal(body)
 		return answer.refusal != nil && answer.refusal.Status == status
 	case r.isClaim:
-		claimed := readClaim(r, status, body)
+		var wire wireClaim
+		if json.Unmarshal(body, &wire) != nil {
+			return false
+		}
+		claimed := wire.answerTo(r, status)
 		answer.result = claimed
 		return claimed != nil
-	case status != http.StatusOK || (r.isRead && !body.has(shape{"consistency": aText, "revision": aText})):
+	case status != http.StatusOK || (r.isRead && !hasMembers(body, readMembers[r.path]+" consistency revision")):
 		return false
 	case r.decode != nil:
 		var err error
-		if answer.result, err = r.decode(body); err != nil {
-			return false
-		}
+		answer.result, err = r.decode(body)
+		return err == nil && isPlausible(r, answer.result, body)
 	}
 	switch r.path {
 	case batchPath:
@@ -35,32 +39,48 @@ func (answer *reply) readBody(r *request, status int, body value) bool {
 	case waitPath:
 		return answer.readWait(r, body)
 	case releasePath:
-		outcome := body.get("outcome")
-		answer.isForced = string(outcome) == `"forced"`
-		return outcome.kind() == aText
-	case openPath:
-		return body.has(shape{"session": aText, "session_id": aText}) && body.get("ttl_ms").number() > 0 &&
-			strings.HasSuffix(body.get("session").text(), r.secret)
-	case renewPath:
-		return body.has(shape{"lost_tickets": aList}) && !slices.Contains(answer.result.(renewal).Lost, 0)
+		var wire struct {
+			Outcome string `json:"outcome"`
+		}
+		err := json.Unmarshal(body, &wire)
+		answer.isForced = wire.Outcome == "forced"
+		return err == nil && wire.Outcome != ""
 	case writePath:
-		revision, err := body.get("revision").digits()
-		answer.result = revision
-		return err == nil
-	case "/v1/keys/shard":
-		shard := body.get("shard").number()
-		return shard >= 0 && shard < body.get("shards").number()
+		var wire AsOf
+		err := json.Unmarshal(body, &wire)
+		answer.result = wire.Revision
+		return err == nil && hasMembers(body, "revision")
 	case "/v1/cluster/id":
-		return body.has(shape{"cluster": aText})
-	case "/v1/jobs/slot":
-		return body.get("slot").text() != ""
-	case "/v1/locks/describe":
-		return body.has(shape{
-			"epoch": aText, "holding": aNumber, "holders": aList,
-			"waiting": aNumber, "waiters": aList, "transitions": aList,
-		})
-	case "/v1/keys/list", "/v1/jobs/runs":
-		return body.has(shape{"items": aList, "more": aBool})
+		return hasMembers(body, "cluster")
+	}
+	return json.Valid(body)
+}
+
+// readMembers are the members that the answer to a read must have, besides those of all reads.
+var readMembers = map[string]string{
+	"/v1/locks/describe": "epoch holding holders waiting waiters transitions",
+	"/v1/keys/list":      "items more",
+	"/v1/jobs/runs":      "items more",
+}
+
+// hasMembers tells whether an object has all of the names, which are separated by spaces, and none of them is null.
+func hasMembers(object []byte, names string) bool {
+	var members map[string]*json.RawMessage
+	isMissing := func(name string) bool { return members[name] == nil }
+	return json.Unmarshal(object, &members) == nil && !slices.ContainsFunc(strings.Fields(names), isMissing)
+}
+
+// isPlausible checks what the type of a result cannot.
+func isPlausible(r *request, result any, body []byte) bool {
+	switch result := result.(type) {
+	case opening:
+		return result.ID != "" && result.TTLMs > 0 && strings.HasSuffix(result.Session, r.fields.Secret)
+	case renewal:
+		return result.Lost != nil && !slices.Contains(result.Lost, 0)
+	case shard:
+		return hasMembers(body, "shard") && 0 <= result.Number && result.Number < result.Of
+	case slotAnswer:
+		return result.Slot != ""
 	}
 	return true
 }
@@ -73,65 +93,72 @@ func decodeRefusal(text []byte) *refusal {
 	return &r
 }
 
-func (answer *reply) readBatch(r *request, body value) bool {
-	answer.parts = make([]reply, len(r.parts))
-	count := 0
-	for item := range body.get("answers").items() {
-		if count == len(r.parts) {
-			return false
-		}
-		part := &answer.parts[count]
-		if !part.readBody(r.parts[count], int(item.get("status").number()), item.get("body")) {
-			return false
-		}
-		count++
+func (answer *reply) readBatch(r *request, body []byte) bool {
+	var wire struct {
+		Answers []struct {
+			Status int             `json:"status"`
+			Body   json.RawMessage `json:"body"`
+		} `json:"answers"`
 	}
-	return count == len(r.parts)
+	if json.Unmarshal(body, &wire) != nil || len(wire.Answers) != len(r.parts) {
+		return false
+	}
+	answer.parts = make([]reply, len(r.parts))
+	for i, part := range wire.Answers {
+		if !answer.parts[i].readBody(r.parts[i], part.Status, part.Body) {
+			return false
+		}
+	}
+	return true
 }
 
 // endedWaits are the claims that no longer wait, by ticket. A claim without an answer has to ask again.
 type endedWaits map[uint64]*claimAnswer
 
-func (answer *reply) readWait(r *request, body value) bool {
-	find := func(ticket value) (int, bool) {
-		return slices.BinarySearchFunc(r.parts, uint64(ticket.number()), func(claim *request, ticket uint64) int {
+func (answer *reply) readWait(r *request, body []byte) bool {
+	var wire struct {
+		Granted  []wireClaim `json:"granted"`
+		AskAgain []uint64    `json:"ask_again"`
+	}
+	if json.Unmarshal(body, &wire) != nil || wire.Granted == nil || wire.AskAgain == nil {
+		return false
+	}
+	find := func(ticket uint64) (int, bool) {
+		return slices.BinarySearchFunc(r.parts, ticket, func(claim *request, ticket uint64) int {
 			return cmp.Compare(claim.ticket, ticket)
 		})
 	}
 	ended := endedWaits{}
-	for ticket := range body.get("ask_again").items() {
-		at, isNamed := find(ticket)
-		if !isNamed {
+	for _, ticket := range wire.AskAgain {
+		if _, isNamed := find(ticket); !isNamed {
 			return false
 		}
-		ended[r.parts[at].ticket] = nil
+		ended[ticket] = nil
 	}
-	for grant := range body.get("granted").items() {
-		at, isNamed := find(grant.get("ticket"))
+	for _, grant := range wire.Granted {
+		at, isNamed := find(grant.Ticket)
 		if !isNamed {
 			return false
 		}
-		claimed := readClaim(r.parts[at], http.StatusOK, grant)
+		claimed := grant.answerTo(r.parts[at], http.StatusOK)
 		if claimed == nil || claimed.state != granted {
 			return false
 		}
-		ended[claimed.ticket] = claimed
+		ended[grant.Ticket] = claimed
 	}
 	answer.result = ended
-	return body.has(shape{"granted": aList, "ask_again": aList})
+	return true
 }
 
 // A claimState is what has become of a claim.
-type claimState uint8
+type claimState string
 
 const (
-	granted claimState = iota + 1
-	queued
-	slotDone
-	slotGivenUp
+	granted     claimState = "granted"
+	queued      claimState = "queued"
+	slotDone    claimState = "done"
+	slotGivenUp claimState = "given_up"
 )
-
-var claimStates = map[string]claimState{"granted": granted, "queued": queued, "done": slotDone, "given_up": slotGivenUp}
 
 type claimAnswer struct {
 	Grant  // Without its Hold.
@@ -140,84 +167,57 @@ type claimAnswer struct {
 	run    *SlotRun // Of a slot that is given up.
 }
 
-// readClaim returns nil unless the body is a real answer to the claim.
-func readClaim(r *request, status int, body value) *claimAnswer {
-	a := &claimAnswer{}
-	var key, epoch, barrier, place, note, holder, run value
-	for name, member := range body.members() {
-		switch string(name) {
-		case "state":
-			a.state = claimStates[string(member.inside(aText))]
-		case "ticket":
-			a.ticket = uint64(member.number())
-		case "fence":
-			a.Fence = member.text()
-		case "signature":
-			a.Signature = member.text()
-		case "of":
-			a.PoolSize = int(member.number())
-		case "conflict":
-			a.Conflict = readConflict(member)
-		case "key":
-			key = member
-		case "epoch":
-			epoch = member
-		case "barrier":
-			barrier = member
-		case "place":
-			place = member
-		case "note":
-			note = member
-		case "holder":
-			holder = member
-		case "run":
-			run = member
-		}
-	}
+type wireClaim struct {
+	State     claimState      `json:"state"`
+	Ticket    uint64          `json:"ticket"`
+	Key       string          `json:"key"`
+	Fence     string          `json:"fence"`
+	Epoch     *uint64         `json:"epoch,string"`
+	Barrier   uint64          `json:"barrier,string"`
+	Signature string          `json:"signature"`
+	Place     *int            `json:"place"`
+	Of        int             `json:"of"`
+	Note      *wireNote       `json:"note"`
+	Holder    *Holder         `json:"holder"`
+	Run       *SlotRun        `json:"run"`
+	Conflict  json.RawMessage `json:"conflict"` // Only a warning, so a malformed one does not cost the grant.
+}
+
+// answerTo returns nil unless this is a real answer to the claim.
+func (w *wireClaim) answerTo(r *request, status int) *claimAnswer {
+	a := &claimAnswer{Grant: Grant{ticket: w.Ticket, PoolSize: w.Of}, state: w.State}
 	isReal := false
-	switch a.state {
+	switch w.State {
 	case queued:
-		a.holder, isReal = optional[Holder](holder)
-		isReal = isReal && status == http.StatusAccepted && r.wait > 0
+		a.holder, isReal = cmp.Or(w.Holder, &Holder{}), status == http.StatusAccepted && r.wait > 0
 	case slotDone, slotGivenUp:
-		a.run, isReal = optional[SlotRun](run)
-		isReal = isReal && status == http.StatusOK && r.path == oncePath
+		a.run, isReal = cmp.Or(w.Run, &SlotRun{}), status == http.StatusOK && r.path == oncePath
 	case granted:
-		isReal = status == http.StatusOK && a.Fence != "" && a.readKey(r, key, place) &&
-			a.readGrant(epoch, barrier, note)
+		isReal = status == http.StatusOK && w.fillGrant(r, &a.Grant)
 	}
-	if !isReal || a.ticket != r.ticket {
+	if !isReal || w.Ticket != r.ticket {
 		return nil
+	}
+	if w.Conflict != nil {
+		a.Conflict = readConflict(w.Conflict)
 	}
 	return a
 }
 
-// readKey tells whether a grant is for the key of the claim, or for a place of its pool.
-func (a *claimAnswer) readKey(r *request, key, place value) bool {
-	if a.Key = r.key; !r.isPool {
-		return key.is(r.key)
+// fillGrant tells whether this is a whole grant for the key of the claim, or for a place of its pool.
+func (w *wireClaim) fillGrant(r *request, g *Grant) bool {
+	if w.Fence == "" || w.Epoch == nil {
+		return false
 	}
-	digits, isOfPool := strings.CutPrefix(key.text(), r.key+"#")
+	g.Key, g.Fence, g.Epoch, g.Barrier, g.Signature = r.key, w.Fence, *w.Epoch, w.Barrier, w.Signature
+	if w.Note != nil {
+		g.Note, g.NoteEpoch = w.Note.public().Value, w.Note.Epoch
+	}
+	if !r.isPool {
+		return w.Key == r.key
+	}
+	digits, isOfPool := strings.CutPrefix(w.Key, r.key+"#")
 	number, err := strconv.ParseUint(digits, 10, 16)
-	a.place = int(number)
-	return isOfPool && err == nil && (place == nil || place.number() == int64(number))
-}
-
-func (a *claimAnswer) readGrant(epoch, barrier, note value) bool {
-	var err error
-	if a.Epoch, err = epoch.digits(); err == nil && barrier != nil {
-		a.Barrier, err = barrier.digits()
-	}
-	if err != nil || note == nil {
-		return err == nil
-	}
-	wire, isValid := optional[wireNote](note)
-	a.Note, a.NoteEpoch = wire.public().Value, wire.Epoch
-	return isValid
-}
-
-// optional decodes a value, and tells whether it fits the type or is absent.
-func optional[T any](v value) (*T, bool) {
-	result := new(T)
-	return result, v == nil || json.Unmarshal(v, result) == nil
+	g.place = int(number)
+	return isOfPool && err == nil && (w.Place == nil || *w.Place == g.place)
 }

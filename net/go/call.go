@@ -25,8 +25,9 @@ func (t *task) awaitResumed() {
 type call struct {
 	request
 	task
-	answer reply       // Set before done is closed.
-	then   func(*call) // If set: runs before done is closed, and may change the error.
+	answer  reply       // Set before done is closed.
+	then    func(*call) // If set: runs before done is closed, and may change the error.
+	invalid error       // If set: why the request cannot be sent.
 
 	isEnded atomic.Bool
 	flight  atomic.Pointer[flight] // The latest that has carried it.
@@ -35,7 +36,9 @@ type call struct {
 }
 
 func newCall(r request) *call {
-	return &call{request: r, task: task{done: make(chan struct{})}}
+	c := &call{request: r, task: task{done: make(chan struct{})}}
+	c.invalid = c.encode()
+	return c
 }
 
 func (c *call) isOver() bool { return c.isEnded.Load() }
@@ -106,8 +109,8 @@ func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, er
 
 func (ps *proxies) start(in *lane, c *call) {
 	switch {
-	case c.fields.err != nil:
-		c.finish(nil, c.fields.err)
+	case c.invalid != nil:
+		c.finish(nil, c.invalid)
 	case in != nil:
 		in.add(c)
 	default:

@@ -9,21 +9,19 @@ import (
 	"time"
 )
 
-// candidateKey marks the context of the calls that Lead makes itself, whose failures say nothing about any job.
-type candidateKey struct{}
-
 // A Candidate tells [Client.Lead] which election to join, and what to do as the leader.
 type Candidate struct {
 	// Key names the election. Value is what other clients read while this candidate leads, such as an address.
 	Key, Value string
 	// OnElected does the leader's work, and is required. Its context ends when the leadership is lost, the context of
-	// [Client.Lead] ends, or the client is closed. When OnElected returns, the candidate resigns.
+	// [Client.Lead] ends, or [Client.Close] gives its signal. When OnElected returns, the candidate resigns.
 	OnElected func(context.Context, *Leadership) error
 	// OnLost is optional. It is called when a leadership has been lost, after OnElected has returned. The argument
 	// matches [ErrLost], and also wraps any error that OnElected returned.
 	OnLost func(error)
 	// OnLeader is optional. It is called with the current leader, and again after each change. The argument is nil
-	// while the election has no leader. OnLeader runs in a separate goroutine, one call at a time.
+	// while the election has no leader. OnLeader runs in a separate goroutine, one call at a time. A slow OnLeader
+	// skips to the newest leader.
 	OnLeader func(*Leader)
 	// MaxHold is the maximum duration of each leadership. After that time, the context of OnElected ends with
 	// [ErrLost], and the client then releases the key. Zero means no limit.
@@ -48,10 +46,7 @@ type Candidate struct {
 // No callback is running when Lead returns. After ctx has ended, Lead waits for OnElected to return, and then waits at
 // most 2 s for the cluster to confirm the resignation. To limit how long work that hangs keeps the leadership, call
 // [Client.Close].
-func (c *Client) Lead(ctx context.Context, candidate Candidate) (err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
-	op.lastJob = 0 // Being stopped is the usual end of a candidate.
+func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	if candidate.OnElected == nil {
 		return errors.New("palisade: OnElected is nil; hint: set it to the function that does the leader's work")
 	}
@@ -60,27 +55,23 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) (err error) {
 	}
 	var observer sync.WaitGroup
 	defer observer.Wait()
-	ctx, stop, cancel := within(ctx, c.stopping)
+	ctx, stop, cancel := within(ctx, c.blocks.signal)
 	defer cancel()
-	own := context.WithValue(ctx, candidateKey{}, true)
 	c.proxies.candidates.Add(1)
 	defer c.proxies.candidates.Add(-1)
 	if candidate.OnLeader != nil {
 		observer.Add(1)
 		go func() {
 			defer observer.Done()
-			stop(c.outlast(ctx, candidate.Key, func() error { return c.report(own, candidate) }))
+			stop(c.outlast(ctx, candidate.Key, func() error { return c.report(ctx, candidate) }))
 		}()
 	}
-	options := CampaignOptions{MaxHold: candidate.MaxHold}
+	options := CampaignOptions{MaxHold: candidate.MaxHold, FenceAt: candidate.FenceAt}
 	for outages := 0; ctx.Err() == nil; pause(ctx, outages) {
 		var leadership *Leadership
 		began := time.Now()
 		err := c.outlast(ctx, candidate.Key, func() (err error) {
-			if leadership, err = c.CampaignWith(own, candidate.Key, candidate.Value, options); err != nil {
-				return err
-			}
-			err = c.takeOverOrRelease(own, c.stopping, candidate.FenceAt, leadership.Grant)
+			leadership, err = c.CampaignWith(ctx, candidate.Key, candidate.Value, options)
 			if failed := new(TakeoverError); errors.Is(err, ErrLost) || (errors.As(err, &failed) && failed.MayRetry) {
 				return setback{err}
 			}
@@ -142,13 +133,15 @@ func (c *Client) report(ctx context.Context, candidate Candidate) error {
 
 // serve does the work of one term, and resigns. It returns nil after a loss, whatever the work has returned.
 func (c *Client) serve(ctx context.Context, candidate Candidate, leadership *Leadership) error {
-	var ended error // Sometimes only the resignation shows that an operator has taken the key away.
+	var ended error   // Sometimes only the resignation shows that an operator has taken the key away.
+	var failure error // Of the work itself.
 	err := func() error {
-		c.blocks.addPending(1)
-		defer c.blocks.addPending(-1)
 		defer func() { ended = resign(ctx, leadership) }()
 		defer context.AfterFunc(ctx, func() { c.warnIfStillLeading(leadership) })()
-		return leadership.run(ctx, func(ctx context.Context) error { return candidate.OnElected(ctx, leadership) })
+		return leadership.runAndLeave(ctx, func(ctx context.Context) error {
+			failure = candidate.OnElected(ctx, leadership)
+			return failure
+		})
 	}()
 	switch {
 	case errors.Is(ended, ErrLost) && !errors.Is(ended, ErrClosed):
@@ -159,11 +152,11 @@ func (c *Client) serve(ctx context.Context, candidate Candidate, leadership *Lea
 			candidate.OnLost(err)
 		}
 		return nil
-	case c.stopping.Err() != nil:
-		if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) {
+	case c.blocks.signal.Err() != nil:
+		if failure == nil || errors.Is(failure, context.Canceled) || errors.Is(failure, ErrClosed) {
 			return ErrClosed
 		}
-		return errors.Join(ErrClosed, err)
+		return errors.Join(ErrClosed, failure)
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		return nil
 	}
@@ -172,7 +165,7 @@ func (c *Client) serve(ctx context.Context, candidate Candidate, leadership *Lea
 
 // warnIfStillLeading is for a canceled candidate. Only Close stops the renewals, because other locks share the session.
 func (c *Client) warnIfStillLeading(leadership *Leadership) {
-	if sleep(leadership.ctx, c.stopTime) && c.stopping.Err() == nil {
+	if sleep(leadership.ctx, 2*c.stopTime) {
 		c.proxies.log(slog.LevelWarn, "a canceled candidate is still leading; "+
 			"hint: return from OnElected when its context ends, or close the client", "key", leadership.Key)
 	}

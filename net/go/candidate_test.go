@@ -124,8 +124,9 @@ func TestLeadEndsAtARefusalAndAtClose(t *testing.T) {
 		<-ctx.Done()
 		return nil
 	}
-	lock(t, client, key)
+	held := lock(t, client, key)
 	says(t, client.Lead(background, candidate), "class_mismatch")
+	check(t, held.Unlock(background))
 
 	candidate.Key, candidate.OnLost = key+"/election", func(err error) {
 		says(t, err, "maximum hold time")

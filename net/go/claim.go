@@ -44,18 +44,17 @@ type Grant struct {
 // value removes the note. The holder of a shared lock cannot set the note. The error matches [ErrLost] if the grant has
 // been lost.
 func (g *Grant) SetNote(ctx context.Context, note string) error {
-	return g.writeWhileValid(ctx, "/v1/notes/set", fields{}.with("holds", g.ticket).withValue(note))
+	return g.writeWhileValid(ctx, "/v1/notes/set", &fields{Holds: g.ticket, value: valueOf(note)})
 }
 
 // A wish is what a caller asks for, in whichever session.
 type wish struct {
 	path, key        string
-	fields           fields
+	fields           *fields
 	queues           bool
 	stopping         context.Context // Ends when a close fails the call.
 	until            time.Time       // If set: when the wait for another holder ends. Requests can go on.
 	isShared, isPool bool
-	hasQuarantine    bool
 	holder           *Holder      // Who was last heard to hold the key.
 	earlier          []*Grant     // What LockAll has acquired before this key.
 	outage           *outageWatch // Nil except for a job that waits.
@@ -77,9 +76,7 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 		ctx, cancel = untilGraceAfter(ctx, w.until)
 		defer cancel()
 	}
-	if w.fields = w.fields.with("key", w.key); w.fields.err != nil {
-		return nil, w.fields.err
-	}
+	w.fields.Key = ref(text(w.key))
 	err = c.inSession(ctx, w.stopping, w.key, w.queues, func(s *session) (err error) {
 		grant, err = w.claim(ctx, s, w.queues && !w.isOver())
 		if w.outage != nil && errors.Is(err, ErrLost) {
@@ -99,46 +96,20 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	return grant, err
 }
 
-// claim waits for its turn and for room in the session, and asks for the key.
+// claim waits for its turn, and asks for the key.
 func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, error) {
 	t := &turn{isShared: w.isShared || w.isPool, isReader: w.isShared && !w.isPool, deadline: w.end(ctx)}
 	s.queues.join(t, w.key, queues)
-	for round := 0; ; round++ {
-		grant, err := w.takeTurn(ctx, s, t, queues)
-		if isSessionFull(err) {
-			if err = w.awaitRoom(ctx, s, t, err, round); err == nil {
-				continue
-			}
-		}
-		// Readers can also fill the queue of their key.
-		if err == errWithdrawn || (t.isReader && refused(err, "limit_reached") != nil && s.queues.requeue(t)) {
-			continue
-		}
-		if grant == nil {
-			s.queues.leave(t)
-		}
-		return grant, err
+	grant, err := w.takeTurn(ctx, s, t, queues)
+	if grant == nil {
+		s.queues.leave(t)
 	}
-}
-
-// awaitRoom returns nil if a claim that a full session has refused should ask again.
-func (w *wish) awaitRoom(ctx context.Context, s *session, t *turn, refusal error, round int) error {
-	ctx, _, cancel := within(ctx, w.stopping)
-	defer cancel()
-	switch {
-	case w.holder != nil && w.isOver():
-		return errWaitOver
-	case s.queues.requeue(t), s.makeRoom(ctx, refusal, round):
-		return nil
-	case ctx.Err() != nil:
-		return errors.Join(context.Cause(ctx), refusal)
-	}
-	return refusal
+	return grant, err
 }
 
 // takeTurn waits for the turn, asks under a new ticket, and finishes that ticket unless it returns a grant.
 func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (*Grant, error) {
-	c := &claim{hasQuarantine: w.hasQuarantine}
+	c := &claim{shared: levels{hasQuarantine: w.fields.Quarantine}}
 	if t.admitted != nil {
 		w.explain(ctx, s, c, time.Now())
 		defer s.client.explainer.forget(c)
@@ -151,9 +122,6 @@ func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (
 	}
 	s.record(c, s.tickets.Add(1), w.key)
 	answer, err := w.pursue(ctx, c, t, queues)
-	if err == nil && t.isReader {
-		err = w.awaitRound(ctx, c, t)
-	}
 	if err == nil && answer.state == granted {
 		c.turn.Store(t)
 		answer.Cluster = s.client.proxies.grantingCluster()
@@ -173,7 +141,7 @@ func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (
 	switch {
 	case (err == nil || held != nil || refused(err, "ticket_finished") != nil) && c.Err() != errForced:
 		s.forget(c.ticket)
-	case w.path == oncePath && c.mayBeGranted && (s.hasLapsed() || errors.Is(err, ErrUnavailable)):
+	case w.path == oncePath && c.mayBeGranted && (s.hasLapsed() || errors.Is(err, ErrUnavailable) || err == ErrClosed):
 		s.withdrawRun(c.ticket)
 	default:
 		c.stop(ErrReleased)
@@ -249,7 +217,7 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 		isClaim: true, isPool: w.isPool, isHasty: !w.queues, closing: w.stopping.Done(),
 	}
 	// Only a claim that is named in a wait gets an offer, which a dead caller cannot accept, instead of a grant.
-	needsOffer := w.hasQuarantine || w.path == campaignPath
+	needsOffer := w.fields.Quarantine || w.path == campaignPath
 	var alarm <-chan time.Time
 	sent, isQueued := time.Now(), false
 	defer func() {
@@ -288,9 +256,6 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 			alarm, _ = w.alarm(ctx)
 			isQueued = true
 			w.explain(ctx, s, c, sent)
-			var done func()
-			ctx, done = s.queues.withdrawable(ctx, t)
-			defer done()
 		}
 		if ps.isPlain() {
 			continue

@@ -71,6 +71,9 @@ type Config struct {
 	// ClusterID is the ID of the only cluster that the client may use, as printed by "palisade status". The default is
 	// PALISADE_CLUSTER_ID. Without an ID, the client stays with the first cluster that responds.
 	ClusterID string
+	// CloseGrace is how long [Client.Close] lets locks and jobs finish before it stops them. The default is 5 s. A
+	// negative value means no grace.
+	CloseGrace time.Duration
 	// Logger receives messages about failovers, outages, lost locks and URLs that lead to another cluster. The default
 	// is [slog.Default].
 	Logger *slog.Logger
@@ -98,20 +101,18 @@ type Client struct {
 	owner    string
 	tied     bool
 	routines *group // Its context ends when the client is closed.
-	closing  func() error
-	lookups  *lane // For calls that a proxy answers alone.
-	lists    *lane // For reads that need every shard, and for stale reads.
+	lookups  *lane  // For calls that a proxy answers alone.
+	lists    *lane  // For reads that need every shard, and for stale reads.
 
-	releaseTime time.Duration   // How long a call waits for its release.
-	stopTime    time.Duration   // How long Close waits for blocks.
-	stopping    context.Context // Ends when Close is called, while the sessions are still renewed.
-	beginStop   context.CancelCauseFunc
-	jobsEnded   context.Context // Ends when a close has no job left to wait for, or has given up.
-	endJobs     context.CancelCauseFunc
-	accepting   context.Context // Ends the acquisitions of locks: with jobsEnded, or when only windUpTime is left.
-	refuse      context.CancelCauseFunc
+	releaseTime time.Duration // How long a call waits for its release.
+	closeGrace  time.Duration
+	stopTime    time.Duration   // How long Close waits for blocks after the grace.
+	closing     context.Context // Ends when Close is called.
+	beginClose  context.CancelCauseFunc
+	closed      sync.Once
+	closeErr    error
 
-	blocks          openBlocks
+	blocks          *openBlocks
 	explainer       explainer
 	resourceWarning sync.Once
 
@@ -160,17 +161,15 @@ func New(config Config) (*Client, error) {
 		slotLanes:   map[int]*lane{},
 		abandoned:   map[int]*abandonedWrites{},
 		releaseTime: 10 * time.Second,
-		stopTime:    10 * time.Second,
+		closeGrace:  min(max(cmp.Or(config.CloseGrace, 5*time.Second), 0), foreverHold),
+		stopTime:    5 * time.Second,
+		blocks:      newOpenBlocks(),
 	}
-	c.stopping, c.beginStop = context.WithCancelCause(context.Background())
-	c.jobsEnded, c.endJobs = context.WithCancelCause(context.Background())
-	c.accepting, c.refuse = context.WithCancelCause(c.jobsEnded)
-	c.blocks.running, c.blocks.jobs = map[*block]bool{}, map[*Hold]bool{}
+	c.closing, c.beginClose = context.WithCancelCause(context.Background())
 	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}
 	c.explainer.inherited = inheritedFences(config.getenv("PALISADE_HOLDING"))
 	c.Reader = c.Read(Linearizable)
 	proxies.cluster.moved = c.startOver
-	c.closing = sync.OnceValue(c.close)
 	return c, nil
 }
 

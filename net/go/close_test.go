@@ -1,7 +1,6 @@
 package palisade
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,12 +19,19 @@ var wrappers = map[string]wrapper{
 		options := LockOptions{Advisory: true, Quarantine: true}
 		return c.WithLock(background, key, options, func(ctx context.Context, l *Lock) error { return work(ctx, l.Grant) })
 	},
+	"set": func(c *Client, key string, work func(context.Context, *Grant) error) error {
+		ls, err := c.LockAll(background, LockSet{Advisory: []string{key, key + "second"}})
+		if err != nil {
+			return err
+		}
+		return errors.Join(work(ls.Context(), ls.ByKey[key].Grant), ls.Unlock(background))
+	},
 	"handle": func(c *Client, key string, work func(context.Context, *Grant) error) error {
 		l, err := c.Lock(background, key, LockOptions{Advisory: true, Quarantine: true})
 		if err != nil {
 			return err
 		}
-		return cmp.Or(errors.Join(work(l.Context(), l.Grant), l.Unlock(background)), context.Cause(l.Context()))
+		return errors.Join(work(l.Context(), l.Grant), l.Unlock(background))
 	},
 	"nested": func(c *Client, key string, work func(context.Context, *Grant) error) error {
 		locking := Locking[string]{Key: func(key string) (string, LockOptions) { return key, LockOptions{Advisory: true} }}
@@ -59,32 +65,34 @@ func TestCloseStopsEveryBlockAndWaitsForIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			client, key := tagged(t)
 			client.stopTime = time.Hour
-			other, handle := connect(t, Config{}), lock(t, client, key+"handle")
-			waiter := waitFor(background, client, handle.Key, *handle.options)
-			awaitWaiters(t, other, handle.Key, 1)
+			other := connect(t, Config{})
+			busy := lock(t, other, key+"busy")
+			waiter := waitFor(background, client, busy.Key, *busy.options)
+			awaitWaiters(t, other, busy.Key, 1)
 			var first, second <-chan error
 			err := wrap(client, key, func(ctx context.Context, g *Grant) error {
 				set, err := client.LockAll(ctx, LockSet{Advisory: []string{key + "set"}})
 				check(t, err)
-				signals := []context.Context{ctx, g.Context(), set.Context(), set.ByKey[key+"set"].Context()}
+				signals := []<-chan struct{}{ctx.Done(), g.Context().Done(), set.Context().Done()}
 				first, second = beginClose(client), beginClose(client)
 				for _, signal := range signals {
-					<-signal.Done()
-					is(t, context.Cause(signal), ErrClosed)
+					<-signal
 				}
-				if name != "Once" {
-					is(t, (<-waiter).err, ErrClosed)
-				}
+				is(t, context.Cause(ctx), ErrClosed)
+				is(t, (<-waiter).err, ErrClosed)
 				_, err = client.TryLock(background, key+"new", fenced)
-				equal(t, errors.Is(err, ErrClosed), name != "Once")
+				is(t, err, ErrClosed)
 				_, err = g.Set(context.WithoutCancel(ctx), key+"checkpoint", "last")
-				check(t, errors.Join(err, g.SetNote(background, "last"), set.Err(), handle.Context().Err()))
+				check(t, errors.Join(err, g.SetNote(background, "last")))
+				is(t, set.Unlock(background), ErrLost, ErrClosed)
+				equal(t, isLocked(t, other, key+"set"), false)
 				equal(t, len(first)+len(second), 0)
 				return nil
 			})
-			equal(t, err, ErrClosed)
+			is(t, err, ErrClosed)
+			equal(t, errors.Is(err, ErrLost), name != "Lead")
 			check(t, errors.Join(<-first, <-second))
-			equal(t, isLocked(t, other, key) || isLocked(t, other, handle.Key), false)
+			equal(t, isLocked(t, other, key), false)
 		})
 	}
 }
@@ -105,7 +113,7 @@ func TestCloseInsideABlockKeepsAllKeysAndTheTieUntilTheBlockEnds(t *testing.T) {
 			says(t, client.Close(), `"stuck"`)
 			equal(t, <-beginClose(client), client.Close())
 			has(t, records.await("still running"), "stuck")
-			is(t, g.Err(), ErrLost, ErrClosed)
+			is(t, g.Err(), ErrClosed)
 			is(t, handle.Unlock(background), ErrLost, ErrClosed)
 			check(t, client.proxies.routines.ctx.Err())
 			equal(t, len(m.got(closePath))+len(m.got(releasePath)), 0)
@@ -124,37 +132,63 @@ func TestCloseDoesNotWaitPastItsLimitForAReleaseOrAResult(t *testing.T) {
 		client.stopTime = 0
 		go func() { ended <- wrappers[name](client, "k", func(context.Context, *Grant) error { return nil }) }()
 		<-m.got(path)
-		check(t, client.Close())
+		until(func() bool { return name == "Once" || openBlocksOf(client) == 0 })
+		equal(t, client.Close() == nil, name == "WithLock") // A job's block includes its result.
 		equal(t, <-ended == nil, name == "WithLock")
 	}
 }
 
-func TestWorkSucceedsDuringACloseOnlyIfItCannotHaveSeenTheSignal(t *testing.T) {
+func openBlocksOf(client *Client) int {
+	client.blocks.mu.Lock()
+	defer client.blocks.mu.Unlock()
+	return len(client.blocks.open)
+}
+
+func TestWorkSucceedsDuringACloseOnlyIfItEndsBeforeTheSignal(t *testing.T) {
 	last, key := cluster(t)
-	for _, name := range []string{"WithLock", "Once"} {
-		run := func(work func(context.Context, *Grant)) error {
-			client := connect(t, Config{})
+	for _, name := range []string{"WithLock", "handle", "set", "Once"} {
+		run := func(grace time.Duration, work func(context.Context, *Client)) error {
+			client := connect(t, Config{CloseGrace: grace})
 			client.stopTime = time.Hour
-			return wrappers[name](client, key+name, func(ctx context.Context, g *Grant) error {
-				check(t, ctx.Err())
+			return wrappers[name](client, key+name, func(ctx context.Context, _ *Grant) error {
 				beginClose(client)
-				<-client.stopping.Done()
-				work(ctx, g)
+				<-client.closing.Done()
+				work(ctx, client)
 				return nil
 			})
 		}
-		// These are more runs than the job has attempts.
-		for _, look := range []func(context.Context, *Grant){
-			func(ctx context.Context, _ *Grant) { <-ctx.Done() },
-			func(ctx context.Context, _ *Grant) { until(func() bool { return ctx.Err() != nil }) },
-			func(ctx context.Context, _ *Grant) { until(func() bool { return context.Cause(ctx) != nil }) },
-			func(_ context.Context, g *Grant) { <-g.Context().Done() },
-		} {
-			is(t, run(look), ErrClosed)
+		for range 3 { // These are more runs than the job has attempts.
+			is(t, run(-1, func(_ context.Context, c *Client) { <-c.blocks.signal.Done() }), ErrLost, ErrClosed)
 		}
-		check(t, run(func(ctx context.Context, g *Grant) { check(t, g.SetNote(context.WithoutCancel(ctx), "done")) }))
+		check(t, run(time.Hour, func(ctx context.Context, c *Client) {
+			check(t, c.WithLock(ctx, key+"step", fenced, func(ctx context.Context, _ *Lock) error { return ctx.Err() }))
+		}))
 	}
 	check(t, wrappers["Once"](last, key+"Once", func(context.Context, *Grant) error { return errors.New("ran again") }))
+}
+
+func TestALostHandleStaysABlockOnlyWithQuarantine(t *testing.T) {
+	client := connect(t, Config{URL: newMock(t).URL})
+	outer := lock(t, client, "k")
+	_, err := client.Lock(outer.Context(), "k", LockOptions{Resource: "test://k", Reentrant: true})
+	check(t, err)
+	guarded, err := client.Lock(background, "guarded", LockOptions{Advisory: true, Quarantine: true})
+	check(t, err)
+	equal(t, openBlocksOf(client), 3)
+	outer.session.end(ErrLost)
+	outer.session.dropClaims()
+	equal(t, openBlocksOf(client), 1)
+	is(t, guarded.Unlock(background), ErrLost)
+	equal(t, openBlocksOf(client), 0)
+}
+
+func TestTheEndOfATestFreesUnreleasedLocksWithoutAGrace(t *testing.T) {
+	other, key := cluster(t)
+	client := connect(t, Config{CloseGrace: time.Hour})
+	lock(t, client, key)
+	_, err := client.Lock(background, key+"guarded", LockOptions{Advisory: true, Quarantine: true})
+	check(t, errors.Join(err, client.closeOnce(true)))
+	equal(t, isLocked(t, other, key) || isLocked(t, other, key+"guarded"), false)
 }
 
 func TestCloseEndsAWaitAtEveryStageWhileABlockRuns(t *testing.T) {

@@ -97,7 +97,7 @@ func TestTheContextOfACallBoundsOnlyTheWait(t *testing.T) {
 	equal(t, next == held.Epoch+1 || next > held.Epoch+100, true)
 }
 
-func TestCloseFreesAllThatAClientHolds(t *testing.T) {
+func TestSharedLocksOfOneClientHaveGrantsOfTheirOwn(t *testing.T) {
 	client, key := cluster(t)
 	other := connect(t, Config{})
 	shared := LockOptions{Advisory: true, Shared: true}
@@ -110,7 +110,7 @@ func TestCloseFreesAllThatAClientHolds(t *testing.T) {
 	equal(t, errors.As(second.SetNote(background, "n"), &problem), true)
 	equal(t, problem.Code, "ticket_mismatch")
 
-	check(t, client.Close())
+	check(t, errors.Join(first.Unlock(background), second.Unlock(background)))
 	_, err = other.TryLock(background, key, LockOptions{Advisory: true})
 	check(t, err)
 }
@@ -183,9 +183,8 @@ func TestRegisteredKeysAreListedAndFollowed(t *testing.T) {
 	is(t, err, ErrNotFound)
 }
 
-func TestAFullSessionSaysWhatToDoAndAListHasPages(t *testing.T) {
+func TestAListHasPages(t *testing.T) {
 	client, prefix := cluster(t)
-	prefix = "{" + prefix + "}" // The limit is that of one shard.
 	const most, workers = 1000, 50
 	results := make(chan error, most)
 	for worker := range workers {
@@ -199,9 +198,7 @@ func TestAFullSessionSaysWhatToDoAndAListHasPages(t *testing.T) {
 	for range most {
 		check(t, <-results)
 	}
-	_, err := client.Lock(background, prefix, fenced)
-	says(t, err, "an additional client")
-	_, err = connect(t, Config{}).Register(background, prefix+"/more", "v")
+	_, err := connect(t, Config{}).Register(background, prefix+"/more", "v")
 	check(t, err)
 	keys := map[string]bool{}
 	for item, err := range client.List(background, prefix) {

@@ -1,6 +1,9 @@
 package palisade
 
-import "context"
+import (
+	"context"
+	"encoding/json"
+)
 
 const conflictsMax = 1000 // How many conflicts a client logs.
 
@@ -15,13 +18,13 @@ type ResourceConflict struct {
 	Keys int `json:"keys"`
 }
 
-// readConflict returns nil unless the value names another key.
-func readConflict(v value) *ResourceConflict {
-	other := v.get("other").text()
-	if other == "" {
+// readConflict returns nil unless the object names another key.
+func readConflict(object []byte) *ResourceConflict {
+	var conflict ResourceConflict
+	if json.Unmarshal(object, &conflict) != nil || conflict.Other == "" {
 		return nil
 	}
-	return &ResourceConflict{Resource: v.get("resource").text(), Other: other, Keys: int(v.get("keys").number())}
+	return &conflict
 }
 
 // warnOfConflict logs the conflict of each pair of resource and key once.

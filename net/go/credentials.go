@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 	"sync"
@@ -14,10 +13,7 @@ import (
 	"unicode/utf16"
 )
 
-const (
-	fileBytesMax = 4 << 20
-	pipeTime     = 10 * time.Second // How long the writer of a pipe may take.
-)
+const pipeTime = 10 * time.Second // How long the writer of a pipe may take.
 
 // A credential is a fixed value, or the last good content of a file.
 type credential[T any] struct {
@@ -147,15 +143,7 @@ func readPipe(file string, info os.FileInfo) (string, error) {
 // readText reads a file as the command line does: PowerShell's > writes UTF-16, and cat leaves byte order marks in the
 // middle.
 func readText(file string) (string, error) {
-	opened, err := os.Open(file)
-	if err != nil {
-		return "", err
-	}
-	defer opened.Close()
-	saved, err := io.ReadAll(io.LimitReader(opened, fileBytesMax+1))
-	if len(saved) > fileBytesMax {
-		return "", fmt.Errorf("%s is larger than %d bytes", file, fileBytesMax)
-	}
+	saved, err := os.ReadFile(file)
 	text := string(saved)
 	if strings.HasPrefix(text, "\xff\xfe") {
 		units := make([]uint16, len(saved)/2)

@@ -13,8 +13,9 @@ var (
 	// ErrBusy means that another caller holds the key. The error is a [*BusyError], which names the holder.
 	ErrBusy = errors.New("palisade: the key is held")
 	// ErrLost means that a lock, leadership, job run or registration is no longer held. The session ended, the lease
-	// ran out, the maximum hold time passed, or an operator took the key away. For a guarded write, ErrLost means that
-	// the grant in the guard is not held and that nothing was changed.
+	// ran out, the maximum hold time passed, or an operator took the key away. Work that ends after the signal of
+	// [Client.Close] fails with ErrLost too. For a guarded write, ErrLost means that the grant in the guard is not held
+	// and that nothing was changed.
 	ErrLost = errors.New("palisade: the key is no longer held")
 	// ErrReleased means that you released the key. It is the cause of a lock's context after Unlock.
 	ErrReleased = errors.New("palisade: the key was released")
@@ -141,18 +142,16 @@ type Problem struct {
 func (p *Problem) Error() string {
 	text := fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail)
 	switch {
-	case p.isSessionFull():
+	case p.Code == "limit_reached" && p.Cause == "keys_per_session":
 		return withHint(text, "release some keys, or use an additional client")
+	case p.Code == "bad_request" && p.Field == "tickets":
+		return withHint(text, "upgrade the proxy, or let fewer callers of this client wait")
 	case p.Code == "no_route":
 		return withHint(text, "check the URL")
 	case p.Code == "unauthenticated":
 		return withHint(text, "check the token in Config.Token, Config.TokenFile or PALISADE_TOKEN_FILE")
 	}
 	return text
-}
-
-func (p *Problem) isSessionFull() bool {
-	return p.Code == "limit_reached" && p.Cause == "keys_per_session"
 }
 
 // Is reports whether the problem corresponds to target, which can be [ErrLost], [ErrUnavailable], [ErrUnauthenticated],

@@ -119,7 +119,7 @@ func (f *family) tie(ctx context.Context, socket *route, first chan<- error) {
 			continue
 		}
 		connected, disconnect := context.WithCancel(ctx)
-		r := &request{path: tiePath, session: s}
+		r := &s.newCall(request{path: tiePath}).request
 		answer, err := ps.exchange(connected, &attempt{route: socket, request: r, isFresh: true})
 		if first != nil {
 			first <- err

@@ -287,7 +287,7 @@ func TestATieIsMadeAgainAndOutlastsALoss(t *testing.T) {
 	is(t, held.Err(), ErrLost)
 	lock(t, client, "k")
 	check(t, tied.Err())
-	check(t, client.Close())
+	check(t, client.closeOnce(true))
 	<-tied.Done()
 }
 
@@ -364,7 +364,7 @@ func TestCloseEndsAllCallsAndLeavesNoGoroutine(t *testing.T) {
 		until(call.isUnderWay)
 	}
 	m.will("/v1/sessions/close", usual)
-	check(t, client.Close())
+	check(t, client.closeOnce(true))
 	check(t, client.Close())
 	is(t, context.Cause(held.Context()), ErrClosed)
 	is(t, held.Unlock(background), ErrClosed)

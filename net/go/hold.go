@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync/atomic"
 	"time"
 )
 
@@ -16,18 +15,12 @@ type Hold struct {
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	grants []*Grant // What the caller holds, including this hold's key.
-
-	stopping context.Context // Ends when a close tells the work under this level to stop.
-	hasBlock atomic.Bool     // The work under this level is a block.
-	reads    atomic.Int64    // How often a context under this key was asked for Done, or was found ended.
-	ownReads atomic.Int64    // How many of those reads were the library's.
-	signal   stopSignal
-	endBlock func() // Nil except for a handle with quarantine.
+	block  block    // Open while the program has this level of a grant.
 }
 
 // init makes h the first level of a key.
 func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
-	h.levels, h.stopping = all, s.client.stopping
+	h.levels = all
 	h.session, h.key, h.giveUp, h.first = s, key, giveUp, h
 	h.ctx, h.end = context.WithCancelCause(s.ctx)
 }
@@ -35,14 +28,26 @@ func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
 // Context returns a context that ends when the hold is lost or released. Do your work under this context. After the
 // context has ended, [context.Cause] returns the same error as [Hold.Err].
 //
-// If the hold has quarantine, was passed to a callback, or was acquired under a callback's context, this context also
-// ends with [ErrClosed] when [Client.Close] tells the work to stop. The hold stays valid while Close waits.
+// The context of a lock, a run or a leadership also ends, with [ErrClosed], when [Client.Close] gives its signal.
 func (h *Hold) Context() context.Context {
-	ctx := h.ctx
-	if h.hasBlock.Load() || anyHasBlock(h.grants) {
-		ctx = h.signal.get(ctx, h.stopping)
+	return leaseContext{h.ctx, func() { h.check() }, h.grants}
+}
+
+// check also looks at the signal, which reaches the contexts of the blocks only one after another.
+func (h *Hold) check() time.Duration {
+	left := h.levels.check()
+	if !h.isRegistration && h.session.client.blocks.signal.Err() != nil {
+		h.end(ErrClosed)
 	}
-	return leaseContext{ctx, func() { h.check() }, h, h.grants}
+	return left
+}
+
+// writeErr is Err for a write. After the signal, the key is still held, so that the work can save a checkpoint.
+func (h *Hold) writeErr() error {
+	if err := h.Err(); err != ErrClosed {
+		return err
+	}
+	return h.ended()
 }
 
 // Err returns nil while the hold is valid. Afterwards, the error matches [ErrLost], [ErrReleased] or [ErrClosed].
@@ -65,18 +70,24 @@ func (h *Hold) Remaining() time.Duration {
 }
 
 // release ends this level. After the last level, it waits for the cluster.
-func (h *Hold) release(ctx context.Context) (err error) {
-	ctx, op := h.session.client.begin(ctx)
-	defer op.end(&err)
+func (h *Hold) release(ctx context.Context) error {
 	return h.releaseWithin(ctx, h.session.client.releaseTime)
 }
 
 // releaseWithin succeeds even if the cluster does not confirm in time, because the work has ended under a valid lease.
 func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) error {
 	told := h.leave()
-	if err := context.Cause(h.ctx); !errors.Is(err, ErrReleased) {
+	switch err := context.Cause(h.ctx); {
+	case err == ErrClosed && !h.isRegistration:
+		_ = h.awaitRelease(ctx, told, limit) // The work has failed in any case.
+		return errStopped
+	case !errors.Is(err, ErrReleased):
 		return err
 	}
+	return h.awaitRelease(ctx, told, limit)
+}
+
+func (h *Hold) awaitRelease(ctx context.Context, told *task, limit time.Duration) error {
 	if told == nil {
 		return nil
 	}
@@ -100,11 +111,7 @@ func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) error {
 
 // write makes one write of the key at a time, so that the writes take effect in order.
 func (h *Hold) write(ctx context.Context, r request) error {
-	h.mu.Lock()
-	if h.writing == nil {
-		h.writing = make(chan struct{}, 1)
-	}
-	h.mu.Unlock()
+	h.prepareWrites()
 	began := time.Now()
 	select {
 	case h.writing <- struct{}{}:
@@ -115,19 +122,20 @@ func (h *Hold) write(ctx context.Context, r request) error {
 	return h.session.write(ctx, r)
 }
 
-// writeWhileValid is write, for as long as the hold lasts.
-func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields) (err error) {
-	ctx, op := h.session.client.begin(ctx)
-	defer op.end(&err)
-	h.check()
-	ctx, _, cancel := within(ctx, h.ctx)
+// writeWhileValid is write, for as long as the key is held.
+func (h *Hold) writeWhileValid(ctx context.Context, path string, content *fields) error {
+	if err := h.writeErr(); err != nil {
+		return err
+	}
+	h.prepareWrites()
+	ctx, _, cancel := within(ctx, h.held)
 	defer cancel()
-	err = h.write(ctx, request{path: path, fields: content})
+	err := h.write(ctx, request{path: path, fields: content})
 	if refused(err, "ticket_finished") != nil {
 		if h.lose(errForced); errors.Is(err, ErrUnknownOutcome) {
-			return &unknownOutcome{why: h.Err(), matches: []error{h.Err()}}
+			return &unknownOutcome{why: h.writeErr(), matches: []error{h.writeErr()}}
 		}
-		return h.Err()
+		return h.writeErr()
 	}
 	return err
 }

@@ -143,7 +143,7 @@ func (ps *proxies) survey(known *endpoint) {
 		ps.routines.spawn(func() {
 			ctx, cancel := context.WithTimeout(ps.routines.ctx, lookupTime)
 			defer cancel()
-			r := &request{path: "/v1/cluster/id"}
+			r := &newCall(request{path: "/v1/cluster/id"}).request
 			for _, route := range ps.routesOf(ctx, e) {
 				_, _ = ps.exchange(ctx, &attempt{route: route, request: r, isLast: true})
 			}

@@ -74,9 +74,7 @@ func (c *Client) writeKey(ctx context.Context, key string, w Write, guards []Gua
 // may have been applied. Update accepts only [IfHeld] guards.
 func (c *Client) Update(
 	ctx context.Context, key string, change func(old string, exists bool) (string, error), guards ...Guard,
-) (_ string, err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
+) (string, error) {
 	for round := 0; ; round++ {
 		item, err := c.Get(ctx, key)
 		if err != nil && !errors.Is(err, ErrNotFound) {

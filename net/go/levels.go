@@ -3,6 +3,7 @@ package palisade
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -20,12 +21,30 @@ type levels struct {
 	limit    atomic.Pointer[maxHold] // Nil without a longest hold.
 	first    *Hold
 
+	isRegistration, hasQuarantine bool
+
 	mu           sync.Mutex
 	inner        map[*Hold]bool // The other levels that have not been released.
 	hasLeftFirst bool           // The application has ended the first level, which a loss does not do.
 	cause        error          // Set when all levels have ended.
 	takenOver    []FenceTarget  // The resources at which the grant has taken over.
-	writing      chan struct{}  // Full during a write. Made by the first write.
+
+	// The first write makes these.
+	writing chan struct{}   // Full during a write.
+	held    context.Context // Ends with the last level, but not at the signal.
+	endHeld context.CancelCauseFunc
+}
+
+func (ls *levels) prepareWrites() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.writing != nil {
+		return
+	}
+	ls.writing = make(chan struct{}, 1)
+	if ls.held, ls.endHeld = context.WithCancelCause(ls.session.ctx); ls.cause != nil {
+		ls.endHeld(ls.cause)
+	}
 }
 
 // ended returns why the key is no longer held at any level, or nil. It does not read the clock.
@@ -47,13 +66,13 @@ func (ls *levels) check() time.Duration {
 }
 
 // enter adds a level, unless all levels have ended.
-func (ls *levels) enter(stopping context.Context, grants []*Grant) (*Hold, error) {
+func (ls *levels) enter(grants []*Grant) (*Hold, error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if err := ls.endedLocked(); err != nil {
 		return nil, err
 	}
-	h := &Hold{levels: ls, grants: grants, stopping: stopping}
+	h := &Hold{levels: ls, grants: grants}
 	h.ctx, h.end = context.WithCancelCause(ls.session.ctx)
 	if ls.inner == nil {
 		ls.inner = map[*Hold]bool{}
@@ -64,6 +83,7 @@ func (ls *levels) enter(stopping context.Context, grants []*Grant) (*Hold, error
 
 // leave ends one level. It returns the release of the key, or nil while another level is open.
 func (h *Hold) leave() *task {
+	defer h.session.client.blocks.leave(&h.block) // Last, so that a close finds the release.
 	h.check()
 	h.mu.Lock()
 	h.end(cmp.Or(h.endedLocked(), ErrReleased))
@@ -91,13 +111,27 @@ func (ls *levels) endAllLocked(cause error) {
 		return
 	}
 	ls.cause = cmp.Or(ls.endedLocked(), cause)
-	ls.first.end(ls.cause)
+	end := func(h *Hold) {
+		if h.end(ls.cause); ls.endsBlocks(ls.cause) {
+			ls.session.client.blocks.drop(&h.block)
+		}
+	}
+	end(ls.first)
 	for h := range ls.inner {
-		h.end(ls.cause)
+		end(h)
+	}
+	if ls.held != nil {
+		ls.endHeld(ls.cause)
 	}
 	if limit := ls.limit.Load(); limit != nil {
 		limit.forgetKey()
 	}
+}
+
+// endsBlocks is true for a loss, after which the program may never release the key. But only a release shows that work
+// with quarantine has ended.
+func (ls *levels) endsBlocks(cause error) bool {
+	return cause != ErrReleased && !ls.hasQuarantine && !errors.Is(cause, ErrClosed)
 }
 
 // stop ends all levels, and only then lets the cluster give the key to another.

@@ -2,18 +2,15 @@ package palisade
 
 import (
 	"container/list"
-	"context"
 	"sync"
 	"time"
 )
 
-// A claim is a spare if it is sent although its session already holds or awaits the key. With a spare in the cluster's
-// queue, the key passes on without a further request. Readers need no spares: all of them are sent as far as the
-// session has room, or later writers would overtake them.
+// With a second claim in the cluster's queue, the key passes on without a further request. All consecutive readers are
+// sent, or later writers would overtake them.
 const (
-	claimsMax       = 2  // Of a session that wait for one key.
-	sharedClaimsMax = 16 // The same for a pool, and for readers until one has to wait.
-	sparesMax       = 64 // Of a session.
+	claimsMax     = 2  // Of a session that wait for one key.
+	poolClaimsMax = 16 // The same for a pool.
 
 	// A caller with more time left than this never loses its position to a later caller.
 	lateMax = 250 * time.Millisecond
@@ -21,23 +18,8 @@ const (
 
 // localQueues order the callers of a session by key, so that only a few of them have a claim in the cluster.
 type localQueues struct {
-	mu      sync.Mutex
-	byKey   map[string]*localQueue
-	pacer   pacer
-	spares  int
-	starved list.List // The queues whose first caller lacks only a spare.
-	cramped list.List // The queues whose first caller lacks only room in the session.
-	crowded list.List // The queues whose first caller is a reader, while readers have used their share of the room.
-
-	claims, extras int         // The claims of all queues, and those that are not the first of their key.
-	extraEnded     time.Time   // When a claim has last ended that another claim of its key can overlap.
-	queued         list.List   // The turns that the cluster has queued or the pacer holds back, the oldest first.
-	lacking        int         // How much of sessionRoom refusals have shown to be missing.
-	limit          int         // Of the cluster, as a recent refusal has named it, or 0.
-	regrow         *time.Timer // Resets lacking and limit.
-
-	fullSince        time.Time // The first refusal since an extra claim has ended.
-	refused, stalled time.Time // The latest refusal, and the latest that came at least stallTime after fullSince.
+	mu    sync.Mutex
+	byKey map[string]*localQueue
 }
 
 // A localQueue is all that a session has to do with one key.
@@ -47,15 +29,8 @@ type localQueue struct {
 	late     list.List     // Callers that were passed over, because their grant would come after their deadline.
 	delay    time.Duration // The longest recent time that a claim of a queued caller has waited.
 	turns    int           // Those that have not ended.
-	claims   int           // Turns that wait in the cluster or hold.
 	waiting  int           // Claims that were sent and wait.
-	owners   int           // Exclusive grants.
 	isShared bool          // Of the claims that wait.
-	starved  *list.Element
-	lacks    *list.List // The list that starved is in.
-
-	// Whether the latest answer has queued a claim. Otherwise readers are paced, so that they fill no session.
-	isBlocked bool
 
 	holder   Holder // Who was last heard to hold the key, if anybody.
 	inquired time.Time
@@ -75,19 +50,14 @@ const (
 
 // A turn is the way of one caller through a queue.
 type turn struct {
-	queue             *localQueue
-	stage             stage
-	isShared, isSpare bool
-	isReader          bool // It wants a shared lock, and not a place in a pool.
-	withdraw          context.CancelCauseFunc
-	admitted          chan struct{} // Nil unless the caller had to queue. Closed when it may send its claim.
-	element           *list.Element
-	deadline          time.Time // Zero if there is none.
-	since             time.Time // Of a caller that had to queue: when it joined, and later when it was admitted.
-
-	pace     pace
-	heldBack *list.Element // Its position in the pacer.
-	started  chan struct{} // Closed when the pacer lets it start.
+	queue    *localQueue
+	stage    stage
+	isShared bool
+	isReader bool          // It wants a shared lock, and not a place in a pool.
+	admitted chan struct{} // Nil unless the caller had to queue. Closed when it may send its claim.
+	element  *list.Element
+	deadline time.Time // Zero if there is none.
+	since    time.Time // Of a caller that had to queue: when it joined, and later when it was admitted.
 }
 
 // isLate tells whether a claim that is sent now would probably be granted just as its caller gives up.
@@ -105,69 +75,46 @@ func (qs *localQueues) join(t *turn, key string, waits bool) {
 	}
 	t.queue = q
 	q.turns++
-	if !waits {
-		qs.pacer.noteSent(t)
-	} else if q.callers.Len() > 0 || !qs.admit(t) {
+	if waits && (q.callers.Len() > 0 || !q.admit(t)) {
 		t.stage, t.admitted, t.element = inQueue, make(chan struct{}), q.callers.PushBack(t)
 		t.since = time.Now()
 	}
 }
 
 // admit counts the claim of the first caller of a queue, if that claim may be sent.
-func (qs *localQueues) admit(t *turn) bool {
-	q := t.queue
+func (q *localQueue) admit(t *turn) bool {
 	switch {
 	case q.waiting > 0 && q.isShared != t.isShared:
 		// Claims can pass each other on their way, and a reader must not pass a writer.
 		return false
-	case q.claims > 0 && !qs.hasRoom():
-		q.starve(&qs.cramped)
+	case t.isReader:
+	case q.waiting >= poolClaimsMax || (q.waiting >= claimsMax && !t.isShared):
 		return false
-	case q.claims > 0 && t.isReader && !qs.admitsReaders():
-		q.starve(&qs.crowded)
-		return false
-	case t.isReader && (q.isBlocked || q.waiting < sharedClaimsMax), q.waiting == 0 && q.owners == 0:
-	case q.waiting >= sharedClaimsMax || (q.waiting >= claimsMax && !t.isShared):
-		return false
-	case qs.spares == sparesMax:
-		q.starve(&qs.starved)
-		return false
-	default:
-		t.isSpare = true
-		qs.spares++
 	}
 	t.stage, q.isShared = waiting, t.isShared
-	qs.pacer.noteSent(t)
 	q.waiting++
-	qs.countClaims(q, 1)
 	return true
-}
-
-func (qs *localQueues) countClaims(q *localQueue, change int) {
-	qs.extras += max(q.claims+change, 1) - max(q.claims, 1)
-	qs.claims += change
-	q.claims += change
 }
 
 // serve admits callers in order. On an overloaded key, the oldest caller is always about to give up, so late callers
 // get their turn only when no other caller wants the key.
-func (qs *localQueues) serve(q *localQueue) {
+func (q *localQueue) serve() {
 	for q.callers.Len() > 0 {
 		if t := q.callers.Front().Value.(*turn); t.isLate() {
 			q.callers.Remove(t.element)
 			t.stage, t.element = passedOver, q.late.PushBack(t)
-		} else if !qs.admitFirst(&q.callers) {
+		} else if !q.admitFirst(&q.callers) {
 			return
 		}
 	}
 	if q.late.Len() > 0 && q.waiting == 0 {
-		qs.admitFirst(&q.late)
+		q.admitFirst(&q.late)
 	}
 }
 
-func (qs *localQueues) admitFirst(callers *list.List) bool {
+func (q *localQueue) admitFirst(callers *list.List) bool {
 	t := callers.Front().Value.(*turn)
-	if !qs.admit(t) {
+	if !q.admit(t) {
 		return false
 	}
 	callers.Remove(t.element)
@@ -180,7 +127,7 @@ func (qs *localQueues) admitFirst(callers *list.List) bool {
 func (qs *localQueues) hold(t *turn, self Holder) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	t.queue.holder, t.queue.isBlocked = self, false
+	t.queue.holder = self
 	qs.move(t, holding)
 }
 
@@ -196,78 +143,23 @@ func (qs *localQueues) move(t *turn, to stage) {
 		return
 	}
 	q := t.queue
-	qs.pacer.noteMove(t, to)
-	if t.stage == waiting || t.stage == holding {
-		if q.claims > 1 || (t.stage == holding && q.turns > 1) {
-			qs.extraEnded = time.Now()
-		}
-		qs.countClaims(q, -1)
-	}
-	switch {
-	case t.stage == inQueue:
+	switch t.stage {
+	case inQueue:
 		q.callers.Remove(t.element)
-	case t.stage == passedOver:
+	case passedOver:
 		q.late.Remove(t.element)
-	case t.stage == waiting:
-		if t.admitted != nil {
+	case waiting:
+		if q.waiting--; t.admitted != nil {
 			q.delay = max(time.Since(t.since), q.delay-q.delay/16)
 		}
-		if q.waiting--; t.isSpare {
-			t.isSpare = false
-			qs.spares--
-		}
-	case t.stage == holding && !t.isShared:
-		q.owners--
 	}
-	switch t.stage = to; to {
-	case inQueue:
-		t.admitted, t.element, t.since = make(chan struct{}), q.callers.PushFront(t), time.Now()
-	case holding:
-		if qs.countClaims(q, 1); !t.isShared {
-			q.owners++
-		}
-	case ended:
+	if t.stage = to; to == ended {
 		q.turns--
 	}
 	if q.turns == 0 {
 		delete(qs.byKey, q.key)
-		q.unstarve()
 	}
-	// The queues that have been waiting for a spare or for room go first, or one busy key could keep it.
-	qs.serveStarved()
-	qs.serve(q)
-}
-
-func (qs *localQueues) serveStarved() {
-	for qs.hasRoom() {
-		first := qs.cramped.Front()
-		if first == nil && qs.admitsReaders() {
-			first = qs.crowded.Front()
-		}
-		if first == nil && qs.spares < sparesMax {
-			first = qs.starved.Front()
-		}
-		if first == nil {
-			return
-		}
-		q := first.Value.(*localQueue)
-		q.unstarve()
-		qs.serve(q)
-	}
-}
-
-func (q *localQueue) starve(in *list.List) {
-	if q.lacks != in {
-		q.unstarve()
-		q.lacks, q.starved = in, in.PushBack(q)
-	}
-}
-
-func (q *localQueue) unstarve() {
-	if q.lacks != nil {
-		q.lacks.Remove(q.starved)
-		q.lacks, q.starved = nil, nil
-	}
+	q.serve()
 }
 
 // hear records who holds the key.

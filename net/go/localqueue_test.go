@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 )
@@ -118,38 +119,31 @@ func TestQueuedCallersGoOnInANewSession(t *testing.T) {
 	equal(t, len(m.got(openPath)), 2)
 }
 
-func TestOnlyAFewCallersOfAKeyAreAdmittedAndSparesPassOn(t *testing.T) {
-	qs := localQueues{byKey: map[string]*localQueue{}}
-	var all []*turn
-	join := func(key string, isShared bool) *turn {
-		all = append(all, &turn{isShared: isShared})
-		qs.join(all[len(all)-1], key, true)
-		return all[len(all)-1]
+func TestOnlyAFewCallersOfAKeyAreAdmittedExceptForReaders(t *testing.T) {
+	for want, kind := range map[int]turn{
+		claimsMax: {}, poolClaimsMax: {isShared: true}, 100: {isShared: true, isReader: true},
+	} {
+		qs, turns := localQueues{byKey: map[string]*localQueue{}}, slices.Repeat([]turn{kind}, 100)
+		for n := range turns {
+			qs.join(&turns[n], "k", true)
+		}
+		equal(t, qs.byKey["k"].waiting, want)
+		qs.hold(&turns[0], Holder{})
+		equal(t, qs.byKey["k"].waiting, min(want, len(turns)-1))
+		for n := range turns {
+			qs.leave(&turns[n])
+		}
+		equal(t, len(qs.byKey), 0)
 	}
-	for range sharedClaimsMax {
-		equal(t, join("shared", true).stage, waiting)
-	}
-	equal(t, join("shared", true).stage, inQueue)
-	first, second, third, fourth := join("k", false), join("k", false), join("k", false), join("k", false)
-	equal(t, fmt.Sprint(second.stage, third.stage, fourth.stage), fmt.Sprint(waiting, inQueue, inQueue))
-	qs.leave(third)
-	equal(t, fourth.stage, inQueue)
+}
 
-	for n := 0; qs.spares < sparesMax; n++ {
-		join(fmt.Sprint(n), false)
-		join(fmt.Sprint(n), false)
-	}
-	owner, starved := join("late", false), join("late", false)
-	qs.hold(owner, Holder{})
-	qs.hold(first, Holder{})
-	equal(t, starved.stage, inQueue)
-	qs.leave(second)
-	equal(t, starved.stage, waiting)
-
-	for _, each := range all {
-		qs.leave(each)
-	}
-	equal(t, len(qs.byKey)+qs.spares+qs.starved.Len(), 0)
+func TestAWaitThatAnOlderProxyFindsTooLongFailsItsCallers(t *testing.T) {
+	m := newMock(t)
+	m.will(acquirePath, isQueued)
+	m.will(waitPath, problem(400, "bad_request", `,"field":"tickets"`))
+	_, err := connect(t, Config{URL: m.URL}).Lock(background, "k", fenced)
+	says(t, err, "upgrade the proxy")
+	has(t, <-m.got(releasePath), `"ticket":1`)
 }
 
 func TestCallersOfOneKeyAreServedInOrderAndLeaveNothingBehind(t *testing.T) {
@@ -231,7 +225,7 @@ func TestALateCallerIsAdmittedOnlyAfterTheOthers(t *testing.T) {
 	qs.leave(patient)
 	equal(t, late.stage, waiting)
 	qs.leave(late)
-	equal(t, len(qs.byKey)+qs.spares, 0)
+	equal(t, len(qs.byKey), 0)
 }
 
 func TestADeadlineOnAKeyThatIsKnownToBeHeldIsBusy(t *testing.T) {

@@ -36,7 +36,7 @@ type LockOptions struct {
 	Wait time.Duration
 	// Quarantine keeps the key locked if the session expires, until an operator frees the key. Use it for work that must
 	// never run twice on a resource that cannot check a fence. Unlock releases the key as usual, and so does the end of
-	// a callback. [Client.Close] does not: it waits at most 10 s for that release, and then leaves the key to quarantine.
+	// a callback. If [Client.Close] gives up waiting for that release, it leaves the key to quarantine.
 	//
 	// The call fails if MaxHold is set too, or if it would re-enter a lock without Quarantine.
 	Quarantine bool
@@ -68,16 +68,16 @@ type Lock struct {
 // Like a [sync.Mutex], a lock is not re-entrant by default: a goroutine that locks the same key twice blocks itself.
 // See [LockOptions.Reentrant].
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	return c.handle(ctx, key, options, true)
+	return c.lock(ctx, key, options, true)
 }
 
 // TryLock acquires the lock on key without joining the key's queue. If the lock cannot be granted immediately, the
 // error is a [*BusyError]. If the cluster does not respond, the error matches [ErrUnavailable].
 func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	return c.handle(ctx, key, options, false)
+	return c.lock(ctx, key, options, false)
 }
 
-func (c *Client) lock(ctx context.Context, w wish, options LockOptions) (l *Lock, err error) {
+func (c *Client) lock(ctx context.Context, key string, options LockOptions, queues bool) (l *Lock, err error) {
 	if options.Advisory == (options.Resource != "") {
 		return nil, errors.New("palisade: a lock needs either Resource (the name of what it protects) or Advisory")
 	}
@@ -88,15 +88,17 @@ func (c *Client) lock(ctx context.Context, w wish, options LockOptions) (l *Lock
 		return nil, errors.New("palisade: a lock with quarantine cannot have a MaxHold, which would free the key " +
 			"under running work; hint: limit the work with a context's deadline")
 	}
+	c.blocks.addPending(1)
+	defer c.blocks.addPending(-1)
 	if options.Reentrant {
-		l, err = c.reenter(ctx, w, options)
+		l, err = c.reenter(ctx, key, options)
 	}
 	if l == nil && err == nil {
-		w.until = endOfWait(options.Wait)
+		w := wish{key: key, queues: queues, until: endOfWait(options.Wait), stopping: c.blocks.signal}
 		l, err = c.acquire(ctx, w, options)
 	}
 	if err == nil {
-		err = c.takeOverOrRelease(ctx, w.stopping, options.FenceAt, l.Grant)
+		err = c.handOver(ctx, options.FenceAt, l.Grant)
 	}
 	if err != nil {
 		return nil, err
@@ -107,19 +109,9 @@ func (c *Client) lock(ctx context.Context, w wish, options LockOptions) (l *Lock
 // acquire asks the cluster for a lock.
 func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
 	w.path, w.isShared, w.isPool = "/v1/locks/acquire", options.Shared, options.Of != 0
-	if options.Advisory {
-		w.fields = w.fields.with("advisory", true)
-	} else {
-		w.fields = w.fields.with("resource", options.Resource)
-	}
-	if w.isShared {
-		w.fields = w.fields.with("shared", true)
-	}
-	if w.isPool {
-		w.fields = w.fields.with("of", options.Of)
-	}
-	if w.hasQuarantine = options.Quarantine; w.hasQuarantine {
-		w.fields = w.fields.with("quarantine", true)
+	w.fields = &fields{
+		Resource: text(options.Resource), Advisory: options.Advisory, Shared: options.Shared, Of: options.Of,
+		Quarantine: options.Quarantine,
 	}
 	grant, err := c.obtain(ctx, w)
 	if err != nil {
@@ -133,7 +125,6 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 		c.warnOfConflict(ctx, w.key, grant.Conflict)
 	}
 	grant.options = &options
-	c.spareIfLate(grant.Hold)
 	c.limitHolds(options.MaxHold, nil, grant.Hold)
 	return &Lock{grant, grant.place}, nil
 }
@@ -144,12 +135,9 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 // because the lock was valid until the call. If ctx ends first, Unlock returns an error. In both cases, the release
 // continues in the background.
 //
-// The error matches [ErrLost] if the lock was lost before the release. It is safe to call Unlock more than once.
+// The error matches [ErrLost] if the lock was lost before the release, or if [Client.Close] had given its signal. It is
+// safe to call Unlock more than once.
 func (l *Lock) Unlock(ctx context.Context) error {
-	if l.endBlock != nil {
-		l.leave() // First, so that a waiting Close does not turn this release into a loss.
-		l.endBlock()
-	}
 	return l.release(ctx)
 }
 
@@ -188,21 +176,19 @@ type CampaignOptions struct {
 // CampaignWith is [Client.Campaign] with options.
 func (c *Client) CampaignWith(
 	ctx context.Context, key, value string, options CampaignOptions,
-) (_ *Leadership, err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
+) (*Leadership, error) {
 	if err := cmp.Or(checkMaxHold(options.MaxHold), checkFenceAt(options.FenceAt)); err != nil {
 		return nil, err
 	}
 	grant, err := c.obtain(ctx, wish{
-		path: campaignPath, key: key, fields: fields{}.withValue(value),
-		queues: !options.NoWait, until: endOfWait(options.Wait), stopping: c.stopping,
+		path: campaignPath, key: key, fields: &fields{value: valueOf(value)},
+		queues: !options.NoWait, until: endOfWait(options.Wait), stopping: c.blocks.signal,
 	})
 	if err != nil {
 		return nil, err
 	}
 	c.limitHolds(options.MaxHold, nil, grant.Hold)
-	if err := c.takeOverOrRelease(ctx, c.stopping, options.FenceAt, grant); err != nil {
+	if err := c.handOver(ctx, options.FenceAt, grant); err != nil {
 		return nil, err
 	}
 	return &Leadership{grant}, nil
@@ -211,7 +197,7 @@ func (c *Client) CampaignWith(
 // Proclaim replaces the value that other clients read for this leader. The error matches [ErrLost] if the leadership
 // has been lost.
 func (l *Leadership) Proclaim(ctx context.Context, value string) error {
-	return l.writeWhileValid(ctx, "/v1/elections/proclaim", fields{}.with("holds", l.ticket).withValue(value))
+	return l.writeWhileValid(ctx, "/v1/elections/proclaim", &fields{Holds: l.ticket, value: valueOf(value)})
 }
 
 // Resign ends the leadership and its context, so that the next candidate can lead. Resign waits for the cluster's

@@ -47,7 +47,6 @@ type Locks struct {
 	grants []*Grant // What the caller holds, including these locks.
 	ctx    context.Context
 	end    context.CancelCauseFunc
-	signal stopSignal
 	client *Client
 }
 
@@ -84,32 +83,29 @@ func (set LockSet) keys() ([]string, error) {
 	return keys, cmp.Or(checkMaxHold(set.MaxHold), checkFenceAt(set.FenceAt))
 }
 
-func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (_ *Locks, err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
+func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (*Locks, error) {
 	keys, err := set.keys()
 	if err != nil {
 		return nil, err
 	}
 	c.warnOfSharedResource(set)
-	w := wish{queues: queues, until: endOfWait(set.Wait), stopping: c.accepting}
+	w := wish{queues: queues, until: endOfWait(set.Wait), stopping: c.blocks.signal}
 	for round := 0; ; round++ {
 		ls := &Locks{ByKey: map[string]*Lock{}, grants: validGrants(ctx), client: c}
 		ls.ctx, ls.end = context.WithCancelCause(context.Background())
 		// Starting again cannot bring back a key that the caller held before.
-		if err := ls.reenter(ctx, c, set, keys, w); err != nil {
+		if err := ls.reenter(ctx, c, set, keys); err != nil {
 			_ = ls.Unlock(ctx)
 			return nil, err
 		}
 		reentered := len(ls.holds)
 		if err = ls.take(ctx, c, set, keys, w); err == nil {
-			c.spareIfLate(ls.holds...) // The first keys may be older than the close, but their work is not.
 			c.limitHolds(set.MaxHold, ls.end, ls.holds[reentered:]...)
 			grants := make([]*Grant, len(keys))
 			for i, key := range keys {
 				grants[i] = ls.ByKey[key].Grant
 			}
-			if err := c.takeOverOrRelease(ctx, w.stopping, set.FenceAt, grants...); err != nil {
+			if err := c.handOver(ctx, set.FenceAt, grants...); err != nil {
 				return nil, err
 			}
 			return ls, nil
@@ -146,13 +142,12 @@ func (set LockSet) options(key string) LockOptions {
 }
 
 // reenter adds a level of each key that the caller holds.
-func (ls *Locks) reenter(ctx context.Context, c *Client, set LockSet, keys []string, w wish) error {
+func (ls *Locks) reenter(ctx context.Context, c *Client, set LockSet, keys []string) error {
 	if !set.Reentrant {
 		return nil
 	}
 	for _, key := range keys {
-		w.key = key
-		if lock, err := c.reenter(ctx, w, set.options(key)); err != nil {
+		if lock, err := c.reenter(ctx, key, set.options(key)); err != nil {
 			return err
 		} else if lock != nil {
 			ls.add(lock)
@@ -185,15 +180,10 @@ func (ls *Locks) add(lock *Lock) {
 	context.AfterFunc(lock.ctx, func() { ls.end(context.Cause(lock.ctx)) })
 }
 
-// Context returns a context that ends as soon as one of the locks is lost or released. After the context has ended,
-// [context.Cause] returns the same error as [Locks.Err]. [Client.Close] can end the context earlier, as described at
-// [Hold.Context].
+// Context returns a context that ends as soon as one of the locks is lost or released, or at the signal of
+// [Client.Close]. After the context has ended, [context.Cause] returns the same error as [Locks.Err].
 func (ls *Locks) Context() context.Context {
-	ctx, last := ls.ctx, ls.holds[len(ls.holds)-1]
-	if anyHasBlock(ls.grants) {
-		ctx = ls.signal.get(ctx, last.stopping)
-	}
-	return leaseContext{ctx, func() { _ = ls.Err() }, last, ls.grants}
+	return leaseContext{ls.ctx, func() { _ = ls.Err() }, ls.grants}
 }
 
 // Err returns nil while all locks are valid. Afterwards, Err returns the error of the first lock that ended, which
@@ -219,15 +209,15 @@ func (ls *Locks) Remaining() time.Duration {
 // Unlock ends the set's context, and unlocks all keys as [Lock.Unlock] does. It waits at most 10 s in total.
 //
 // The error matches [ErrLost] if a lock was lost before the release. It is safe to call Unlock more than once.
-func (ls *Locks) Unlock(ctx context.Context) (err error) {
-	ctx, op := ls.client.begin(ctx)
-	defer op.end(&err)
+func (ls *Locks) Unlock(ctx context.Context) error {
 	return ls.unlockWithin(ctx, ls.client.releaseTime)
 }
 
 func (ls *Locks) unlockWithin(ctx context.Context, limit time.Duration) error {
 	var failure error
-	if err := ls.Err(); !errors.Is(err, ErrReleased) {
+	if err := ls.Err(); err == ErrClosed {
+		failure = errStopped
+	} else if !errors.Is(err, ErrReleased) {
 		failure = err
 	}
 	ls.end(ErrReleased)

@@ -7,14 +7,13 @@ import (
 
 // WithLock acquires the lock on key as [Client.Lock] does, calls work, and releases the lock, even if work panics.
 //
-// The context that work receives ends when ctx ends, the lock is lost, or [Client.Close] is called. To limit only the
-// wait, use [LockOptions.Wait]. If the lock was lost, the error matches [ErrLost], even if work returned nil.
+// The context that work receives ends when ctx ends, the lock is lost, or [Client.Close] gives its signal. To
+// limit only the wait, use [LockOptions.Wait]. After a loss or the signal, the error matches [ErrLost], even if work
+// returned nil.
 func (c *Client) WithLock(
 	ctx context.Context, key string, options LockOptions, work func(context.Context, *Lock) error,
-) (err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
-	lock, err := c.lock(ctx, wish{key: key, queues: true, stopping: c.accepting}, options)
+) error {
+	lock, err := c.Lock(ctx, key, options)
 	if err != nil {
 		return err
 	}
@@ -23,18 +22,13 @@ func (c *Client) WithLock(
 
 // during calls work, and then releases the lock.
 func (l *Lock) during(ctx context.Context, work func(context.Context, *Lock) error) (err error) {
-	c := l.session.client
-	c.blocks.addPending(1)
-	defer c.blocks.addPending(-1)
 	defer func() {
 		// If only ctx has ended, the work was done under the lock, and the release goes on in the background.
-		ended := l.releaseWithin(ctx, c.releaseTime)
-		if (errors.Is(ended, ErrLost) || errors.Is(l.Err(), ErrClosed)) && !errors.Is(err, ended) {
+		if ended := l.release(ctx); errors.Is(ended, ErrLost) && !errors.Is(err, ended) {
 			err = errors.Join(err, ended)
 		}
 	}()
-	err = l.run(ctx, func(ctx context.Context) error { return work(ctx, l) })
-	return l.explainStop(err)
+	return l.runAndLeave(ctx, func(ctx context.Context) error { return work(ctx, l) })
 }
 
 // Locking tells [Locked] which lock to take for an argument of type A.
@@ -59,9 +53,7 @@ func Locked[A, R any](
 			return result, errors.New("palisade: Locking.Key is nil; hint: set it to a function that returns the key")
 		}
 		key, options := locking.Key(argument)
-		ctx, op := c.begin(ctx)
-		defer op.end(&err)
-		lock, err := c.lock(ctx, wish{key: key, queues: !locking.SkipIfBusy, stopping: c.accepting}, options)
+		lock, err := c.lock(ctx, key, options, !locking.SkipIfBusy)
 		if locking.SkipIfBusy && errors.Is(err, ErrBusy) {
 			return result, nil
 		} else if err != nil {

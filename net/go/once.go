@@ -53,16 +53,15 @@ type Run struct {
 
 // Once calls work unless the job's slot has already succeeded, and reports whether it called work. If another caller is
 // running the job, or the cluster is unavailable, Once first waits for up to [Job.Wait]. The slot stays that of the
-// time of the call. The context that work receives ends when ctx ends, the job's lock is lost, or [Client.Close] is
-// called.
+// time of the call. The context that work receives ends when ctx ends, the job's lock is lost, or [Client.Close]
+// gives its signal.
 //
 // Only a return of nil before ctx ends is a success, so [os.Exit] is not. A return of nil after ctx has ended counts as
 // a return of ctx.Err(). If work returns an error, panics or ends its goroutine, Once records a failed attempt, and
-// then returns the error or lets the panic continue. If ctx was canceled or Close was called by then, the run counts as
-// stopped and does not use an attempt, unless [Job.Tries] is 1.
+// then returns the error or lets the panic continue. If ctx was canceled or Close has given its signal by then, the run
+// is not a success. It counts as stopped and does not use an attempt, unless [Job.Tries] is 1.
 //
-// No run starts during a close. Once then returns [ErrClosed], but only after the running jobs have ended or 8.5 s
-// of the close have passed, unless ctx is derived from the context of one of those jobs.
+// No run starts during a close. Once then returns [ErrClosed], but only at the signal or when ctx ends.
 //
 // Once can also return errors that match:
 //   - [ErrBusy], if the wait ended while another caller was running the job.
@@ -74,24 +73,17 @@ type Run struct {
 //
 // The error is a [*Problem] if the slot is done under another schedule, or is so old that the cluster has forgotten it.
 func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
 	ran, err = c.once(ctx, job, work)
-	if ran || !op.isFailedByClose(err) || c.blocks.anyIsJob(grantsOf(ctx)) {
+	if ran || c.closing.Err() == nil || !errors.Is(err, ErrClosed) {
 		return ran, err
 	}
-	// The caller may be a job, so an earlier error would make the running jobs count as stopped.
+	// The caller may be a block. If it skipped this job and ended before the signal, it would count as a success.
 	select {
-	case <-c.accepting.Done():
+	case <-c.blocks.signal.Done():
+		return false, err
 	case <-ctx.Done():
-		if errors.Is(context.Cause(ctx), ErrClosed) {
-			<-c.accepting.Done()
-		} else if ctx.Err() == context.Canceled {
-			op.lastJob = 0 // The caller no longer wants the run.
-			err = errors.Join(err, context.Cause(ctx))
-		}
+		return false, errors.Join(err, context.Cause(ctx))
 	}
-	return false, err
 }
 
 func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
@@ -107,45 +99,38 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	}
 	c.limitHolds(job.MaxHold, nil, grant.Hold)
 
-	defer c.endJob(grant)
-	status := 1
+	b, status := &block{hold: grant.Hold, isCallback: true, delaysSignal: true}, 1
 	defer func() {
-		// A job that has not begun uses no attempt.
-		stopped := !ran || (job.Tries != 1 && (ctx.Err() == context.Canceled || c.stopping.Err() != nil))
-		if unrecorded := c.record(ctx, grant, status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
+		isTold := status != 0 && (ctx.Err() == context.Canceled || c.blocks.signal.Err() != nil)
+		stopped := !ran || (isTold && job.Tries != 1) // A job that has not begun uses no attempt.
+		if unrecorded := c.record(ctx, grant, b, status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
 			err = errors.Join(err, unrecorded)
 		}
 	}()
-	if err := takeOver(ctx, c.stopping, job.FenceAt, grant); err != nil {
-		return false, err
-	}
-	number, mayStart := c.startJob(grant)
-	if !mayStart {
+	if !c.blocks.enter(b) {
 		return false, ErrClosed
 	}
+	starting, _, cancel := within(ctx, c.closing)
+	defer cancel()
+	if err := cmp.Or(takeOver(starting, job.FenceAt, grant), context.Cause(c.closing)); err != nil {
+		return false, err
+	}
+	ran = true
 	err = grant.run(ctx, func(running context.Context) error {
-		ran = true
 		if err := work(running, &Run{grant, slot}); err != nil {
 			return err
 		}
-		// Work that was told to stop may be only half done. A close that ends an enclosing block has its own rules.
-		if err := ctx.Err(); err != nil && (c.stopping.Err() == nil || context.Cause(ctx) != ErrClosed) {
-			return err
-		}
-		return nil
+		return ctx.Err() // Work that was told to stop may be only half done.
 	})
-	if err == nil && (c.blocks.isCutShort(number) || c.blocks.hasWatchedLateLock(grant)) {
-		err = ErrClosed
-	}
 	if err == nil {
 		status = 0
 	}
-	return ran, grant.explainStop(err)
+	return true, err
 }
 
 func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) {
 	until := endOfWait(cmp.Or(job.Wait, time.Hour))
-	ctx, _, cancel := within(ctx, c.stopping)
+	ctx, _, cancel := within(ctx, c.closing)
 	defer cancel()
 	var asking context.Context
 	var outage *outageWatch
@@ -161,7 +146,7 @@ func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) 
 	if err != nil {
 		return nil, "", err
 	}
-	w := wish{path: oncePath, key: job.Key, queues: !job.NoWait, until: until, stopping: c.stopping, outage: outage}
+	w := wish{path: oncePath, key: job.Key, queues: !job.NoWait, until: until, stopping: c.closing, outage: outage}
 	grant, err := c.awaitTurn(ctx, job, slot, w)
 	return grant, slot.name, err
 }
@@ -174,9 +159,9 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot slot, w wish) (*Gr
 		tries = 1
 	}
 	for {
-		w.fields = fields{}.with("slot", slot.name).with("tries", tries)
+		w.fields = &fields{Slot: text(slot.name), Tries: tries}
 		if slot.zone != "" {
-			w.fields = w.fields.with("schedule", job.Schedule).with("zone", slot.zone)
+			w.fields.Schedule, w.fields.Zone = text(job.Schedule), text(slot.zone)
 		}
 		watched, done := w.outage.during(ctx, slot.next)
 		grant, err := c.obtain(watched, w)
@@ -211,17 +196,24 @@ func (e *givenUp) Error() string {
 
 func (e *givenUp) Unwrap() error { return ErrGivenUp }
 
-// record waits for the result of a run to be recorded, but not for much longer than ctx lasts.
-func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool) error {
-	if err := g.Err(); err != nil {
+// record ends the block of a run when its result is recorded. It waits for that, but not much longer than ctx lasts.
+func (c *Client) record(ctx context.Context, g *Grant, b *block, status int, stopped bool) error {
+	if err := g.writeErr(); err != nil {
 		g.giveUp()
+		c.blocks.leave(b)
 		return err
 	}
-	c.blocks.addPending(1) // The result can outlast its caller. If the task cannot start, Close no longer waits.
-	t := c.start(func() error {
-		defer c.blocks.addPending(-1)
-		return g.finish(status, stopped)
-	})
+	t := c.start(func() error { return g.finish(status, stopped) })
+	defer func() {
+		if isClosed(t.done) {
+			c.blocks.leave(b)
+			return
+		}
+		go func() {
+			<-t.done
+			c.blocks.leave(b)
+		}()
+	}()
 	if err := c.proxies.await(ctx, t); ctx.Err() == nil {
 		return err
 	}
@@ -230,10 +222,10 @@ func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool)
 	return c.proxies.await(ctx, t)
 }
 
-// withdrawRun ends a claim for a job whose grant an outage may have swallowed. A release alone would count that grant
-// as an attempt. The cluster refuses the result if the claim holds nothing.
+// withdrawRun ends a claim for a job whose grant an outage or a close may have swallowed. A release alone would count
+// that grant as an attempt. The cluster refuses the result if the claim holds nothing.
 func (s *session) withdrawRun(ticket uint64) {
-	content := fields{}.with("holds", ticket).with("status", 1).with("stopped", true)
+	content := &fields{Holds: ticket, Status: ref(1), Stopped: ref(true)}
 	stop := s.newCall(request{path: finishPath, fields: content, ticket: s.tickets.Add(1)})
 	s.abandoned.releaseAfterLapse(stop, s.newRelease(ticket))
 	s.forget(ticket)
@@ -244,11 +236,11 @@ func (g *Grant) finish(status int, stopped bool) error {
 	s := g.session
 	g.check()
 	g.endAll(ErrReleased)
-	if err := g.Err(); !errors.Is(err, ErrReleased) {
+	if err := g.writeErr(); !errors.Is(err, ErrReleased) {
 		g.giveUp()
 		return err
 	}
-	content := fields{}.with("holds", g.ticket).with("status", status).with("stopped", stopped)
+	content := &fields{Holds: g.ticket, Status: &status, Stopped: &stopped}
 	// The result of a job outlasts a change of the token. A token that stays wrong ends the session.
 	err := g.write(s.ctx, request{path: finishPath, fields: content, outlastsToken: true})
 	finished := refused(err, "ticket_finished")

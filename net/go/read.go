@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 	"strconv"
 	"time"
 )
@@ -303,15 +302,13 @@ func notFound(err error, what, key string) error {
 
 // keyed returns a request about one key.
 func keyed(path, key string) request {
-	return request{path: path, fields: fields{}.with("key", key), key: key}
+	return request{path: path, fields: &fields{Key: ref(text(key))}, key: key}
 }
 
 // read sends a read with the other calls of its shard, or with the lists. A stale read needs no leader, so it must not
 // wait with calls that do.
 func read[T any](ctx context.Context, reader Reader, r request) (none T, err error) {
 	c := reader.client
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
 	ctx, cancel := c.patient(ctx, false)
 	defer cancel()
 	in := c.lists
@@ -324,7 +321,7 @@ func read[T any](ctx context.Context, reader Reader, r request) (none T, err err
 		in = c.laneLocked(at)
 		c.mu.Unlock()
 	}
-	r.fields, r.isRead, r.isHasty = r.fields.with("consistency", string(reader.consistency)), true, true
+	r.fields.Consistency, r.isRead, r.isHasty = ref(text(reader.consistency)), true, true
 	return askFor[T](ctx, c.proxies, in, r)
 }
 
@@ -336,16 +333,16 @@ type listPage[T any] struct {
 
 // pages yields the pages of a list. The next page follows the name of the last item.
 func pages[T any](ctx context.Context, r Reader, list request, name func(T) string) iter.Seq2[listPage[T], error] {
-	list.fields = list.fields.with("limit", 1000)
-	list.fields.text = slices.Clip(list.fields.text) // So each page adds to a copy.
 	return func(yield func(listPage[T], error) bool) {
-		for next := list; ; {
+		next := list
+		next.fields = ref(*list.fields) // The iterator can run again.
+		for next.fields.Limit = 1000; ; {
 			page, err := read[listPage[T]](ctx, r, next)
 			if !yield(page, err) || err != nil || !page.More {
 				return
 			}
 			if len(page.Items) > 0 {
-				next.fields = list.fields.with("after", name(page.Items[len(page.Items)-1]))
+				next.fields.After = text(name(page.Items[len(page.Items)-1]))
 			}
 		}
 	}

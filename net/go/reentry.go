@@ -34,8 +34,7 @@ func (c *Client) Holds(ctx context.Context, key string) bool {
 
 // reenter returns a further level of a lock that the caller holds. It returns neither a lock nor an error if the caller
 // has to ask the cluster.
-func (c *Client) reenter(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
-	key := w.key
+func (c *Client) reenter(ctx context.Context, key string, options LockOptions) (*Lock, error) {
 	var lost error
 	for _, g := range grantsOf(ctx) {
 		if g.Key != key || g.session.client != c || g.options == nil {
@@ -59,8 +58,7 @@ func (c *Client) reenter(ctx context.Context, w wish, options LockOptions) (*Loc
 				"hint: set Quarantine for the outer lock too", unhinted(key))
 		default:
 			inner := *g
-			if inner.Hold, err = g.enter(c.stopping, validGrants(ctx)); err == nil {
-				c.spareIfLate(inner.Hold)
+			if inner.Hold, err = g.enter(validGrants(ctx)); err == nil {
 				return &Lock{&inner, g.place}, nil
 			} else if !errors.Is(err, ErrReleased) {
 				lost = err

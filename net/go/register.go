@@ -21,8 +21,6 @@ type Registration struct {
 // If the key is already registered, the error matches [ErrTaken]. The exception is a key that is left over from a
 // session that this client has lost: Register then waits until the cluster has deleted the old key.
 func (c *Client) Register(ctx context.Context, key, value string) (r *Registration, err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
 	err = c.inSession(ctx, c.routines.ctx, key, false, func(s *session) (err error) {
 		r, err = s.register(ctx, key, value)
 		return err
@@ -41,7 +39,7 @@ func (s *session) register(ctx context.Context, key, value string) (*Registratio
 			r.isGiven.Store(true)
 			return r, nil
 		}
-		if !s.awaitRetry(ctx, err, round) {
+		if !s.client.isOwnLeftover(err) || !pause(ctx, round) {
 			r.stop(ErrReleased) // The put may have taken effect.
 			return nil, err
 		}
@@ -55,7 +53,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 		r, stands := s.keys[key]
 		if !stands {
 			r = &Registration{Hold: &Hold{}, Key: key}
-			r.init(&levels{}, s, key, sync.OnceValue(r.startRemoval))
+			r.init(&levels{isRegistration: true}, s, key, sync.OnceValue(r.startRemoval))
 			s.keys[key] = r
 		}
 		s.mu.Unlock()
@@ -78,7 +76,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 // Set replaces the value of the ephemeral key. The value can be at most 16 KiB. The error matches [ErrLost] if the
 // registration has been lost.
 func (r *Registration) Set(ctx context.Context, value string) error {
-	return r.writeWhileValid(ctx, "/v1/keys/put", fields{}.with("key", r.Key).withValue(value))
+	return r.writeWhileValid(ctx, "/v1/keys/put", &fields{Key: ref(text(r.Key)), value: valueOf(value)})
 }
 
 // Delete ends the registration's context, removes the key, and waits for the cluster's confirmation as
@@ -92,11 +90,11 @@ func (r *Registration) Delete(ctx context.Context) error {
 
 // startRemoval deletes the key even after a lapse. If the lapse is known, a Close that follows finds the deletion.
 func (r *Registration) startRemoval() *task {
-	s, deletion := r.session, request{path: "/v1/keys/delete", fields: fields{}.with("key", r.Key)}
+	s, deletion := r.session, keyed("/v1/keys/delete", r.Key)
 	afterLapse := sync.OnceFunc(func() {
-		late := s.newCall(deletion)
+		late := deletion
 		late.ticket = s.tickets.Add(1)
-		s.abandoned.releaseAfterLapse(late)
+		s.abandoned.releaseAfterLapse(s.newCall(late))
 	})
 	if s.hasLapsed() {
 		afterLapse()

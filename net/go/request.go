@@ -1,10 +1,11 @@
 package palisade
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
-	"strconv"
 	"time"
 )
 
@@ -36,10 +37,11 @@ const (
 // A request says what to send, and how long to keep trying. It does not change once it has been sent.
 type request struct {
 	path    string
-	fields  fields
-	session *session      // If set: its handle is sent, and status 410 ends it.
-	ticket  uint64        // Is sent unless it is 0.
-	wait    time.Duration // How long a proxy may hold the request. Is sent unless it is 0.
+	fields  *fields         // Nil if there are none.
+	body    json.RawMessage // Set by encode.
+	session *session        // If set: its handle is sent, and status 410 ends it.
+	ticket  uint64          // Is sent unless it is 0.
+	wait    time.Duration   // How long a proxy may hold the request. Is sent unless it is 0.
 	// The key of a claim, or that which decides the shard of a read or a write.
 	key string
 	// If set: the value of the header Palisade-Job. Such a call must not go in a batch.
@@ -55,9 +57,8 @@ type request struct {
 	outlastsToken bool // Status 401 does not end it.
 	isOverheld    bool // Of a release: the longest hold is over.
 
-	parts  []*request               // The calls of a batch, or the claims of a wait by rising ticket.
-	secret string                   // Of an open.
-	decode func(value) (any, error) // If set: makes the result of a success.
+	parts  []*request                // The calls of a batch, or the claims of a wait by rising ticket.
+	decode func([]byte) (any, error) // If set: makes the result of a success.
 
 	lease   func() time.Duration // If a lease depends on the request: how much of the lease is left.
 	due     func() time.Duration // If set: no attempt is sent before this time.
@@ -66,55 +67,51 @@ type request struct {
 	repeat func(answer reply, sent time.Duration)
 }
 
-func decode[T any](body value) (any, error) {
+func decode[T any](body []byte) (any, error) {
 	var result T
 	err := json.Unmarshal(body, &result)
 	return result, err
 }
 
-func (r *request) appendBody(to []byte) []byte {
-	to = append(append(to, '{'), r.fields.text...)
+// encode sets the body. It fails only if a text is not UTF-8.
+func (r *request) encode() error {
+	type batchedCall struct {
+		Path string          `json:"path"`
+		Body json.RawMessage `json:"body"`
+	}
+	body := struct {
+		*fields
+		Session  string        `json:"session,omitempty"`
+		Ticket   uint64        `json:"ticket,omitempty"`
+		Overheld bool          `json:"overheld,omitempty"`
+		WaitMs   int64         `json:"wait_ms,omitempty"`
+		Calls    []batchedCall `json:"calls,omitempty"`
+		Tickets  []uint64      `json:"tickets,omitempty"`
+	}{fields: r.fields, Ticket: r.ticket, Overheld: r.isOverheld, WaitMs: r.wait.Milliseconds()}
 	if r.session != nil {
-		to = append(appendText(append(to, `"session":`...), r.session.handle), ',')
+		body.Session = r.session.handle
 	}
-	if r.ticket != 0 {
-		to = append(strconv.AppendUint(append(to, `"ticket":`...), r.ticket, 10), ',')
-	}
-	if r.isOverheld {
-		to = append(to, `"overheld":true,`...)
-	}
-	if r.wait != 0 {
-		to = append(strconv.AppendInt(append(to, `"wait_ms":`...), r.wait.Milliseconds(), 10), ',')
-	}
-	switch r.path {
-	case batchPath:
-		to = append(to, `"calls":[`...)
-		for _, part := range r.parts {
-			to = append(append(append(to, `{"path":"`...), part.path...), `","body":`...)
-			to = append(part.appendBody(to), "},"...)
+	for _, part := range r.parts {
+		if r.path == batchPath {
+			body.Calls = append(body.Calls, batchedCall{part.path, part.body})
+		} else {
+			body.Tickets = append(body.Tickets, part.ticket)
 		}
-		to = closeWith(to, ']')
-	case waitPath:
-		to = append(to, `"tickets":[`...)
-		for _, part := range r.parts {
-			to = append(strconv.AppendUint(to, part.ticket, 10), ',')
-		}
-		to = closeWith(to, ']')
 	}
-	return closeWith(to, '}')
+	var encoded bytes.Buffer
+	encoder := json.NewEncoder(&encoded)
+	encoder.SetEscapeHTML(false) // Or a value could take six times its size.
+	if err := encoder.Encode(&body); err != nil {
+		return cmp.Or(errors.Unwrap(err), err)
+	}
+	r.body = encoded.Bytes()
+	return nil
 }
 
 // size is at least the number of bytes that a call adds to a batch, or that a batch has.
 func (r *request) size() int {
-	const frame = 96 // Names, numbers and brackets.
-	size := frame + len(r.path) + len(r.fields.text)
-	if r.session != nil {
-		size += len(r.session.handle)
-	}
-	for _, part := range r.parts {
-		size += part.size()
-	}
-	return size
+	const frame = 32 // Names and brackets.
+	return frame + len(r.path) + len(r.body)
 }
 
 // answerSize is the most bytes that a real answer can have.
@@ -127,7 +124,7 @@ func (r *request) answerSize() int {
 	}
 	size := 0
 	for _, part := range r.parts {
-		size += part.answerSize()
+		size = min(size+part.answerSize(), batchAnswerBytesMax)
 	}
 	return max(size, answerBytesMax)
 }

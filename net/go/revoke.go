@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"sync"
 
 	"palisade.invalid/palisade/internal/fixture"
@@ -16,6 +15,7 @@ var liveSessions sync.Map
 
 func init() {
 	fixture.Revoke = func(ctx context.Context, client any, key string) error { return client.(*Client).revoke(ctx, key) }
+	fixture.Stop = func(client any) error { return client.(*Client).closeOnce(true) }
 }
 
 // revoke takes a key from its present holders, and spares the waiters who get the key next.
@@ -47,7 +47,7 @@ func (c *Client) revoke(ctx context.Context, key string) error {
 
 func (c *Client) forceRelease(ctx context.Context, key string, epoch uint64) error {
 	r := keyed("/v1/locks/force-release", key)
-	r.fields = r.fields.with("epoch", strconv.FormatUint(epoch, 10)).with("reason", "revoked by a test")
+	r.fields.Epoch, r.fields.Reason = epoch, "revoked by a test"
 	_, err := askFor[struct{}](ctx, c.proxies, nil, r)
 	if refused(err, "not_held") != nil {
 		return nil

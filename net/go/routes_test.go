@@ -64,6 +64,16 @@ func TestAKeptConnectionThatTheServerHasClosedIsNoFailureOfTheRoute(t *testing.T
 	equal(t, len(second.got("/v1/keys/get")), 0)
 }
 
+func TestAWriteThatIsSentAgainAfterAKeptConnectionHasClosedIsInDoubt(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	lock(t, client, "k")
+	m.will(writePath, hangUp, problem(403, "not_allowed", ""))
+	_, err := client.Set(background, "a", "x")
+	is(t, err, ErrUnknownOutcome)
+	equal(t, len(m.got(writePath)), 2)
+}
+
 func TestAConnectionIsKeptUntilItsRouteFails(t *testing.T) {
 	m, from := newMock(t), make(chan string, 10)
 	note := func(answer http.HandlerFunc) http.HandlerFunc {

@@ -83,6 +83,14 @@ func isClosed(signal <-chan struct{}) bool {
 	}
 }
 
+// nudge fills a channel that has room for one value, unless it is full already.
+func nudge(news chan<- struct{}) {
+	select {
+	case news <- struct{}{}:
+	default:
+	}
+}
+
 // leaseLeft is how long the lease may still be believed in. Once it is not positive, it never is again.
 func (s *session) leaseLeft() time.Duration {
 	s.mu.Lock()
@@ -196,21 +204,18 @@ func (s *session) run(at shard) {
 	s.end(s.renew())
 }
 
+type opening struct {
+	Session string `json:"session"`
+	ID      string `json:"session_id"`
+	TTLMs   uint32 `json:"ttl_ms"`
+	Shard   *int   `json:"shard"` // If the cluster has several.
+}
+
 func (s *session) open(at shard) error {
 	c := s.client
-	content := fields{}.with("secret", s.family.secret).with("ttl_ms", c.ttl.Milliseconds())
-	answer, err := askFor[struct {
-		Session string `json:"session"`
-		ID      string `json:"session_id"`
-		TTLMs   uint32 `json:"ttl_ms"`
-		Shard   *int   `json:"shard"` // If the cluster has several.
-	}](s.ctx, c.proxies, nil, request{
-		path:    openPath,
-		fields:  content.with("owner", c.owner).with("key", s.key),
-		secret:  s.family.secret,
-		isHasty: true,
-		lease:   s.leaseLeft,
-	})
+	content := &fields{Secret: s.family.secret, TTLMs: c.ttl.Milliseconds(), Owner: text(c.owner), Key: ref(text(s.key))}
+	r := request{path: openPath, fields: content, isHasty: true, lease: s.leaseLeft}
+	answer, err := askFor[opening](s.ctx, c.proxies, nil, r)
 	if err != nil {
 		return err
 	}
@@ -269,9 +274,8 @@ func (s *session) renew() error {
 }
 
 // close tells the cluster that the session is over.
-func (s *session) close() error {
-	patience := min(s.leaseLeft(), s.client.proxies.patience())
-	ctx, cancel := context.WithTimeoutCause(context.Background(), patience, errNoAnswer)
+func (s *session) close(patience time.Duration) error {
+	ctx, cancel := context.WithTimeoutCause(context.Background(), min(s.leaseLeft(), patience), errNoAnswer)
 	defer cancel()
 	r := s.newCall(request{path: "/v1/sessions/close", lease: s.leaseLeft})
 	r.failing = func() bool { return true } // The caller gets the error.

@@ -16,7 +16,6 @@ const defaultURL = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703"
 type address struct {
 	base       string // The URL.
 	authority  string // What requests send as their Host.
-	prefix     string // What a request's path is added to.
 	socket     string // The path of a Unix socket, if it is one.
 	host, port string // If it is not a socket.
 	private    bool   // Whether nobody on a network can read along.
@@ -91,7 +90,6 @@ func parseAddress(typed string) (address, bool) {
 	return address{
 		base:      (&url.URL{Scheme: u.Scheme, Host: u.Host}).String() + prefix,
 		authority: authority,
-		prefix:    prefix,
 		host:      u.Hostname(),
 		port:      cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]),
 		private:   private,

@@ -23,6 +23,9 @@ type shard struct {
 // inSession calls work in the session of a key. It calls it again if the session is lost before work has got
 // anything, or is of another shard. If waits is set, an outage does not end it. The wait for a session ends with life.
 func (c *Client) inSession(ctx, life context.Context, key string, waits bool, work func(*session) error) error {
+	if err := text(key).check(); err != nil {
+		return err // Before the key is used to open a session, which other callers share.
+	}
 	began := time.Now()
 	for round, misses := 0, 0; ; round++ {
 		var err error
@@ -184,11 +187,6 @@ func (c *Client) validSessionsLocked() []*session {
 }
 
 func (s *session) isValid() bool { return isClosed(s.opened) && s.remaining() > 0 }
-
-// awaitRetry tells whether a write was refused for a reason that will pass. If so, it returns when it is time to retry.
-func (s *session) awaitRetry(ctx context.Context, err error, round int) bool {
-	return (s.client.isOwnLeftover(err) && pause(ctx, round)) || s.makeRoom(ctx, err, round)
-}
 
 // isOwnLeftover tells whether a write was refused for an ephemeral key of a session that this client has lost. The
 // cluster deletes that key when the session expires.

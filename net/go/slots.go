@@ -22,6 +22,13 @@ type slot struct {
 	next time.Duration // When the next slot is due, on the client's clock.
 }
 
+type slotAnswer struct {
+	Slot     string  `json:"slot"`
+	Zone     string  `json:"zone"`
+	NextInMs *uint64 `json:"next_in_ms"`
+	Notice   string  `json:"notice"`
+}
+
 func (c *Client) slotOf(ctx context.Context, job Job, outage *outageWatch) (slot, error) {
 	called, began := time.Now(), c.proxies.now()
 	if job.Schedule == "" && job.Zone == "" {
@@ -34,19 +41,15 @@ func (c *Client) slotOf(ctx context.Context, job Job, outage *outageWatch) (slot
 	if job.Slot != "" || job.Schedule == "" || job.Zone == "" {
 		return slot{}, errors.New("palisade: a job needs either Slot, or Schedule with a Zone such as Europe/Berlin or UTC")
 	}
-	content := fields{}.with("schedule", job.Schedule).with("zone", job.Zone).with("time", called.Unix())
+	content := &fields{Schedule: text(job.Schedule), Zone: text(job.Zone), Time: called.Unix()}
 	ctx, done := outage.during(ctx, never)
 	defer done()
 	in, err := c.slotLane(ctx, job.Key)
 	if err != nil {
 		return slot{}, err
 	}
-	answer, err := askFor[struct {
-		Slot     string  `json:"slot"`
-		Zone     string  `json:"zone"`
-		NextInMs *uint64 `json:"next_in_ms"`
-		Notice   string  `json:"notice"`
-	}](ctx, c.proxies, in, request{path: "/v1/jobs/slot", fields: content, job: jobHeader(job.Key), isHasty: true})
+	r := request{path: "/v1/jobs/slot", fields: content, job: jobHeader(job.Key), isHasty: true}
+	answer, err := askFor[slotAnswer](ctx, c.proxies, in, r)
 	if err != nil {
 		return slot{}, err
 	}

@@ -76,9 +76,10 @@ func cancelled() context.Context {
 func connect(t *testing.T, config Config) *Client {
 	t.Helper()
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.NewTextHandler(io.Discard, nil)))
+	config.CloseGrace = cmp.Or(config.CloseGrace, -1)
 	client, err := New(config)
 	check(t, err)
-	t.Cleanup(func() { _ = client.Close() })
+	t.Cleanup(func() { _ = client.closeOnce(true) })
 	return client
 }
 

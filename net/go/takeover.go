@@ -162,13 +162,13 @@ func (g *Grant) takeOverOnce(ctx context.Context, at FenceTarget) error {
 	return err
 }
 
-// takeOver takes over with each grant in turn, until ctx or stopping ends or a grant is lost.
-func takeOver(ctx, stopping context.Context, at FenceTarget, grants ...*Grant) error {
+// takeOver takes over with each grant in turn, until ctx or a grant ends.
+func takeOver(ctx context.Context, at FenceTarget, grants ...*Grant) error {
 	if at == nil {
 		return nil
 	}
-	ctx, stop, cancel := within(ctx, stopping)
-	defer cancel()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	for _, g := range grants {
 		defer context.AfterFunc(g.ctx, func() { stop(context.Cause(g.ctx)) })()
 	}
@@ -184,32 +184,6 @@ func takeOver(ctx, stopping context.Context, at FenceTarget, grants ...*Grant) e
 		}
 	}
 	return nil
-}
-
-// takeOverOrRelease releases all grants if the takeover fails or panics.
-func (c *Client) takeOverOrRelease(ctx, stopping context.Context, at FenceTarget, grants ...*Grant) (err error) {
-	if at == nil {
-		return nil
-	}
-	c.blocks.addPending(1) // Otherwise a close would leave a key with quarantine locked.
-	defer c.blocks.addPending(-1)
-	hasSucceeded := false
-	defer func() {
-		if hasSucceeded {
-			return
-		}
-		holds := make([]*Hold, len(grants))
-		for i, g := range grants {
-			holds[i] = g.Hold
-		}
-		// The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
-		if ended := releaseAll(ctx, c.releaseTime, holds); errors.Is(ended, ErrLost) {
-			err = ended
-		}
-	}()
-	err = takeOver(ctx, stopping, at, grants...)
-	hasSucceeded = err == nil
-	return err
 }
 
 var (

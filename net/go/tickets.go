@@ -30,8 +30,7 @@ type claim struct {
 	ticket    uint64
 	releasing *call // Under the session's mutex.
 
-	hasQuarantine bool
-	mayBeGranted  bool // Its latest request may have arrived, and is not known to have queued it.
+	mayBeGranted bool // Its latest request may have arrived, and is not known to have queued it.
 }
 
 // record gives a claim its ticket. It is on record before it is sent, so a loss can overtake the grant.
@@ -73,9 +72,13 @@ func (c *claim) giveBack() *task {
 	s.mu.Lock()
 	release, isFirst := c.releasing, c.releasing == nil
 	if isFirst {
-		release = s.newRelease(c.ticket)
-		release.isOverheld = c.shared.overheld.Load()
+		release = s.newCall(request{path: releasePath, ticket: c.ticket, insists: true, isOverheld: c.overheld.Load()})
 		release.then, c.releasing = released, release
+		// The end of the session cannot replace this release: it would hide a loss, or leave the key in quarantine.
+		if c.isGiven.Load() || c.hasQuarantine {
+			s.client.blocks.addPending(1)
+			release.then = releasedPending
+		}
 	}
 	s.mu.Unlock()
 	if !isFirst {
@@ -99,6 +102,11 @@ func released(release *call) {
 		s.abandoned.releaseAfterLapse(s.newRelease(release.ticket))
 	}
 	s.forget(release.ticket)
+}
+
+func releasedPending(release *call) {
+	released(release)
+	release.session.client.blocks.addPending(-1)
 }
 
 // keepsQuarantine tells whether a loss has cut short the work under a lock with quarantine.

@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -31,7 +32,7 @@ func TestAFollowerNeverSeesHalfAWrite(t *testing.T) {
 	listed := listingBegins + event("listed", "", 1, 1)
 	for name, each := range map[string]struct {
 		streams []string
-		want    string
+		want    string // The views that a follower may see.
 	}{
 		"broken stream": {
 			[]string{listed + put("a", 2), put("d", 2, 2, 1), put("a", 2) + put("b", 2, 2, 2)},
@@ -50,28 +51,48 @@ func TestAFollowerNeverSeesHalfAWrite(t *testing.T) {
 			for _, stream := range each.streams {
 				m.will(watchPath, events(stream))
 			}
-			var seen []string
 			for members, err := range connect(t, Config{URL: m.URL}).Follow(background, "") {
 				check(t, err)
-				if seen = append(seen, fmt.Sprint(members)); members["b"] != "" {
+				if has(t, each.want, fmt.Sprint(members)); members["b"] != "" {
 					break
 				}
 			}
-			equal(t, strings.Join(seen, " "), each.want)
 		})
 	}
 }
 
-func TestACursorFindsTheShardsThatTheClusterNames(t *testing.T) {
-	client, _ := cluster(t)
-	for key, part := range map[string]string{
-		"7": "7", "a{t}b{u}": "t", "{}{t}": "{}{t}", "a{b": "a{b", "größe#0#12": "größe", "p#": "p#", "p#01": "p#01",
-		"p#+1": "p#+1", fmt.Sprint("p#", placesMax-1): "p", fmt.Sprint("p#", placesMax): fmt.Sprint("p#", placesMax),
+func TestASlowLoopGetsTheNewestViewAndItsEndClosesTheWatch(t *testing.T) {
+	elected := func(n int) string {
+		return event("change", fmt.Sprintf(`"space":"lock","what":"elected","epoch":"%d","value":"%[1]d"`, n), byte(n))
+	}
+	for name, loop := range map[string]func(*Client, func(string) bool){
+		"Follow": func(c *Client, see func(string) bool) {
+			c.Follow(background, "")(func(keys map[string]string, _ error) bool { return see(keys["k"]) })
+		},
+		"Observe": func(c *Client, see func(string) bool) {
+			c.Observe(background, "k")(func(leader *Leader, _ error) bool { return see(cmp.Or(leader, &Leader{}).Value) })
+		},
 	} {
-		equal(t, hashedPart(key), part)
-		at, err := client.shardOf(background, key)
-		check(t, err)
-		equal(t, make(cursor, at.Of).indexOf(key), at.Number)
+		t.Run(name, func(t *testing.T) {
+			m, busy, resumed, closed := newMock(t), make(chan struct{}), make(chan struct{}), make(chan struct{})
+			var changes []http.HandlerFunc
+			for n := 2; n <= 4; n++ {
+				changes = append(changes, after(busy, events(put("k", n, byte(n))+elected(n))))
+			}
+			m.will(watchPath, events(listingBegins+event("listed", "", 1)))
+			m.will(watchPath, changes...)
+			m.will(watchPath, func(w http.ResponseWriter, r *http.Request) { close(resumed); silence(w, r); close(closed) })
+			var seen []string
+			loop(connect(t, Config{URL: m.URL}), func(value string) bool {
+				if seen = append(seen, value); len(seen) == 1 {
+					close(busy)
+					<-resumed
+				}
+				return len(seen) == 1
+			})
+			equal(t, strings.Join(seen, ","), ",4")
+			<-closed
+		})
 	}
 }
 

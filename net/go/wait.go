@@ -11,10 +11,9 @@ import (
 )
 
 const (
-	ownWaitsMax    = 2 // How many claims of a session may wait on their first request.
-	ownWaitTime    = time.Second
-	waitTicketsMax = 1000
-	waitEndTime    = 100 * time.Millisecond // How long a wait has to end after a newer one was sent.
+	ownWaitsMax = 2 // How many claims of a session may wait on their first request.
+	ownWaitTime = time.Second
+	waitEndTime = 100 * time.Millisecond // How long a wait has to end after a newer one was sent.
 )
 
 var errSuperseded = errors.New("the wait is no longer needed")
@@ -52,10 +51,7 @@ func (s *session) awaitGrant(ctx, life context.Context, r request, alarm <-chan 
 		defer ws.mu.Unlock()
 		delete(ws.queued, c.ticket)
 	}()
-	select {
-	case ws.added <- struct{}{}:
-	default:
-	}
+	nudge(ws.added)
 	select {
 	case <-c.done:
 		grant, _ := c.answer.result.(*claimAnswer)
@@ -121,7 +117,7 @@ func (s *session) startWait() *call {
 		return nil
 	}
 	slices.SortFunc(claims, func(a, b *request) int { return cmp.Compare(a.ticket, b.ticket) })
-	wait := s.newCall(request{path: waitPath, wait: s.longestWait(), parts: claims[:min(len(claims), waitTicketsMax)]})
+	wait := s.newCall(request{path: waitPath, wait: s.longestWait(), parts: claims})
 	wait.then = ws.deliver
 	ps.start(nil, wait)
 	return wait

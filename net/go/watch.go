@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"time"
+	"unicode/utf8"
 )
 
 // A proxy sends an event every 5 s.
@@ -96,12 +97,10 @@ type Event struct {
 // indefinitely.
 func (c *Client) Watch(ctx context.Context, selector Selector) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		ctx, op := c.begin(ctx)
 		ctx, cancel := c.patient(ctx, true)
 		defer cancel()
 		w := watch{selector: selector, cursor: selector.Cursor, hasPast: selector.Cursor != "", yield: yield}
 		if err := w.run(ctx, c.proxies); err != errEnough {
-			op.end(&err)
 			yield(Event{}, err)
 		}
 	}
@@ -155,12 +154,12 @@ func (w *watch) run(ctx context.Context, ps *proxies) error {
 func (w *watch) request() request {
 	r := keyed(watchPath, w.selector.Key)
 	if w.selector.Key == "" {
-		r.fields = fields{}.with("prefix", w.selector.Prefix)
+		r.fields = &fields{Prefix: ref(text(w.selector.Prefix))}
 	}
 	if w.cursor != "" {
-		r.fields = r.fields.with("cursor", w.cursor)
+		r.fields.Cursor = text(w.cursor)
 	} else if w.listsAt == Linearizable {
-		r.fields = r.fields.with("consistency", string(Linearizable))
+		r.fields.Consistency = ref(text(Linearizable))
 	}
 	r.isOptional = w.listsAt != ""
 	return r
@@ -200,6 +199,9 @@ func (w *watch) deliver(m message, hasNext bool) error {
 	}
 	switch EventKind(m.name) {
 	case Listing, Row, Listed, Change, Progress:
+		if !utf8.ValidString(m.data) {
+			return errors.New("an event is not UTF-8")
+		}
 		if err := json.Unmarshal([]byte(m.data), &wire); err != nil {
 			return fmt.Errorf("an event is malformed: %w", err)
 		}

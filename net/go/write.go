@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 )
 
 // A Write is a set of changes that [Client.Write] or [Grant.Write] applies atomically.
@@ -67,8 +66,6 @@ func (g *Grant) Write(ctx context.Context, w Write) (uint64, error) {
 }
 
 func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint64, err error) {
-	ctx, op := c.begin(ctx)
-	defer op.end(&err)
 	if w.IfHeld != nil {
 		held = append(held, w.IfHeld)
 	}
@@ -86,7 +83,7 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 			if ended = checkHeld(held); ended != nil {
 				return nil
 			}
-			if revision, err = s.change(ctx, r); !s.awaitRetry(ctx, err, round) {
+			if revision, err = s.change(ctx, r); !c.isOwnLeftover(err) || !pause(ctx, round) {
 				return err
 			}
 		}
@@ -99,39 +96,33 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 
 // request puts the fences first, so that a lost grant is reported before a conflict.
 func (w Write) request(held []Held) (request, error) {
-	var guards, changes []fields
+	var guards []guard
+	var changes []change
 	r := request{path: writePath}
 	for _, h := range held {
 		if h == nil {
 			return r, errors.New("palisade: IfHeld is nil; hint: pass a lock, a leadership, a run or a Fence")
 		}
 		fence, _ := h.fence()
-		guards = append(guards, fields{}.with("fence", fence))
+		guards = append(guards, guard{Fence: ref(text(fence))})
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.IfRevision)) {
-		guards = append(guards, fields{}.with("key", key).with("modified", strconv.FormatUint(w.IfRevision[key], 10)))
-	}
-	change := func(key string) fields {
-		r.key = cmp.Or(r.key, key)
-		return fields{}.with("key", key)
+		guards = append(guards, guard{Key: ref(text(key)), Modified: ref(w.IfRevision[key])})
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.Set)) {
-		changes = append(changes, change(key).withValue(w.Set[key]))
+		changes = append(changes, change{Key: text(key), value: valueOf(w.Set[key])})
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.Ephemeral)) {
-		changes = append(changes, change(key).withValue(w.Ephemeral[key]).with("ephemeral", true))
+		changes = append(changes, change{Key: text(key), value: valueOf(w.Ephemeral[key]), Ephemeral: true})
 	}
 	for _, key := range w.Delete {
-		changes = append(changes, change(key).with("delete", true))
+		changes = append(changes, change{Key: text(key), Delete: true})
 	}
 	if len(changes) == 0 {
 		return r, errors.New("palisade: the write changes nothing; hint: use Set, Delete or Ephemeral")
 	}
-	if len(guards) > 0 {
-		r.fields = r.fields.with("guards", guards)
-	}
-	r.fields = r.fields.with("changes", changes)
-	return r, r.fields.err
+	r.key, r.fields = string(changes[0].Key), &fields{Guards: guards, Changes: changes}
+	return r, nil
 }
 
 // checkHeld fails if the client knows that one of the grants has ended.
@@ -144,7 +135,7 @@ func checkHeld(held []Held) error {
 		if hold == nil {
 			continue
 		}
-		if err := hold.Err(); errors.Is(err, ErrReleased) {
+		if err := hold.writeErr(); errors.Is(err, ErrReleased) {
 			return fmt.Errorf("%w: cannot write with the fence %s (%w)", ErrLost, unhinted(fence), err)
 		} else if err != nil {
 			return err

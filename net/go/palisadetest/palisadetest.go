@@ -85,9 +85,10 @@ func (c *Cluster) Revoke(t testing.TB, key string) {
 	}
 }
 
-// NewClient returns an additional client for this cluster, and closes that client when the test ends. The client
-// ignores config.URL. After [Start], it also ignores the credentials and the cluster ID in the environment. NewClient
-// fails the test if config is invalid.
+// NewClient returns an additional client for this cluster, and closes that client when the test ends. Unlike
+// [palisade.Client.Close], this frees locks that the test has not released. The client ignores config.URL. After
+// [Start], it also ignores the credentials and the cluster ID in the environment. NewClient fails the test if config is
+// invalid.
 func (c *Cluster) NewClient(t testing.TB, config palisade.Config) *palisade.Client {
 	t.Helper()
 	config.URL, config.IgnoreEnvironment = c.URL, config.IgnoreEnvironment || !c.isAttached
@@ -95,7 +96,7 @@ func (c *Cluster) NewClient(t testing.TB, config palisade.Config) *palisade.Clie
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = client.Close() })
+	t.Cleanup(func() { _ = fixture.Stop(client) })
 	return client
 }
 

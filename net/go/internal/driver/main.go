@@ -26,6 +26,7 @@ type command struct {
 	Owner     string            `json:"owner"`
 	Tied      bool              `json:"tied"`
 	ClusterID string            `json:"cluster_id"`
+	GraceMs   *int64            `json:"close_grace_ms"`
 	Name      string            `json:"name"`
 	Key       string            `json:"key"`
 	Shared    bool              `json:"shared"`
@@ -129,9 +130,26 @@ func main() {
 		d.start(c)
 	}
 	if d.client != nil {
+		d.releaseAll()
 		if err := d.client.Close(); err != nil {
 			log.Print(err)
 		}
+	}
+}
+
+// releaseAll does what the deferred calls of a program would do before it closes the client.
+func (d *driver) releaseAll() {
+	unawaited, cancel := context.WithCancel(context.Background())
+	cancel()
+	for _, t := range d.things {
+		select {
+		case <-t.settled:
+			if t.release != nil {
+				_ = t.release(unawaited)
+			}
+		default:
+		}
+		t.cancel()
 	}
 }
 
@@ -141,7 +159,11 @@ func (d *driver) start(c command) {
 	switch c.Op {
 	case "client":
 		ttl := time.Duration(c.TTLMs) * time.Millisecond
-		d.client, err = palisade.New(palisade.Config{TTL: ttl, Owner: c.Owner, Tied: c.Tied, ClusterID: c.ClusterID})
+		config := palisade.Config{TTL: ttl, Owner: c.Owner, Tied: c.Tied, ClusterID: c.ClusterID}
+		if c.GraceMs != nil {
+			config.CloseGrace = cmp.Or(time.Duration(*c.GraceMs)*time.Millisecond, -1)
+		}
+		d.client, err = palisade.New(config)
 		d.answer(c, nil, err)
 		return
 	case "lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe", "wrap", "job", "watch":

@@ -2,7 +2,6 @@ package palisade
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 	"unicode/utf8"
 )
@@ -121,9 +119,7 @@ func receive(response *http.Response, a *attempt) (answer reply, err error) {
 		body, _ = lines.ReadSlice('\n')
 		answer.result = &stream{lines, a}
 	default:
-		buffer := bodyBuffers.Get().(*bytes.Buffer)
-		defer recycle(buffer)
-		if body, err = readUpTo(buffer, response, int64(r.answerSize())); err != nil {
+		if body, err = readUpTo(response, int64(r.answerSize())); err != nil {
 			return answer, err
 		}
 	}
@@ -145,24 +141,13 @@ func needEcho(isEchoed bool, status int) error {
 	return misfit{unechoed{page(status)}}
 }
 
-// A reply copies what it needs from its body, so the buffer can serve the next answer.
-var bodyBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
-
-func recycle(buffer *bytes.Buffer) {
-	if buffer.Reset(); buffer.Cap() <= answerBytesMax {
-		bodyBuffers.Put(buffer)
-	}
-}
-
-func readUpTo(body *bytes.Buffer, response *http.Response, most int64) ([]byte, error) {
-	size, err := body.ReadFrom(io.LimitReader(response.Body, most+1))
-	if err != nil {
-		return nil, err
-	}
-	if size > most {
+func readUpTo(response *http.Response, most int64) ([]byte, error) {
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, most+1))
+	if int64(len(body)) > most {
 		return nil, fmt.Errorf("the response is too large (more than %d bytes)", most)
 	}
-	return body.Bytes(), response.Body.Close()
+	return body, err
 }
 
 // checkEnvelope checks the headers, and tells whether they prove that the answer is to this attempt.

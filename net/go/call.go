@@ -138,23 +138,12 @@ func (ps *proxies) await(ctx context.Context, t *task) error {
 }
 
 // awaitWithin waits for a task, for at most the limit. It returns false if ctx ends first.
-func (ps *proxies) awaitWithin(ctx context.Context, t *task, limit time.Duration) bool {
-	timer, isReused := ps.timers.Get().(*time.Timer)
-	if isReused {
-		timer.Reset(limit)
-	} else {
-		timer = time.NewTimer(limit)
-	}
-	defer func() {
-		if timer.Stop() {
-			ps.timers.Put(timer)
-		}
-	}()
+func (t *task) awaitWithin(ctx context.Context, limit time.Duration) bool {
 	t.sleepers.RLock()
 	defer t.sleepers.RUnlock()
 	select {
 	case <-t.done:
-	case <-timer.C:
+	case <-time.After(limit):
 	case <-ctx.Done():
 		return false
 	}

@@ -92,7 +92,7 @@ func (h *Hold) awaitRelease(ctx context.Context, told *task, limit time.Duration
 		return nil
 	}
 	s, ps, began := h.session, h.session.client.proxies, time.Now()
-	if !ps.awaitWithin(ctx, told, limit) {
+	if !told.awaitWithin(ctx, limit) {
 		return ps.unanswered(ctx, began)
 	}
 	if isClosed(told.done) {

@@ -180,8 +180,8 @@ func (ls *Locks) add(lock *Lock) {
 	context.AfterFunc(lock.ctx, func() { ls.end(context.Cause(lock.ctx)) })
 }
 
-// Context returns a context that ends as soon as one of the locks is lost or released, or at the signal of
-// [Client.Close]. After the context has ended, [context.Cause] returns the same error as [Locks.Err].
+// Context returns a context that ends as soon as one of the locks is lost or released, or [Client.Close] gives its
+// signal. After the context has ended, [context.Cause] returns the same error as [Locks.Err].
 func (ls *Locks) Context() context.Context {
 	return leaseContext{ls.ctx, func() { _ = ls.Err() }, ls.grants}
 }

@@ -152,30 +152,29 @@ func TestAnElectorThatStopsWithoutAReleaseLeadsOnlyForItsLeaseDuration(t *testin
 	isLost(t, leading)
 }
 
-func TestClosingTheClientEndsTheContextAndPassesTheLeadOn(t *testing.T) {
+func TestClosingTheClientEndsTheContextAndPassesTheLeadOnAfterTheRelease(t *testing.T) {
 	cluster := start(t)
-	// Inside a callback, the context must end while Close still waits and the leadership is valid.
-	for _, inCallback := range []bool{false, true} {
+	for _, hasTriedToRenew := range []bool{false, true} {
 		lock, closed := newLock(t, cluster, "a"), make(chan error)
 		leading, cancel := lock.Context(background)
 		defer cancel()
-		lead := func(ctx context.Context, _ *palisade.Lock) error {
-			_, _, err := lock.Get(ctx)
-			check(t, err)
-			check(t, lock.Update(ctx, heldBy("a")))
-			ended := leading.Done()
-			go func() { closed <- lock.client.Close() }()
-			<-ended
-			return context.Cause(leading)
+		_, _, err := lock.Get(background)
+		check(t, err)
+		check(t, lock.Update(background, heldBy("a")))
+		ended := leading.Done()
+		go func() { closed <- lock.client.Close() }()
+		<-ended
+		if err := context.Cause(leading); !errors.Is(err, palisade.ErrClosed) || errors.Is(err, palisade.ErrLost) {
+			t.Fatal("the cause:", err)
 		}
-		var err error
-		if inCallback {
-			err = lock.client.WithLock(background, "{operator}/outer", palisade.LockOptions{Advisory: true}, lead)
-		} else {
-			err = lead(background, nil)
+		if _, err := cluster.Client.TryCampaign(background, key, "next"); !errors.Is(err, palisade.ErrBusy) {
+			t.Fatal("the lead has passed on under its work:", err)
 		}
-		if !errors.Is(err, palisade.ErrClosed) || errors.Is(err, palisade.ErrLost) {
-			t.Fatal("in a callback:", inCallback, "cause:", err)
+		if hasTriedToRenew && lock.Update(background, heldBy("a")) == nil {
+			t.Fatal("the leadership was renewed after the signal")
+		}
+		if err := lock.Update(background, heldBy("")); !errors.Is(err, palisade.ErrClosed) {
+			t.Fatal("the release:", err)
 		}
 		check(t, <-closed)
 		next, err := cluster.Client.TryCampaign(background, key, "next")

@@ -73,7 +73,10 @@ func (t *term) release(ctx context.Context) error {
 
 // lose resigns for an elector that has not renewed the leadership.
 func (t *term) lose(why error) {
-	if leadership := t.leadership.Load(); leadership.Err() == nil {
+	leadership := t.leadership.Load()
+	if err := leadership.Err(); errors.Is(err, palisade.ErrClosed) {
+		resign(leadership) // A client that is closing frees the election only after the resignation.
+	} else if err == nil {
 		loss := fmt.Errorf("%w: the elector did not renew %q (%v)", palisade.ErrLost, leadership.Key, why)
 		t.loss.Store(&loss)
 		resign(leadership)
@@ -86,7 +89,7 @@ func (t *term) err() error {
 	if leadership == nil {
 		return nil
 	}
-	err := context.Cause(leadership.Context()) // Closing the client can end the context before the leadership.
+	err := leadership.Err()
 	if loss := t.loss.Load(); err != nil && loss != nil {
 		return fmt.Errorf("%w; %w", *loss, err)
 	}

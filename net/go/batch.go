@@ -1,7 +1,9 @@
 package palisade
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -151,11 +153,12 @@ func requestFor(calls []*call) *request {
 	if len(calls) == 1 {
 		return &calls[0].request
 	}
-	batch := &request{path: batchPath, parts: make([]*request, len(calls))}
+	// The bodies are only joined, because package json would scan each of them again.
+	batch, parts := &request{path: batchPath, parts: make([]*request, len(calls))}, make([][]byte, len(calls))
 	for i, c := range calls {
-		batch.parts[i] = &c.request
+		batch.parts[i], parts[i] = &c.request, fmt.Appendf(nil, `{"path":"%s","body":%s}`, c.path, c.body)
 	}
-	_ = batch.encode() // Its calls are valid.
+	batch.body = slices.Concat([]byte(`{"calls":[`), bytes.Join(parts, []byte(",")), []byte("]}"))
 	return batch
 }
 
@@ -184,7 +187,7 @@ func (ps *proxies) adapt(r *request, why error) bool {
 	case r.parts == nil:
 		return false
 	case r.path == batchPath && isTooLarge:
-		limit.size = min(r.size()/2, ps.batchSize())
+		limit.size = min(len(r.body)/2, ps.batchSize())
 	case hasStatus(why, http.StatusNotFound):
 	case errors.Is(why, page(http.StatusForbidden)), errors.Is(why, page(http.StatusMethodNotAllowed)):
 	case r.path == waitPath && isTooLarge:

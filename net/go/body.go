@@ -18,14 +18,9 @@ func (answer *reply) readBody(r *request, status int, body []byte) bool {
 	case status >= http.StatusBadRequest:
 		answer.refusal = decodeRefusal(body)
 		return answer.refusal != nil && answer.refusal.Status == status
-	case r.isClaim:
+	case r.isAboutTicket():
 		var wire wireClaim
-		if json.Unmarshal(body, &wire) != nil {
-			return false
-		}
-		claimed := wire.answerTo(r, status)
-		answer.result = claimed
-		return claimed != nil
+		return json.Unmarshal(body, &wire) == nil && answer.readTicket(r, status, &wire)
 	case status != http.StatusOK || (r.isRead && !hasMembers(body, readMembers[r.path]+" consistency revision")):
 		return false
 	case r.decode != nil:
@@ -38,13 +33,6 @@ func (answer *reply) readBody(r *request, status int, body []byte) bool {
 		return answer.readBatch(r, body)
 	case waitPath:
 		return answer.readWait(r, body)
-	case releasePath:
-		var wire struct {
-			Outcome string `json:"outcome"`
-		}
-		err := json.Unmarshal(body, &wire)
-		answer.isForced = wire.Outcome == "forced"
-		return err == nil && wire.Outcome != ""
 	case writePath:
 		var wire AsOf
 		err := json.Unmarshal(body, &wire)
@@ -93,19 +81,44 @@ func decodeRefusal(text []byte) *refusal {
 	return &r
 }
 
-func (answer *reply) readBatch(r *request, body []byte) bool {
-	var wire struct {
-		Answers []struct {
-			Status int             `json:"status"`
-			Body   json.RawMessage `json:"body"`
-		} `json:"answers"`
+func (r *request) isAboutTicket() bool { return r.isClaim || r.path == releasePath }
+
+// readTicket reads the success of a claim or a release.
+func (answer *reply) readTicket(r *request, status int, wire *wireClaim) bool {
+	if !r.isClaim {
+		answer.isForced = wire.Outcome == "forced"
+		return status == http.StatusOK && wire.Outcome != ""
 	}
+	claimed := wire.answerTo(r, status)
+	answer.result = claimed
+	return claimed != nil
+}
+
+// readBatch decodes the usual batch, of claims and releases that have succeeded, in one pass. That halves its cost.
+func (answer *reply) readBatch(r *request, body []byte) bool {
+	isOther := func(part *request) bool { return !part.isAboutTicket() }
+	if !slices.ContainsFunc(r.parts, isOther) && readParts(answer, r, body, (*reply).readTicket) {
+		return true
+	}
+	return readParts(answer, r, body, func(part *reply, r *request, status int, body *json.RawMessage) bool {
+		return part.readBody(r, status, *body)
+	})
+}
+
+func readParts[T any](answer *reply, r *request, body []byte, read func(*reply, *request, int, *T) bool) bool {
+	type wirePart struct {
+		Status int `json:"status"`
+		Body   T   `json:"body"`
+	}
+	wire := struct {
+		Answers []wirePart `json:"answers"`
+	}{make([]wirePart, 0, len(r.parts))}
 	if json.Unmarshal(body, &wire) != nil || len(wire.Answers) != len(r.parts) {
 		return false
 	}
 	answer.parts = make([]reply, len(r.parts))
-	for i, part := range wire.Answers {
-		if !answer.parts[i].readBody(r.parts[i], part.Status, part.Body) {
+	for i, part := range r.parts {
+		if !read(&answer.parts[i], part, wire.Answers[i].Status, &wire.Answers[i].Body) {
 			return false
 		}
 	}
@@ -167,7 +180,9 @@ type claimAnswer struct {
 	run    *SlotRun // Of a slot that is given up.
 }
 
+// A wireClaim is the answer to a claim, or to its release.
 type wireClaim struct {
+	Outcome   string          `json:"outcome"`
 	State     claimState      `json:"state"`
 	Ticket    uint64          `json:"ticket"`
 	Key       string          `json:"key"`

@@ -121,7 +121,8 @@ func TestACloseRecordsAJobCorrectlyBesideAnyOtherWork(t *testing.T) {
 		for _, other := range []string{"leader", "block", "watch", "waiter", "worker"} {
 			for _, order := range []string{"before", "during"} {
 				for _, isShort := range []bool{true, false} {
-					s, name := closingScene{job, other, order, isShort}, fmt.Sprintf("%s/%s/%s/%v", job, other, order, isShort)
+					s := closingScene{job, other, order, isShort}
+					name := fmt.Sprintf("%s/%s/%s/%v", job, other, order, isShort)
 					all.Add(1)
 					go func() {
 						defer all.Done()

@@ -37,11 +37,11 @@ const (
 // A request says what to send, and how long to keep trying. It does not change once it has been sent.
 type request struct {
 	path    string
-	fields  *fields         // Nil if there are none.
-	body    json.RawMessage // Set by encode.
-	session *session        // If set: its handle is sent, and status 410 ends it.
-	ticket  uint64          // Is sent unless it is 0.
-	wait    time.Duration   // How long a proxy may hold the request. Is sent unless it is 0.
+	fields  *fields       // Nil if there are none.
+	body    []byte        // JSON, as it is sent.
+	session *session      // If set: its handle is sent, and status 410 ends it.
+	ticket  uint64        // Is sent unless it is 0.
+	wait    time.Duration // How long a proxy may hold the request. Is sent unless it is 0.
 	// The key of a claim, or that which decides the shard of a read or a write.
 	key string
 	// If set: the value of the header Palisade-Job. Such a call must not go in a batch.
@@ -73,30 +73,21 @@ func decode[T any](body []byte) (any, error) {
 	return result, err
 }
 
-// encode sets the body. It fails only if a text is not UTF-8.
+// encode sets the body of any request but a batch. It fails only if a text is not UTF-8.
 func (r *request) encode() error {
-	type batchedCall struct {
-		Path string          `json:"path"`
-		Body json.RawMessage `json:"body"`
-	}
 	body := struct {
 		*fields
-		Session  string        `json:"session,omitempty"`
-		Ticket   uint64        `json:"ticket,omitempty"`
-		Overheld bool          `json:"overheld,omitempty"`
-		WaitMs   int64         `json:"wait_ms,omitempty"`
-		Calls    []batchedCall `json:"calls,omitempty"`
-		Tickets  []uint64      `json:"tickets,omitempty"`
+		Session  string   `json:"session,omitempty"`
+		Ticket   uint64   `json:"ticket,omitempty"`
+		Overheld bool     `json:"overheld,omitempty"`
+		WaitMs   int64    `json:"wait_ms,omitempty"`
+		Tickets  []uint64 `json:"tickets,omitempty"`
 	}{fields: r.fields, Ticket: r.ticket, Overheld: r.isOverheld, WaitMs: r.wait.Milliseconds()}
 	if r.session != nil {
 		body.Session = r.session.handle
 	}
 	for _, part := range r.parts {
-		if r.path == batchPath {
-			body.Calls = append(body.Calls, batchedCall{part.path, part.body})
-		} else {
-			body.Tickets = append(body.Tickets, part.ticket)
-		}
+		body.Tickets = append(body.Tickets, part.ticket)
 	}
 	var encoded bytes.Buffer
 	encoder := json.NewEncoder(&encoded)
@@ -104,11 +95,11 @@ func (r *request) encode() error {
 	if err := encoder.Encode(&body); err != nil {
 		return cmp.Or(errors.Unwrap(err), err)
 	}
-	r.body = encoded.Bytes()
+	r.body = bytes.TrimSpace(encoded.Bytes())
 	return nil
 }
 
-// size is at least the number of bytes that a call adds to a batch, or that a batch has.
+// size is at least the number of bytes that a call adds to a batch.
 func (r *request) size() int {
 	const frame = 32 // Names and brackets.
 	return frame + len(r.path) + len(r.body)

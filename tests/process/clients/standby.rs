@@ -41,7 +41,7 @@ impl<'a> Standby<'a> {
         self.tickets.iter().for_each(|ticket| self.rival.release(ticket.clone()));
         self.rival.put(&self.member, "after");
         self.sees("after");
-        self.waits.into_iter().for_each(|wait| drop(wait.done()));
+        self.waits.into_iter().for_each(|wait| wait.done().release());
     }
 }
 

@@ -99,11 +99,11 @@ fn many_waiters_on_many_keys_share_one_wait(scene: &Scene) {
     let first: Vec<Asked> = keys.iter().map(|key| client.wait_for(key)).collect();
     let _unanswered = wait_with(&waits, KEYS);
     let _rest: Vec<Asked> = keys.iter().cycle().take(MANY).map(|key| client.wait_for(key)).collect();
-    // Only so many keys get a second claim.
-    let wait = wait_with(&waits, KEYS + 64);
+    // Each key gets only a second claim.
+    let wait = wait_with(&waits, 2 * KEYS);
     client.lock(&scene.key("other")).release();
     until_on_few_connections(scene);
-    assert_eq!(scene.only_session_of(&client)["waiting"], KEYS + 64);
+    assert_eq!(scene.only_session_of(&client)["waiting"], 2 * KEYS);
 
     // No claim is answered any more, so the grants come from the wait.
     let _claims = scene.meddler.trap(ACQUIRE);

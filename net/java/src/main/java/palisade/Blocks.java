@@ -1,38 +1,56 @@
 package palisade;
 
-import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.function.Predicate;
 
-/** The work that closing waits for: callbacks, runs, terms, and locks that are confined or have quarantine. */
+/** The work that a close waits for. A block lasts from a grant until the application releases the grant. */
 final class Blocks {
-    /** The threads of blocks whose listeners the close has called. A job inside such a block may stop early too. */
-    final Set<Thread> toldThreads = new HashSet<>();
-    /** Runs when closing has one block less to wait for. */
-    private final Runnable onProgress;
-    private final Set<Open> running = new HashSet<>();
+    final Set<Open> running = new LinkedHashSet<>();
     /** The blocks that are running, or whose release or result is on its way to the cluster. */
-    private final Set<Open> awaited = new HashSet<>();
+    final Set<Open> awaited = new LinkedHashSet<>();
+    /** The blocks that delay the signal of a close. */
+    final Set<Open> graced = new LinkedHashSet<>();
 
-    /** One block. It continues after its key is lost, because the work may rely on other keys. */
+    /** Runs when a close has less to wait for. */
+    private final Runnable onProgress;
+
+    enum Kind { LOCK, JOB, LEADER }
+
+    /** One block, which begins when it is created. */
     final class Open {
-        /** The thread that is certain to run the block, or null. */
-        Thread thread;
+        /** The thread that holds the grant, or null. */
+        Thread thread = Thread.currentThread();
+        /** It has neither a callback nor quarantine, so the application may simply drop it after a loss. */
+        final boolean isPlain;
         private final String key;
+        private final Kind kind;
 
-        private Open(String key, Thread thread) {
+        Open(String key, Kind kind, boolean isPlain) {
             this.key = key;
-            this.thread = thread;
+            this.kind = kind;
+            this.isPlain = isPlain;
+            running.add(this);
+            awaited.add(this);
+            if (kind != Kind.LEADER) {
+                graced.add(this);
+            }
         }
 
         /** Records the end of the work. The signal is set when the cluster has confirmed the release or the result. */
         void end(Signal confirmed) {
+            thread = null;
             running.remove(this);
+            if (kind == Kind.LOCK && graced.remove(this)) {
+                onProgress.run();
+            }
             confirmed.listen(this::stopWaiting);
         }
 
         void stopWaiting() {
             awaited.remove(this);
+            graced.remove(this);
             onProgress.run();
         }
     }
@@ -41,28 +59,7 @@ final class Blocks {
         this.onProgress = onProgress;
     }
 
-    Open open(String key, Thread thread) {
-        var block = new Open(key, thread);
-        running.add(block);
-        awaited.add(block);
-        return block;
-    }
-
-    boolean isAnyRunning() {
-        return !running.isEmpty();
-    }
-
-    int countAwaited() {
-        return awaited.size();
-    }
-
-    /** How many of the awaited blocks cannot end while this thread waits. */
-    long countOwn() {
-        var thread = Thread.currentThread();
-        return running.stream().filter(block -> block.thread == thread && awaited.contains(block)).count();
-    }
-
-    List<String> runningKeys() {
-        return running.stream().map(block -> block.key).distinct().toList();
+    List<String> runningKeys(Predicate<Open> filter) {
+        return running.stream().filter(filter).map(block -> block.key).distinct().toList();
     }
 }

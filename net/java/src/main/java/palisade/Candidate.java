@@ -14,6 +14,8 @@ import java.util.function.Consumer;
 public final class Candidate implements AutoCloseable {
     /** After this many terms in a row whose work has returned immediately, the candidate warns once. */
     private static final int BRIEF_TERMS_MAX = 3;
+    /** How long the work has to end after the candidate has stopped. */
+    private static final long WORK_TIME = 10 * Clock.SECOND;
 
     private final Client client;
     private final Hub hub;
@@ -46,7 +48,7 @@ public final class Candidate implements AutoCloseable {
         this.isAsync = isAsync;
         Objects.requireNonNull(value);
         hub = client.hub;
-        stopped = hub.get(hub.closing::child);
+        stopped = hub.get(hub.stopping::child);
         threads.add(hub.threads.create("candidate", () -> repeat(() -> serve(value, onElected, onLost))));
         if (onLeader != null) {
             threads.add(hub.threads.create("observer", () -> repeat(() -> observe(onLeader))));
@@ -66,7 +68,7 @@ public final class Candidate implements AutoCloseable {
                 if (!stopped.isSet()) {
                     failure = e;
                     hub.log(Level.ERROR, "the candidate for " + Failure.quoted(key) + " stopped: " + e);
-                    stop(Closing.WORK_TIME);
+                    stop(WORK_TIME);
                 }
             });
         }
@@ -175,7 +177,7 @@ public final class Candidate implements AutoCloseable {
             while (true) {
                 Optional<Leader> leader;
                 try {
-                    leader = hub.call(() -> leaders.take(Clock.NEVER));
+                    leader = leaders.next();
                 } catch (UnavailableException outage) {
                     hub.run(closer::cancel);
                     waitOut(outage);
@@ -212,7 +214,7 @@ public final class Candidate implements AutoCloseable {
      */
     @Override
     public void close() {
-        close(Closing.WORK_TIME);
+        close(WORK_TIME);
     }
 
     void close(long workTime) {

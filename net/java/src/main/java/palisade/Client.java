@@ -41,13 +41,15 @@ import javax.net.ssl.SSLSocketFactory;
 public final class Client extends Reads implements AutoCloseable {
     final Holdings holdings = new Holdings(this);
 
-    final Closing closing = new Closing(sessions);
-    final Reentry reentry = new Reentry(hub, closing.blocks);
+    final Closing closing;
+    final Reentry reentry;
     /** The levels that each thread holds through the views of each key, the innermost first. */
     final Map<Map.Entry<Thread, String>, Deque<Lock>> viewLevels = new ConcurrentHashMap<>();
 
-    private Client(Sessions sessions) {
+    private Client(Sessions sessions, long closeGrace) {
         super(sessions, Consistency.LINEARIZABLE);
+        closing = new Closing(sessions, closeGrace);
+        reentry = new Reentry(hub, closing.blocks);
         Revocation.register(sessions);
     }
 
@@ -78,7 +80,7 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public <R, E extends Exception> R withLock(String key, LockOptions options, Block<R, E> block)
             throws E, InterruptedException {
-        return Locked.during(lock(key, options.confined()), block);
+        return Locked.during(lock(key, options.wrapped()), block);
     }
 
     /**
@@ -160,7 +162,7 @@ public final class Client extends Reads implements AutoCloseable {
      * {@link #leader} or {@link #observe}. To resign, close the leadership.
      */
     public Leadership campaign(String key, String value) throws InterruptedException {
-        return hub.callTracked(() -> campaign(key, value, true, proxies.claimLimit(), null));
+        return hub.call(() -> campaign(key, value, true, proxies.claimLimit(), null));
     }
 
     /**
@@ -197,7 +199,7 @@ public final class Client extends Reads implements AutoCloseable {
         MaxHold.checked(maxHold);
         boolean waits = timeout == null || !Clock.notNegative(timeout, "the timeout").isZero();
         var limit = proxies.claimLimit().until(waits ? Clock.after(timeout) : Clock.NEVER);
-        var leadership = hub.callTracked(() -> campaign(key, value, waits, limit, maxHold));
+        var leadership = hub.call(() -> campaign(key, value, waits, limit, maxHold));
         holdings.takeOver(fenceAt, List.of(leadership));
         return leadership;
     }
@@ -318,11 +320,11 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Opens a feed that returns the current leader of an election, and then each change of leader or value. An empty
-     * {@code Optional} means that there is no leader.
+     * Opens a feed that returns the current leader of an election, and again after a change of leader or value. An
+     * empty {@code Optional} means that there is no leader. A slow reader skips to the newest leader.
      */
     public Feed<Optional<Leader>> observe(String key) {
-        return Feed.leaders(proxies, key);
+        return new Feed<>(proxies, "key", key, "", new Inbox.Leaders());
     }
 
     /**
@@ -332,8 +334,8 @@ public final class Client extends Reads implements AutoCloseable {
      * <p>Only a return is a success, so {@link System#exit} is not. A return with the thread's interrupt status set
      * counts as throwing {@link InterruptedException}, which clears the status.
      * If {@code work} throws anything, the run is recorded as a failed attempt and the exception is rethrown. If
-     * the thread has been interrupted by then, or the client is closing, the run counts as stopped and does not use an
-     * attempt, unless the job allows only one attempt. Work that catches an interrupt must throw, or restore the
+     * the thread has been interrupted by then, or a close has given its signal, the run counts as stopped and does not
+     * use an attempt, unless the job allows only one attempt. Work that catches an interrupt must throw, or restore the
      * status. An interrupted thread waits at most 2 s for the result to be recorded, and the recording then continues
      * in the background.
      *
@@ -346,8 +348,8 @@ public final class Client extends Reads implements AutoCloseable {
      *     expires
      * @throws UnavailableException if an outage lasts until the timeout expires or the next slot is due
      * @throws RefusedException if the slot is done under another schedule, or the cluster has forgotten the slot
-     * @throws LostException if the work finished but the result may not have been recorded, or if {@link #close} may
-     *     have cut the work short. The slot may then run again
+     * @throws LostException if the work finished but the result may not have been recorded, or if the work returned
+     *     after the signal of a {@link #close}. The slot may then run again
      */
     public <E extends Exception> boolean once(Job job, Work<Run, E> work) throws E, InterruptedException {
         Objects.requireNonNull(work);
@@ -478,11 +480,11 @@ public final class Client extends Reads implements AutoCloseable {
 
     /**
      * Opens a feed that returns a map of the lasting and ephemeral keys with a prefix, first for the current state and
-     * then after each change. Changes that arrive together produce one map. If all keys with the prefix are in one
+     * then after each change. A slow reader skips to the newest state. If all keys with the prefix are in one
      * shard, a map never shows only part of a write.
      */
     public Feed<SortedMap<String, String>> follow(String prefix) {
-        return Feed.members(proxies, prefix);
+        return new Feed<>(proxies, "prefix", prefix, "", new Inbox.Members());
     }
 
     /**
@@ -501,7 +503,7 @@ public final class Client extends Reads implements AutoCloseable {
      *     state
      */
     public Feed<Event> watch(String prefix, String cursor) {
-        return Feed.events(proxies, "prefix", prefix, Objects.requireNonNull(cursor));
+        return new Feed<>(proxies, "prefix", prefix, Objects.requireNonNull(cursor), new Inbox.Events());
     }
 
     /**
@@ -512,25 +514,20 @@ public final class Client extends Reads implements AutoCloseable {
      *     state
      */
     public Feed<Event> watchKey(String key, String cursor) {
-        return Feed.events(proxies, "key", key, Objects.requireNonNull(cursor));
+        return new Feed<>(proxies, "key", key, Objects.requireNonNull(cursor), new Inbox.Events());
     }
 
     /**
-     * Closes the client, and releases everything that the client holds. This ends all feeds and all waits for keys.
+     * Closes the client. Release your locks first, because a close never frees a key whose work may still be running.
      *
-     * <p>The client first waits at most 10 s for its <em>blocks</em>: wrapped functions, jobs, the work of candidates,
-     * locked views, and locks that are {@linkplain LockOptions#confined confined} or have quarantine. It interrupts the
-     * work of candidates, and tells the others through {@link Hold#onLost} and {@link Hold#shouldStop}. Meanwhile, all
-     * locks stay valid, and reads and writes work. The client does not wait for any other handle.
+     * <p>Open locks and jobs get a {@linkplain Builder#closeGrace grace} to finish, in which the client works as usual,
+     * except that no job starts. When they have ended, or the grace is over, the client gives the <em>signal</em>: all
+     * holds turn invalid, waits and feeds fail, and the work of candidates is interrupted. Work can still write, but a
+     * lock or a job that ends after the signal throws {@link LostException}, and such a job runs again.
      *
-     * <p>While a job is running, waits for locks continue and new locks are granted, but no new job starts. When the
-     * last job has ended, or after 8.5 s, those waits and all new requests for locks fail. A job that the close may
-     * have cut short is recorded as stopped, even if its work returns normally. The client cannot tell which calls are
-     * a job's, so give jobs a client of their own, and close that client first.
-     *
-     * <p>If a block is still running after 10 s, the client warns, stops renewing, and treats all keys as lost.
-     * The keys stay held until the last block ends or their sessions expire. A call from a block's own thread waits
-     * only for the other blocks, and the closing continues in the background.
+     * <p>If a lock, a job or a leadership is still open 5 s after the grace, the client warns, stops renewing, and
+     * returns. The keys stay held until the last of them ends or their sessions expire. This method does not wait for
+     * what the calling thread itself holds, and the closing then continues in the background.
      *
      * <p>An interrupt does not end this call. Afterward, the client's other methods throw
      * {@link IllegalStateException}.
@@ -540,15 +537,19 @@ public final class Client extends Reads implements AutoCloseable {
      */
     @Override
     public void close() {
-        closing.close(Closing.WORK_TIME);
+        closing.close(Closing.STOP_TIME);
     }
 
     /** A builder for the settings of a {@link Client}, returned by {@link Client#builder}. */
     public static final class Builder {
+        /** Is told of each client that this builder creates. */
+        Consumer<Client> onBuild = client -> { };
+
         private final Map<String, String> environment;
         private String url;
         private String clusterId;
         private Duration ttl;
+        private Duration closeGrace;
         private String owner;
         private String token;
         private Path tokenFile;
@@ -591,6 +592,16 @@ public final class Client extends Reads implements AutoCloseable {
                 throw new IllegalArgumentException("the TTL must be between 500 ms and 1 h, not " + span);
             }
             ttl = span;
+            return this;
+        }
+
+        /**
+         * Sets how long {@link Client#close} lets locks and jobs finish before it stops them. The default is 5 s.
+         *
+         * @throws IllegalArgumentException if the duration is negative
+         */
+        public Builder closeGrace(Duration span) {
+            closeGrace = Clock.notNegative(span, "the close grace");
             return this;
         }
 
@@ -661,6 +672,7 @@ public final class Client extends Reads implements AutoCloseable {
             clusterId = fill("clusterId", Credential.trim(clusterId).isEmpty() ? null : clusterId, other.clusterId,
                     overridden);
             ttl = fill("ttl", ttl, other.ttl, overridden);
+            closeGrace = fill("closeGrace", closeGrace, other.closeGrace, overridden);
             owner = fill("owner", owner, other.owner, overridden);
             isTied = fill("tied", isTied, other.isTied, overridden);
             logger = fill("logger", logger, other.logger, overridden);
@@ -704,7 +716,10 @@ public final class Client extends Reads implements AutoCloseable {
             }
             String name = owner != null ? owner : host() + ":" + ProcessHandle.current().pid();
             long lease = ttl == null ? 30 * Clock.SECOND : ttl.toMillis() * Clock.MILLISECOND;
-            return new Client(new Sessions(proxies, lease, name, tied, setting(null, "PALISADE_HOLDING")));
+            long grace = closeGrace == null ? 5 * Clock.SECOND : Clock.nanos(closeGrace);
+            var client = new Client(new Sessions(proxies, lease, name, tied, setting(null, "PALISADE_HOLDING")), grace);
+            onBuild.accept(client);
+            return client;
         }
 
         private String setting(String given, String variable) {

@@ -62,6 +62,11 @@ final class Clock {
         return span == null || span.compareTo(LONGEST) > 0 ? NEVER : now() + span.toNanos();
     }
 
+    /** The length of a span, limited so that sums of times cannot overflow. */
+    static long nanos(Duration span) {
+        return (span.compareTo(LONGEST) > 0 ? LONGEST : span).toNanos();
+    }
+
     /** The pause after so many earlier rounds of failures: at most a second, with jitter. */
     static long backoff(int round) {
         long most = Math.min((25 * MILLISECOND) << Math.min(round, 6), SECOND);

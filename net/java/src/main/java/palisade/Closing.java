@@ -4,43 +4,40 @@ import java.util.ArrayList;
 import java.util.List;
 
 /**
- * Closes a client, without handing over any key while a block is still running. The ends of blocks and a timer drive
- * the steps, so the outcome does not depend on who waits for it.
+ * Closes a client: it gives locks and jobs a grace, signals all work, and frees no key while a block is open. The ends
+ * of blocks and a timer drive the steps, so the outcome does not depend on who waits for it.
  */
 final class Closing {
-    /** How long the blocks have to end. */
-    static final long WORK_TIME = 10 * Clock.SECOND;
+    /** How long the blocks have to end after the grace. */
+    static final long STOP_TIME = 5 * Clock.SECOND;
 
     /** How long closing waits for the releases of sessions that it cannot close. */
     private static final long RELEASE_TIME = 2 * Clock.SECOND;
-    /**
-     * The last part of the blocks' time, in which calls for locks and jobs fail. A job that ends with such an error can
-     * still be recorded as stopped, whereas a job that outlasts the close uses an attempt.
-     */
-    private static final long WIND_UP_TIME = 1500 * Clock.MILLISECOND;
     private static final int KEYS_SHOWN = 20;
 
     final Blocks blocks = new Blocks(this::advance);
     private final Sessions sessions;
     private final Proxies proxies;
     private final Hub hub;
+    private final long grace;
     /** Set when the sessions are closed, or are left to expire. */
     private final Signal outcome = new Signal();
     /** Set and replaced when a block ends. */
     private Signal progress = new Signal();
     /** The sessions that are no longer renewed, and not yet closed. Null before and after. */
     private List<Session> unclosed;
-    private long began;
+    private long deadline;
 
-    Closing(Sessions sessions) {
+    Closing(Sessions sessions, long grace) {
         this.sessions = sessions;
+        this.grace = grace;
         proxies = sessions.proxies;
         hub = proxies.hub;
     }
 
-    void close(long workTime) {
+    void close(long stopTime) {
         boolean isRepeated = hub.get(outcome::isSet);
-        hub.run(() -> begin(workTime));
+        hub.run(() -> begin(stopTime));
         try {
             if (!isRepeated) {
                 hub.insist(this::awaitOutcome);
@@ -50,11 +47,20 @@ final class Closing {
         }
     }
 
-    private void begin(long workTime) {
+    /** Closes the client at the end of a test, and also frees the plain handles that were never released. */
+    void closeAndFree() {
+        hub.run(() -> List.copyOf(blocks.running).stream().filter(block -> block.isPlain)
+                .forEach(block -> block.end(Signal.past())));
+        close(STOP_TIME);
+        // An earlier close may have given up on those handles, so this close has not waited for the cluster.
+        hub.insist(() -> new Limit(proxies, proxies.stopped).awaitUntil(blocks.running.isEmpty() ? Clock.NEVER : 0));
+    }
+
+    private void begin(long stopTime) {
         if (!hub.closing.isSet()) {
-            began = Clock.now();
-            hub.after(Math.max(workTime - WIND_UP_TIME, 0), () -> hub.jobs.ended.set(Failure.CLOSED));
-            hub.after(workTime, () -> {
+            deadline = Clock.now() + grace + stopTime;
+            hub.after(grace, () -> hub.stopping.set(Failure.CLOSED));
+            hub.after(grace + stopTime, () -> {
                 stopRenewing();
                 advance();
             });
@@ -65,26 +71,40 @@ final class Closing {
 
     /** A caller inside a block waits only for the other blocks. Closing then continues in the background. */
     private void awaitOutcome() throws InterruptedException {
-        long own = blocks.countOwn();
-        while (!outcome.isSet() && (own == 0 || blocks.countAwaited() > own)) {
-            hub.park(Clock.NEVER, own == 0 ? List.of(outcome) : List.of(outcome, progress));
+        var caller = Thread.currentThread();
+        while (!outcome.isSet()) {
+            if (!blocks.awaited.isEmpty() && blocks.awaited.stream().allMatch(block -> block.thread == caller)) {
+                // The process may exit before the time limit would report a forgotten handle.
+                var keys = blocks.runningKeys(block -> block.isPlain);
+                if (!keys.isEmpty()) {
+                    proxies.limit().awaitUntil(Clock.NEVER, hub.warnBeforeExit("this thread still holds " + list(keys)
+                            + ", which a close does not free; hint: release locks before you close the client"));
+                }
+                return;
+            }
+            hub.park(Clock.NEVER, List.of(outcome, progress));
         }
         outcome.throwCause();
     }
 
-    void advance() {
+    private static String list(List<String> keys) {
+        return Failure.quoted(String.join("`, `", keys.stream().limit(KEYS_SHOWN).toList()))
+                + (keys.size() > KEYS_SHOWN ? " and other keys" : "");
+    }
+
+    private void advance() {
         if (!hub.closing.isSet()) {
             return;
         }
-        if (!hub.jobs.isAnyRunning()) {
-            hub.jobs.ended.set(Failure.CLOSED);
+        if (grace == 0 || blocks.graced.isEmpty()) {
+            hub.stopping.set(Failure.CLOSED);
         }
         progress.set();
         progress = new Signal();
-        if (blocks.countAwaited() == 0) {
+        if (blocks.awaited.isEmpty()) {
             stopRenewing();
         }
-        if (unclosed != null && !blocks.isAnyRunning()) {
+        if (unclosed != null && blocks.running.isEmpty()) {
             closeSessions();
         }
     }
@@ -96,13 +116,10 @@ final class Closing {
         }
         unclosed = sessions.validOrLapsed();
         hub.closed.set(Failure.CLOSED);
-        hub.jobs.ended.set(Failure.CLOSED);
-        var keys = blocks.runningKeys();
+        var keys = blocks.runningKeys(block -> true);
         if (!keys.isEmpty()) {
-            hub.warnBeforeExit("the work under "
-                + Failure.quoted(String.join("`, `", keys.stream().limit(KEYS_SHOWN).toList()))
-                    + (keys.size() > KEYS_SHOWN ? " and other keys" : "") + " is still running, so the closed "
-                    + "client's keys are left to expire; hint: end the work when shouldStop() is true")
+            hub.warnBeforeExit("the work under " + list(keys) + " is still running, so the closed client's keys are "
+                    + "left to expire; hint: release locks before the close, or when shouldStop() is true")
                     .listen(() -> {
                         if (unclosed != null) {
                             outcome.set();
@@ -116,7 +133,8 @@ final class Closing {
     private void closeSessions() {
         var left = unclosed;
         unclosed = null;
-        long patience = Math.max(began + proxies.patience() - Clock.now(), Request.ANSWER_TIME);
+        long rest = outcome.isSet() ? Request.ANSWER_TIME : deadline - Clock.now();
+        long patience = Math.max(Math.min(rest, proxies.patience()), RELEASE_TIME);
         var calls = new ArrayList<Signal>();
         for (var session : left) {
             if (session.isClosable()) {
@@ -126,7 +144,6 @@ final class Closing {
             }
         }
         var moment = proxies.stopped.child();
-        long rest = outcome.isSet() ? RELEASE_TIME : began + WORK_TIME - Clock.now();
         hub.after(Math.min(rest, RELEASE_TIME), () -> moment.set(Failure.CLOSED));
         calls.add(sessions.lateReleases.retry(moment));
         Signal.all(calls).listen(() -> finish(

@@ -67,7 +67,6 @@ final class Entry extends Tenure {
                 // Otherwise closing deletes the key.
                 if (session.over.cause() != Failure.CLOSED) {
                     session.entries.remove(key);
-                    session.localQueue.serveCramped();
                 }
             }
         });

@@ -146,10 +146,6 @@ final class Failure extends RuntimeException {
         return this == NO_ANSWER || is("unavailable");
     }
 
-    boolean isSessionFull() {
-        return is("limit_reached") && problem.get("cause").is("keys_per_session");
-    }
-
     /** Whether asking again, here or at another proxy, would get the same answer. */
     boolean isFinal() {
         return kind == Kind.REFUSED && !isPassing(status) && !isDoubtful();
@@ -206,8 +202,10 @@ final class Failure extends RuntimeException {
             message = withHint(message, "check the token in the client's builder or PALISADE_TOKEN_FILE");
         } else if (is("no_route")) {
             message = withHint(message, "check the URL");
-        } else if (isSessionFull()) {
+        } else if (is("limit_reached") && problem.get("cause").is("keys_per_session")) {
             message = withHint(message, "release some keys, or use an additional client");
+        } else if (problem.get("field").is("tickets")) {
+            message = withHint(message, "upgrade the proxy, or wait for fewer keys concurrently");
         }
         return new RefusedException(problem.get("code").text(), problem.get("cause").text(""), message);
     }

@@ -28,7 +28,6 @@ final class Futures {
         var level = grant.level;
         grant.hub.run(() -> {
             level.handOff();
-            grant.isOfFuture = true;
             level.over.listen(() -> {
                 if (level.over.cause() != Failure.RELEASED && !isDone.get()) {
                     var loss = level.loss();

@@ -18,24 +18,24 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
 
     final Client client;
     final Hub hub;
-    final Thread caller = Thread.currentThread();
-    /** The number of the latest job that may have acquired this hold. */
-    long jobsBefore;
-    /** Its work is a future, which can run jobs in any thread. */
-    boolean isOfFuture;
+    /** Asks the work to stop. A candidate can do so while the leadership is still valid. */
+    volatile Signal stopRequest;
+    /** That request calls the loss listeners. This is for work that is not interrupted. */
+    boolean stopsByListener;
 
     private final List<? extends Tenure> tenures;
-    /** Whether a listener has been called. Work that returns afterward may be half done. */
-    private boolean wasTold;
 
     Hold(Client client, List<? extends Tenure> tenures) {
         this.client = client;
         this.tenures = tenures;
         hub = client.hub;
-        jobsBefore = hub.jobs.latest();
+        stopRequest = hub.stopping;
     }
 
-    /** Returns whether the hold is neither lost nor released. This checks the local clock, and sends no request. */
+    /**
+     * Returns whether the hold is neither lost nor released, and no {@linkplain Client#close close} has told its work
+     * to stop. This checks the local clock, and sends no request.
+     */
     public final boolean isValid() {
         return !remaining().isZero();
     }
@@ -45,7 +45,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
      * duration as the timeout of a write to the protected resource.
      */
     public final Duration remaining() {
-        long least = Clock.NEVER;
+        long least = hub.stopping.isSet() ? 0 : Clock.NEVER;
         for (var tenure : tenures) {
             long left = tenure.peek();
             if (left <= 0) {
@@ -64,44 +64,25 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
      */
     public final void check() {
         if (!isValid()) {
-            hub.run(() -> tenures.forEach(Tenure::check));
+            checkHeld();
+            throw hub.get(tenures.get(0)::loss);
         }
     }
 
-    /**
-     * Returns whether the work under this hold should end, because the hold has ended or the client is closing. While
-     * the client {@linkplain Client#close waits for the work}, the hold is still valid. A job that may have seen such
-     * a request to stop is not recorded as a success.
-     */
+    /** Passes after the signal of a close too, so that the work can save a checkpoint. */
+    final void checkHeld() {
+        hub.run(() -> tenures.forEach(Tenure::check));
+    }
+
+    /** Returns whether the work should end, because the hold is no longer valid or its {@link Candidate} is closed. */
     public final boolean shouldStop() {
-        boolean isAsked = isAskedToStop();
-        if (isAsked) {
-            hub.run(() -> {
-                cutJobsShort();
-                hub.jobs.cutShort(run -> run.level.block.thread == Thread.currentThread());
-            });
-        }
-        return isAsked || !isValid();
-    }
-
-    private boolean isAskedToStop() {
-        return tenures.get(0).stopRequest.isSet();
-    }
-
-    /** The work has been told to stop, which affects the jobs that may be around it or inside it. */
-    final void cutJobsShort() {
-        hub.jobs.cutShort(run -> run.number <= jobsBefore || run.caller == caller
-                || (isOfFuture && hub.closing.isSet()));
+        return stopRequest.isSet() || !isValid();
     }
 
     /**
-     * Adds a listener that is called once, in one of the client's threads, when the hold is lost or the client is
-     * closed. The listener is also called if that has already happened. The listener is not called if you release the
-     * hold first.
-     *
-     * <p>If {@link Client#close} waits for the work under this hold, and does not interrupt that work, the listener is
-     * called at the start of that wait. The work may then stop early, so a lock or a run ends with
-     * {@link LostException} even if the work returns normally.
+     * Adds a listener that is called once, in one of the client's threads, when the hold is lost or a
+     * {@linkplain Client#close close} tells the work to stop. The listener is also called if that has already happened.
+     * The listener is not called if you release the hold first.
      */
     public final void onLost(Consumer<? super LostException> listener) {
         Objects.requireNonNull(listener);
@@ -115,50 +96,28 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                                 "the work under " + Failure.quoted(tenure.key)
                                         + " must stop: its client or candidate is closing");
                         hub.tell(() -> listener.accept(loss));
-                        wasTold = true;
-                        if (!tenure.over.isSet()) {
-                            cutJobsShort();
-                        }
-                        if (hub.closing.isSet() && tenure instanceof Reentry.Level level && level.block != null) {
-                            client.closing.blocks.toldThreads.add(level.block.thread);
-                        }
                         told.set();
                     }
                 };
                 tenure.over.listenUntil(told, tell);
-                if (tenure.stopsByListener) {
-                    tenure.stopRequest.listenUntil(tenure.over, tell);
-                }
+                (stopsByListener ? stopRequest : hub.stopping).listenUntil(tenure.over, tell);
             }
         });
-    }
-
-    /** Whether a normal return of the work is a failure. A leader's work is expected to return when it is told. */
-    final boolean mayHaveStoppedEarly() {
-        return !(this instanceof Leadership)
-                && (wasTold || (isAskedToStop() && client.closing.blocks.toldThreads.contains(Thread.currentThread())));
-    }
-
-    final LostException stoppedEarly() {
-        String key = tenures.get(0).key;
-        return new LostException("the work under " + Failure.quoted(key) + " may be incomplete: the client was closed");
     }
 
     /** Ends all tenures before it waits for any. An interrupt ends only that wait. */
     final void release() {
         hub.run(() -> {
+            // The outcome is decided first, because the end of the last block gives the signal.
+            var why = hub.stopping.isSet() ? Failure.CLOSED : Failure.RELEASED;
             var releases = new ArrayList<Signal>(tenures.size());
-            tenures.forEach(tenure -> releases.add(tenure.stop(Failure.RELEASED)));
-            for (var tenure : tenures) {
-                if (tenure.over.cause() != Failure.RELEASED) {
-                    throw tenure.loss();
-                }
+            tenures.forEach(tenure -> releases.add(tenure.stop(why)));
+            var lost = tenures.stream().filter(tenure -> tenure.over.cause() != Failure.RELEASED).findFirst();
+            if (lost.isEmpty() || lost.get().over.cause() == why) {
+                awaitConfirmation(releases);
             }
-            boolean isCutShort = mayHaveStoppedEarly();
-            awaitConfirmation(releases);
-            if (isCutShort) {
-                cutJobsShort();
-                throw stoppedEarly();
+            if (lost.isPresent()) {
+                throw lost.get().loss();
             }
         });
     }

@@ -33,9 +33,9 @@ final class Holdings {
 
     Lock lock(String key, LockOptions options) throws InterruptedException {
         String resource = options.resourceFor(key);
-        var granted = client.hub.callTracked(() -> {
-            var lock = take(key, resource, options, client.proxies.lockLimit().until(options.deadline()), List.of());
-            startMaxHold(lock, options);
+        var granted = client.hub.call(() -> {
+            var lock = take(key, resource, options, client.proxies.claimLimit().until(options.deadline()), List.of());
+            start(lock, options);
             return lock;
         });
         takeOver(options.settings.fenceAt, List.of(granted));
@@ -54,6 +54,7 @@ final class Holdings {
 
     private Lock take(String key, String resource, LockOptions options, Limit limit, List<Lock> earlier)
             throws InterruptedException {
+        limit.checkStops();
         var settings = options.settings;
         var mode = new Reentry.Mode(resource, settings.isShared, settings.poolSize != null, settings.hasQuarantine);
         var inner = settings.isReentrant ? client.reentry.enter(key, mode, settings.isConfined) : null;
@@ -84,7 +85,9 @@ final class Holdings {
         return new Lock(client, client.reentry.add(claim, mode, settings.isConfined));
     }
 
-    private static void startMaxHold(Lock lock, LockOptions options) {
+    /** A set starts only with its last key, because a caller that still waits must not delay a close. */
+    private static void start(Lock lock, LockOptions options) {
+        lock.level.open(Blocks.Kind.LOCK, options.settings.hasCallback || lock.claim.hasQuarantine);
         if (lock.level.isFirst) {
             lock.claim.limitTo(options.settings.maxHold);
         }
@@ -103,14 +106,12 @@ final class Holdings {
             throw new IllegalArgumentException("two keys cannot protect the same resource; "
                     + "hint: give each key its own resource with LockOptions.resourceOf");
         }
-        var granted = client.hub.callTracked(() -> {
-            var limit = client.proxies.lockLimit().until(options.deadline());
+        var granted = client.hub.call(() -> {
+            var limit = client.proxies.claimLimit().until(options.deadline());
             for (int round = 0;; round++) {
                 var locks = takeAll(resources, options, limit);
                 if (locks != null) {
-                    locks.forEach(lock -> startMaxHold(lock, options));
-                    // The work begins only now, even if some keys were granted before a close.
-                    locks.forEach(lock -> lock.level.stopRequest = client.hub.nextStop());
+                    locks.forEach(lock -> start(lock, options));
                     return new Locks(client, locks);
                 }
                 limit.awaitUntil(Clock.now() + Clock.backoff(round));

@@ -14,11 +14,12 @@ final class Hub {
     /** How many records may wait for the logger. */
     private static final int RECORDS_MAX = 64;
 
-    /** Set when the application closes the client. It ends campaigns, but open blocks can still use the client. */
+    /** Set when the application closes the client. No job starts afterward. */
     final Signal closing = new Signal();
+    /** The signal of a close, which tells all work to stop. It ends waits and feeds, but blocks can still write. */
+    final Signal stopping = new Signal();
     /** Set when the open blocks have ended too, or have had their time. It ends all calls and holds. */
     final Signal closed = new Signal();
-    final Jobs jobs = new Jobs();
 
     private final Mutex lock = new Mutex();
     final Threads threads = new Threads(lock);
@@ -86,16 +87,6 @@ final class Hub {
         } catch (Failure failure) {
             throw failure.toPublic();
         }
-    }
-
-    /** Runs a call of the application that waits for a key or an update. */
-    <T> T callTracked(Blocking<T> work) throws InterruptedException {
-        return call(() -> jobs.track(work));
-    }
-
-    /** The step of closing that stops a feed or a block that begins now. A running job may still need either. */
-    Signal nextStop() {
-        return closing.isSet() ? jobs.ended : closing;
     }
 
     void perform(Step work) throws InterruptedException {

@@ -140,7 +140,7 @@ public final class Job {
 
     /** Returns a run that has taken over, or null if the slot is done. */
     Run start(Client client) throws InterruptedException {
-        var run = client.hub.callTracked(() -> awaitRun(client));
+        var run = client.hub.call(() -> awaitRun(client));
         if (run != null) {
             try {
                 fenceAt.takeOver(List.of(run));
@@ -154,11 +154,16 @@ public final class Job {
 
     private Run awaitRun(Client client) throws InterruptedException {
         try {
-            return claimRun(client);
+            var run = claimRun(client);
+            if (run != null && client.hub.closing.isSet()) {
+                run.abandon(Failure.CLOSED);
+                throw Failure.CLOSED;
+            }
+            return run;
         } catch (Failure failure) {
-            // An earlier error would count against the running jobs, which would then be repeated.
-            if (failure == Failure.CLOSED && !client.hub.jobs.isCallerInside()) {
-                client.proxies.limit().await(client.hub.jobs.ended);
+            // A block that caught an earlier error could end half done, and would count as a success.
+            if (failure == Failure.CLOSED) {
+                client.proxies.limit().await(client.hub.stopping);
             }
             throw failure;
         }
@@ -167,8 +172,9 @@ public final class Job {
     private Run claimRun(Client client) throws InterruptedException {
         boolean waits = !timeout.isZero();
         // With a deadline, the call waits even for a cluster that has never answered. Its run would otherwise be lost.
-        var limit = waits ? client.proxies.claimLimit().until(Math.min(Clock.after(timeout), Clock.NEVER - 1))
-                : client.proxies.claimLimit().patient(false);
+        var untilClose = new Limit(client.proxies, client.hub.closing);
+        var limit = waits ? untilClose.until(Math.min(Clock.after(timeout), Clock.NEVER - 1))
+                : untilClose.patient(false);
         var outage = new OutageWatch(client.proxies, key, waits);
         var slot = zone == null ? new Slot(Slots.resolve(when, ZonedDateTime.now()), null, Clock.NEVER, null)
                 : askForSlot(client, limit, outage);

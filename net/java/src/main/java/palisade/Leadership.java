@@ -4,6 +4,7 @@ package palisade;
 public final class Leadership extends Grant implements AutoCloseable {
     Leadership(Client client, Claim claim) {
         super(client, client.reentry.add(claim, null, false));
+        level.open(Blocks.Kind.LEADER, false);
     }
 
     /**

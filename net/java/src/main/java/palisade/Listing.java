@@ -18,7 +18,7 @@ final class Listing {
     /** Returns null if the watch is rejected. It runs without the lock. */
     static List<Item> read(Proxies proxies, String prefix, boolean isStale) throws InterruptedException {
         String members = Json.members("prefix", prefix, "consistency", isStale ? null : "linearizable");
-        var watcher = new Watcher(proxies, members, "", false, true);
+        var watcher = new Watcher<>(proxies, members, "", new Inbox.Events(), proxies.hub.closed, true);
         try {
             return new Listing().collect(watcher);
         } catch (Failure failure) {
@@ -34,19 +34,20 @@ final class Listing {
         }
     }
 
-    private List<Item> collect(Watcher watcher) throws InterruptedException {
+    private List<Item> collect(Watcher<Event> watcher) throws InterruptedException {
         var proxies = watcher.proxies;
         long patience = proxies.hub.get(proxies::patience);
         long furthest = 0;
         for (long end = Clock.now() + patience; Clock.now() < end;) {
             long deadline = end;
-            for (var event : proxies.hub.within(() -> watcher.take(deadline, true))) {
-                if (event.kind() == Event.Kind.LISTED) {
-                    return items.keySet().stream().sorted(Holdings.BY_BYTES).map(items::get)
-                            .collect(Collectors.toCollection(ArrayList::new));
-                }
-                apply(event);
+            var event = proxies.hub.within(() -> watcher.take(deadline));
+            if (event == null) {
+                break;
+            } else if (event.kind() == Event.Kind.LISTED) {
+                return items.keySet().stream().sorted(Holdings.BY_BYTES).map(items::get)
+                        .collect(Collectors.toCollection(ArrayList::new));
             }
+            apply(event);
             // A listing that keeps breaking at the same point counts as silence.
             if (rows > furthest) {
                 furthest = rows;

@@ -22,6 +22,7 @@ public final class LockOptions {
         boolean isShared;
         boolean isReentrant;
         boolean isConfined;
+        boolean hasCallback;
         boolean hasQuarantine;
         Integer poolSize;
         Duration timeout;
@@ -64,6 +65,7 @@ public final class LockOptions {
         copy.isShared = settings.isShared;
         copy.isReentrant = settings.isReentrant;
         copy.isConfined = settings.isConfined;
+        copy.hasCallback = settings.hasCallback;
         copy.hasQuarantine = settings.hasQuarantine;
         copy.poolSize = settings.poolSize;
         copy.timeout = settings.timeout;
@@ -148,8 +150,6 @@ public final class LockOptions {
      * Returns a copy that keeps the key locked if the session expires, until an operator releases the key. Use it for
      * work that must never overlap, on a resource that cannot check fences.
      *
-     * <p>{@link Client#close} waits for you to close such a lock, and never releases it for you.
-     *
      * @throws IllegalArgumentException if the options have a {@linkplain #maxHold maximum hold time}
      */
     public LockOptions quarantine() {
@@ -163,12 +163,19 @@ public final class LockOptions {
 
     /**
      * Returns a copy with your promise that only the acquiring thread closes the lock, as in a try-with-resources
-     * statement. {@link Client#close} then waits for the lock, and the cluster can report a deadlock as certain. A wait
-     * without a timeout for the thread's own lock throws {@link IllegalStateException}. {@link Client#withLock} needs
-     * no such promise.
+     * statement. The cluster can then report a deadlock as certain. A wait without a timeout for the thread's own lock
+     * throws {@link IllegalStateException}. {@link Client#withLock} needs no such promise.
      */
     public LockOptions confined() {
         return with(copy -> copy.isConfined = true);
+    }
+
+    /** The options of a lock that the client releases after a callback. */
+    LockOptions wrapped() {
+        return with(copy -> {
+            copy.isConfined = true;
+            copy.hasCallback = true;
+        });
     }
 
     LockOptions withoutTimeout() {

@@ -53,7 +53,7 @@ public final class Locked<A, R, E extends Exception> {
      * @throws LostException if the lock was lost during the call
      */
     public R call(A argument) throws E, InterruptedException {
-        return run(argument, client.lock(key(argument), optionsOf.apply(argument).confined()));
+        return run(argument, client.lock(key(argument), optionsOf.apply(argument).wrapped()));
     }
 
     /**
@@ -64,7 +64,7 @@ public final class Locked<A, R, E extends Exception> {
      * @throws LostException if the lock was lost during the call
      */
     public Optional<R> skipIfBusy(A argument) throws E, InterruptedException {
-        var lock = client.tryLock(key(argument), optionsOf.apply(argument).confined());
+        var lock = client.tryLock(key(argument), optionsOf.apply(argument).wrapped());
         return lock.isEmpty() ? Optional.empty() : Optional.ofNullable(run(argument, lock.get()));
     }
 

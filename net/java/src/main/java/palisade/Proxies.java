@@ -81,14 +81,9 @@ final class Proxies {
         return new Limit(this, hub.closed);
     }
 
-    /** The limit of a call that acquires a lock. Failing it while a job runs could make that job run again. */
-    Limit lockLimit() {
-        return new Limit(this, hub.jobs.ended);
-    }
-
-    /** The limit of a campaign, or of the wait for a job. */
+    /** The limit of a call that acquires a lock or campaigns. */
     Limit claimLimit() {
-        return new Limit(this, hub.closing);
+        return new Limit(this, hub.stopping);
     }
 
     /** Runs a call until it is answered or its life ends. Without a lane it has a request of its own. */

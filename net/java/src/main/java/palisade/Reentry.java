@@ -87,8 +87,8 @@ final class Reentry {
         final Claim claim;
         /** Its call has acquired the key. */
         final boolean isFirst;
-        /** Null for a plain handle, which closing does not wait for. */
-        final Blocks.Open block;
+        /** Null until the application gets the level. */
+        Blocks.Open block;
         private final Held grant;
         private final boolean isConfined;
         private boolean isOfThread = true;
@@ -102,13 +102,16 @@ final class Reentry {
             isFirst = grant.levels++ == 0;
             grant.levelsOfThread++;
             claim.confinedLevels += isConfined ? 1 : 0;
-            // Any handle may be in a try-with-resources statement, and quarantine allows no guess.
-            boolean isBlock = isConfined || (grant.mode != null && grant.mode.hasQuarantine);
-            block = isBlock ? blocks.open(key, isConfined ? Thread.currentThread() : null) : null;
-            stopsByListener = isBlock;
-            if (grant.mode == null) {
-                stopRequest = hub.closing; // The grant may have arrived just before the close.
-            }
+        }
+
+        /** Begins the block. A callback or quarantine keeps the block open after a loss. */
+        void open(Blocks.Kind kind, boolean outlastsLoss) {
+            block = blocks.new Open(key, kind, !outlastsLoss);
+            over.listen(() -> {
+                if (block.isPlain && over.cause() != Failure.RELEASED && over.cause() != Failure.CLOSED) {
+                    block.end(Signal.past());
+                }
+            });
         }
 
         /** Takes the level from its thread, whose next task must not re-enter. */
@@ -174,7 +177,7 @@ final class Reentry {
     /** A thread that has asked knows of its loss, so its next lock is a new grant. */
     boolean holds(String key) {
         var owner = new Owner(key);
-        boolean holds = heldBy(owner) != null;
+        boolean holds = heldBy(owner) != null && !hub.stopping.isSet();
         lost.remove(owner);
         return holds;
     }

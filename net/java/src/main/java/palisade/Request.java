@@ -111,11 +111,12 @@ class Request {
 
     /** The most bytes that a real answer can have. */
     int answerSize() {
-        int size = 0;
+        long size = 0;
         for (var part : parts) {
             size += part.answerSize();
         }
-        return Math.max(size, answerBytesMax);
+        // The sum for a wait with thousands of claims does not fit into an int.
+        return (int) Math.min(Math.max(size, answerBytesMax), 1 << 30);
     }
 
     /** How long an attempt may be unanswered before another is started. */

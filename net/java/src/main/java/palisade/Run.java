@@ -11,10 +11,6 @@ public final class Run extends Grant {
     /** How long a thread that is interrupted waits for the result to be recorded. */
     private static final long GRACE = 2 * Clock.SECOND;
 
-    final long number;
-    /** Closing may have kept the work from finishing. */
-    boolean isCutShort;
-
     private final String slot;
     /** Whether a stopped run keeps its attempt. */
     private boolean mayStop;
@@ -23,7 +19,7 @@ public final class Run extends Grant {
         super(client, client.reentry.add(claim, null, true));
         this.slot = slot;
         this.mayStop = mayStop;
-        number = hub.jobs.add(this);
+        level.open(Blocks.Kind.JOB, true);
     }
 
     /** {@return the name of the slot that is running, such as {@code 2026-10-25} for the slot {@code day}} */
@@ -35,14 +31,14 @@ public final class Run extends Grant {
         try {
             work.run(this);
             // Work that was told to stop may be only half done. The interrupt of a close has its own error.
-            if (Thread.currentThread().isInterrupted() && !isStoppedByClose() && Thread.interrupted()) {
+            if (Thread.currentThread().isInterrupted() && !hub.stopping.isSet() && Thread.interrupted()) {
                 throw new InterruptedException("the job's thread was interrupted before its work returned");
             }
         } catch (Throwable failure) {
             recordFailure(failure, isInterrupt(failure) || Thread.currentThread().isInterrupted());
             throw failure;
         }
-        recordReturn();
+        record(0, false);
     }
 
     /** Ends a run whose work has not started. Even a job with only one attempt can then run again. */
@@ -66,7 +62,7 @@ public final class Run extends Grant {
                 .thenCompose(run -> work.apply(run).thenApply(any -> call.get().getNow(true)));
         call.set(Futures.holdUntil(this, done, failure -> {
             if (failure == null) {
-                recordReturn();
+                record(0, false);
             } else {
                 record(1, isInterrupt(failure) || failure.getCause() instanceof CancellationException);
             }
@@ -74,39 +70,32 @@ public final class Run extends Grant {
         return call.get();
     }
 
-    private boolean isStoppedByClose() {
-        return hub.get(() -> isCutShort || mayHaveStoppedEarly());
-    }
-
-    private void recordReturn() {
-        if (isStoppedByClose()) {
-            record(1, true);
-            hub.run(() -> hub.jobs.cutShort(run -> run.number <= jobsBefore && hub.closing.isSet()));
-            throw stoppedEarly();
-        }
-        record(0, false);
-    }
-
     private static boolean isInterrupt(Throwable failure) {
         return Failure.chainOf(failure).anyMatch(InterruptedException.class::isInstance);
     }
 
     private void record(int status, boolean isStopped) {
-        var recorded = hub.get(() -> {
-            hub.jobs.remove(this);
+        // The hub's lock orders the end of the work and the signal of a close.
+        hub.run(() -> {
             if (claim.cause() != null) {
                 claim.stop(Failure.RELEASED);
                 level.block.end(Signal.past());
                 throw claim.loss();
             }
+            boolean isLate = hub.stopping.isSet();
+            level.over.set(isLate ? Failure.CLOSED : Failure.RELEASED);
             claim.over.set(Failure.RELEASED);
             // Work that is asked to stop can fail in any way, and a deployment must not use up the attempts.
-            boolean keepsAttempt = mayStop && (isStopped || (status != 0 && (isCutShort || hub.closing.isSet())));
-            var task = hub.task(() -> finish(status, keepsAttempt));
-            level.block.end(task);
-            client.closing.advance();
-            return task;
+            var recorded = hub.task(() -> finish(isLate ? 1 : status, mayStop && (isStopped || isLate)));
+            level.block.end(recorded);
+            awaitRecord(recorded, isStopped || isLate);
+            if (isLate && status == 0) {
+                throw level.loss();
+            }
         });
+    }
+
+    private void awaitRecord(Signal recorded, boolean isStopped) {
         try {
             if (!isStopped) {
                 hub.perform(() -> await(recorded, Clock.NEVER));

@@ -19,7 +19,7 @@ final class Session {
     final Signal over;
     /** Set when claims may be sent. */
     final Signal ready = new Signal();
-    final LocalQueue localQueue = new LocalQueue(this);
+    final LocalQueue localQueue = new LocalQueue();
     final Waits waits = new Waits(this);
     final Map<Long, Claim> claims = new HashMap<>();
     final Map<String, Entry> entries = new HashMap<>();

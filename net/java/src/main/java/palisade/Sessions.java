@@ -58,25 +58,17 @@ final class Sessions {
 
     /**
      * Runs a task in the session of a key. It runs the task again if the session is lost before the task has got
-     * anything, is of another shard, or is full of extra claims. If the call waits, an outage does not end it.
+     * anything, or is of another shard. If the call waits, an outage does not end it.
      */
     <T> T run(String key, boolean waits, Limit limit, Task<T> task) throws InterruptedException {
         int misses = 0;
         for (int round = 0;; round++) {
             var session = sessionOf(key, waits, limit.patient(waits));
-            long mark = session.localQueue.mark();
             try {
                 return task.run(session);
             } catch (Failure failure) {
                 if (failure.is("other_shard") && misses++ < 3) {
                     forgetShards();
-                } else if (failure.isSessionFull() && session.localQueue.makeRoom(failure, mark)) {
-                    limit.awaitUntil(Clock.now() + Clock.backoff(round));
-                    limit.checkStops();
-                    if (limit.isOver()) {
-                        throw failure;
-                    }
-                    continue;
                 } else if (!failure.isLoss() && !failure.is("ticket_finished")) {
                     throw failure;
                 }

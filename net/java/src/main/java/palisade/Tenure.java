@@ -10,10 +10,6 @@ abstract class Tenure {
     boolean isGiven;
     /** Set while no write can take effect. */
     Signal idle = Signal.past();
-    /** Asks the work to stop while the tenure is still valid. */
-    volatile Signal stopRequest;
-    /** That request calls the loss listeners. This is for blocks that are not interrupted. */
-    boolean stopsByListener;
 
     private Signal givenUp;
 
@@ -21,7 +17,6 @@ abstract class Tenure {
         this.session = session;
         this.key = key;
         over = life.child();
-        stopRequest = session.proxies.hub.nextStop();
     }
 
     /** Tells the cluster, and returns what to wait for. */
@@ -52,9 +47,9 @@ abstract class Tenure {
         return over.cause();
     }
 
-    /** What the application is told when it uses the tenure after its end. */
+    /** What the application is told when it uses the tenure after its end, or after the signal of a close. */
     final LostException loss() {
-        var why = over.cause();
+        var why = over.isSet() ? over.cause() : Failure.CLOSED;
         return new LostException(Failure.quoted(key) + " is no longer held: " + why.getMessage(), why.lapsedAt);
     }
 

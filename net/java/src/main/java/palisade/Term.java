@@ -34,10 +34,10 @@ final class Term {
         this.leadership = leadership;
         this.stopped = stopped;
         hub = leadership.hub;
-        block = leadership.client.closing.blocks.open(leadership.key(), isAsync ? null : Thread.currentThread());
-        leadership.level.stopRequest = stopped;
-        leadership.level.stopsByListener = isAsync;
-        leadership.jobsBefore = 0; // The candidate has campaigned, and not a job.
+        block = leadership.client.closing.blocks.new Open(leadership.key(), Blocks.Kind.LEADER, false);
+        block.thread = isAsync ? null : Thread.currentThread();
+        leadership.stopRequest = stopped;
+        leadership.stopsByListener = isAsync;
     }
 
     /** Returns after the resignation, or when the leadership is lost while a future is pending. */
@@ -76,10 +76,7 @@ final class Term {
         var returned = new Signal();
         var over = leadership.claim.over;
         hub.run(() -> {
-            stopped.listenUntil(returned, () -> {
-                leadership.cutJobsShort();
-                interruption.send(leadership.client.sessions);
-            });
+            stopped.listenUntil(returned, () -> interruption.send(leadership.client.sessions));
             over.listenUntil(returned, () -> {
                 if (over.cause() != Failure.RELEASED) {
                     interruption.send(leadership.client.sessions);

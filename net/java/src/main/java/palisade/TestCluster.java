@@ -4,6 +4,8 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
@@ -20,6 +22,8 @@ public final class TestCluster implements AutoCloseable {
     /** Null for a cluster that was already running. */
     private final Process process;
     private final String url;
+    /** The clients of this fixture that have not finished closing. */
+    private final Set<Client> clients = ConcurrentHashMap.newKeySet();
 
     private TestCluster(Process process, String url) {
         this.process = process;
@@ -103,17 +107,32 @@ public final class TestCluster implements AutoCloseable {
      * environment only for an attached cluster.
      */
     public Client.Builder builder() {
-        return new Client.Builder(process == null ? System.getenv() : Map.of()).url(url);
+        var builder = new Client.Builder(process == null ? System.getenv() : Map.of()).url(url);
+        builder.onBuild = client -> {
+            clients.add(client);
+            client.hub.run(() -> client.proxies.stopped.listen(() -> clients.remove(client)));
+        };
+        return builder;
     }
 
-    /** Creates a new client for this cluster. Close the client before you close the cluster. */
+    /** Creates a new client for this cluster. */
     public Client client() {
         return builder().build();
     }
 
-    /** Stops the cluster, and waits until its data is deleted. An attached cluster keeps running. */
+    /**
+     * Closes the fixture's clients, and frees the locks that they never released. Then it stops the cluster, and waits
+     * until its data is deleted. An attached cluster keeps running.
+     */
     @Override
     public void close() {
+        for (var client : clients) {
+            try {
+                client.closing.closeAndFree();
+            } catch (PalisadeException e) {
+                client.hub.logger().log(System.Logger.Level.WARNING, e.getMessage());
+            }
+        }
         if (process == null) {
             return;
         }

@@ -11,7 +11,6 @@ final class Waits {
     /** How many claims of a session may wait on their first request instead. */
     static final int OWN_MAX = 2;
 
-    private static final int TICKETS_MAX = 1000;
     /** How long the older of two waits has to end when a third is needed. */
     private static final long END_TIME = 100 * Clock.MILLISECOND;
 
@@ -75,7 +74,7 @@ final class Waits {
         if (!queued.isEmpty() && !session.over.isSet()) {
             var wait = session.call(Request.WAIT, "");
             wait.wait = session.longestWait();
-            wait.parts = queued.values().stream().limit(TICKETS_MAX).map(waiter -> waiter.claim).toList();
+            wait.parts = queued.values().stream().map(waiter -> waiter.claim).toList();
             open.add(wait);
             session.proxies.start(wait, null, session.over).done.listen(() -> ended(wait));
         }

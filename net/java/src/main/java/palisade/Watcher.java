@@ -1,18 +1,14 @@
 package palisade;
 
 import java.io.IOException;
-import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Deque;
 import java.util.List;
 import java.util.Locale;
 
 /** Reads a watch in a thread of its own, and resumes it when a stream breaks. */
-final class Watcher {
+final class Watcher<T> {
     /** A proxy sends an event every 5 s. */
     private static final long SILENCE_MAX = 15 * Clock.SECOND;
-    /** With so many steps unread, the stream is not read further. The server then coalesces or lists again. */
-    private static final int STEPS_MAX = 256;
     private static final List<String> NAMES = List.of("listing", "row", "listed", "change", "progress");
 
     final Proxies proxies;
@@ -20,28 +16,22 @@ final class Watcher {
 
     private final Hub hub;
     private final String members;
-    /** Whether a step is a whole listing or revision, and not one event. */
-    private final boolean isWhole;
+    private final Inbox<T> inbox;
     private final boolean isOptional;
-    private final Deque<List<Event>> steps = new ArrayDeque<>();
-    /** Set and replaced when a step is added or taken. */
+    /** Set and replaced when the inbox changes. */
     private Signal changed = new Signal();
     private String cursor;
     private boolean isListing;
 
-    Watcher(Proxies proxies, String field, String key, String cursor, boolean isWhole) {
-        this(proxies, Json.members(field, key), cursor, isWhole, false);
-    }
-
-    /** An optional watch ends when it is rejected. */
-    Watcher(Proxies proxies, String members, String cursor, boolean isWhole, boolean isOptional) {
+    /** The watch ends with its life. An optional watch also ends when it is rejected. */
+    Watcher(Proxies proxies, String members, String cursor, Inbox<T> inbox, Signal life, boolean isOptional) {
         this.proxies = proxies;
         this.cursor = cursor;
-        this.isWhole = isWhole;
+        this.inbox = inbox;
         this.members = members;
         this.isOptional = isOptional;
         hub = proxies.hub;
-        over = hub.get(hub.closed::child);
+        over = hub.get(life::child);
         hub.spawn(this::run);
     }
 
@@ -51,21 +41,19 @@ final class Watcher {
         old.set();
     }
 
-    /** Waits for a step until the deadline, and then takes all that there are, or only the first. */
-    List<Event> take(long deadline, boolean takesAll) throws InterruptedException {
+    /** Waits for something new. It returns null at the deadline. */
+    T take(long deadline) throws InterruptedException {
         var limit = new Limit(proxies, over);
-        while (steps.isEmpty() && limit.awaitUntil(deadline, changed)) {
-            continue;
-        }
-        if (steps.isEmpty() || (over.isSet() && over.cause().kind == Failure.Kind.CLOSED)) {
+        T next;
+        do {
+            next = over.isSet() && over.cause().kind == Failure.Kind.CLOSED ? null : inbox.poll();
+        } while (next == null && limit.awaitUntil(deadline, changed));
+        if (next == null) {
             over.throwCause();
-        }
-        var events = new ArrayList<Event>();
-        while (!steps.isEmpty() && (takesAll || events.isEmpty())) {
-            events.addAll(steps.remove());
+        } else {
             announce();
         }
-        return events;
+        return next;
     }
 
     private void run() {
@@ -136,8 +124,9 @@ final class Watcher {
             String next = isListing ? "" : endsStep ? message.id() : cursor;
             step.add(Event.of(kind, next, Json.parse(message.data())));
             cursor = next;
-            if (endsStep || !isWhole) {
-                add(List.copyOf(step), limit);
+            // A view must not show a part of a listing or a revision.
+            if (endsStep || inbox instanceof Inbox.Events) {
+                add(step, limit);
                 step.clear();
             }
         }
@@ -145,10 +134,10 @@ final class Watcher {
 
     private void add(List<Event> step, Limit limit) throws InterruptedException {
         hub.within(() -> {
-            while (steps.size() >= STEPS_MAX) {
+            while (inbox.isFull()) {
                 limit.await(changed);
             }
-            steps.add(step);
+            step.forEach(inbox::add);
             announce();
             return null;
         });

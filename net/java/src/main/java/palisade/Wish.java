@@ -59,7 +59,8 @@ final class Wish {
 
     /** Waits for its turn, asks under a new ticket, and finishes that ticket unless it gets a grant. */
     private Claim claim(Session session, boolean queues) throws InterruptedException {
-        var turn = session.localQueue.join(key, isShared, isPool, queues);
+        boolean isReader = isShared && !isPool && !session.proxies.isPlain();
+        var turn = session.localQueue.new Turn(key, isShared || isPool, isReader, queues);
         boolean wasInLine = !turn.admitted.isSet();
         Claim claim = null;
         try {
@@ -69,11 +70,12 @@ final class Wish {
             claim = new Claim(session, key, session.nextTicket(), turn);
             claim.hasQuarantine = hasQuarantine;
             claim.answer = pursue(claim, turn, queues, wasInLine);
-            turn.awaitRound(limit, claim.over);
             if (claim.answer.state != ClaimAnswer.State.GRANTED) {
                 claim.forget();
             } else if (claim.cause() != null) {
                 throw claim.cause();
+            } else if (outage == null && session.proxies.hub.stopping.isSet()) {
+                throw Failure.CLOSED; // A job's grant is recorded as stopped instead, so that it uses no attempt.
             } else {
                 turn.hold(new Holder(session.id, session.all.owner, claim.answer.epoch, isShared));
                 claim.isGiven = true;
@@ -93,7 +95,6 @@ final class Wish {
             if (outage != null) {
                 leaveJob(session, claim, failure);
             }
-            turn.retryIfCrowdedOut(failure);
             throw failure;
         } finally {
             session.all.explainer.forget(turn);
@@ -194,7 +195,7 @@ final class Wish {
             }
             alarm = isFirst ? alarm() : alarm > Clock.now() ? alarm : Clock.NEVER;
             var grant = session.proxies.isPlain() ? null
-                    : session.waits.awaitGrant(call, claim.over, limit.or(turn.allowRecall()), alarm);
+                    : session.waits.awaitGrant(call, claim.over, limit, alarm);
             if (grant != null) {
                 grant.poolSize = answer.poolSize;
                 // The proxy that brings a grant may know less than the proxy that has queued the claim.

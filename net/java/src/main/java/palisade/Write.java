@@ -123,7 +123,7 @@ public final class Write {
 
     /** Throws if a grant is known to be over. A grant may be another client's, so this runs without the lock. */
     void checkGrants() {
-        grants.stream().filter(Objects::nonNull).forEach(Grant::check);
+        grants.stream().filter(Objects::nonNull).forEach(Grant::checkHeld);
     }
 
     long send(Sessions sessions, long deadline) throws InterruptedException {

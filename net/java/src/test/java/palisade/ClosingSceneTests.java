@@ -17,9 +17,6 @@ import palisade.Suite.Aside;
  */
 final class ClosingSceneTests {
     private static final LockOptions ADVISORY = LockOptions.advisory();
-    private static final long HOUR = 60 * Clock.MINUTE;
-    /** The work of one step of a long job or a worker. */
-    private static final long STEP_MILLIS = 100;
 
     private enum Kind { BLIND, OWN_SIGNAL, FOLLOWS_OTHER, SKIPS_ERRORS, LONG }
 
@@ -27,42 +24,14 @@ final class ClosingSceneTests {
 
     private enum Outcome { RIGHT, RAN_TWICE, FALSELY_DONE, USED_AN_ATTEMPT }
 
-    private record Scene(Kind job, Other other, boolean isJobOlder, boolean hasOwnClient) {
-        /** Whether the close ends the other work while the job is running. */
-        boolean stopsOther() {
-            return !hasOwnClient && other != Other.WAITER && other != Other.WORKER;
-        }
-
-        /**
-         * The client assumes that a job depends on the blocks and feeds that began after it, and on no other work. Only
-         * a job for which that assumption is false may get a wrong record.
-         */
-        boolean allows(Outcome outcome) {
-            boolean mayBeNested = isJobOlder && other != Other.LEADER;
-            return switch (outcome) {
-                case RAN_TWICE -> stopsOther() && mayBeNested && (job == Kind.BLIND || job == Kind.SKIPS_ERRORS);
-                case FALSELY_DONE -> stopsOther() && !mayBeNested && job == Kind.FOLLOWS_OTHER;
-                default -> outcome == Outcome.RIGHT;
-            };
-        }
-
-        /** On a slow machine, a long job can miss the time that a close leaves it to end, but not every time. */
-        Outcome play(Client rival) throws Exception {
-            for (int round = 1;; round++) {
-                var outcome = new Play(this, rival).outcome();
-                if (job != Kind.LONG || outcome != Outcome.USED_AN_ATTEMPT || round == 4) {
-                    return outcome;
-                }
-            }
-        }
-    }
+    /** The job of a scene without a grace takes its steps after the signal, so it must not be done. */
+    private record Scene(Kind job, Other other, boolean isJobOlder, boolean hasGrace) { }
 
     /** One performance of a scene. */
     private static final class Play {
         private final Scene scene;
         private final Client rival;
-        private final Client service = connect();
-        private final Client jobs;
+        private final Client service;
         private final String key = Suite.prefix();
         private final CompletableFuture<Void> otherBegan = new CompletableFuture<>();
         private final CompletableFuture<Void> jobBegan = new CompletableFuture<>();
@@ -73,25 +42,28 @@ final class ClosingSceneTests {
         Play(Scene scene, Client rival) {
             this.scene = scene;
             this.rival = rival;
-            jobs = scene.hasOwnClient ? connect() : service;
-            jobs.hub.run(() -> jobs.hub.closing.listen(() -> closeBegan.complete(null)));
+            service = Client.builder().ttl(Duration.ofHours(1)).closeGrace(Duration.ofHours(scene.hasGrace ? 1 : 0))
+                    .logger(new Log()).build();
+            service.hub.run(() -> service.hub.closing.listen(() -> closeBegan.complete(null)));
         }
 
         Outcome outcome() throws Exception {
             var job = Job.of(key, "v1");
-            if (!scene.isJobOlder) {
-                startOther();
-            }
-            var running = new Aside<>(() -> survives(() -> jobs.once(job, this::steps)));
-            jobBegan.get();
-            if (scene.isJobOlder) {
-                startOther();
-            }
-            jobs.closing.close(scene.job == Kind.LONG ? 2 * Clock.SECOND : HOUR);
-            service.close();
-            running.get();
-            other.get();
-            try {
+            try (var busy = rival.lock(key + "busy", ADVISORY)) {
+                if (!scene.isJobOlder) {
+                    startOther(busy.key());
+                }
+                var running = new Aside<>(() -> survives(() -> service.once(job, this::steps)));
+                jobBegan.get();
+                if (scene.isJobOlder) {
+                    startOther(busy.key());
+                }
+                var close = new Aside<>(() -> survives(() -> service.closing.close(60 * Clock.MINUTE)));
+                running.get();
+                // The other work may be waiting for the signal, so the grace must not last its hour.
+                service.hub.run(() -> service.hub.stopping.set(Failure.CLOSED));
+                other.get();
+                close.get();
                 boolean runsAgain = rival.once(job.tries(1), run -> { });
                 return runsAgain != hasRunAllSteps ? Outcome.RIGHT
                         : runsAgain ? Outcome.RAN_TWICE : Outcome.FALSELY_DONE;
@@ -100,14 +72,10 @@ final class ClosingSceneTests {
             }
         }
 
-        private void startOther() throws Exception {
-            String name = key + "other";
+        private void startOther(String busy) throws Exception {
+            other = new Aside<>(() -> survives(() -> runOther(scene.other == Other.WAITER ? busy : key + "other")));
             if (scene.other == Other.WAITER) {
-                rival.lock(name, ADVISORY);
-            }
-            other = new Aside<>(() -> survives(() -> runOther(name)));
-            if (scene.other == Other.WAITER) {
-                until(() -> rival.describe(name).waiting() == 1);
+                until(() -> rival.describe(busy).waiting() == 1);
             } else {
                 otherBegan.get();
             }
@@ -119,11 +87,8 @@ final class ClosingSceneTests {
                 case WATCH -> {
                     var feed = service.follow(name);
                     feed.next();
-                    // The hub's lock keeps the scene from going on before the call has begun.
-                    service.hub.perform(() -> {
-                        otherBegan.complete(null);
-                        feed.next();
-                    });
+                    otherBegan.complete(null);
+                    feed.next();
                 }
                 default -> {
                     while (true) {
@@ -137,8 +102,6 @@ final class ClosingSceneTests {
             otherBegan.complete(null);
             if (scene.other != Other.WORKER) {
                 lossOf(hold);
-            } else if (closeBegan.isDone()) {
-                Thread.sleep(STEP_MILLIS);
             }
             return closeBegan.get();
         }
@@ -146,31 +109,23 @@ final class ClosingSceneTests {
         private void steps(Run run) throws Exception {
             jobBegan.complete(null);
             closeBegan.get();
-            if (scene.stopsOther()) {
+            if (!scene.hasGrace) {
                 other.get();
             }
-            Suite.Action lock = () -> jobs.withLock(key + "item", ADVISORY, held -> true);
-            while (scene.job == Kind.LONG) {
-                lock.run();
-                Thread.sleep(STEP_MILLIS);
-            }
+            Suite.Action lock = () -> service.withLock(key + "item", ADVISORY, held -> true);
             boolean isWhole = true;
             for (int step = 0; step < 4; step++) {
                 rival.describe(key); // A round trip lets the other work react to the close.
                 isWhole &= switch (scene.job) {
+                    case BLIND -> scene.hasGrace;
                     case OWN_SIGNAL -> !run.shouldStop();
                     case FOLLOWS_OTHER -> !other.isDone();
                     case SKIPS_ERRORS -> survives(lock);
-                    default -> true;
+                    case LONG -> service.withLock(key + "item", ADVISORY, held -> true);
                 };
             }
             hasRunAllSteps = isWhole;
         }
-    }
-
-    private static Client connect() {
-        Suite.need("PALISADE_URL");
-        return Client.builder().ttl(Duration.ofHours(1)).logger(new Log()).build();
     }
 
     /** Returns false if a close has made the call fail. */
@@ -183,33 +138,32 @@ final class ClosingSceneTests {
         }
     }
 
-    private static void checkAllScenes(boolean hasOwnClient) throws Exception {
-        try (var rival = connect()) {
+    private static void checkAllScenes(boolean hasGrace) throws Exception {
+        try (var rival = Suite.client()) {
             var plays = new LinkedHashMap<Scene, Aside<Outcome>>();
             for (var job : Kind.values()) {
                 for (var other : Other.values()) {
                     for (boolean isJobOlder : List.of(false, true)) {
-                        var scene = new Scene(job, other, isJobOlder, hasOwnClient);
-                        plays.put(scene, new Aside<>(() -> scene.play(rival)));
+                        var scene = new Scene(job, other, isJobOlder, hasGrace);
+                        plays.put(scene, new Aside<>(new Play(scene, rival)::outcome));
                     }
                 }
             }
             var wrong = new ArrayList<String>();
             for (var play : plays.entrySet()) {
-                var outcome = play.getValue().get();
-                if (!play.getKey().allows(outcome)) {
-                    wrong.add(play.getKey() + ": " + outcome);
+                if (play.getValue().get() != Outcome.RIGHT) {
+                    wrong.add(play.getKey() + ": " + play.getValue().get());
                 }
             }
             equal(wrong, List.of());
         }
     }
 
-    void aSharedClientUsesNoAttemptAndErrsOnlyWhereItMustGuess() throws Exception {
-        checkAllScenes(false);
+    void everyJobThatEndsInTheGraceIsWholeAndDone() throws Exception {
+        checkAllScenes(true);
     }
 
-    void aClientOfTheJobsOwnThatIsClosedFirstRecordsWhatEveryJobDid() throws Exception {
-        checkAllScenes(true);
+    void everyJobThatEndsAfterTheSignalRunsAgainWithAllItsAttempts() throws Exception {
+        checkAllScenes(false);
     }
 }

@@ -11,6 +11,7 @@ import static palisade.Suite.until;
 import java.time.Duration;
 import java.util.EnumSet;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
@@ -26,7 +27,11 @@ final class ClosingTests {
 
     private final Log log = new Log();
 
-    private enum Form { CALLBACK, STAGE, FUTURE, CONFINED, SET, QUARANTINE, VIEW, JOB, ASYNC_JOB, LEADER, ASYNC_LEADER }
+    private enum Form {
+        CALLBACK, STAGE, FUTURE, HANDLE, SET, QUARANTINE, VIEW, JOB, ASYNC_JOB, LEADER, ASYNC_LEADER
+    }
+
+    private static final Set<Form> LEADERS = EnumSet.of(Form.LEADER, Form.ASYNC_LEADER);
 
     /** A block that ignores all requests to stop. */
     private static final class Stubborn {
@@ -61,14 +66,14 @@ final class ClosingTests {
                     work.apply(lock).thenRun(task);
                     return task;
                 });
-                case CONFINED, QUARANTINE -> {
-                    var options = form == Form.CONFINED ? ADVISORY.confined() : ADVISORY.quarantine();
+                case HANDLE, QUARANTINE -> {
+                    var options = form == Form.HANDLE ? ADVISORY : ADVISORY.quarantine();
                     try (var lock = client.lock(key, options)) {
                         work.apply(lock).join();
                     }
                 }
                 case SET -> {
-                    try (var locks = client.lockAll(List.of(key, key + 2), ADVISORY.confined())) {
+                    try (var locks = client.lockAll(List.of(key, key + 2), ADVISORY)) {
                         work.apply(locks).join();
                     }
                 }
@@ -104,8 +109,12 @@ final class ClosingTests {
         }
     }
 
-    private Client lasting() {
-        return Client.builder().ttl(Duration.ofHours(1)).logger(log).build();
+    private Client.Builder lasting() {
+        return Client.builder().ttl(Duration.ofHours(1)).closeGrace(Duration.ofHours(1)).logger(log);
+    }
+
+    private Client withoutGrace() {
+        return lasting().closeGrace(Duration.ZERO).build();
     }
 
     private static Aside<?> closeAside(Client client) {
@@ -115,44 +124,36 @@ final class ClosingTests {
     void everyFormOfBlockCanFinishWhileItsClientCloses() throws Exception {
         try (var other = client()) {
             for (var form : Form.values()) {
-                var client = lasting();
-                var plain = client.lock(Suite.prefix(), ADVISORY);
-                var feed = client.watch(plain.key());
-                var waiter = new Aside<>(() -> client.lock(plain.key(), ADVISORY));
-                until(() -> other.describe(plain.key()).waiting() == 1);
+                var client = lasting().build();
+                var feed = client.watch(Suite.prefix());
                 var block = new Stubborn(client, form);
-                check(!block.hold.shouldStop(), form + " is told too early");
                 var closes = List.of(closeAside(client), closeAside(client));
                 until(client.hub.closing::isSet);
-                if (!(block.hold instanceof Run)) {
-                    waiter.fails(IllegalStateException.class);
-                    fails(IllegalStateException.class, () -> until(() -> feed.next() == null));
-                }
-                if (form == Form.ASYNC_LEADER) {
-                    has(lossOf(block.hold), "closing");
-                }
-                plain.set(plain.key(), "written");
-                check(block.hold.isValid() && (block.hold instanceof Run || block.hold.shouldStop()),
-                        form + " is not valid and told");
+                client.set(block.key + "checkpoint", "written");
+                equal(block.hold.shouldStop(), LEADERS.contains(form));
                 check(closes.stream().noneMatch(Aside::isDone), form + " was not awaited");
                 block.end.complete(null);
                 block.call.get();
-                waiter.fails(IllegalStateException.class);
+                fails(IllegalStateException.class, () -> until(() -> feed.next() == null));
                 for (var close : closes) {
                     close.get();
                 }
-                check(!other.isLocked(block.key) && !other.isLocked(plain.key()), form + " has left a key held");
+                check(!other.isLocked(block.key), form + " has left its key held");
             }
         }
     }
 
-    void workThatReturnsAfterItsListenerWasToldHasNotSucceeded() throws Exception {
+    void workThatReturnsAfterTheSignalHasNotSucceeded() throws Exception {
         try (var other = client()) {
-            for (var form : EnumSet.complementOf(EnumSet.of(Form.LEADER, Form.ASYNC_LEADER))) {
-                var client = lasting();
+            for (var form : EnumSet.complementOf(EnumSet.copyOf(LEADERS))) {
+                var client = withoutGrace();
                 var block = new Stubborn(client, form);
                 var close = closeAside(client);
                 has(lossOf(block.hold), "closing");
+                fails(LostException.class, block.hold::check);
+                if (block.hold instanceof Grant grant) {
+                    grant.set(block.key + "checkpoint", "written");
+                }
                 block.end.complete(null);
                 var failure = block.call.fails(Exception.class);
                 check(Failure.chainOf(failure).anyMatch(LostException.class::isInstance), form + ": " + failure);
@@ -165,39 +166,63 @@ final class ClosingTests {
         }
     }
 
-    void aJobThatStopsForTheListenerOfAnOuterLockIsNotDone() throws Exception {
-        var job = Job.of(Suite.prefix(), "v1");
-        try (var other = client(); var client = lasting()) {
-            fails(LostException.class, () -> client.withLock(Suite.prefix(), ADVISORY, lock -> client.once(job, run -> {
-                client.closing.close(HOUR);
-                lossOf(lock);
-            })));
-            check(other.once(job, run -> { }), "the job counts as done");
-        }
+    void theGraceEndsAlthoughABlockIsOpen() throws Exception {
+        var client = lasting().closeGrace(Duration.ofMillis(1)).build();
+        var block = new Stubborn(client, Form.HANDLE);
+        var close = closeAside(client);
+        lossOf(block.hold);
+        block.end.complete(null);
+        block.call.fails(LostException.class);
+        close.get();
     }
 
     void nothingIsFreedUntilABlockThatOutlastsClosingEnds() throws Exception {
         try (var other = client()) {
             for (var form : Form.values()) {
-                var client = lasting();
-                var plain = client.lock(Suite.prefix(), ADVISORY);
+                var client = withoutGrace();
+                var entry = client.register(Suite.prefix(), "me");
                 var block = new Stubborn(client, form);
                 client.closing.close(0);
                 has(log.await("still running"), block.key);
                 if (List.of(Form.STAGE, Form.FUTURE, Form.ASYNC_JOB, Form.ASYNC_LEADER).contains(form)) {
                     until(block.call::isDone);
                 }
-                fails(LostException.class, plain::close);
-                check(!block.hold.isValid() && other.isLocked(block.key) && other.isLocked(plain.key()), form.name());
+                check(!block.hold.isValid() && other.isLocked(block.key), form.name());
+                check(other.get(entry.key()).isPresent(), form.name());
                 block.end.complete(null);
-                until(() -> !other.isLocked(block.key) && !other.isLocked(plain.key()));
+                until(() -> !other.isLocked(block.key) && other.get(entry.key()).isEmpty());
             }
         }
     }
 
+    void aLostLockDelaysACloseOnlyWithACallbackOrQuarantine() throws Exception {
+        for (var form : List.of(Form.HANDLE, Form.VIEW, Form.CALLBACK, Form.QUARANTINE)) {
+            var client = lasting().build();
+            var block = new Stubborn(client, form);
+            Suite.lose((Grant) block.hold);
+            var close = closeAside(client);
+            until(client.hub.closing::isSet);
+            equal(client.hub.get(client.hub.closed::isSet), form == Form.HANDLE || form == Form.VIEW);
+            block.end.complete(null);
+            close.get();
+        }
+    }
+
+    void aCloseNeitherAwaitsNorFreesTheLocksOfItsOwnThread() throws Exception {
+        try (var other = client()) {
+            var client = lasting().build();
+            try (var lock = client.lock(Suite.prefix(), ADVISORY)) {
+                client.close();
+                has(log.await("still holds"), lock.key());
+                check(lock.isValid() && other.isLocked(lock.key()), "the lock has not had its grace");
+            }
+            until(client.proxies.stopped::isSet);
+        }
+    }
+
     void closingACandidateGivesUpOnItsWorkAndSparesOtherKeys() throws Exception {
-        try (var other = client(); var client = lasting(); var plain = client.lock(Suite.prefix(), ADVISORY)) {
-            for (var form : List.of(Form.LEADER, Form.ASYNC_LEADER)) {
+        try (var other = client(); var client = lasting().build(); var plain = client.lock(Suite.prefix(), ADVISORY)) {
+            for (var form : LEADERS) {
                 var block = new Stubborn(client, form);
                 block.candidate.get().close(0);
                 has(log.await("still running"), block.key);
@@ -212,7 +237,7 @@ final class ClosingTests {
         try (var other = client(); var client = Client.builder().ttl(Duration.ofSeconds(3)).logger(log).build()) {
             var block = new Stubborn(client, Form.LEADER);
             block.candidate.get().close(0);
-            other.campaign(block.key, "successor");
+            other.campaign(block.key, "successor").close();
         }
     }
 
@@ -221,32 +246,20 @@ final class ClosingTests {
         Suite.launch("java", ExitingLeader.class);
     }
 
-    void aRunThatClosingStopsUsesNoAttempt() throws Exception {
-        var job = Job.of(Suite.prefix(), "v1").tries(2);
-        for (int replica = 0; replica < 3; replica++) {
-            try (var client = client()) {
-                equal(fails(LostException.class, () -> client.once(job, run -> {
-                    client.closing.close(HOUR);
-                    throw lossOf(run);
-                })).getSuppressed().length, 0);
-            }
-        }
-    }
-
-    void aJobThatReturnsBecauseItShouldStopIsNotDone() throws Exception {
+    void aJobThatFailsInTheGraceUsesAnAttempt() throws Exception {
         var job = Job.of(Suite.prefix(), "v1");
-        try (var other = client(); var client = lasting()) {
-            fails(LostException.class, () -> client.once(job, run -> {
+        try (var other = client(); var client = lasting().build()) {
+            fails(ArithmeticException.class, () -> client.once(job, run -> {
                 client.closing.close(HOUR);
-                until(run::shouldStop);
+                throw new ArithmeticException();
             }));
-            check(other.once(job.tries(1), run -> { }), "the job counts as done");
+            fails(GivenUpException.class, () -> other.once(job.tries(1), run -> { }));
         }
     }
 
     void aJobThatSwallowsItsLeadersInterruptIsNotDone() throws Exception {
         var job = Job.of(Suite.prefix(), "v1");
-        try (var other = client(); var client = lasting()) {
+        try (var other = client(); var client = withoutGrace()) {
             client.lead(Suite.prefix(), "me", leadership -> client.once(job, run -> {
                 closeAside(client);
                 fails(InterruptedException.class, new Semaphore(0)::acquire);
@@ -255,86 +268,17 @@ final class ClosingTests {
         }
     }
 
-    void aJobCanLockWhileClosingButFailsWithItsNestedCalls() throws Exception {
-        try (var other = client()) {
-            for (String nested : List.of("nothing", "job", "feed", "campaign")) {
-                var client = lasting();
-                String key = Suite.prefix();
-                var feed = client.watch(key);
-                var call = new Aside<>(() -> client.once(Job.of(key, "v1"), run -> {
-                    client.closing.close(HOUR);
-                    equal(client.withLock(key + 1, ADVISORY, Lock::shouldStop), false);
-                    switch (nested) {
-                        case "job" -> fails(IllegalStateException.class,
-                                () -> client.once(Job.of(key + 2, "v1"), inner -> { }));
-                        case "feed" -> fails(IllegalStateException.class, feed::next);
-                        case "campaign" -> fails(IllegalStateException.class, () -> client.campaign(key + 2, "me"));
-                        default -> { }
-                    }
-                }));
-                if (nested.equals("nothing")) {
-                    call.get();
-                } else {
-                    call.fails(LostException.class);
-                }
-                equal(other.once(Job.of(key, "v1"), run -> { }), !nested.equals("nothing"));
-            }
-        }
-    }
-
-    void aBlockThatIsGrantedDuringACloseIsToldToStopOnlyAfterTheLastJob() throws Exception {
-        try (var other = client(); var client = lasting()) {
-            String key = Suite.prefix();
-            var busy = other.lockAll(List.of(key + 2, key + 3), ADVISORY);
-            var job = new Stubborn(client, Form.JOB);
-            var set = new Aside<>(() -> client.lockAll(List.of(key + 1, key + 2), ADVISORY.confined()));
-            var single = new Aside<>(() -> client.lock(key + 3, ADVISORY.quarantine()));
-            until(() -> other.describe(key + 2).waiting() + other.describe(key + 3).waiting() == 2);
-            closeAside(client);
-            until(client.hub.closing::isSet);
-            busy.close();
-            try (var locks = set.get(); var lock = single.get()) {
-                check(!locks.shouldStop() && !lock.shouldStop(), "a block that may be the job's is told to stop");
-                job.end.complete(null);
-                job.call.get();
-                check(locks.shouldStop() && lock.shouldStop(), "a block is not told to stop");
-            }
-        }
-    }
-
-    void aBlockThatWaitsForANestedLockEndsAfterTheLastJobWithoutRepeatingIt() throws Exception {
-        try (var other = client(); var client = lasting(); var busy = other.lock(Suite.prefix(), ADVISORY)) {
-            var job = new Stubborn(client, Form.JOB);
-            var block = new Aside<>(
-                    () -> client.withLock(Suite.prefix(), ADVISORY, outer -> client.lock(busy.key(), ADVISORY)));
-            until(() -> other.describe(busy.key()).waiting() == 1);
-            var close = closeAside(client);
-            until(client.hub.closing::isSet);
-            client.lock(Suite.prefix(), ADVISORY).close();
-            job.end.complete(null);
-            job.call.get();
-            block.fails(IllegalStateException.class);
-            close.get();
-        }
-    }
-
-    void aJobCallFromAPoolFailsInTimeForTheOuterJobToStop() throws Exception {
-        var client = lasting();
-        String key = Suite.prefix();
-        fails(LostException.class, () -> client.once(Job.of(key, "v1"), run -> {
-            client.closing.close(2 * Clock.SECOND);
-            new Aside<>(() -> client.once(Job.of(key + 2, "v1"), inner -> { })).fails(IllegalStateException.class);
-            equal(client.hub.get(client.hub.closed::isSet), false);
-        }));
-    }
-
     void onlyABlockThatTheLeadersInterruptEndsKeepsItsQuarantine() throws Exception {
+        interruptLeaders(false);
+        interruptLeaders(true);
+    }
+
+    private void interruptLeaders(boolean byClient) throws Exception {
         try (var other = client()) {
             for (boolean isHandle : List.of(false, true)) {
                 for (String reaction : List.of("throws", "catches", "ignores")) {
-                    var client = lasting();
+                    var client = withoutGrace();
                     String key = Suite.prefix();
-                    client.lock(key + "plain", ADVISORY);
                     client.register(key + "entry", "me");
                     var begun = new CompletableFuture<Void>();
                     Block<Void, Exception> block = lock -> {
@@ -342,7 +286,7 @@ final class ClosingTests {
                         awaitInterrupt(reaction);
                         return null;
                     };
-                    client.lead(key + "leader", "me", leadership -> {
+                    var candidate = client.lead(key + "leader", "me", leadership -> {
                         if (isHandle) {
                             try (var lock = client.lock(key, ADVISORY.quarantine())) {
                                 block.apply(lock);
@@ -353,8 +297,11 @@ final class ClosingTests {
                         client.get(key); // Throws if the interrupt is still pending.
                     });
                     begun.get();
+                    if (!byClient) {
+                        candidate.close();
+                    }
                     client.closing.close(HOUR);
-                    until(() -> !other.isLocked(key + "plain") && other.get(key + "entry").isEmpty());
+                    until(() -> other.get(key + "entry").isEmpty());
                     equal(other.isLocked(key), reaction.equals("throws"));
                     if (reaction.equals("throws")) {
                         has(log.await("quarantine"), key);

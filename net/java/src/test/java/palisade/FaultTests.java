@@ -63,15 +63,13 @@ final class FaultTests {
         }
     }
 
-    void aLockFailsIfGrantedReadersKeepTheSessionFull() throws Exception {
+    void aWaitThatAnOldProxyRejectsFailsItsCallers() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
-            String full = problem(409, "limit_reached", ",'limit':1000,'cause':'keys_per_session'");
-            String second = FakeProxy.GRANTED.replace("'ticket':1", "'ticket':2");
-            proxy.script("/v1/locks/acquire", FakeProxy.GRANTED, second, full);
-            for (int reader = 0; reader < 2; reader++) {
-                new Suite.Aside<>(() -> client.lock("k", LockOptions.advisory().shared())).get();
-            }
-            fails(RefusedException.class, () -> client.lock("inner", LockOptions.advisory()));
+            proxy.script("/v1/locks/acquire", "202 {'state':'queued','ticket':1,"
+                    + "'holder':{'session_id':'0-2','epoch':'1'}}");
+            proxy.script(Request.WAIT, problem(400, "bad_request", ",'field':'tickets'"));
+            has(fails(RefusedException.class, () -> client.lock("k", LockOptions.advisory())), "upgrade the proxy");
+            until(() -> !proxy.sent(Request.RELEASE, "ticket").isEmpty());
         }
     }
 

@@ -42,11 +42,18 @@ final class FixtureTests {
         }
     }
 
-    void anAttachedClusterOutlastsItsFixture() throws Exception {
-        var cluster = attached();
-        try (var client = cluster.client(); var lock = client.lock(key, ADVISORY)) {
-            cluster.close();
-            check(client.isLocked(lock.key()), "the cluster was wiped");
+    void anAttachedClusterOutlastsItsFixtureWhichFreesForgottenLocks() throws Exception {
+        try (var other = Suite.client()) {
+            try (var cluster = attached()) {
+                var open = cluster.builder().closeGrace(Duration.ofHours(1)).build();
+                new Aside<>(() -> open.lock(key + 1, ADVISORY)).get();
+                open.set(key, "kept");
+                try (var closed = cluster.client()) {
+                    closed.lock(key + 2, ADVISORY);
+                }
+            }
+            check(!other.isLocked(key + 1) && !other.isLocked(key + 2), "a lock has outlasted the fixture");
+            check(other.get(key).isPresent(), "the cluster was wiped");
         }
         fails(IllegalArgumentException.class, () -> TestCluster.attach(" "));
     }

@@ -17,7 +17,6 @@ import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.IntStream;
-import java.util.stream.Stream;
 import palisade.Suite.Aside;
 
 /** What the conformance suite cannot ask of a driver. */
@@ -44,30 +43,9 @@ final class LockTests {
         }
     }
 
-    void waitingReadersGiveWayToOtherKeys() throws Exception {
-        try (var client = client()) {
-            var writer = client.lock(key, ADVISORY);
-            var readers = Stream.generate(() -> new Aside<>(() -> client.lock(key, ADVISORY.shared()))).limit(100)
-                    .toList();
-            until(() -> client.describe(key).waiting() == readers.size());
-            var others = new ArrayList<Lock>();
-            while (others.size() < 999) {
-                others.add(client.lock(key + others.size(), ADVISORY));
-            }
-            others.forEach(Lock::close);
-            writer.close();
-            for (var reader : readers) {
-                reader.get().close();
-            }
-        }
-    }
-
-    void readersThatFillASessionAndAreGrantedTogetherAllGetTheirInnerLocks() throws Exception {
+    void readersThatAreGrantedTogetherAllGetTheirInnerLocks() throws Exception {
         try (var client = client(); var rival = client()) {
             var writer = rival.lock(key, ADVISORY);
-            for (int number = 0; number < 600; number++) {
-                client.lock(key + number, ADVISORY);
-            }
             var readers = IntStream.range(0, 400).mapToObj(number -> new Aside<>(() ->
                     client.withLock(key, ADVISORY.shared(), lock -> {
                         client.lockAll(List.of(key + number + "a", key + number + "b"), ADVISORY).close();
@@ -162,6 +140,7 @@ final class LockTests {
             lose(anchor);
             last.close();
             check(all.get().isValid() && all.get().get(prefix + "a").epoch() > first, "it has begun again");
+            all.get().close();
         }
     }
 
@@ -245,8 +224,8 @@ final class LockTests {
                 fails(BusyException.class, () -> client.campaign(key, "other", Duration.ZERO));
                 leadership.proclaim("a");
                 leadership.setNote("no change of the leader");
-                leadership.proclaim("b");
                 equal(leaders.next(), Optional.of(new Leader("a", "test", leadership.epoch())));
+                leadership.proclaim("b");
                 equal(leaders.next(), client.leader(key));
             }
             equal(leaders.next(), Optional.empty());

@@ -42,6 +42,7 @@ final class SettingsTests {
         has(refusal(Map.of("PALISADE_AUTHORITIES", "pom.xml")), "PEM");
         has(fails(IllegalArgumentException.class, new Client.Builder(Map.of()).tied(true)::build), "unix:");
         has(fails(IllegalArgumentException.class, () -> Client.builder().ttl(Duration.ofMillis(30))), "500 ms");
+        has(fails(IllegalArgumentException.class, () -> Client.builder().closeGrace(Duration.ofMillis(-1))), "grace");
     }
 
     void aTokenFileIsReadAgainAndItsLastGoodContentIsKept() throws Exception {

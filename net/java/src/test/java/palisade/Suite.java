@@ -57,7 +57,7 @@ public final class Suite {
         for (var tests : List.of(ParserTests.class, SettingsTests.class, FaultTests.class, LockTests.class,
                 ReentryTests.class, WorkTests.class, RuntimeTests.class, KeyTests.class, TlsTests.class,
                 RecordTests.class, ClosingTests.class, ClosingSceneTests.class, FixtureTests.class,
-                JobTests.class, TakeoverTests.class, GateTests.class, ManualTests.class)) {
+                JobTests.class, TakeoverTests.class, GateTests.class, ViewTests.class, ManualTests.class)) {
             var methods = tests.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
             for (var method : methods) {

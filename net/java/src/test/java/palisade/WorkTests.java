@@ -132,20 +132,24 @@ final class WorkTests {
         try (var other = client()) {
             var client = Client.builder().ttl(Duration.ofHours(1)).build();
             // Enough to reach another shard, if the cluster has one.
-            var keys = Stream.concat(Stream.of(key + "/lock"), Stream.generate(Suite::prefix).limit(8)).toList();
-            client.lockAll(keys, REENTRANT);
+            var keys = Stream.concat(Stream.of(key + "/entry"), Stream.generate(Suite::prefix).limit(8)).toList();
+            for (String registered : keys) {
+                client.register(registered, "me");
+            }
             var checked = new AtomicBoolean();
             client.lead(key, "me", leadership -> {
                 client.close();
                 Thread.interrupted();
                 check(other.isLocked(key), "the work still leads");
                 for (String held : keys) {
-                    check(other.isLocked(held), "the work may rely on any lock");
+                    check(other.get(held).isPresent(), "the work may rely on any key");
                 }
                 checked.set(true);
             }).await();
             check(checked.get(), "a key was released while the work ran");
-            other.lockAll(keys, REENTRANT);
+            for (String registered : keys) {
+                until(() -> other.get(registered).isEmpty());
+            }
             until(() -> !other.isLocked(key));
         }
     }

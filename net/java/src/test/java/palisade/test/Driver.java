@@ -67,7 +67,20 @@ public final class Driver {
             driver.start(new Command(DriverJson.parse(line)));
         }
         if (driver.client != null) {
+            driver.things.values().forEach(Driver::release);
             driver.client.close();
+        }
+    }
+
+    /** An ordinary program releases its locks before it closes its client. */
+    private static void release(Thing thing) {
+        var made = thing.made.exceptionally(e -> null).getNow(null);
+        try {
+            if (made instanceof Hold && made instanceof AutoCloseable handle) {
+                handle.close();
+            }
+        } catch (Exception e) {
+            System.err.println(e);
         }
     }
 
@@ -200,8 +213,7 @@ public final class Driver {
     /** Runs a command that has no result. */
     private void perform(Command command, Thing thing, String key, String value) throws Exception {
         switch (command.text("op")) {
-            case "client" -> client = Client.builder().ttl(command.millis("ttl_ms")).owner(command.text("owner"))
-                    .tied(command.flag("tied")).clusterId(command.text("cluster_id")).build();
+            case "client" -> client = connect(command);
             case "nest" -> nest(command.list("keys"), options(command), command.flag("detach"));
             case "put" -> thing.made.complete(client.register(key, value));
             case "release" -> thing.as(AutoCloseable.class).close();
@@ -237,6 +249,12 @@ public final class Driver {
             case "close" -> client.close();
             default -> throw new IllegalArgumentException("there is no op " + command.text("op"));
         }
+    }
+
+    private static Client connect(Command command) {
+        var builder = Client.builder().ttl(command.millis("ttl_ms")).owner(command.text("owner"))
+                .tied(command.flag("tied")).clusterId(command.text("cluster_id"));
+        return (command.has("close_grace_ms") ? builder.closeGrace(command.millis("close_grace_ms")) : builder).build();
     }
 
     private Void nest(List<String> keys, LockOptions options, boolean detach) throws InterruptedException {

@@ -74,7 +74,7 @@ public final class PalisadeAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean(Settings.class)
     SmartInitializingSingleton palisadeUnusedProperties(Environment environment) {
-        var names = Stream.of("ttl", "owner", "cluster-id", "token", "token-file", "authorities", "tied")
+        var names = Stream.of("ttl", "owner", "cluster-id", "token", "token-file", "authorities", "tied", "close-grace")
                 .filter(name -> isSet(environment, name)).map(name -> ", palisade." + name).toList();
         return () -> LOG.warn("the application has its own Client bean, so the adapter does not apply palisade.url"
                 + String.join("", names) + "; hint: replace the bean with a PalisadeClientCustomizer");

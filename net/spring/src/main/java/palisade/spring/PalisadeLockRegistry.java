@@ -30,7 +30,7 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
     private volatile Duration defaultTtl;
 
     /**
-     * Creates a registry with one client, which can hold or wait for 1,000 keys in each shard.
+     * Creates a registry with one client, which can hold or wait for 10,000 keys in each shard.
      *
      * @param prefix the start of all keys, such as {@code "spring/"}. Registries with the same prefix share their locks
      */

@@ -28,12 +28,14 @@ import palisade.Client;
  * @param tied whether a proxy on this host frees the locks as soon as the process ends
  * @param enabled whether the adapter creates its beans
  * @param defaultLockTtl the TTL of a registry lock whose caller passes none, or null. The default unit is seconds
+ * @param closeGrace how long a shutdown lets registry locks finish, or null for 5 s. The default unit is seconds
  */
 @ConfigurationProperties(prefix = "palisade", ignoreUnknownFields = false)
 public record PalisadeProperties(@DefaultValue List<String> url, @DefaultValue("spring/") String prefix,
         @DefaultValue("10s") @DurationUnit(ChronoUnit.SECONDS) Duration ttl,
         String owner, String clusterId, String token, String tokenFile, String authorities, boolean tied,
-        @DefaultValue("true") boolean enabled, @DurationUnit(ChronoUnit.SECONDS) Duration defaultLockTtl) {
+        @DefaultValue("true") boolean enabled, @DurationUnit(ChronoUnit.SECONDS) Duration defaultLockTtl,
+        @DurationUnit(ChronoUnit.SECONDS) Duration closeGrace) {
     /** Creates the properties. */
     @ConstructorBinding
     public PalisadeProperties { }
@@ -41,7 +43,7 @@ public record PalisadeProperties(@DefaultValue List<String> url, @DefaultValue("
     /** Creates the properties of an enabled adapter whose locks have no default TTL. */
     public PalisadeProperties(List<String> url, String prefix, Duration ttl, String owner, String clusterId,
             String token, String tokenFile, String authorities, boolean tied) {
-        this(url, prefix, ttl, owner, clusterId, token, tokenFile, authorities, tied, true, null);
+        this(url, prefix, ttl, owner, clusterId, token, tokenFile, authorities, tied, true, null, null);
     }
 
     /** Returns a new builder with these settings. */
@@ -60,6 +62,9 @@ public record PalisadeProperties(@DefaultValue List<String> url, @DefaultValue("
         }
         if (isSet.test("ttl")) {
             builder.ttl(ttl);
+        }
+        if (closeGrace != null) {
+            builder.closeGrace(closeGrace);
         }
         if (isSet.test("tied")) {
             builder.tied(tied);

@@ -8,7 +8,7 @@ import java.util.function.Supplier;
 
 /** Helpers for threads and interrupts. */
 final class Threads {
-    /** How long a shutdown waits for the application's work. The client has the same limit. */
+    /** How long a shutdown waits for the application's work. The client has the same limit by default. */
     static final long SHUTDOWN_SECONDS = 10;
 
     private Threads() { }

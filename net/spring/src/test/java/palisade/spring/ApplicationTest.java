@@ -12,6 +12,8 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.ConcurrentModificationException;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Executors;
@@ -121,7 +123,9 @@ final class ApplicationTest extends NodeTest {
 
     @Test
     void aShutdownDoesNotHandOverALockWhoseThreadStillWorks() throws Exception {
-        var application = application(properties());
+        var properties = new HashMap<String, Object>(properties());
+        properties.put("palisade.close-grace", "0");
+        var application = application(properties);
         application.refresh();
         var lock = application.getBean(PalisadeLockRegistry.class).obtain("a");
         lock.lock();
@@ -129,7 +133,7 @@ final class ApplicationTest extends NodeTest {
         until(lock.grant()::shouldStop);
         var other = registry().obtain("a");
         assertFalse(isFree(other));
-        lock.unlock();
+        assertThrows(ConcurrentModificationException.class, lock::unlock);
         shutdown.get();
         assertTrue(isFree(other));
     }

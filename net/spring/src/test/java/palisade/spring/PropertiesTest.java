@@ -43,6 +43,13 @@ final class PropertiesTest extends NodeTest {
     }
 
     @Test
+    void theCloseGraceIsInSecondsAndReachesTheClient() {
+        var builder = bound(Map.of("palisade.url", url, "palisade.close-grace", 20), Map.of()).builder();
+        assertEquals(List.of(), Client.builder().closeGrace(Duration.ofSeconds(20)).fillFrom(builder));
+        assertEquals(List.of("closeGrace"), Client.builder().closeGrace(Duration.ZERO).fillFrom(builder));
+    }
+
+    @Test
     void aMisspelledPropertyStopsTheStart() {
         var application = application(Map.of("palisade.url", url, "palisade.prefx", prefix));
         var failure = assertThrows(RuntimeException.class, application::refresh);

@@ -302,8 +302,10 @@ final class ClosingTests {
                     }
                     client.closing.close(HOUR);
                     until(() -> other.get(key + "entry").isEmpty());
-                    equal(other.isLocked(key), reaction.equals("throws"));
-                    if (reaction.equals("throws")) {
+                    // A handle that is closed after the signal throws, which can hide an exception of the work.
+                    boolean staysHeld = reaction.equals("throws") || (isHandle && byClient);
+                    equal(other.isLocked(key), staysHeld);
+                    if (staysHeld) {
                         has(log.await("quarantine"), key);
                     }
                 }

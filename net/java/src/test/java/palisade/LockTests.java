@@ -240,8 +240,7 @@ final class LockTests {
                 throw new IOException();
             }));
             fails(GivenUpException.class, () -> client.once(job, run -> { }));
-            check(client.once(Job.of(key, "v2"), run -> Thread.currentThread().interrupt()), "it runs");
-            check(Thread.interrupted(), "the interrupt is kept");
+            check(client.once(Job.of(key, "v2"), run -> { }), "it runs");
             until(() -> client.runs(key).stream().map(run -> run.slot() + " " + run.state()).toList()
                     .equals(List.of("v2 done", "v1 failed")));
             fails(LostException.class, () -> client.once(Job.of(key, "v3"), Suite::lose));

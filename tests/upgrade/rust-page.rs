@@ -27,8 +27,8 @@ async fn report(_: &Fence) -> Result<u32> {
 async fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
     let client = Client::from_env()?;
     let session = client.default_session().await?;
-    let guard = client.fenced("fragment", "fragment").acquire().await?;
     {
+        let guard = client.fenced("fragment", "fragment").acquire().await?;
         // FRAGMENT
     }
     Ok(client.close().await?)

@@ -36,7 +36,7 @@ use crate::io::Output;
 use calls::{Call, Calls};
 use claims::{Claim, Kind};
 pub use one_shard::Core;
-use outbox::{Outbox, PartId};
+use outbox::Outbox;
 pub use part::margin;
 use sessions::Sessions;
 use writes::Write;
@@ -173,13 +173,6 @@ impl Router {
         self.sessions.keep_leftovers(handle, false);
         self.sessions.forget(&mut self.out, handle, &LostReason::Closed);
         self.sessions.leftovers.free_session(handle);
-    }
-
-    /// The shard of a key, and how many claims and ephemeral keys the session has there.
-    pub fn room_used(&self, session: SessionHandle, key: &str) -> (ShardId, usize) {
-        let shard = self.out.channel.cluster.shard_of(key);
-        let part = self.sessions.parts.get(PartId { shard, session });
-        (shard, part.map_or(0, |part| part.claims.len() + part.keys.len()))
     }
 
     /// Renews a session no more. It lasts until it is closed or its deadline passes, so that what it holds can be released

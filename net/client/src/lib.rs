@@ -60,7 +60,8 @@
 //! For speed, a busy client does its I/O on the runtime that called [`Client::connect`]. The background thread takes
 //! over when that runtime has read no reply for 20 ms.
 //!
-//! Await [`Client::close`] before the process exits. Otherwise locks can stay held until their sessions expire.
+//! Release your guards, and await [`Client::close`] before the process exits. Otherwise locks can stay held until their
+//! sessions expire.
 //!
 //! A child process created by `fork(2)` cannot use its parent's client, and must create its own. See [`blocking`].
 //!

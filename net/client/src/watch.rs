@@ -214,7 +214,7 @@ impl Watch {
             match ready!(self.subscription.queue.poll_next(context)) {
                 Ok(entry) => break entry,
                 Err(End::Resume) => self.resume(),
-                Err(End::Relist(why)) => self.relist(why),
+                Err(End::Relist(why)) => self.relist(why, Purpose::LongListing),
                 Err(End::Fail(error)) => return Poll::Ready(Err(error)),
             }
         };
@@ -228,16 +228,24 @@ impl Watch {
         Poll::Ready(Ok(watched))
     }
 
+    /// Lists the current state again if the queue is full, because newer changes are then waiting outside it.
+    pub(crate) fn skip_backlog(&mut self) {
+        if self.subscription.queue.is_full() {
+            self.relist(Listing::Lagged, Purpose::Common);
+        }
+    }
+
     fn resume(&mut self) {
         // A watch from now has no cursor until every shard has answered.
-        let Some(cursor) = self.cursor.clone() else { return self.relist(Listing::Lagged) };
+        let Some(cursor) = self.cursor.clone() else {
+            return self.relist(Listing::Lagged, Purpose::LongListing);
+        };
         self.subscription = self.request.subscribe(Purpose::Common, WatchFrom::Cursor(cursor), None);
     }
 
-    fn relist(&mut self, why: Listing) {
+    fn relist(&mut self, why: Listing, purpose: Purpose) {
         self.relisting = Some(why);
-        self.subscription =
-            self.request.subscribe(Purpose::LongListing, WatchFrom::Present, self.cursor.clone());
+        self.subscription = self.request.subscribe(purpose, WatchFrom::Present, self.cursor.clone());
     }
 }
 

@@ -145,7 +145,7 @@ fn a_session_is_shut_down_when_the_thread_that_holds_a_guard_has_stopped() {
         assert!(matches!(remain, ShutDownError::GuardsRemain { left: 1, .. }), "{remain}");
         let worker = thread::spawn(move || {
             let reason = guard.lost_within(PATIENCE);
-            guard.release().unwrap();
+            guard.release().unwrap_err();
             reason
         });
         assert_eq!(session.shut_down(PATIENCE), Ok(()));
@@ -190,7 +190,7 @@ fn a_watch_is_iterated_over_item_by_item_and_ends_after_its_first_error() {
 #[test]
 fn an_observer_is_iterated_over_leader_by_leader_and_ends_after_its_first_error() {
     let work = |client: Client, _: &dyn Fn(Order)| {
-        let mut observer = client.observe("election").unwrap().start();
+        let mut observer = client.observe("election").unwrap().every_change().start();
         let told: Vec<_> = observer.by_ref().take(3).map(Result::unwrap).collect();
         let said = told.iter().map(|told| {
             let leader = told.leader.as_ref().unwrap();

@@ -9,11 +9,17 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use std::{fmt, io, thread};
 
-use palisade_client::{Cause, Client, Guard, LockedError, LostReason, Once, OnceError};
+use palisade_client::{CallError, Cause, Client, Guard, LockedError, LostReason, OnceError};
 use palisade_wire::{Push, Request};
 use tokio::sync::oneshot;
 
 use crate::kit::{HELD, Order, SESSION, Server, config};
+
+fn client_with_grace(server: &Server, grace: Duration) -> Client {
+    let mut config = config([&server.endpoint]);
+    config.close_grace = grace;
+    Client::connect(config).unwrap()
+}
 
 #[tokio::test]
 async fn no_wrapper_polls_work_after_its_lease_although_the_driver_has_not_run() {
@@ -57,7 +63,8 @@ async fn no_wrapper_polls_work_after_its_lease_although_the_driver_has_not_run()
 #[tokio::test]
 async fn a_close_renews_while_it_waits_and_all_calls_get_its_outcome() {
     let mut server = Server::start().await;
-    let session = server.client().session().ttl(Duration::from_secs(2)).open().await.unwrap();
+    let client = client_with_grace(&server, Duration::MAX);
+    let session = client.session().ttl(Duration::from_secs(2)).open().await.unwrap();
     let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel());
     let work = tokio::spawn(session.advisory("k").locked_blocking(move |_| {
         begin.send(()).unwrap();
@@ -75,59 +82,50 @@ async fn a_close_renews_while_it_waits_and_all_calls_get_its_outcome() {
 }
 
 #[tokio::test]
-async fn work_that_returns_during_a_shutdown_succeeds_only_if_it_has_not_seen_the_signal() {
-    for looks_at in ["nothing", "its guard", "another guard", "its session"] {
-        for is_job in [false, true] {
-            let mut server = Server::start().await;
-            let session = server.client().session().open().await.unwrap();
-            let (other, own) = (session.advisory("other").acquire().await.unwrap(), session.clone());
-            let ((begin, begun), (end, ended), told) = (oneshot::channel(), mpsc::channel(), other.lost());
-            let work = move |guard: &Guard| {
-                begin.send(()).unwrap();
-                ended.recv().map(|()| match looks_at {
-                    "its guard" => {
-                        thread::scope(|threads| threads.spawn(|| guard.is_valid()).join().unwrap())
-                    }
-                    "another guard" => other.is_valid(),
-                    "its session" => own.is_valid(),
-                    _ => true,
-                })
-            };
-            let run = async {
-                if !is_job {
-                    return session.advisory("k").locked_blocking(work).await.is_ok();
-                }
-                let ran = session.job("job", "slot").run_blocking(|run| work(run)).await;
+async fn work_that_returns_during_a_shutdown_fails_although_it_has_not_looked_at_the_signal() {
+    for is_job in [false, true] {
+        let mut server = Server::start().await;
+        let session = server.client().session().open().await.unwrap();
+        let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel());
+        let work = move || {
+            begin.send(()).unwrap();
+            ended.recv()
+        };
+        let run = async {
+            if is_job {
+                let ran = session.job("job", "slot").run_blocking(|_| work()).await;
+                assert_eq!(ran, Err(OnceError::Lost(LostReason::ShuttingDown)));
                 let result =
                     server.sees(|r| matches!(r, Request::FinishRun { .. } | Request::StopRun { .. })).await;
-                match (ran, result) {
-                    (Ok(Once::Ran(_)), Request::FinishRun { status: 0, .. }) => true,
-                    (Err(OnceError::Lost(_)), Request::StopRun { status: 1, .. }) => false,
-                    other => panic!("{other:?}"),
-                }
-            };
-            let stop = async {
-                begun.await.unwrap();
-                session.shut_down(Duration::MAX).await.unwrap();
-            };
-            let (is_success, ..) = tokio::join!(run, stop, async { (told.await, end.send(())) });
-            assert_eq!(is_success, looks_at == "nothing", "{looks_at}, {is_job}");
-        }
+                assert!(matches!(result, Request::StopRun { status: 1, .. }), "{result:?}");
+            } else {
+                let ran = session.advisory("k").locked_blocking(|_| work()).await;
+                assert_eq!(ran, Err(LockedError::Lost(LostReason::ShuttingDown)));
+            }
+        };
+        let stop = async {
+            begun.await.unwrap();
+            session.shut_down(Duration::MAX).await.unwrap();
+        };
+        let finish = async {
+            session.lost().await;
+            end.send(()).unwrap();
+        };
+        tokio::join!(run, stop, finish);
     }
 }
 
 #[tokio::test]
-async fn a_close_waits_for_a_guard_with_quarantine() {
+async fn a_close_that_is_dropped_still_gives_the_signal_and_waits_for_a_guard() {
     let mut server = Server::start().await;
-    let client = server.client();
-    let guard = client.advisory("k").quarantine().acquire().await.unwrap();
-    let work = async {
-        guard.lost().await;
-        guard.release().await
-    };
-    assert_eq!(tokio::join!(client.close(), work), (Ok(()), Ok(())));
+    let client = client_with_grace(&server, Duration::ZERO);
+    let guard = client.advisory("k").acquire().await.unwrap();
+    assert!(pin!(client.close()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    assert_eq!(guard.lost().await, LostReason::Closed);
+    assert_eq!(guard.release().await, Err(CallError::SessionLost(LostReason::Closed)));
     let first = server.sees(|r| matches!(r, Request::Release { .. } | Request::CloseSession { .. })).await;
     assert!(matches!(first, Request::Release { .. }));
+    server.sees(|r| matches!(r, Request::CloseSession { .. })).await;
 }
 
 #[tokio::test]

@@ -146,16 +146,6 @@ async fn a_guard_is_lost_when_no_renewal_is_answered() {
 }
 
 #[tokio::test]
-async fn closing_a_session_loses_the_guards_that_are_left() {
-    let server = Server::start().await;
-    let session = server.client().session().open().await.unwrap();
-    let guard = session.advisory("k").acquire().await.unwrap();
-    session.close().await.unwrap();
-    assert_eq!(guard.lost().await, LostReason::Closed);
-    assert!(!guard.is_valid());
-}
-
-#[tokio::test]
 async fn a_refused_read_is_told_apart_from_a_cluster_out_of_reach() {
     let server = Server::start().await;
     let refused = server.client().describe("k").await.unwrap_err();

@@ -19,7 +19,7 @@ fn is_watch(request: &Request) -> bool {
 async fn a_stream_ends_after_its_error_and_leaves_the_other_streams_alone() {
     let server = Server::start().await;
     let client = server.client();
-    let observer = client.observe("election").unwrap().start();
+    let observer = client.observe("election").unwrap().every_change().start();
     assert!(format!("{observer:?}").contains("election"));
     let foreign = Cursor::new(ClusterIdentity(99), ShardId(0), Revision(3));
     let failing = || client.watch(Selector::Keys).after(foreign.clone()).start();

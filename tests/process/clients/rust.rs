@@ -142,6 +142,8 @@ pub(super) fn serve(
         });
     }
     driver.has_input_ended.send_replace(true);
+    // This drops the guards, for which the close would wait.
+    driver.names.lock().unwrap().clear();
     // The cluster may be gone, and the test must not wait for that.
     thread::spawn(move || driver.close());
 }
@@ -155,6 +157,7 @@ impl Driver {
         config.reads_environment = false;
         (config.ttl, config.owner) =
             (settings.time("ttl_ms"), settings.0["owner"].as_str().map(str::to_owned));
+        config.close_grace = settings.time("close_grace_ms").unwrap_or(config.close_grace);
         let client = match is_blocking {
             true => Api::Blocking(blocking::Client::connect(config).unwrap()),
             false => Api::Async(runtime.block_on(async { Client::connect(config) }).unwrap()),

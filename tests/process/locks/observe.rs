@@ -131,7 +131,7 @@ fn an_observer_misses_no_leader_and_no_proclamation_while_every_node_is_restarte
         config.call_timeout = PATIENCE;
         let client = Client::connect(config).expect("a client");
         let session = client.session().ttl(Duration::from_secs(60)).open().await.expect("a session");
-        let mut observer = client.observe("e").expect("a name").start();
+        let mut observer = client.observe("e").expect("a name").every_change().start();
         let first = next(&mut observer).await;
         assert_eq!((said(&first), first.present), ((0, None), Some(Listing::Asked)));
         for node in 1..=3_u16 {

@@ -27,8 +27,10 @@ const FORCED: LostReason = LostReason::Finished(Outcome::Forced);
 pub(super) fn with_session(test: impl AsyncFnOnce(Client, Session)) {
     let _one = one_cluster();
     let cluster = TestCluster::start_program(our_program()).unwrap();
+    let mut config = cluster.config();
+    config.close_grace = Duration::ZERO;
     run(async {
-        let client = Client::connect(cluster.config()).unwrap();
+        let client = Client::connect(config).unwrap();
         let session = client.session().open().await.unwrap();
         tokio::time::timeout(PATIENCE, test(client, session)).await.expect("the test ends");
     });

@@ -84,16 +84,16 @@ fn a_default_session_that_was_shut_down_is_not_replaced() {
 }
 
 #[test]
-fn work_that_is_aborted_during_a_close_keeps_its_quarantine() {
+fn work_that_is_aborted_after_the_signal_of_a_close_keeps_its_quarantine() {
     with_session(async |client, session| {
         let begun = Notify::new();
         let work = session.advisory("k").quarantine().locked(async |_| {
             begun.notify_one();
             pending::<Result<(), ()>>().await
         });
-        let (mut work, mut close) = (Box::pin(work), Box::pin(session.close()));
+        let (mut work, mut close) = (Box::pin(work), Box::pin(session.clone().close()));
         tokio::select! { _ = &mut work => unreachable!(), () = begun.notified() => {} }
-        tokio::select! { biased; _ = &mut close => unreachable!(), () = async {} => {} }
+        tokio::select! { biased; _ = &mut close => unreachable!(), _ = session.lost() => {} }
         drop(work);
         close.await.unwrap();
         assert!(client.is_locked("k").await.unwrap());
@@ -101,15 +101,29 @@ fn work_that_is_aborted_during_a_close_keeps_its_quarantine() {
 }
 
 #[test]
-fn a_run_without_a_closure_is_no_success_after_a_shutdown_has_refused_its_lock() {
+fn a_run_without_a_closure_is_no_success_after_the_signal() {
     with_session(async |client, session| {
         let Ok(Turn::Run(run)) = session.job("job", "slot").begin().await else { panic!("it is new") };
         let work = async {
             session.lost().await;
-            session.advisory("customer").acquire().await.unwrap_err();
             run.finish(0).await.unwrap_err();
         };
         tokio::join!(work, session.shut_down(Duration::MAX)).1.unwrap();
-        assert!(matches!(client.job("job", "slot").begin().await, Ok(Turn::Run(_))));
+        assert!(matches!(client.job("job", "slot").tries(1).begin().await, Ok(Turn::Run(_))));
+    });
+}
+
+#[test]
+fn work_can_save_its_progress_after_the_signal_but_is_no_success() {
+    with_session(async |client, session| {
+        let guard = session.advisory("k").acquire().await.unwrap();
+        let work = async {
+            let reason = guard.lost().await;
+            session.put("member", "leaving").await.unwrap();
+            assert_eq!(guard.release_with_note("halfway").await, Err(CallError::SessionLost(reason)));
+        };
+        tokio::join!(work, session.shut_down(Duration::MAX)).1.unwrap();
+        let next = client.advisory("k").acquire().await.unwrap();
+        assert_eq!(&*next.note().unwrap().value, b"halfway");
     });
 }

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use palisade_client::{AcquireError, CallError, Client, LeadError, LostReason, OnceError};
+use palisade_client::{AcquireError, CallError, Client, LeadError, LimitKind, LostReason, OnceError};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
@@ -23,6 +23,8 @@ fn the_default_session_is_shared_replaced_after_a_loss_and_not_after_a_close() {
         let again = client.advisory("a").acquire().await.unwrap();
         assert_ne!(again.session(), a.session());
 
+        // The lost guard does not delay the close.
+        drop(again);
         client.close().await.unwrap();
         assert!(!explicit.is_valid() && !client.is_locked("a").await.unwrap());
         let closed = CallError::SessionLost(LostReason::Closed);
@@ -56,7 +58,7 @@ fn callers_that_queue_in_the_client_keep_their_order_hear_of_the_holder_and_time
 }
 
 #[test]
-fn no_kind_of_crowd_fills_the_session_and_a_close_ends_every_wait() {
+fn a_close_ends_every_wait_of_each_kind_of_crowd() {
     with_session(async |client, session| {
         let rival = client.default_session().await.unwrap();
         let _held = tokio::try_join!(
@@ -89,53 +91,21 @@ fn no_kind_of_crowd_fills_the_session_and_a_close_ends_every_wait() {
 }
 
 #[test]
-fn a_thousand_keys_fit_with_several_callers_each_in_any_order() {
-    with_session(async |client, _| {
-        for (is_shared, is_grouped) in [(false, false), (false, true), (true, false), (true, true)] {
-            let (session, mut callers) = (client.session().open().await.unwrap(), JoinSet::new());
-            for caller in 0..3_000 {
-                let request =
-                    session.advisory(if is_grouped { caller / 3 } else { caller % 1_000 }.to_string());
-                callers.spawn(
-                    if is_shared { request.shared() } else { request }.locked(async |_| Ok::<_, ()>(())),
-                );
-            }
-            assert_eq!(callers.join_all().await.into_iter().find(Result::is_err), None);
-        }
-    });
-}
-
-#[test]
-fn readers_that_fill_a_session_and_are_granted_together_all_get_their_inner_locks() {
+fn a_session_has_room_for_ten_thousand_claims_and_refuses_more() {
     with_session(async |client, session| {
-        let writer = client.advisory("k").acquire().await.unwrap();
-        let others = (0..600).map(|key| session.advisory(key.to_string()).acquire());
-        let _held = JoinSet::from_iter(others).join_all().await;
-        let (mut readers, (tell, mut queued)) = (JoinSet::new(), mpsc::unbounded_channel());
-        for reader in 0..400 {
-            let (session, mut tell) = (session.clone(), Some(tell.clone()));
-            let tell = move |_| _ = tell.take().map(|tell| tell.send(()));
-            readers.spawn(async move {
-                let _outer = session.advisory("k").shared().on_queued(tell).acquire().await?;
-                let _inner = session.advisory(format!("{reader}/a")).acquire().await?;
-                session.advisory(format!("{reader}/b")).acquire().await.map(drop)
-            });
-        }
-        drop(tell);
-        while queued.recv().await.is_some() {}
-        drop(writer);
-        assert_eq!(readers.join_all().await.into_iter().find(Result::is_err), None);
-    });
-}
-
-#[test]
-fn a_session_that_is_full_of_keys_refuses_more() {
-    with_session(async |_, session| {
+        let writer = client.advisory("0").acquire().await.unwrap();
         let reader = |key: u32| session.advisory(key.to_string()).shared();
-        let _held = JoinSet::from_iter((0..1_000).map(|key| reader(key).acquire())).join_all().await;
-        for request in [reader(0).no_wait(), reader(0).wait(Duration::from_millis(20)), reader(1_000)] {
-            request.acquire().await.unwrap_err();
+        // Half of the readers have a key of their own, and the others wait for the writer.
+        let readers = JoinSet::from_iter((0..10_000).map(|n| reader(n * (n % 2)).acquire()));
+        while client.describe("0").await.unwrap().value.waiting < 5_000 {}
+        drop(writer);
+        let held = Result::<Vec<_>, _>::from_iter(readers.join_all().await).unwrap();
+        for request in [reader(0).no_wait(), reader(0), reader(2)] {
+            let refused = request.acquire().await.unwrap_err();
+            assert_eq!(refused.limit_kind(), Some(LimitKind::KeysPerSession), "{refused}");
         }
+        drop(held);
+        session.close().await.unwrap();
     });
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use palisade_client::testing::TestCluster;
-use palisade_client::{Client, Listing, Selector, Session, Watch, WatchItem};
+use palisade_client::{Client, Listing, Observed, Selector, Session, Watch, WatchItem};
 
 use crate::support::asking::run;
 use crate::support::{PATIENCE, one_cluster, our_program};
@@ -55,7 +55,7 @@ async fn listing(watch: &mut Watch) -> (Vec<Listing>, usize) {
 fn share_connections(count: u64) {
     with_session(async |client, session| {
         let before = client.link_counts().dials;
-        let mut observer = client.observe("leader").unwrap().start().await.unwrap();
+        let mut observer = client.observe("leader").unwrap().every_change().start().await.unwrap();
         let mut watches: Vec<_> =
             (1..count).map(|n| client.watch(prefix(&format!("{}/", n % 10))).from_now().start()).collect();
         for watch in &mut watches {
@@ -123,6 +123,27 @@ fn a_listing_that_exceeds_the_queue_arrives_whole_with_or_without_other_watches(
             for watch in [&mut half_read, &mut unread, &mut eager] {
                 assert_eq!(changed_key(watch).await, key);
             }
+        }
+    });
+}
+
+/// Small values fit in the observer's queue, and large values overflow it.
+#[test]
+fn a_slow_observer_gets_the_newest_leader() {
+    with_session(async |client, session| {
+        let leadership = session.campaign("leader", [0]).lead().await.unwrap();
+        let start = || client.observe("leader").unwrap().start();
+        let value = |seen: Observed| seen.leader.map(|leader| leader.value[0]);
+        let (mut slow, mut fast) = (start().await.unwrap(), start().await.unwrap());
+        for size in [1, 16_000, 1] {
+            for n in 1..=LARGE as u8 + 1 {
+                leadership.proclaim(vec![n; size]).await.unwrap();
+                while value(fast.next().await.unwrap()) != Some(n) {}
+            }
+            // The observers share a connection, but either can get the last change first.
+            let seen = slow.next().await.unwrap();
+            assert!(seen.coalesced || seen.present == Some(Listing::Lagged), "{seen:?}");
+            assert!(value(seen) >= Some(LARGE as u8));
         }
     });
 }

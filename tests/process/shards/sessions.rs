@@ -43,8 +43,9 @@ fn a_session_has_a_part_in_each_shard_that_it_uses_and_a_close_ends_them_all() {
     let parts =
         || [0, 1, 2, 3].map(|n| client.shard(ShardId(n)).sessions(None, 9).expect("a page").rows.len());
     assert_eq!(parts(), [1, 0, 1, 1]);
+    drop(guards);
     session.close().expect("a close");
-    assert_eq!((parts(), guards.iter().any(|guard| guard.is_valid())), ([0; 4], false));
+    assert_eq!(parts(), [0; 4]);
 
     // A client that does not know the layout would try that shard's port, which may belong to another test.
     let refused = client.shard(ShardId(SHARDS)).status().expect_err("there is none");

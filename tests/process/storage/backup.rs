@@ -164,6 +164,7 @@ fn a_lost_cluster_is_restored_from_one_survivors_directory() {
         let mut watch = new.watch(Selector::prefix("").expect("a prefix")).after(cursor).start();
         let told = watch.next().await;
         assert!(matches!(told, Err(WatchError::ClusterReset)), "{told:?}");
+        drop(guard);
         session.close().await.expect("a close");
         // They are of the old cluster and must not wait for it.
         std::mem::forget((held, closed));

@@ -32,7 +32,7 @@ impl Candidate {
         Candidate { inner: self.inner.on_lost(tell), ..self }
     }
 
-    /// Calls `tell` with the current leader or `None`, and again on every change. See [`crate::Candidate::on_leader`].
+    /// Calls `tell` with the current leader or `None`, and again when it changes. See [`crate::Candidate::on_leader`].
     pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
         Candidate { inner: self.inner.on_leader(tell), ..self }
     }

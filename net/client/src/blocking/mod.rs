@@ -21,8 +21,8 @@
 //! Call [`Client::close`] before the program exits. A program that exits right after it drops its last guard may exit
 //! before the release reaches the cluster.
 //!
-//! If other threads hold guards, call [`Session::shut_down`], which tells those threads to stop and waits for them.
-//! [`Session::shut_down_at_signal`] does this on SIGTERM or SIGINT.
+//! Release your own guards first, because a close waits for every guard. [`Session::shut_down`] tells other threads to
+//! stop without a grace, and [`Session::shut_down_at_signal`] does this on SIGTERM or SIGINT.
 //!
 //! # Forking
 //! A child process created by `fork(2)` does not have the background thread. In the child, every call fails immediately
@@ -245,7 +245,7 @@ impl Session {
         Ok(())
     }
 
-    /// Closes the session and waits for the cluster to confirm. Call it before the program exits.
+    /// Closes the session when its work has ended, and waits for the cluster. Call it before the program exits.
     ///
     /// # Errors
     /// Fails for the same reasons as [`crate::Session::close`].

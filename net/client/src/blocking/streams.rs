@@ -135,6 +135,13 @@ impl Watch {
     }
 }
 
+impl ObserveRequest {
+    /// Reports every change, even to a slow reader. See [`crate::ObserveRequest::every_change`].
+    pub fn every_change(self) -> ObserveRequest {
+        ObserveRequest { inner: self.inner.every_change(), ..self }
+    }
+}
+
 impl Observer {
     /// Returns the position to save for [`ObserveRequest::after`]. See [`crate::Observer::cursor`].
     pub fn cursor(&self) -> Option<&Cursor> {

@@ -79,13 +79,13 @@ impl Client {
     /// Stops this client's candidates, and closes all its sessions as [`crate::Session::close`] does. Await it before
     /// the program exits.
     ///
-    /// The call first waits up to 10 s in total for the work of all sessions and candidates. Afterwards, no clone of
-    /// the client can open a session, but reads and watches still work.
+    /// All sessions share one grace and one signal. After the signal, no clone of the client can open a session, but
+    /// reads and watches still work.
     ///
     /// # Errors
     /// Fails for the same reasons as [`crate::Session::close`].
     pub async fn close(&self) -> Result<(), CallError> {
-        closing::close(&self.shared, Scope::Client, &self.shared.closes_by).await
+        closing::close(&self.shared, Scope::Client, &self.shared.close_began).await
     }
 
     pub(crate) fn of(shared: Arc<Shared>) -> Client {

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use palisade_client_core::{CallId, ClaimId, ClaimResult, SessionHandle};
-use palisade_types::{Class, Fence, HolderInfo, LimitKind, OnDeath, Refusal, Time};
+use palisade_types::{Class, Fence, HolderInfo, OnDeath, Refusal, Time};
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
 
 use super::Driver;
+use super::drain::OpenBlock;
 use super::queues::QueueId;
 use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::state::claim::{End, Report, Reporter, Shown};
@@ -22,20 +23,16 @@ pub(super) struct ClaimEntry {
     pub(super) queue: QueueId,
     /// It counts among the claims that its queue has sent.
     is_in_queue: bool,
-    /// It is a reader that waits for a round of the pacer after its grant.
-    is_paced: bool,
     pub(super) reporter: Reporter,
     /// Its fence, once it is granted.
     pub(super) fence: Option<Fence>,
     /// The call that explains its wait.
     pub(super) explaining: Option<CallId>,
-    is_job: bool,
+    pub(super) is_job: bool,
     is_campaign: bool,
-    pub(super) has_quarantine: bool,
+    has_quarantine: bool,
     /// The cluster has said why the claim must wait.
     was_answered: bool,
-    /// It never took up room in its session.
-    was_refused: bool,
     since: Time,
     /// Its place in [`Driver::limits`], or `FAR`: the end of its wait, and after the grant that of its longest hold.
     limit: Time,
@@ -49,7 +46,7 @@ impl ClaimEntry {
 
     /// Whether this is a job whose work has not begun, given that no block is running for it. A closure that has begun
     /// ends with a result.
-    pub(super) fn is_unused_run(&self) -> bool {
+    fn is_unused_run(&self) -> bool {
         self.is_job
             && (!self.is_granted() || self.reporter.has_unseen_grant() || self.reporter.caller.has_closure)
     }
@@ -74,13 +71,11 @@ impl Driver {
         is_late: bool,
         reporter: Reporter,
     ) {
-        if let Err(refused) = self.admit(session, &reporter.caller) {
-            return reporter.end(End::failed(refused));
+        if let Some(end) = self.refusal_by_close(session, matches!(spec, ClaimSpec::Once(_))) {
+            return reporter.end(end);
         }
         let queue = QueueId::of(session, &spec);
-        if spec.wait() == Wait::No {
-            self.make_room(now, &queue);
-        } else if !self.queues.is_next(&queue, &spec) || !self.make_room(now, &queue) {
+        if spec.wait() != Wait::No && !self.queues.is_next(&queue, &spec) {
             return self.queues.park(now, queue, spec, reporter);
         }
         self.send_claim(now, queue, spec, is_late, reporter);
@@ -104,21 +99,16 @@ impl Driver {
             Wait::Millis(ms) => now + Duration::from_millis(ms.into()) + GRACE,
             Wait::Forever => Time::FAR,
         };
-        let pace = self.queues.pace_of(&queue, &spec, reporter.parked.get().is_some());
         let claim = *reporter.id.get_or_init(|| match spec {
             ClaimSpec::Acquire(spec) => self.router.acquire(now, session, spec),
             ClaimSpec::Place(spec, size) => self.router.acquire_place(now, session, spec, size),
             ClaimSpec::Once(spec) => self.router.once(now, session, spec),
         });
-        let is_paced = self.rooms.get_mut(&session).is_some_and(|room| room.pacer.note_sent(claim, pace));
-        if self.queues.enter(&queue, is_in_queue, is_paced) && self.sessions.contains_key(&session) {
-            self.rooms.entry(session).or_default().extras.insert(claim);
-        }
+        self.queues.enter(&queue, is_in_queue);
         let (fence, explaining, downgrading) = (None, None, None);
         let entry = ClaimEntry {
             queue,
             is_in_queue,
-            is_paced,
             has_quarantine,
             reporter,
             fence,
@@ -126,7 +116,6 @@ impl Driver {
             is_job,
             is_campaign,
             was_answered: false,
-            was_refused: false,
             since: now,
             limit,
             downgrading,
@@ -143,11 +132,6 @@ impl Driver {
         let mut has_ended = false;
         while let Some(&(_, claim)) = self.limits.first().filter(|(at, _)| *at <= now) {
             self.limits.pop_first();
-            // A reader whose time ends before its round starts anyway, because it has its grant.
-            if let Some(fence) = self.pacer_of(claim).and_then(|pacer| pacer.held_back.remove(&claim)) {
-                self.report_grant(claim, fence);
-                continue;
-            }
             let Some(entry) = self.claims.get_mut(&claim) else { continue };
             if entry.is_granted() {
                 entry.reporter.lose(LostReason::MaxHold);
@@ -189,9 +173,6 @@ impl Driver {
         let limit = std::mem::replace(&mut entry.limit, Time::FAR);
         self.limits.remove(&(limit, claim));
         self.router.release(now, claim);
-        if let Some(pacer) = self.pacer_of(claim) {
-            pacer.forget(claim);
-        }
     }
 
     fn end_overheld(&mut self, now: Time, claim: ClaimId) {
@@ -250,7 +231,6 @@ impl Driver {
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.was_answered = true;
             self.queues.note_queued(&entry.queue, place, &holder);
-            self.rooms.entry(entry.queue.session).and_modify(|room| room.pacer.note_queued(claim));
             entry.reporter.queue(place, holder);
             if !entry.is_campaign {
                 self.explanations.add(now, claim);
@@ -261,35 +241,19 @@ impl Driver {
     pub(super) fn claim_granted(&mut self, now: Time, claim: ClaimId, fence: Fence) {
         self.job_answered(now, claim, true);
         let Some(entry) = self.claims.get_mut(&claim) else { return };
-        let Some(room) = self.rooms.get_mut(&entry.queue.session) else {
-            return self.report_grant(claim, fence);
-        };
-        if !entry.is_paced {
-            room.pacer.forget(claim);
-            return self.report_grant(claim, fence);
+        if std::mem::take(&mut entry.is_in_queue) {
+            self.queues.note_granted(&entry.queue, !entry.was_answered);
         }
-        room.pacer.held_back.insert(claim, fence);
-        self.pacing.insert(entry.queue.session);
-        if self.limits.remove(&(entry.limit, claim)) {
-            entry.limit = entry.since + entry.limit.since(entry.since).saturating_sub(GRACE);
-            self.limits.insert((entry.limit, claim));
+        entry.fence = Some(fence.clone());
+        entry.explaining.take().inspect(|call| self.router.drop_call(*call));
+        self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
+        if let Some(part) = self.router.holder(claim) {
+            let _ = entry.reporter.holder.set(part);
         }
-    }
-
-    pub(super) fn report_grant(&mut self, claim: ClaimId, fence: Fence) {
-        if let Some(entry) = self.claims.get_mut(&claim) {
-            if std::mem::take(&mut entry.is_in_queue) {
-                self.queues.note_granted(&entry.queue, !entry.was_answered, entry.is_paced);
-            }
-            entry.fence = Some(fence.clone());
-            entry.explaining.take().inspect(|call| self.router.drop_call(*call));
-            self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
-            if let Some(part) = self.router.holder(claim) {
-                let _ = entry.reporter.holder.set(part);
-            }
-            // Nobody waits any more? Then the claim's abandoning is already on its way to us.
-            entry.reporter.grant((fence, self.router.signature(claim)), self.router.note(claim).cloned());
-        }
+        let block = OpenBlock { key: entry.queue.key.clone(), report: entry.reporter.report() };
+        self.blocks.insert((entry.queue.session, claim), block);
+        // Nobody waits any more? Then the claim's abandoning is already on its way to us.
+        entry.reporter.grant((fence, self.router.signature(claim)), self.router.note(claim).cloned());
     }
 
     /// The cluster is full. A job does not wait for room: the end of its wait would say that it runs elsewhere.
@@ -314,9 +278,6 @@ impl Driver {
 
     pub(super) fn claim_done(&mut self, now: Time, claim: ClaimId, result: ClaimResult) {
         self.job_answered(now, claim, false);
-        if let ClaimResult::Refused(_) = result {
-            self.claims.entry(claim).and_modify(|entry| entry.was_refused = true);
-        }
         let end = match result {
             ClaimResult::Released => End::Released,
             ClaimResult::SlotOver(run) => End::SlotOver(run),
@@ -326,15 +287,6 @@ impl Driver {
                 End::Unanswered
             }
             ClaimResult::TimedOut | ClaimResult::Cancelled => End::failed(AcquireError::TimedOut),
-            ClaimResult::Refused(ref refusal @ Refusal::SessionFull { limit, .. })
-                if refusal.limit_kind() == Some(LimitKind::KeysPerSession)
-                    && self.claims.get(&claim).filter(|entry| !entry.is_granted()).is_some_and(|entry| {
-                        let room = self.rooms.get_mut(&entry.queue.session);
-                        room.is_some_and(|room| room.learn(now, limit as usize, entry.since))
-                    }) =>
-            {
-                End::Displaced
-            }
             ClaimResult::Refused(refusal) => {
                 End::failed(self.refused(refusal, self.claims.get(&claim).map(|entry| entry.queue.session)))
             }
@@ -352,9 +304,6 @@ impl Driver {
         // The router reports the session after its claims, but a holder on another thread may look immediately.
         if let Some(over) = self.sessions.get(&session).filter(|_| ends_session && !reason.spares_session()) {
             over.end(reason.clone());
-            if let Some(draining) = self.drains.get(&session) {
-                draining.send_modify(|drain| drain.over = Some(reason.clone()));
-            }
         }
         let holder = entry.reporter.holder.get().copied();
         self.end_claim(claim, End::failed(CallError::SessionLost(reason.clone())));
@@ -370,13 +319,12 @@ impl Driver {
         if let Some(entry) = self.claims.remove(&claim) {
             self.limits.remove(&(entry.limit, claim));
             entry.explaining.inspect(|call| self.router.drop_call(*call));
+            // A closure runs on after a loss, and quarantine means that no fence would stop the work.
+            if !entry.reporter.caller.has_closure && !entry.has_quarantine {
+                self.end_block(&entry.reporter);
+            }
             entry.reporter.end(end);
-            self.queues.leave(&entry.queue, entry.is_in_queue, entry.is_paced);
-            self.rooms.entry(entry.queue.session).and_modify(|room| {
-                room.pacer.forget(claim);
-                room.note_end(claim, self.queues.open_claims(&entry.queue) > 0, entry.was_refused)
-            });
-            self.note_guard_gone(entry.queue.session, claim);
+            self.queues.leave(&entry.queue, entry.is_in_queue);
         }
     }
 }

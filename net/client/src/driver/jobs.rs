@@ -97,6 +97,7 @@ impl Driver {
     pub(super) fn settle(&mut self, now: Time, claim: ClaimId) {
         let Some(Unsettled { session, .. }) = self.unsettled.remove(&claim) else { return };
         self.router.abandon(now, claim);
+        self.blocks.remove(&(session, claim));
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         entry.unsettled_jobs -= 1;
         if entry.unsettled_jobs == 0 && entry.is_closing() {

@@ -7,12 +7,10 @@ mod explain;
 mod jobs;
 mod leftovers;
 mod notices;
-mod pacer;
 mod queues;
-mod room;
 mod sessions;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::time::Duration;
 
@@ -26,18 +24,18 @@ use tokio::sync::mpsc;
 use crate::errors::error::{CallError, ConnectError, LostReason};
 use crate::settings::config::ClientConfig;
 use crate::state::claim::Report;
-use crate::state::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag, Work, Written};
+use crate::state::command::{Answer, ClientSignal, Command, HolderWrite, Opened, Tag, Work, Written};
 use crate::system::clock;
 use crate::system::random::random;
 use crate::system::throttle::Throttle;
 use crate::transport::links::{Links, Notice};
 use claims::ClaimEntry;
+use drain::{Drain, OpenBlock};
 use explain::Explanations;
 use jobs::{Recording, Unsettled};
 use leftovers::Leftovers;
 use notices::Notices;
 use queues::Queues;
-use room::Room;
 use sessions::SessionEntry;
 
 /// Commands taken in one turn before the router's actions are carried out.
@@ -64,16 +62,12 @@ pub(crate) struct Driver {
     links: Links,
     session_tags: Map<Tag, SessionHandle>,
     sessions: Map<SessionHandle, SessionEntry>,
-    /// The sessions that are being shut down, and how far that is.
-    drains: Map<SessionHandle, DrainSender>,
+    drains: Vec<Drain>,
+    blocks: BTreeMap<(SessionHandle, ClaimId), OpenBlock>,
     claims: Map<ClaimId, ClaimEntry>,
     /// When claims with a limit on their wait end, unless a leader is at work on them; and when longest holds end.
     limits: BTreeSet<(Time, ClaimId)>,
     queues: Queues,
-    /// Only for sessions that have had several claims to one key.
-    rooms: Map<SessionHandle, Room>,
-    /// The sessions whose readers are starting in rounds.
-    pacing: BTreeSet<SessionHandle>,
     leftovers: Leftovers,
     unsettled: Map<ClaimId, Unsettled>,
     recordings: Map<WriteId, Recording>,
@@ -87,8 +81,7 @@ pub(crate) struct Driver {
     notices: Notices,
     conflict_lines: Throttle,
     loss_lines: Throttle,
-    /// No further session may be opened.
-    is_closed: bool,
+    client_signal: ClientSignal,
     /// Nobody holds a handle any more.
     alone: bool,
 }
@@ -99,6 +92,7 @@ impl Driver {
         side_links: SideLinks,
         orders: mpsc::UnboundedReceiver<Command>,
         links: Links,
+        client_signal: ClientSignal,
     ) -> Result<Driver, ConnectError> {
         let mut router = Router::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())?;
         router.allow_side_links(side_links);
@@ -110,7 +104,8 @@ impl Driver {
             links,
             session_tags: Map::default(),
             sessions: Map::default(),
-            drains: Map::default(),
+            drains: Vec::new(),
+            blocks: BTreeMap::new(),
             claims: Map::default(),
             limits: BTreeSet::new(),
             explanations: Explanations::new(config.parent_owners.clone()),
@@ -120,13 +115,11 @@ impl Driver {
             conflict_lines: Throttle::default(),
             loss_lines: Throttle::default(),
             queues: Queues::default(),
-            rooms: Map::default(),
-            pacing: BTreeSet::new(),
             leftovers: Leftovers::default(),
             unsettled: Map::default(),
             recordings: Map::default(),
             renewal_warnings: BTreeSet::new(),
-            is_closed: false,
+            client_signal,
             alone: false,
         })
     }
@@ -152,8 +145,8 @@ impl Driver {
     async fn turn(&mut self) -> io::Result<()> {
         let limit = self.limits.first().map_or(Time::FAR, |(at, _)| *at).min(self.explanations.next());
         let warning = self.renewal_warnings.first().map_or(Time::FAR, |(at, _)| *at);
-        let limit = limit.min(warning).min(self.queues.next_deadline()).min(self.next_stall());
-        let limit = limit.min(self.next_round_tick());
+        let limit = limit.min(warning).min(self.queues.next_deadline());
+        let limit = self.drains.iter().map(Drain::next_step).fold(limit, Time::min);
         let expiry = self.router.next_expiry();
         let first = tokio::select! {
             biased;
@@ -176,7 +169,7 @@ impl Driver {
         if self.end_unserved_claims(now) | self.explain_waits(now) {
             self.poll(now);
         }
-        while self.advance_rounds(now)
+        while self.advance_drains(now)
             | self.advance_queues(now)
             | self.leftovers.advance(&mut self.router, now)
         {
@@ -193,24 +186,23 @@ impl Driver {
                 self.open(now, spec, SessionEntry::new(tag, lease, lost, reply));
             }
             Command::Reconnect => self.links.ids().for_each(|link| self.router.reconnect(now, link)),
-            Command::Close { tag, reply } => self.close(now, tag, reply),
-            Command::Stop { scope, spares_locks, reply } => {
-                let _ = reply.send(self.stop_all(now, scope, spares_locks));
-            }
-            Command::LetExpire { scope, reply } => {
-                self.let_all_expire(now, scope);
-                let _ = reply.send(());
-            }
+            Command::Close(tag) => self.close(now, tag, None),
+            Command::Drain(plan, reply) => self.drain(now, plan, reply),
             Command::AwaitLeftovers(reply) => self.leftovers.waiters.push(reply),
             Command::FinishRun { claim, result, reply } => self.finish_run(now, &claim, result, reply),
-            Command::Drain { tag, reply } => self.drain(now, tag, reply),
             Command::Acquire { session, spec, is_late, reporter } => {
                 self.acquire(now, session, spec, is_late, reporter)
             }
-            Command::Release(claim) => self.release(now, &claim),
+            Command::Release(claim) => {
+                self.release(now, &claim);
+                self.end_block(&claim);
+            }
             Command::LimitHold(claim, until) => self.limit_hold(&claim, until),
             Command::Downgrade { claim, reply } => self.downgrade(now, &claim, reply),
-            Command::Abandon(claim) => self.abandon(now, &claim),
+            Command::Abandon(claim) => {
+                self.abandon(now, &claim);
+                self.end_block(&claim);
+            }
             Command::Begin(tag, work) => {
                 if let Some((number, waiter)) = self.begin(now, work) {
                     self.work_tags.insert(tag, number);
@@ -247,13 +239,9 @@ impl Driver {
             Work::Greet { shard, request, reply } => {
                 return Some((self.router.greet(now, shard, *request).0, Waiter::Greeting(reply)));
             }
-            // A session that shuts down may still save its progress.
             Work::GuardedWrite { session, write, reply } => {
                 let write = self.router.write(now, session, WriteSpec::Guarded(write));
                 return Some((write.0, Waiter::GuardedWrite(session, reply)));
-            }
-            Work::Write { session, reply, .. } if self.drains.contains_key(&session) => {
-                (Err(CallError::SessionLost(LostReason::ShuttingDown)), reply)
             }
             Work::Write { session, spec, reply } => {
                 (Ok((self.router.write(now, session, spec), session)), reply)
@@ -272,14 +260,9 @@ impl Driver {
         report: &Report,
         what: HolderWrite,
     ) -> Result<(WriteId, SessionHandle), CallError> {
-        let lost = || CallError::SessionLost(LostReason::Closed);
-        let (claim, entry) = self.claim_of(report).ok_or_else(lost)?;
+        let (claim, entry) = self.claim_of(report).ok_or(CallError::SessionLost(LostReason::Closed))?;
         let session = entry.queue.session;
         let write = match what {
-            // A holder whose session shuts down may still save its progress, but no longer speaks as a leader.
-            HolderWrite::Proclaim(_) if report.lapse().is_some() || self.drains.contains_key(&session) => {
-                return Err(lost());
-            }
             HolderWrite::Proclaim(value) => self.router.proclaim(now, claim, value),
             HolderWrite::Note { value, release } => self.router.set_note(now, claim, value, release),
         };

@@ -6,19 +6,16 @@ use std::collections::{BTreeSet, HashMap};
 use foldhash::fast::RandomState;
 use palisade_client_core::SessionHandle;
 use palisade_types::{HolderInfo, Key, Mode, Name, Time};
-use palisade_wire::Wait;
 
-use super::pacer::Pace;
 use super::{Driver, Map};
-use crate::errors::error::{AcquireError, CallError, LostReason};
+use crate::errors::error::AcquireError;
 use crate::state::caller::Caller;
 use crate::state::claim::{End, Report, Reporter};
 use crate::state::command::{ClaimSpec, time_of, wait_of};
-use crate::system::clock;
 
 /// With two claims in the cluster's queue, the key passes on without waiting for this client.
 const SENT_EXCLUSIVE: u32 = 2;
-/// A pool can grant several claims together. So many readers of a key also start without the pacer.
+/// A pool can grant several claims together.
 const SENT_PLACES: u32 = 16;
 /// That limit grows to this while no claim has to wait, so that a free key is not slowed down.
 const SENT_PLACES_MAX: u32 = 256;
@@ -46,12 +43,8 @@ impl QueueId {
 struct Queue {
     /// The claims that the router has, and that are not granted yet.
     sent: u32,
-    /// The readers among those that start in a round of the pacer.
-    paced: u32,
     /// All claims that the router has.
     open: u32,
-    /// It is among the queues that wait for room in their session.
-    is_starved: bool,
     /// How many claims in a row were granted without waiting.
     prompt_grants: u32,
     parked: BTreeSet<u64>,
@@ -60,15 +53,13 @@ struct Queue {
 }
 
 impl Queue {
-    fn window(&self) -> u32 {
-        SENT_PLACES.saturating_add(self.prompt_grants).min(SENT_PLACES_MAX)
-    }
-
     fn has_room_for(&self, spec: &ClaimSpec) -> bool {
         match spec {
             // Writers of other clients would overtake the readers that are kept back.
             ClaimSpec::Acquire(it) if it.mode == Mode::Shared => true,
-            ClaimSpec::Place(..) => self.sent < self.window(),
+            ClaimSpec::Place(..) => {
+                self.sent < SENT_PLACES.saturating_add(self.prompt_grants).min(SENT_PLACES_MAX)
+            }
             _ => self.sent < SENT_EXCLUSIVE,
         }
     }
@@ -90,8 +81,6 @@ pub(super) struct Queues {
     deadlines: BTreeSet<(Time, u64)>,
     /// Queues that may have room for a parked caller.
     ready: Vec<QueueId>,
-    /// The sessions that may have starved queues.
-    crowded: BTreeSet<SessionHandle>,
 }
 
 impl Queues {
@@ -99,37 +88,16 @@ impl Queues {
         self.deadlines.first().map_or(Time::FAR, |(at, _)| *at)
     }
 
-    pub(super) fn open_claims(&self, id: &QueueId) -> u32 {
-        self.all.get(id).map_or(0, |queue| queue.open)
-    }
-
     /// Whether the other callers of its key allow a new claim to be sent.
     pub(super) fn is_next(&self, id: &QueueId, spec: &ClaimSpec) -> bool {
         self.all.get(id).is_none_or(|queue| queue.parked.is_empty() && queue.has_room_for(spec))
     }
 
-    /// Call this before [`Queues::enter`]. A reader that was parked is a part of a crowd, even if few claims wait now.
-    pub(super) fn pace_of(&self, id: &QueueId, spec: &ClaimSpec, was_parked: bool) -> Pace {
-        let Some(queue) = self.all.get(id).filter(|queue| queue.open > 0) else { return Pace::NewKey };
-        let is_reader = matches!(spec, ClaimSpec::Acquire(it) if it.mode == Mode::Shared);
-        if !is_reader || spec.wait() == Wait::No {
-            Pace::Ignored
-        } else if was_parked || queue.sent - queue.paced >= queue.window() {
-            Pace::Paced
-        } else if queue.sent > 0 && queue.prompt_grants == 0 {
-            Pace::Early
-        } else {
-            Pace::Ignored
-        }
-    }
-
-    /// Counts a claim that is being sent, and returns whether its key has other claims.
-    pub(super) fn enter(&mut self, id: &QueueId, waits: bool, is_paced: bool) -> bool {
+    /// Counts a claim that is being sent.
+    pub(super) fn enter(&mut self, id: &QueueId, waits: bool) {
         let queue = self.all.entry(id.clone()).or_default();
         queue.sent += u32::from(waits);
-        queue.paced += u32::from(is_paced);
         queue.open += 1;
-        queue.open > 1
     }
 
     pub(super) fn park(&mut self, now: Time, id: QueueId, spec: ClaimSpec, reporter: Reporter) {
@@ -147,12 +115,11 @@ impl Queues {
         self.parked.insert(number, Parked { queue: id, spec, reporter, deadline });
     }
 
-    pub(super) fn note_granted(&mut self, id: &QueueId, is_prompt: bool, is_paced: bool) {
+    pub(super) fn note_granted(&mut self, id: &QueueId, is_prompt: bool) {
         let Some(queue) = self.all.get_mut(id) else { return };
         queue.sent -= 1;
-        queue.paced -= u32::from(is_paced);
         if is_prompt {
-            queue.prompt_grants = queue.prompt_grants.saturating_add(u32::from(!is_paced));
+            queue.prompt_grants = queue.prompt_grants.saturating_add(1);
             queue.last_queued = None;
         }
         if !queue.parked.is_empty() {
@@ -161,10 +128,9 @@ impl Queues {
     }
 
     /// A claim that was sent has ended.
-    pub(super) fn leave(&mut self, id: &QueueId, was_waiting: bool, is_paced: bool) {
+    pub(super) fn leave(&mut self, id: &QueueId, was_waiting: bool) {
         let Some((id, mut queue)) = self.all.remove_entry(id) else { return };
         queue.sent -= u32::from(was_waiting);
-        queue.paced -= u32::from(was_waiting && is_paced);
         queue.open -= 1;
         if !queue.parked.is_empty() {
             self.ready.push(id.clone());
@@ -196,14 +162,6 @@ impl Queues {
         report.parked.get().and_then(|number| self.unpark(*number));
     }
 
-    pub(super) fn fail_parked(&mut self, id: &QueueId, reason: &LostReason) {
-        while let Some(first) = self.all.get(id).and_then(|queue| queue.parked.first().copied())
-            && let Some(Parked { reporter, .. }) = self.unpark(first)
-        {
-            reporter.end(End::failed(CallError::SessionLost(reason.clone())));
-        }
-    }
-
     fn unpark(&mut self, number: u64) -> Option<Parked> {
         let parked = self.parked.remove(&number)?;
         self.deadlines.remove(&(parked.deadline, number));
@@ -218,12 +176,12 @@ impl Queues {
     }
 
     /// The next caller that the other callers of its key allow to be sent.
-    fn next_to_send(&mut self) -> Option<(QueueId, u64)> {
+    fn next_to_send(&mut self) -> Option<Parked> {
         loop {
             let id = self.ready.pop()?;
             let Some(queue) = self.all.get_mut(&id) else { continue };
             match queue.parked.first() {
-                Some(&first) if queue.has_room_for(&self.parked[&first].spec) => return Some((id, first)),
+                Some(&first) if queue.has_room_for(&self.parked[&first].spec) => return self.unpark(first),
                 None if queue.open == 0 => _ = self.all.remove(&id),
                 _ => {}
             }
@@ -232,12 +190,6 @@ impl Queues {
 }
 
 impl Driver {
-    /// When a caller that waits for room gives up.
-    pub(super) fn next_stall(&self) -> Time {
-        let ends = self.queues.crowded.iter().filter_map(|session| self.rooms.get(session)?.gives_up);
-        ends.filter(|end| *end > clock::now()).min().unwrap_or(Time::FAR)
-    }
-
     /// Ends the parked waits that have timed out, and sends those whose turn has come. Returns whether any was sent.
     pub(super) fn advance_queues(&mut self, now: Time) -> bool {
         while let Some(Parked { queue, reporter, .. }) = self.queues.next_overdue(now) {
@@ -248,24 +200,10 @@ impl Driver {
             });
             reporter.end(if is_held { End::failed(AcquireError::TimedOut) } else { End::Unanswered });
         }
-        // Room also appears without an event, when the cluster confirms a release that nobody waits for.
-        for session in std::mem::take(&mut self.queues.crowded) {
-            if self.wake_one(session) {
-                self.queues.crowded.insert(session);
-            }
-        }
         let mut has_sent = false;
-        while let Some((id, first)) = self.queues.next_to_send() {
-            let admission = self.admit(id.session, &self.queues.parked[&first].reporter.caller);
-            if admission.is_ok() && !self.make_room(now, &id) {
-                self.starve(id);
-                continue;
-            }
-            let Some(Parked { queue, mut spec, reporter, deadline }) = self.queues.unpark(first) else {
-                continue;
-            };
-            if let Err(refused) = admission {
-                reporter.end(End::failed(refused));
+        while let Some(Parked { queue, mut spec, reporter, deadline }) = self.queues.next_to_send() {
+            if let Some(end) = self.refusal_by_close(queue.session, matches!(spec, ClaimSpec::Once(_))) {
+                reporter.end(end);
                 continue;
             }
             // Rounding up keeps it a claim that waits.
@@ -274,31 +212,5 @@ impl Driver {
             has_sent = true;
         }
         has_sent
-    }
-
-    fn starve(&mut self, id: QueueId) {
-        if self.queues.all.get_mut(&id).is_some_and(|queue| !std::mem::replace(&mut queue.is_starved, true)) {
-            self.queues.crowded.insert(id.session);
-            let starved = &mut self.rooms.entry(id.session).or_default().starved;
-            // An extra is also woken by the other claims to its key, but a first claim only from here.
-            if self.queues.open_claims(&id) == 0 { starved.push_front(id) } else { starved.push_back(id) }
-        }
-    }
-
-    /// Lets one starved caller try again. Returns `false` if there is none.
-    fn wake_one(&mut self, session: SessionHandle) -> bool {
-        while let Some(id) = self.rooms.get_mut(&session).and_then(|room| room.starved.pop_front()) {
-            let Some(queue) = self.queues.all.get_mut(&id) else { continue };
-            queue.is_starved = false;
-            if queue.parked.first().is_some_and(|first| queue.has_room_for(&self.queues.parked[first].spec)) {
-                self.queues.ready.push(id);
-                return true;
-            }
-        }
-        false
-    }
-
-    pub(super) fn wake_starved(&mut self, session: SessionHandle) {
-        while self.wake_one(session) {}
     }
 }

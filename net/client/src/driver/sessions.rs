@@ -18,10 +18,6 @@ pub(super) struct SessionEntry {
     opening: Option<Answer<Opened>>,
     /// Once the session is to be closed: the callers that wait for the confirmation.
     closing: Option<Vec<Answer<()>>>,
-    /// Why the session makes no new claims.
-    pub(super) stopping: Option<LostReason>,
-    /// The session is stopping, and no longer makes an exception for the locks that a job may need.
-    pub(super) refuses_locks: bool,
     pub(super) unsettled_jobs: usize,
     /// It holds a lock with quarantine whose work the client has dropped.
     pub(super) has_interrupted_work: bool,
@@ -39,8 +35,6 @@ impl SessionEntry {
             lost,
             opening: Some(reply),
             closing: None,
-            stopping: None,
-            refuses_locks: false,
             unsettled_jobs: 0,
             has_interrupted_work: false,
             warn_at: Time::FAR,
@@ -79,7 +73,7 @@ impl SessionEntry {
 
 impl Driver {
     pub(super) fn open(&mut self, now: Time, spec: SessionSpec, entry: SessionEntry) {
-        if self.is_closed {
+        if self.client_signal.initialized() {
             return drop(
                 entry.opening.map(|reply| reply.send(Err(CallError::SessionLost(LostReason::Closed)))),
             );
@@ -91,6 +85,7 @@ impl Driver {
         self.sessions.insert(handle, entry);
     }
 
+    /// The session must have no open block.
     pub(super) fn close(&mut self, now: Time, tag: Tag, reply: Option<Answer<()>>) {
         let Some(&handle) = self.session_tags.get(&tag) else {
             self.leftovers.sessions.remove(&tag).inspect(|lapsed| self.router.close_session(now, *lapsed));
@@ -99,8 +94,6 @@ impl Driver {
             }
             return;
         };
-        self.stop(now, handle, &LostReason::Closed);
-        self.settle_grants(now, handle);
         let Some(entry) = self.sessions.get_mut(&handle) else { return };
         entry.end(LostReason::Closed);
         entry.closing.get_or_insert_default().extend(reply);
@@ -183,8 +176,6 @@ impl Driver {
     pub(super) fn session_over(&mut self, handle: SessionHandle, reason: LostReason) {
         let Some(mut entry) = self.sessions.remove(&handle) else { return };
         self.session_tags.remove(&entry.tag);
-        self.wake_starved(handle);
-        self.rooms.remove(&handle);
         self.renewal_warnings.remove(&(entry.warn_at, handle));
         entry.end(reason.clone());
         if let Some(reply) = entry.opening.take() {
@@ -199,9 +190,6 @@ impl Driver {
                 LostReason::Closed => Ok(()),
                 other => Err(CallError::SessionLost(other.clone())),
             });
-        }
-        if let Some(left) = self.drains.remove(&handle) {
-            left.send_modify(|drain| drain.over = Some(reason.clone()));
         }
     }
 }

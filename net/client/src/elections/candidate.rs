@@ -17,9 +17,8 @@ use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::errors::work_error::boxed_method;
 use crate::locks::block::{Block, on_thread};
 use crate::locks::take_over::fence_at_method;
-use crate::sessions::closing::{STOP_WITHIN, await_blocks};
+use crate::sessions::closing;
 use crate::sessions::session::{Session, SessionBuilder};
-use crate::state::command::Scope;
 use crate::system::clock;
 use crate::takeover::fence_at::FenceAt;
 use crate::watch::WatchError;
@@ -28,6 +27,8 @@ use crate::watch::WatchError;
 const TERM_PAUSE: Duration = Duration::from_millis(25);
 /// How long work may take to clean up and return its error, after an outage has failed one of its calls.
 const CLEANUP_TIME: Duration = Duration::from_secs(10);
+/// How long the leadership of a canceled candidate is renewed while its work stops.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 type OnLeader = Box<dyn FnMut(Option<&Leader>) + Send>;
 
@@ -160,8 +161,9 @@ impl Candidate {
         Candidate { on_lost: Some(Box::new(tell)), ..self }
     }
 
-    /// Calls `tell` with the current leader or `None`, and again on every change. The callback runs on a separate
-    /// thread. A panic in the callback is logged, and the candidate continues.
+    /// Calls `tell` with the current leader or `None`, and again when that changes. The callback runs on a separate
+    /// thread, and a slow callback skips to the newest state. A panic in the callback is logged, and the candidate
+    /// continues.
     pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
         Candidate { on_leader: Some(Box::new(tell)), ..self }
     }
@@ -270,7 +272,7 @@ impl Candidate {
         let canceller = self.canceller();
         let pass_on = async {
             canceller.ended().await;
-            leadership.guard.report().ask_to_stop(LostReason::ShuttingDown);
+            leadership.guard.report().lose(LostReason::ShuttingDown);
             std::future::pending().await
         };
         let worked = tokio::select! {
@@ -286,12 +288,11 @@ impl Candidate {
     fn begin_term(&self, leadership: &Leadership) -> (Block, JoinSet<()>) {
         let (block, mut watcher) = (Block::open(slice::from_ref(&leadership.guard)), JoinSet::new());
         let (shared, canceller) = (Arc::clone(&self.sessions.shared), self.canceller());
-        let scope = Scope::Session(leadership.handle().tag);
+        let scope = leadership.handle().scope();
         let _inside = self.sessions.shared.runtime.enter();
         watcher.spawn(async move {
             canceller.ended().await;
-            shared.blocks.ask_to_stop(scope, &LostReason::ShuttingDown);
-            let _ = await_blocks(&shared, scope, STOP_WITHIN).await;
+            let _ = closing::stop(&shared, scope, STOP_WITHIN).await;
         });
         (block, watcher)
     }
@@ -304,7 +305,7 @@ impl Candidate {
         }
         tokio::select! {
             biased;
-            () = shared.closed() => Err(Ok(())),
+            _ = shared.signal.wait() => Err(Ok(())),
             () = canceller.ended() => {
                 Err(canceller.0.borrow().clone().unwrap_or(Ok(())).map_err(LeadError::Observe))
             }
@@ -340,6 +341,7 @@ impl Candidate {
         };
         let mut request = self.session.insert(session).campaign(&self.election, &self.value[..]);
         (request.0.max_hold, request.0.fence_at) = (self.max_hold, self.fence_at.clone());
+        request.0.has_closure = true;
         request.lead().await
     }
 
@@ -348,7 +350,7 @@ impl Candidate {
         let is_recent = |at: Time| Some(at) >= self.term_began && clock::now().since(at) < CLEANUP_TIME;
         let met_outage = self.sessions.shared.diagnosis.last_outage().is_some_and(is_recent);
         let was_cancelled = self.canceller.0.borrow().is_some();
-        let lost = block.end().or(leadership.guard.release_after_work().await);
+        let lost = block.reason_to_stop().or(leadership.guard.release_after_work().await);
         // Canceling and closing are not losses.
         let lost = lost.filter(|it| !it.is_close());
         Term { lost, met_outage, was_cancelled }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
@@ -10,6 +10,7 @@ use futures_util::stream::{FusedStream, Stream};
 use palisade_client_core as core;
 pub use palisade_client_core::{NotAnElection, Observed};
 use palisade_types::{Cursor, Diagnostic, Explain, NameError, Selector};
+use tokio::task::coop::unconstrained;
 
 use crate::cluster::client::Client;
 use crate::watch::{Watch, WatchError, WatchRequest};
@@ -56,7 +57,7 @@ impl Client {
     /// # Errors
     /// Returns a [`NameError`] if `election` is not a valid name.
     pub fn observe(&self, election: &str) -> Result<ObserveRequest, NameError> {
-        Ok(ObserveRequest { watch: self.watch(Selector::key(election)?) })
+        Ok(ObserveRequest { watch: self.watch(Selector::key(election)?), skips_changes: true })
     }
 }
 
@@ -65,25 +66,41 @@ impl Client {
 #[derive(Debug)]
 pub struct ObserveRequest {
     watch: WatchRequest,
+    skips_changes: bool,
 }
 
 impl ObserveRequest {
-    /// Resumes after a saved [`Observer::cursor`] instead of starting with the current state. Use it to continue
-    /// after a restart.
+    /// Reports every change in order, even to a slow reader. Use it to record the history of an election.
+    pub fn every_change(self) -> ObserveRequest {
+        ObserveRequest { skips_changes: false, ..self }
+    }
+
+    /// Reports [every change](ObserveRequest::every_change) after a saved [`Observer::cursor`], instead of starting
+    /// with the current state. Use it to continue after a restart.
     pub fn after(self, cursor: Cursor) -> ObserveRequest {
-        ObserveRequest { watch: self.watch.after(cursor) }
+        ObserveRequest { watch: self.watch.after(cursor), skips_changes: false }
     }
 
     /// Starts the observer, and returns without waiting for the cluster. Write `start().await?` to also wait until the
     /// observer has [started](Observer::started).
     pub fn start(self) -> Observer {
-        Observer { watch: self.watch.start(), seen: core::Observer::new(), over: None, is_terminated: false }
+        let ObserveRequest { watch, skips_changes } = self;
+        Observer {
+            watch: watch.start(),
+            skips_changes,
+            seen: core::Observer::new(),
+            over: None,
+            is_terminated: false,
+        }
     }
 }
 
 /// A stream of an election's leaders, for clients that need to know where to send work.
 ///
-/// The stream yields the current leader or vacancy, and then every change in order, with the leader's fence and value.
+/// The stream yields the current leader or vacancy, and then each new state, with the leader's fence and value. If you
+/// read more slowly than the election changes, you get the newest state, unless you have asked for
+/// [every change](ObserveRequest::every_change).
+///
 /// The election is vacant until the next candidate has accepted its turn. Like a [`Watch`], an observer
 /// reconnects automatically, and reports when changes were skipped or may have been missed. Dropping the observer stops
 /// it. As a [`Stream`], an observer ends after its first error.
@@ -103,6 +120,7 @@ impl ObserveRequest {
 /// ```
 pub struct Observer {
     watch: Watch,
+    skips_changes: bool,
     seen: core::Observer,
     over: Option<ObserveError>,
     /// The `Stream` has yielded an error.
@@ -118,7 +136,7 @@ impl Observer {
         Ok(self.watch.started().await?)
     }
 
-    /// Waits for the next item: first the current state, then each change. This method is cancel safe: dropping the
+    /// Waits for the next item: first the current state, then a newer one. This method is cancel safe: dropping the
     /// future loses no items.
     ///
     /// # Errors
@@ -128,6 +146,28 @@ impl Observer {
     }
 
     fn poll_observed(&mut self, context: &mut Context<'_>) -> Poll<Result<Observed, ObserveError>> {
+        if !self.skips_changes {
+            return self.poll_change(context);
+        }
+        self.watch.skip_backlog();
+        let mut newest = None::<Observed>;
+        loop {
+            // If the task's budget ended this loop, the result would be an old state.
+            match pin!(unconstrained(poll_fn(|context| self.poll_change(context)))).poll(context) {
+                Poll::Ready(Ok(told)) => {
+                    newest = Some(match newest {
+                        Some(skipped) => {
+                            Observed { coalesced: true, present: told.present.or(skipped.present), ..told }
+                        }
+                        None => told,
+                    });
+                }
+                end => return newest.map_or(end, |newest| Poll::Ready(Ok(newest))),
+            }
+        }
+    }
+
+    fn poll_change(&mut self, context: &mut Context<'_>) -> Poll<Result<Observed, ObserveError>> {
         loop {
             if let Some(told) = self.seen.poll() {
                 return Poll::Ready(Ok(told));

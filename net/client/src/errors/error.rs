@@ -160,8 +160,8 @@ pub enum CallError {
     /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates. This error is
     /// final. It does not end any session, and a request that was sent earlier may have taken effect.
     Authentication(AuthenticationError),
-    /// Closing gave up on work that did not stop in time. Nothing was released, and nothing is renewed any more. The
-    /// client completes the close when the work ends.
+    /// Closing gave up on work or guards that did not end in time. Nothing was released, and nothing is renewed any
+    /// more. The client completes the close when the work ends.
     StillRunning {
         /// The keys of that work.
         keys: Vec<String>,

@@ -16,11 +16,10 @@ use crate::jobs::outage::Outage;
 use crate::jobs::schedule::Schedule;
 use crate::jobs::updates;
 use crate::locks::block::{Block, OnDrop, on_thread};
-use crate::locks::guard::Guard;
+use crate::locks::guard::{Guard, unless_signalled};
 use crate::locks::lock::{Claimed, Queued, Request, check_max_hold, waiting_methods};
 use crate::locks::notes::as_loss;
 use crate::locks::take_over::fence_at_method;
-use crate::sessions::closing::{STOP_WITHIN, time_for_jobs};
 use crate::sessions::session::Session;
 use crate::sessions::source::Source;
 use crate::state::command::{ClaimSpec, Command, RunResult, time_of, wait_of};
@@ -203,21 +202,6 @@ impl JobRequest {
     /// immediately if the cluster is at capacity or the job [is paused](AcquireError::is_paused). Also fails for the
     /// same reasons as [`crate::FencedRequest::acquire`].
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
-        let source = self.0.source.clone();
-        let (shared, began) = (source.shared(), source.shared().next_tag());
-        let turn = self.await_turn().await;
-        if let Err(AcquireError::Call(error @ CallError::SessionLost(reason))) = &turn {
-            let _failure = OnDrop(Some(|| shared.note_failure(began, error)));
-            // While this caller is kept waiting, a job that ends cannot have depended on it, and need not run again.
-            if reason.is_close() && !shared.blocks.is_inside_job() {
-                let closes_by = source.closes_by().unwrap_or(clock::now() + STOP_WITHIN);
-                shared.runtime.timeout(time_for_jobs(closes_by), shared.blocks.stopping_jobs_ended()).await;
-            }
-        }
-        turn
-    }
-
-    async fn await_turn(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest(mut request, mut slot) = self;
         check_max_hold(request.max_hold)?;
         request.fence_at.iter().try_for_each(FenceAt::check)?;
@@ -253,7 +237,6 @@ impl JobRequest {
             let last = match claimed {
                 Claimed::Granted(mut guard) => {
                     guard.limit_hold(request.max_hold);
-                    guard.report().run_began.get_or_init(|| guard.handle().shared.next_tag().0);
                     schedule.iter().for_each(|it| updates::announce(source.shared(), &spec.key, it));
                     let run = Run { guard, slot: spec.slot, may_repeat: most.get() > 1 };
                     return Ok(Turn::Run(run.taken_over(&request.fence_at).await?));
@@ -324,18 +307,12 @@ impl Run {
     /// Returns [`CallError::SessionLost`] if the lock was lost before the cluster confirmed the result. The slot may
     /// then run again.
     ///
-    /// A success also fails, and is recorded as [stopped](Run::stopped), if a close has failed a call during the run.
+    /// After the signal of a [close](Session::close), the call also fails, and records the run as
+    /// [stopped](Run::stopped).
     pub fn finish(self, status: u8) -> impl Future<Output = Result<(), CallError>> {
-        let session = self.handle();
-        let is_cut_short =
-            self.report().run_began.get().is_some_and(|at| session.shared.blocks.has_cut_since(*at));
-        let close = session.lost_now().filter(|reason| status == 0 && is_cut_short && reason.is_close());
-        let result = match close {
-            Some(_) => RunResult { status: 1, stopped: self.may_repeat },
-            None => RunResult { status, stopped: false },
-        };
-        let recorded = record(&self, result);
-        async move { recorded.await.and(close.map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))) }
+        let signal = self.signal();
+        let recorded = record(&self, result_of(status, signal.is_some(), self.may_repeat));
+        async move { unless_signalled(signal, recorded.await) }
     }
 
     /// Records the exit status of a run that was stopped from outside, for example by a host shutdown, and releases the
@@ -371,6 +348,11 @@ impl Run {
     }
 }
 
+/// Work that ends after the signal of a close may be half done, whatever its status is.
+fn result_of(status: u8, is_signalled: bool, may_repeat: bool) -> RunResult {
+    RunResult { status: status.max(is_signalled.into()), stopped: is_signalled && may_repeat }
+}
+
 /// Hands the result to the driver immediately. The future only waits for the confirmation.
 fn record(guard: &Guard, result: RunResult) -> impl Future<Output = Result<(), CallError>> + use<> {
     let ((reply, answer), session) = (oneshot::channel(), guard.handle().clone());
@@ -397,7 +379,7 @@ pub(crate) struct Running<'a> {
 
 impl<'a> Running<'a> {
     pub(crate) fn begin<E>(guard: &'a Guard, may_repeat: bool) -> Result<Running<'a>, OnceError<E>> {
-        let block = Block::open_as(slice::from_ref(guard), true);
+        let block = Block::open(slice::from_ref(guard));
         match block.reason_to_stop() {
             Some(reason) => Err(OnceError::Lost(reason)),
             None => Ok(Running { block, guard, may_repeat, has_result: false }),
@@ -409,17 +391,13 @@ impl<'a> Running<'a> {
         result: Result<T, E>,
     ) -> impl Future<Output = Result<Once<T>, OnceError<E>>> + use<T, E> {
         self.has_result = true;
-        let result = match (result, self.block.interruption().filter(LostReason::is_close)) {
-            (Ok(_), Some(reason)) => Err(OnceError::Lost(reason)),
-            (result, _) => result.map_err(OnceError::Failed),
-        };
-        let report = self.guard.report();
-        let is_closing = report.is_stopping() || report.lapse().is_some_and(|reason| reason.is_close());
-        let stopped = result.is_err() && self.may_repeat && is_closing;
-        let recorded = record(self.guard, RunResult { status: result.is_err().into(), stopped });
+        let signal = self.guard.signal();
+        let recorded =
+            record(self.guard, result_of(result.is_err().into(), signal.is_some(), self.may_repeat));
         async move {
             let recorded = recorded.await;
-            let value = result?;
+            let value = result.map_err(OnceError::Failed)?;
+            signal.map_or(Ok(()), |reason| Err(OnceError::Lost(reason)))?;
             match recorded {
                 Ok(()) => Ok(Once::Ran(value)),
                 Err(CallError::SessionLost(LostReason::MaxHold)) => Err(OnceError::Lost(LostReason::MaxHold)),
@@ -469,7 +447,7 @@ pub enum OnceError<E> {
     /// The work ran, and returned this error. To keep its sources, use [`OnceError::boxed`].
     Failed(E),
     /// The lock was lost while the work ran, so the work was dropped. Also reports blocking work that exceeded
-    /// [`JobRequest::max_hold`], or that returned after it had seen its session close.
+    /// [`JobRequest::max_hold`], or that returned after the signal of a close.
     Lost(LostReason),
     /// The work succeeded, but the cluster did not confirm the result. The slot may run again.
     NotRecorded(CallError),

@@ -16,9 +16,8 @@ fn update(key: Key, change: JobChange) -> CallRequest {
     CallRequest::UpdateJob(Box::new(JobUpdate { key, change }))
 }
 
-/// A failure must not affect any running job, not even if a close causes it.
 async fn call(shared: &Shared, request: CallRequest) -> Result<Reply, CallError> {
-    shared.ask_aside(|reply| Work::Call { shard: None, request: Box::new(request), reply }).await
+    shared.ask(|reply| Work::Call { shard: None, request: Box::new(request), reply }).await
 }
 
 /// Stores a schedule in the background. The request is on its way before the result of the run can be.

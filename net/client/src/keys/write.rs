@@ -7,7 +7,7 @@ use palisade_types::write::{self, Change, InvalidWrite, Write};
 use palisade_types::{Diagnostic, Explain, Fence, Refusal, Revision, Value, explain};
 
 use crate::cluster::client::Client;
-use crate::errors::error::{CallError, LostReason};
+use crate::errors::error::CallError;
 use crate::locks::guard::Guard;
 use crate::sessions::session::{Handle, Session};
 use crate::state::command::Work;
@@ -259,12 +259,9 @@ impl Guard {
     /// Starts a write that the cluster applies only if this lock is still held. A holder that has been replaced cannot
     /// change anything.
     pub fn write(&self) -> WriteRequest {
-        // A holder whose session shuts down may still save its progress.
-        let is_lost = self
-            .report()
-            .lapse()
-            .or(self.hold_left().is_zero().then_some(LostReason::MaxHold))
-            .is_some_and(|reason| reason != LostReason::ShuttingDown);
+        // A holder that a close has told to stop may still save its progress.
+        let is_lost =
+            self.hold_left().is_zero() || self.lost_by_now().is_some_and(|reason| !reason.is_close());
         let write = WriteRequest::new(self.handle()).if_held(self.fence());
         WriteRequest { lost: is_lost.then(|| self.fence().clone()), ..write }
     }

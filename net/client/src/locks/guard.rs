@@ -34,10 +34,14 @@ impl Claim {
     /// It keeps its handle to the end: the last handle of a session closes it.
     async fn release_within(mut self, time: Duration) -> Result<(), CallError> {
         let (shared, began) = (&self.handle.shared, clock::now());
-        let had_lease = self.handle.lease.covers(began) && self.report.lapse().is_none();
+        let signal = self.handle.lease.signal();
+        let had_lease =
+            signal.is_none() && self.handle.lease.covers(began) && self.report.lost_now().is_none();
         shared.send(Command::Release(self.report.clone()))?;
         self.is_settled = true;
         match shared.limit_from(began, time, self.report.released()).await {
+            // A close was waiting for this release, and frees the key with the session.
+            Err(CallError::SessionLost(LostReason::Closed)) if had_lease => Ok(()),
             // The lock was held until the release, so only the confirmation is missing.
             Err(CallError::SessionLost(reason)) if had_lease && reason.is_expiry() => {
                 Err(shared.diagnosis.unavailable(clock::now().since(began)))
@@ -45,9 +49,17 @@ impl Claim {
             Err(CallError::SessionLost(reason)) => {
                 Err(CallError::SessionLost(self.report.lost_now().unwrap_or(reason)))
             }
-            end => end,
+            end => unless_signalled(signal, end),
         }
     }
+}
+
+/// The result of a block's last call, given the signal of a close as it was when that call began.
+pub(crate) fn unless_signalled(
+    signal: Option<LostReason>,
+    end: Result<(), CallError>,
+) -> Result<(), CallError> {
+    signal.map_or(end, |reason| Err(CallError::SessionLost(reason)))
 }
 
 impl Drop for Claim {
@@ -231,7 +243,13 @@ impl Guard {
 
     /// Why it is lost, if it is.
     pub(crate) fn lost_by_now(&self) -> Option<LostReason> {
-        self.claim.report.lost_now().or_else(|| self.hold_left().is_zero().then_some(LostReason::MaxHold))
+        let overheld = || self.hold_left().is_zero().then_some(LostReason::MaxHold);
+        self.claim.report.lost_now().or_else(overheld).or_else(|| self.signal())
+    }
+
+    /// The signal of a close, if it has been given.
+    pub(crate) fn signal(&self) -> Option<LostReason> {
+        self.handle().lease.signal()
     }
 
     /// Returns the time left to clean up after [`Guard::lost`] completes, before the session's lease can expire.
@@ -301,8 +319,11 @@ impl Guard {
     }
 
     pub(crate) fn hold(&self) -> Hold {
-        let (key, lease) = (self.fence().key().clone(), self.handle().lease.clone());
-        Hold { key, report: self.report(), lease, until: self.until.unwrap_or(Time::FAR) }
+        Hold {
+            report: self.report(),
+            lease: self.handle().lease.clone(),
+            until: self.until.unwrap_or(Time::FAR),
+        }
     }
 
     pub(crate) fn report(&self) -> Arc<Report> {
@@ -359,6 +380,7 @@ impl Guard {
     ///
     /// # Errors
     /// - [`CallError::SessionLost`] if the lock was already lost. Another client may have held it in the meantime.
+    ///   After the signal of a [close](crate::Session::close), the call frees the key, but also fails in this way.
     /// - [`CallError::Unavailable`] if the cluster did not confirm in time. The client keeps trying to release the
     ///   lock, and the key becomes free when the session ends at the latest.
     pub fn release(self) -> impl Future<Output = Result<(), CallError>> {

@@ -8,7 +8,6 @@ use palisade_types::{Class, Explain, HolderInfo, Mode, OnDeath, SlotRun};
 use palisade_wire::Wait;
 
 use crate::errors::error::{AcquireError, CallError, LostReason, bad, name, value};
-use crate::locks::block::Block;
 use crate::locks::guard::{Claim, Guard};
 use crate::locks::pool::Place;
 use crate::locks::take_over::fence_at_method;
@@ -38,6 +37,8 @@ pub(crate) struct Request {
     pub(crate) source: Source,
     /// See [`Caller::has_closure`].
     pub(crate) has_closure: bool,
+    /// See [`Report::delays_signal`].
+    pub(crate) delays_signal: bool,
     pub(crate) key: String,
     pub(crate) class: Class,
     pub(crate) resource: Option<String>,
@@ -69,6 +70,7 @@ impl Request {
         Request {
             source,
             has_closure: false,
+            delays_signal: class != Class::Election,
             key,
             class,
             resource: None,
@@ -103,7 +105,6 @@ impl Request {
         let spec = self.spec()?;
         check_max_hold(self.max_hold)?;
         self.fence_at.iter().try_for_each(FenceAt::check)?;
-        let began = self.source.shared().next_tag();
         let claimed = match self.place.take() {
             None => self.claim(ClaimSpec::Acquire(spec)).await,
             Some(place) => {
@@ -112,20 +113,12 @@ impl Request {
                 Box::pin(place.compare_during(self.claim(spec), &shared, key)).await
             }
         };
-        if let Err(AcquireError::Call(error)) = &claimed {
-            self.source.shared().note_failure(began, error);
-        }
         match claimed? {
             Claimed::Granted(mut guard) => {
                 guard.limit_hold(self.max_hold);
                 if let Err(error) = guard.take_over_at(&self.fence_at).await {
-                    self.source.shared().note_failure(began, &error);
                     Box::pin(guard.release_after_work()).await;
                     return Err(error.into());
-                }
-                // No fence would stop work that is still running after a close.
-                if self.on_death == OnDeath::Quarantine && !self.has_closure {
-                    Block::open_until_released(&guard);
                 }
                 Ok(guard)
             }
@@ -202,13 +195,6 @@ impl Request {
                     spec.set_wait(Wait::No);
                     claim = self.send(claim.handle.clone(), spec.clone(), is_late)?;
                 }
-                Progress::Over(End::Displaced) => {
-                    claim.is_settled = true;
-                    if let Some(deadline) = deadline.filter(|_| !is_late) {
-                        spec.set_wait(wait_of(deadline.since(clock::now()) + Duration::from_millis(1)));
-                    }
-                    claim = self.send(claim.handle.clone(), spec.clone(), is_late)?;
-                }
                 Progress::Over(end) => break end,
             }
         };
@@ -219,18 +205,19 @@ impl Request {
                 AcquireError::Held { .. } if is_late => AcquireError::TimedOut,
                 error => explain(error, &claim.handle),
             }),
-            End::Released | End::Unanswered | End::Displaced => Err(AcquireError::TimedOut),
+            // Work that caught this error before the signal could end half done, and would count as a success.
+            End::Closing => Err(CallError::SessionLost(claim.handle.lost().await).into()),
+            End::Released | End::Unanswered => Err(AcquireError::TimedOut),
             End::Stopped => Err(CallError::Stopped.into()),
         }
     }
 
     /// Dropping the result abandons the claim, also one that is granted meanwhile.
     fn send(&self, handle: Arc<Handle>, spec: ClaimSpec, is_late: bool) -> Result<Claim, CallError> {
-        let is_lock = self.class != Class::Election && !matches!(spec, ClaimSpec::Once(_));
-        let may_be_job = is_lock && handle.grants_locks();
-        let report = Arc::new(Report::new(Caller { may_be_job, ..Caller::current(self.has_closure) }));
+        let session = handle.opened().handle;
+        let report = Arc::new(Report::new(Caller::current(self.has_closure), session, self.delays_signal));
         let reporter = Reporter::of(report.clone());
-        handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;
+        handle.shared.send(Command::Acquire { session, spec, is_late, reporter })?;
         Ok(Claim { handle, report, is_settled: false })
     }
 }
@@ -338,8 +325,8 @@ macro_rules! request_methods {
             /// released by force.
             ///
             /// Use it for at-most-once work on a resource that cannot check a fence. The drawback is that an operator
-            /// must step in after a crash. [Closing](crate::Session::close) waits for such a guard as for a closure, so
-            /// release the guard first. If the client drops the async work that holds the lock, the key stays blocked.
+            /// must step in after a crash. If the client drops the async work that holds the lock, the key stays
+            /// blocked.
             pub fn quarantine(mut self) -> $name {
                 self.0.on_death = OnDeath::Quarantine;
                 self
@@ -367,11 +354,10 @@ macro_rules! request_methods {
             /// - [`AcquireError::Taken`] if an operator revoked the grant before it arrived.
             /// - [`AcquireError::Call`] with any [`CallError`].
             ///
-            /// Any number of callers can wait for one key, because all but the first few queue inside the client.
-            /// A session can hold, wait for and put at most 1,000 keys in total, unless the cluster's limit was
-            /// lowered. A request beyond this limit is rejected immediately with `SessionFull`, because only the
-            /// session's owner can free capacity. A request beyond a limit in the access policy is rejected immediately
-            /// with `QuotaExceeded`.
+            /// Any number of exclusive callers can wait for one key, because all but the first few queue inside the
+            /// client. By default, a session can have 10,000 claims in each shard. Each key, reader and place that it
+            /// holds, waits for or has put is a claim. A request beyond this limit is rejected immediately with
+            /// `SessionFull`, and a request beyond a limit in the access policy with `QuotaExceeded`.
             pub fn acquire(self) -> impl Future<Output = Result<Guard, AcquireError>> {
                 self.0.acquire()
             }

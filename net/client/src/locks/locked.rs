@@ -102,7 +102,7 @@ impl<T, E> Ended<T, E> {
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<Self, LockedError<E>> {
         let block = Block::open(locks.guards());
-        Ok(Ended { result: block.call(work).map_err(LockedError::Lost)?, lost: block.end() })
+        Ok(Ended { result: block.call(work).map_err(LockedError::Lost)?, lost: block.reason_to_stop() })
     }
 
     /// An error of the work takes precedence over a loss.
@@ -119,7 +119,7 @@ async fn run<L: Locks, T, E>(
 ) -> Result<T, LockedError<E>> {
     let block = Block::open(locks.guards());
     let result = block.drive(async { work(&locks).await }).await.map_err(LockedError::Lost)?;
-    Ended { result, lost: block.end() }.release(locks).await
+    Ended { result, lost: block.reason_to_stop() }.release(locks).await
 }
 
 async fn run_blocking<L: Locks, T: Send + 'static, E: Send + 'static>(

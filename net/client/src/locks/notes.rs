@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use palisade_types::{Note, Refusal};
 
 use crate::errors::error::{CallError, LostReason, value};
-use crate::locks::guard::Guard;
+use crate::locks::guard::{Guard, unless_signalled};
 use crate::state::command::{HolderWrite, Work};
 
 impl Guard {
@@ -55,11 +55,12 @@ impl Guard {
     /// Writes the key's note and releases the lock in one step, which saves a round trip.
     ///
     /// # Errors
-    /// Fails for the same reasons as [`Guard::set_note`]. After an error, the lock is still released, as if the guard
-    /// were dropped.
+    /// Fails for the same reasons as [`Guard::set_note`] and [`Guard::release`]. After an error, the lock is still
+    /// released, as if the guard were dropped.
     pub async fn release_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(note.as_ref())?;
-        self.write_as_holder(HolderWrite::Note { value, release: true }).await
+        let signal = self.signal();
+        unless_signalled(signal, self.write_as_holder(HolderWrite::Note { value, release: true }).await)
     }
 
     /// Writes as the holder of the key, and waits for the answer.

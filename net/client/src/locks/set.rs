@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Once};
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -317,7 +318,7 @@ impl SetRequest {
         for named in &mut self.requests {
             let mut request = Request::new(self.source.clone(), named.key.clone(), named.class);
             (request.resource, request.mode) = (named.resource.clone(), self.mode);
-            request.has_closure = self.has_closure;
+            (request.has_closure, request.delays_signal) = (self.has_closure, false);
             request.wait = match deadline {
                 Some(deadline) => wait_of(deadline.since(clock::now())),
                 None => self.wait,
@@ -344,7 +345,10 @@ impl SetRequest {
                 Err(error) => return Err(SetError::Acquire { key, error }),
             }
         }
-        set.guards.iter_mut().for_each(|guard| guard.limit_hold(self.max_hold));
+        for guard in &mut set.guards {
+            guard.limit_hold(self.max_hold);
+            guard.claim.report.delays_signal.store(true, Ordering::Release);
+        }
         Ok(set)
     }
 

@@ -1,6 +1,5 @@
 //! Sessions. A session owns locks, waits and ephemeral keys, which all end when the session ends.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -97,7 +96,7 @@ impl SessionBuilder {
             },
         };
         let tag = self.shared.next_tag();
-        let lease = Arc::new(Lease::default());
+        let lease = Arc::new(Lease::new(Arc::clone(&self.shared.signal)));
         let (lost_in, lost) = tokio::sync::watch::channel(None);
         let (reply, answer) = oneshot::channel();
         // From here on dropping the future closes whatever comes of the open.
@@ -106,12 +105,11 @@ impl SessionBuilder {
             tag,
             lease: lease.clone(),
             lost,
-            closes_by: OnceLock::new(),
+            close_began: OnceLock::new(),
             opened: None,
         };
         handle.shared.send(Command::Open { tag, spec, lease, lost: lost_in, reply })?;
-        let mut opened =
-            handle.shared.answer(answer).await.inspect_err(|error| handle.shared.note_failure(tag, error))?;
+        let mut opened = handle.shared.answer(answer).await?;
         if opened.cluster.is_none() {
             opened.cluster = Some(Box::pin(identity::ask(&handle.shared)).await?);
         }
@@ -134,23 +132,13 @@ pub(crate) struct Handle {
     pub(crate) tag: Tag,
     pub(crate) lease: Arc<Lease>,
     pub(crate) lost: LostReceiver,
-    /// Set when closing begins: until when it waits for blocks.
-    pub(crate) closes_by: OnceLock<Time>,
+    close_began: OnceLock<Time>,
     opened: Option<Opened>,
 }
 
 impl Handle {
-    /// What is being closed, if this session is.
-    pub(crate) fn closing_scope(&self) -> Option<Scope> {
-        let own = || self.closes_by.get().map(|_| Scope::Session(self.tag));
-        self.shared.closes_by.get().map(|_| Scope::Client).or_else(own)
-    }
-
-    /// During a close, locks are granted only while a job is running and still has time to use them.
-    pub(crate) fn grants_locks(&self) -> bool {
-        let mut deadlines = self.closes_by.get().into_iter().chain(self.shared.closes_by.get());
-        self.closing_scope().is_none_or(|scope| self.shared.blocks.any_job(scope))
-            && deadlines.all(|deadline| !closing::time_for_jobs(*deadline).is_zero())
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::Session(self.tag, self.opened().handle)
     }
 
     pub(crate) fn opened(&self) -> &Opened {
@@ -171,7 +159,7 @@ impl Handle {
 
     /// Why it is lost, if the driver has noticed yet.
     pub(crate) fn lost_now(&self) -> Option<LostReason> {
-        let seen = self.lost.borrow().clone();
+        let seen = self.lost.borrow().clone().or_else(|| self.lease.signal());
         seen.or_else(|| self.lost.has_changed().is_err().then_some(LostReason::Stopped))
     }
 
@@ -187,7 +175,7 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         // Without a driver nothing is renewed, and the session expires.
-        let _ = self.shared.send(Command::Close { tag: self.tag, reply: None });
+        let _ = self.shared.send(Command::Close(self.tag));
     }
 }
 
@@ -195,7 +183,7 @@ impl Drop for Handle {
 ///
 /// The client renews the session in the background every third of its TTL. Cloning a session is cheap. The session
 /// closes when its last clone and last guard are dropped, on any thread. To stop gracefully, call
-/// [`Session::shut_down`].
+/// [`Session::close`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -260,11 +248,7 @@ impl Session {
     /// Returns how long you can rely on the session without another renewal, or zero if the session is lost. Check it
     /// before you start a step that you cannot interrupt.
     pub fn remaining(&self) -> Duration {
-        if self.handle.lost_now().is_none() {
-            return self.handle.lease.remaining();
-        }
-        self.handle.lease.was_loss_seen.store(true, Ordering::Release);
-        Duration::ZERO
+        self.handle.lost_now().map_or_else(|| self.handle.lease.remaining(), |_| Duration::ZERO)
     }
 
     /// Returns a future that completes with the reason when the session is lost. Await it concurrently with your work
@@ -273,12 +257,7 @@ impl Session {
     /// If renewals fail, the future completes a tenth of the TTL (at most 1 s) before the cluster can expire the lease.
     /// You can call this method any number of times.
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
-        let (lost, lease) = (self.handle.lost(), Arc::clone(&self.handle.lease));
-        async move {
-            let reason = lost.await;
-            lease.was_loss_seen.store(true, Ordering::Release);
-            reason
-        }
+        self.handle.lost()
     }
 
     /// Returns a stream of the acknowledged renewals. Use it to update a watchdog process that must enforce the lease
@@ -287,16 +266,14 @@ impl Session {
         Renewals::of(self.handle.lease.clone())
     }
 
-    /// Closes the session, which releases all its locks and cancels all its waits. Any remaining guards are lost.
+    /// Closes the session when its work has ended. Release your own guards first, because the call waits for them.
     ///
-    /// The closures of `locked` and of jobs are first told to stop: async work is dropped, and blocking work sees
-    /// [`LostReason::Closed`]. The call waits up to 10 s for that work to end, and keeps all locks held meanwhile.
-    /// Work that has seen the loss may be half done, so its call fails even if the work returns `Ok`.
+    /// Open locks and jobs get [`close_grace`](crate::ClientConfig::close_grace) to finish, with or without a closure.
+    /// Meanwhile the session works as usual, except that no job starts. Leaderships do not prolong the grace.
     ///
-    /// While the blocking closure of a job is running, waits for locks continue and new locks are granted. When the
-    /// last job has ended, or after 8.5 s, those waits and all new requests fail. A job that the close may have cut
-    /// short is recorded as [stopped](crate::Run::stopped). The client cannot tell which calls are a job's, so give
-    /// jobs a client of their own, and close that client first.
+    /// Then all work gets the *signal*: async closures are dropped, guards report [`LostReason::Closed`], and waits and
+    /// new requests fail. Work can still write, but if it ends after the signal, its call or its release fails, and a
+    /// job is recorded as [stopped](crate::Run::stopped). The call gives up 5 s after the end of the grace.
     ///
     /// Await this call before the program exits, so that other clients do not have to wait for the TTL. Dropping the
     /// future does not cancel the close.
@@ -307,7 +284,6 @@ impl Session {
     /// - [`CallError::SessionLost`] if the session was lost during the call.
     /// - [`CallError::StillRunning`] if work did not end in time.
     pub async fn close(self) -> Result<(), CallError> {
-        let Handle { shared, tag, closes_by, .. } = &*self.handle;
-        closing::close(shared, Scope::Session(*tag), closes_by).await
+        closing::close(&self.handle.shared, self.handle.scope(), &self.handle.close_began).await
     }
 }

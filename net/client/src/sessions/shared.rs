@@ -9,14 +9,13 @@ use std::time::Duration;
 use palisade_client_core::SideLinks;
 use palisade_types::{Name, Time};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::driver::Driver;
 use crate::errors::error::{CallError, ConnectError};
 use crate::settings::config::ClientConfig;
-use crate::state::command::{Answer, Command, Scope, Tag, Work};
+use crate::state::command::{Answer, ClientSignal, Command, Tag, Work};
 use crate::state::cutoffs::Cutoffs;
-use crate::state::open_blocks::OpenBlocks;
 use crate::system::clock;
 use crate::system::loan;
 use crate::system::random::random;
@@ -39,11 +38,8 @@ pub(crate) struct Shared {
     /// The names that the last `use_credentials` proved, which the link may not show yet. Locked during that call.
     pub(crate) promised: AssertUnwindSafe<tokio::sync::Mutex<Vec<Name>>>,
     pub(crate) runtime: Runtime,
-    pub(crate) blocks: OpenBlocks,
-    /// Set when the client begins to close: until when it waits for blocks.
-    pub(crate) closes_by: OnceLock<Time>,
-    /// Notified when a close begins.
-    pub(crate) closing: Notify,
+    pub(crate) close_began: OnceLock<Time>,
+    pub(crate) signal: ClientSignal,
 }
 
 impl Shared {
@@ -60,12 +56,13 @@ impl Shared {
         let (diagnosis, dialer) = (Diagnosis::new(given.endpoints.clone()), Dialer::of(&given));
         let side_links = given.side_links(u64::from_le_bytes(random()?));
         let links = Links::new(&given, dialer.clone(), diagnosis.clone())?;
-        let driver = Driver::new(&given, side_links, orders, links)?;
+        let signal = ClientSignal::default();
+        let driver = Driver::new(&given, side_links, orders, links, Arc::clone(&signal))?;
         match application.filter(|_| !given.uses_callers_runtime) {
             Some(application) => runtime.run_to_end(loan::run(driver.run(), application)),
             None => runtime.run_to_end(driver.run()),
         }
-        let (cutoffs, promised, blocks, closes_by, closing) = Default::default();
+        let (cutoffs, promised, close_began) = Default::default();
         Ok(Arc::new(Shared {
             commands,
             tags: AtomicU64::new(1),
@@ -77,29 +74,9 @@ impl Shared {
             watches: CommonTask::default(),
             promised,
             runtime: runtime.clone(),
-            blocks,
-            closes_by,
-            closing,
+            close_began,
+            signal,
         }))
-    }
-
-    /// Completes when the client begins to close.
-    pub(crate) async fn closed(&self) {
-        loop {
-            let closing = self.closing.notified();
-            if self.closes_by.get().is_some() {
-                return;
-            }
-            closing.await;
-        }
-    }
-
-    /// Stops renewing, and waits until the guards show it.
-    pub(crate) async fn let_expire(&self, scope: Scope) {
-        let (reply, done) = oneshot::channel();
-        // Without a driver nothing is renewed anyway.
-        let _ = self.send(Command::LetExpire { scope, reply });
-        let _ = done.await;
     }
 
     pub(crate) fn next_tag(&self) -> Tag {
@@ -121,22 +98,8 @@ impl Shared {
     /// Begins work, and waits for its answer as long as calls may take.
     pub(crate) async fn ask<T>(&self, work: impl FnOnce(Answer<T>) -> Work) -> Result<T, CallError> {
         let (reply, answer) = oneshot::channel();
-        let awaited = self.begin(work(reply))?;
-        self.answer(answer).await.inspect_err(|error| self.note_failure(awaited.1, error))
-    }
-
-    /// The same for a call that the application has not made, so that no job depends on it.
-    pub(crate) async fn ask_aside<T>(&self, work: impl FnOnce(Answer<T>) -> Work) -> Result<T, CallError> {
-        let (reply, answer) = oneshot::channel();
         let _awaited = self.begin(work(reply))?;
         self.answer(answer).await
-    }
-
-    /// A job that carries on after a close has failed one of its calls is only half done.
-    pub(crate) fn note_failure(&self, began: Tag, error: &CallError) {
-        if matches!(error, CallError::SessionLost(reason) if reason.is_close()) {
-            self.blocks.cut_jobs_short(began);
-        }
     }
 
     /// Waits for an answer as long as calls may take.

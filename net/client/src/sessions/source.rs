@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_types::{Cause, Time};
+use palisade_types::Cause;
 use tokio::sync::watch;
 
 use crate::errors::error::{CallError, LostReason};
@@ -50,9 +50,9 @@ impl DefaultSession {
         opened.unwrap_or(Err(CallError::Stopped))
     }
 
-    /// Blocks can still write while the client closes. After a shutdown, a new session would let the workers go on.
+    /// Blocks can still write after the signal of a close. After a shutdown, a new session would let the workers go on.
     fn keeps(&self, session: &Handle) -> bool {
-        self.shared.closes_by.get().is_some()
+        self.shared.signal.initialized()
             || match session.lost_now() {
                 Some(reason) => reason == LostReason::ShuttingDown,
                 None => !session.lease.remaining().is_zero(),
@@ -99,14 +99,6 @@ impl Source {
         }
     }
 
-    pub(crate) fn closes_by(&self) -> Option<Time> {
-        let own = match self {
-            Source::Session(handle) => handle.closes_by.get(),
-            Source::Client(_) => None,
-        };
-        own.or(self.shared().closes_by.get()).copied()
-    }
-
     pub(crate) fn is(&self, session: &Arc<Handle>) -> bool {
         match self {
             Source::Session(handle) => Arc::ptr_eq(handle, session),
@@ -116,7 +108,7 @@ impl Source {
 
     /// Whether a wait continues in a new session after this loss. An operator who ends a session also ends its waits.
     pub(crate) fn outlasts(&self, reason: &LostReason) -> bool {
-        matches!(self, Source::Client(default) if default.shared.closes_by.get().is_none())
+        matches!(self, Source::Client(default) if !default.shared.signal.initialized())
             && (reason.is_expiry()
                 || matches!(reason, LostReason::ClusterReset | LostReason::Ended(Cause::Forgotten)))
     }
@@ -127,7 +119,7 @@ impl Source {
         let ended = match self {
             Source::Session(handle) => shared.runtime.timeout(time, handle.lost()).await,
             Source::Client(_) => {
-                shared.runtime.timeout(time, shared.closed()).await.map(|()| LostReason::Closed)
+                shared.runtime.timeout(time, shared.signal.wait()).await.map(|_| LostReason::Closed)
             }
         };
         ended.map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))

@@ -79,6 +79,9 @@ pub struct ClientConfig {
     pub ttl: Option<Duration>,
     /// The owner name of sessions that set none. `None` means `HOST:PID`. See [`crate::SessionBuilder::owner`].
     pub owner: Option<String>,
+    /// How long a [close](crate::Session::close) lets open locks and jobs finish before it stops them. The default is
+    /// 5 s.
+    pub close_grace: Duration,
     /// Whether an async client runs only on the runtime that creates it, and starts no thread. The leases then depend
     /// on that runtime.
     #[doc(hidden)]
@@ -107,6 +110,7 @@ impl ClientConfig {
             parent_owners: Vec::new(),
             ttl: None,
             owner: None,
+            close_grace: Duration::from_secs(5),
             uses_callers_runtime: false,
             addresses: None,
             call_timeout: Duration::from_secs(10),

@@ -31,8 +31,6 @@ pub(crate) struct Caller {
     pub(crate) enclosing: Box<[ClaimId]>,
     /// The grant lasts exactly as long as a closure. Otherwise the application gets a guard, and can move it.
     pub(crate) has_closure: bool,
-    /// The claim is for a lock, which a job may need to finish during a close.
-    pub(crate) may_be_job: bool,
 }
 
 impl Caller {
@@ -40,7 +38,7 @@ impl Caller {
         let id = tokio::task::try_id()
             .map_or_else(|| CallerId::Thread(std::thread::current().id()), CallerId::Task);
         let enclosing = ENCLOSING.try_with(|claims| claims.borrow().as_slice().into()).unwrap_or_default();
-        Caller { id, enclosing, has_closure, may_be_job: false }
+        Caller { id, enclosing, has_closure }
     }
 }
 

@@ -4,10 +4,11 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::ops::Deref;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 
-use palisade_client_core::{ClaimId, Conflict};
+use palisade_client_core::{ClaimId, Conflict, SessionHandle};
 use palisade_types::{Fence, HolderInfo, Note, SessionId, Signature, SlotRun};
 use tokio::sync::Notify;
 use tokio::task::coop::cooperative;
@@ -16,8 +17,6 @@ use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::state::caller::Caller;
 
 thread_local! {
-    /// How often a guard has shown this thread a loss. Work may stop because of another guard than its own.
-    pub(crate) static LOSSES_SEEN: Cell<u64> = const { Cell::new(0) };
     /// The client is dropping the application's work on this thread.
     pub(crate) static IS_INTERRUPTING: Cell<bool> = const { Cell::new(false) };
 }
@@ -47,8 +46,8 @@ pub(crate) enum End {
     Failed(Box<AcquireError>),
     /// The time to wait ran out before the cluster said whether the key is free.
     Unanswered,
-    /// Its session had no room for it. The caller asks again, and then waits inside the client.
-    Displaced,
+    /// It is a job, and its session has begun to close.
+    Closing,
     /// The driver has ended.
     Stopped,
 }
@@ -66,12 +65,8 @@ struct State {
     places: Vec<(u32, Box<HolderInfo>)>,
     grant: Option<(Shown, Option<Note>)>,
     conflict: Option<Box<Conflict>>,
-    /// The guard of a session that shuts down is lost before its claim ends.
+    /// Work that is told to stop sees a loss before its claim ends.
     lost: Option<Box<LostReason>>,
-    /// `lost` only asks the work to stop. The key is still held, and its lease is renewed.
-    is_stopping: bool,
-    /// The work may know of the loss.
-    was_seen: bool,
     was_queued: bool,
     /// The application has been given the grant.
     was_used: bool,
@@ -84,13 +79,6 @@ struct State {
 }
 
 impl State {
-    fn show_loss(&mut self) -> Option<LostReason> {
-        self.lost().inspect(|_| {
-            self.was_seen = true;
-            LOSSES_SEEN.set(LOSSES_SEEN.get() + 1);
-        })
-    }
-
     fn lost(&self) -> Option<LostReason> {
         self.lost.as_deref().cloned().or_else(|| {
             Some(match self.end.as_ref()? {
@@ -107,22 +95,23 @@ impl State {
 
 pub(crate) struct Report {
     pub(crate) caller: Caller,
+    pub(crate) session: SessionHandle,
     /// Set when the driver has given the claim to the core.
     pub(crate) id: OnceLock<ClaimId>,
     /// Its number in the client's own queue, if it had to wait there.
     pub(crate) parked: OnceLock<u64>,
     /// The part of its session that it was granted to.
     pub(crate) holder: OnceLock<SessionId>,
-    /// For a job, the tag that was drawn when its run began.
-    pub(crate) run_began: OnceLock<u64>,
+    /// Whether a close gives the grant time to finish. A leadership gets none, nor does a key of an incomplete set.
+    pub(crate) delays_signal: AtomicBool,
     state: Mutex<State>,
     changed: Notify,
 }
 
 impl Report {
-    pub(crate) fn new(caller: Caller) -> Report {
-        let (id, parked, holder, run_began, state, changed) = Default::default();
-        Report { caller, id, parked, holder, run_began, state, changed }
+    pub(crate) fn new(caller: Caller, session: SessionHandle, delays_signal: bool) -> Report {
+        let (id, parked, holder, state, changed) = Default::default();
+        Report { caller, session, id, parked, holder, delays_signal: delays_signal.into(), state, changed }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -140,19 +129,11 @@ impl Report {
         }
     }
 
-    /// A loss is final: a later reason does not replace an earlier one.
+    /// Shows the work a loss, although the key stays held. A later reason does not replace an earlier one.
     pub(crate) fn lose(&self, reason: LostReason) {
         self.tell(|state| {
-            state.lost.get_or_insert_with(|| Box::new(reason));
-            state.is_stopping = false;
-        });
-    }
-
-    /// Shows the work a loss, although the key stays held.
-    pub(crate) fn ask_to_stop(&self, reason: LostReason) {
-        self.tell(|state| {
             if state.lost().is_none() {
-                (state.lost, state.is_stopping) = (Some(Box::new(reason)), true);
+                state.lost = Some(Box::new(reason));
             }
         });
     }
@@ -161,10 +142,6 @@ impl Report {
     pub(crate) fn interrupt(&self) {
         let mut state = self.state();
         state.is_interrupted = state.was_used;
-    }
-
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.state().is_stopping
     }
 
     pub(crate) fn is_interrupted(&self) -> bool {
@@ -216,14 +193,10 @@ impl Report {
         })
     }
 
-    pub(crate) async fn ended(&self) {
-        self.wait_for(|state| state.end.is_some().then_some(())).await;
-    }
-
     /// Waits for the result of a release. Only the caller that has given up the guard may do so.
     pub(crate) async fn released(&self) -> Result<(), CallError> {
         match self.wait_as_owner(|state| state.end.clone()).await {
-            End::Released | End::SlotOver(_) | End::Unanswered | End::Displaced => Ok(()),
+            End::Released | End::SlotOver(_) | End::Unanswered | End::Closing => Ok(()),
             End::Failed(error) => match *error {
                 AcquireError::Call(error) => Err(error),
                 _ => Ok(()),
@@ -233,21 +206,11 @@ impl Report {
     }
 
     pub(crate) fn lost_now(&self) -> Option<LostReason> {
-        self.state().show_loss()
-    }
-
-    pub(crate) fn was_loss_seen(&self) -> bool {
-        self.state().was_seen
-    }
-
-    /// The loss, unless it is only a request to stop.
-    pub(crate) fn lapse(&self) -> Option<LostReason> {
-        let state = self.state();
-        state.lost().filter(|_| !state.is_stopping || state.end.is_some())
+        self.state().lost()
     }
 
     pub(crate) async fn lost(&self) -> LostReason {
-        self.wait_for(State::show_loss).await
+        self.wait_for(|state| state.lost()).await
     }
 
     /// Waits for a conflict, or for the end of the claim.
@@ -271,6 +234,10 @@ pub(crate) struct Reporter {
 impl Reporter {
     pub(crate) fn of(report: Arc<Report>) -> Reporter {
         Reporter { report, end: End::Stopped }
+    }
+
+    pub(crate) fn report(&self) -> Arc<Report> {
+        Arc::clone(&self.report)
     }
 
     pub(crate) fn queue(&self, place: u32, holder: Box<HolderInfo>) {

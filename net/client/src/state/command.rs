@@ -1,17 +1,17 @@
 //! The commands that handles send to the driver.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_client_core::{
-    AcquireSpec, CallRequest, ClaimId, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
+    AcquireSpec, CallRequest, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
 };
 use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{PoolSize, Refusal, Reply, Revision, SessionId, ShardId, Time, Value};
 use palisade_wire::Wait;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, SetOnce, oneshot, watch};
 
 use crate::errors::error::{CallError, LostReason};
 use crate::state::claim::{Report, Reporter, Shown};
@@ -23,10 +23,10 @@ use crate::system::clock;
 pub(crate) struct Tag(pub(crate) u64);
 
 /// The sessions that are being closed.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum Scope {
     Client,
-    Session(Tag),
+    Session(Tag, SessionHandle),
 }
 
 /// Where the driver answers an order.
@@ -38,17 +38,25 @@ pub(crate) type LostSender = watch::Sender<Option<LostReason>>;
 /// The other side.
 pub(crate) type LostReceiver = watch::Receiver<Option<LostReason>>;
 
-/// How far the shutting down of a session is.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Drain {
-    /// Guards that are not given up, and releases that are not confirmed.
-    pub(crate) left: BTreeSet<ClaimId>,
-    /// The session is over: nothing is waited for any more.
-    pub(crate) over: Option<LostReason>,
+/// Set when the close of a client gives its signal. All sessions read this one value, so they stop in the same instant.
+pub(crate) type ClientSignal = Arc<AssertUnwindSafe<SetOnce<()>>>;
+
+/// The steps of a close or a shutdown.
+pub(crate) struct ClosePlan {
+    pub(crate) scope: Scope,
+    /// What the work sees at the signal.
+    pub(crate) reason: LostReason,
+    /// The end of the grace.
+    pub(crate) signal_at: Time,
+    /// When the renewals stop if a block is still open.
+    pub(crate) gives_up_at: Time,
 }
 
-/// Where the driver reports how far it is.
-pub(crate) type DrainSender = watch::Sender<Drain>;
+/// The cluster's confirmation for each session that is being closed.
+pub(crate) type Confirmations = Vec<oneshot::Receiver<Result<(), CallError>>>;
+
+/// How the wait for the blocks has ended. The error has the keys of the blocks that are still open.
+pub(crate) type Drained = Result<Confirmations, Vec<String>>;
 
 /// An order from a handle to the driver. They are carried out in order.
 pub(crate) enum Command {
@@ -60,28 +68,10 @@ pub(crate) enum Command {
         lost: LostSender,
         reply: Answer<Opened>,
     },
-    /// Closes a session, or gives up opening it.
-    Close {
-        tag: Tag,
-        reply: Option<Answer<()>>,
-    },
-    /// Fails the waits and all later claims of these sessions, and replies with their tags.
-    Stop {
-        scope: Scope,
-        /// Locks are exempt until the next stop, because a job is running.
-        spares_locks: bool,
-        reply: oneshot::Sender<Vec<Tag>>,
-    },
-    /// Stops renewing these sessions, and tells their guards that they are lost.
-    LetExpire {
-        scope: Scope,
-        reply: oneshot::Sender<()>,
-    },
-    /// Stops a session, asks its guards to stop, and counts them. The reply is dropped if the session is over.
-    Drain {
-        tag: Tag,
-        reply: oneshot::Sender<watch::Receiver<Drain>>,
-    },
+    /// Closes a session whose last handle is gone, or gives up opening it.
+    Close(Tag),
+    /// Closes sessions when their blocks have ended.
+    Drain(ClosePlan, oneshot::Sender<Drained>),
     /// Asks for a key.
     Acquire {
         session: SessionHandle,
@@ -232,20 +222,29 @@ pub(crate) struct Lease {
     end: AtomicU64,
     /// Why it is no longer extended.
     lost: OnceLock<LostReason>,
-    /// The session has shown the application a loss, which any of its work may have obeyed.
-    pub(crate) was_loss_seen: AtomicBool,
+    /// Set when this session gets the signal of a close.
+    signal: OnceLock<LostReason>,
+    client_signal: ClientSignal,
     /// Rung at each renewal.
     pub(crate) renewed: Notify,
 }
 
-impl Default for Lease {
-    fn default() -> Lease {
-        let (deadline, end, lost, was_loss_seen, renewed) = Default::default();
-        Lease { process: std::process::id(), deadline, end, lost, was_loss_seen, renewed }
-    }
-}
-
 impl Lease {
+    pub(crate) fn new(client_signal: ClientSignal) -> Lease {
+        let (deadline, end, lost, signal, renewed) = Default::default();
+        Lease { process: std::process::id(), deadline, end, lost, signal, client_signal, renewed }
+    }
+
+    /// Why all work in the session must stop, once a close has given its signal. The lease itself continues.
+    pub(crate) fn signal(&self) -> Option<LostReason> {
+        self.signal.get().cloned().or_else(|| self.client_signal.initialized().then_some(LostReason::Closed))
+    }
+
+    /// Returns the reason of the first signal.
+    pub(crate) fn give_signal(&self, reason: LostReason) -> LostReason {
+        self.signal.get_or_init(|| reason).clone()
+    }
+
     fn read(&self, time: &AtomicU64) -> Time {
         if std::process::id() == self.process { Time(time.load(Ordering::Acquire)) } else { Time::ZERO }
     }

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use palisade_types::{Key, Time};
+use palisade_types::Time;
 use tokio::task::coop::cooperative;
 
 use crate::errors::error::LostReason;
@@ -17,7 +17,6 @@ use crate::system::clock;
 /// A view of a grant. Unlike a guard, it does not keep the grant or its session alive.
 #[derive(Clone)]
 pub(crate) struct Hold {
-    pub(crate) key: Key,
     pub(crate) report: Arc<Report>,
     pub(crate) lease: Arc<Lease>,
     /// When its longest hold ends.
@@ -27,23 +26,20 @@ pub(crate) struct Hold {
 impl Hold {
     /// Why the work under this grant must stop: the grant is lost, or its session is closing.
     pub(crate) fn reason_to_stop(&self, now: Time) -> Option<LostReason> {
-        self.report.lost_now().or_else(|| self.expiry(now))
+        self.report.lost_now().or_else(|| self.unreported(now))
     }
 
-    /// Why the grant no longer protects its work. A request to stop does not count.
-    pub(crate) fn lapse(&self, now: Time) -> Option<LostReason> {
-        self.report.lapse().or_else(|| self.expiry(now))
-    }
-
-    fn expiry(&self, now: Time) -> Option<LostReason> {
-        (now >= self.until).then_some(LostReason::MaxHold).or_else(|| self.lease.loss(now))
+    /// The reasons that hold before the driver has reported them.
+    fn unreported(&self, now: Time) -> Option<LostReason> {
+        let overheld = (now >= self.until).then_some(LostReason::MaxHold);
+        overheld.or_else(|| self.lease.signal()).or_else(|| self.lease.loss(now))
     }
 
     /// Waits for a [`Hold::reason_to_stop`]. It may be ready again and again, so it makes a loop around it yield.
     pub(crate) async fn lost(self) -> LostReason {
         let mut reported = pin!(self.report.lost());
         cooperative(poll_fn(|context| match reported.as_mut().poll(context) {
-            Poll::Pending => self.expiry(clock::now()).map_or(Poll::Pending, Poll::Ready),
+            Poll::Pending => self.unreported(clock::now()).map_or(Poll::Pending, Poll::Ready),
             ready => ready,
         }))
         .await

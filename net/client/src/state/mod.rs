@@ -5,4 +5,3 @@ pub(crate) mod claim;
 pub(crate) mod command;
 pub(crate) mod cutoffs;
 pub(crate) mod hold;
-pub(crate) mod open_blocks;

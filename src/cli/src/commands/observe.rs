@@ -21,7 +21,7 @@ pub(crate) async fn run(global: &Global, args: &ObserveArgs) -> Result<u8, Failu
         request.map_err(|e| Failure::usage(format!("invalid election name {:?}: {e}", args.name)))?;
     let mut observer = match from {
         Some(cursor) => request.after(cursor),
-        None => request,
+        None => request.every_change(),
     }
     .start();
     let mut next = first(&client, &mut observer).await?;

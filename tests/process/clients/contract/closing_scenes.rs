@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use crate::clients::alone::Alone;
 use crate::support::{PATIENCE, one_cluster};
 
-/// How long a close grants locks to a job.
-const JOB_TIME: Duration = Duration::from_millis(8500);
+/// The default grace, within which the short jobs end.
+const GRACE: Duration = Duration::from_secs(5);
 /// The work of one step of a long job.
 const STEP_TIME: Duration = Duration::from_millis(300);
 
@@ -52,7 +52,7 @@ enum Outcome {
     RanTwice,
     FalselyDone,
     UsedAnAttempt,
-    /// The job ran into a time limit of the close, which a slow machine can also cause.
+    /// The job finished its steps after the grace, or the close gave up. A slow machine can cause both.
     Late,
 }
 
@@ -62,36 +62,15 @@ struct Scene {
     job: Job,
     other: Other,
     is_job_older: bool,
-    has_own_client: bool,
 }
 
 impl Scene {
-    fn all(api: Api, has_own_client: bool) -> impl Iterator<Item = Scene> {
+    fn all(api: Api) -> impl Iterator<Item = Scene> {
         let jobs = [Job::Blind, Job::OwnSignal, Job::FollowsOther, Job::SkipsErrors, Job::Long];
         let others = [Other::Leader, Other::Block, Other::Watch, Other::Waiter, Other::Worker];
         jobs.into_iter().flat_map(move |job| others.map(|other| (job, other))).flat_map(
-            move |(job, other)| {
-                [false, true].map(|is_job_older| Scene { api, job, other, is_job_older, has_own_client })
-            },
+            move |(job, other)| [false, true].map(|is_job_older| Scene { api, job, other, is_job_older }),
         )
-    }
-
-    /// Whether the close ends the other work while the job is running.
-    fn stops_other(self) -> bool {
-        let is_dropped = self.other == Other::Worker && self.api != Api::Blocking;
-        !self.has_own_client && (is_dropped || matches!(self.other, Other::Leader | Other::Block))
-    }
-
-    /// The client assumes that a job depends on the blocks that began after it, and on no other work. Only a job for
-    /// which that assumption is false may get a wrong record.
-    fn allows(self, outcome: Outcome) -> bool {
-        let must_guess = self.stops_other() && self.api != Api::Async;
-        let may_be_nested = self.is_job_older && self.other != Other::Leader;
-        match (outcome, self.job) {
-            (Outcome::RanTwice, Job::Blind | Job::SkipsErrors) => must_guess && may_be_nested,
-            (Outcome::FalselyDone, Job::FollowsOther) => must_guess && !may_be_nested,
-            _ => outcome == Outcome::Right,
-        }
     }
 }
 
@@ -102,15 +81,15 @@ enum Event {
     CloseBegan,
     OtherEnded,
     AllStepsRan,
-    JobsClosed,
+    JobEnded,
+    Closed,
 }
 
 /// One performance of a scene.
 struct Play<'a> {
     scene: Scene,
     key: String,
-    jobs: Client,
-    service: Client,
+    client: Client,
     rival: &'a Client,
     runtime: &'a Runtime,
     events: watch::Sender<Vec<Event>>,
@@ -128,9 +107,7 @@ fn as_async(client: &Client) -> palisade_client::Client {
 
 impl<'a> Play<'a> {
     fn new(scene: Scene, key: String, endpoint: &str, rival: &'a Client, runtime: &'a Runtime) -> Play<'a> {
-        let service = connect(endpoint);
-        let jobs = if scene.has_own_client { connect(endpoint) } else { service.clone() };
-        Play { scene, key, jobs, service, rival, runtime, events: watch::Sender::default() }
+        Play { scene, key, client: connect(endpoint), rival, runtime, events: watch::Sender::default() }
     }
 
     fn tell(&self, event: Event) {
@@ -165,9 +142,9 @@ impl<'a> Play<'a> {
         let events = self.events.clone();
         let tell = move |_| events.send_modify(|events| events.push(Event::OtherBegan));
         if self.scene.api == Api::Blocking {
-            return self.service.advisory(key).on_queued(tell).locked(|it| self.wait(self.hold(it))).is_ok();
+            return self.client.advisory(key).on_queued(tell).locked(|it| self.wait(self.hold(it))).is_ok();
         }
-        let request = as_async(&self.service).advisory(key).on_queued(tell);
+        let request = as_async(&self.client).advisory(key).on_queued(tell);
         self.wait(request.locked(async |it| self.hold(it).await)).is_ok()
     }
 
@@ -178,16 +155,16 @@ impl<'a> Play<'a> {
         // A close does not end a watch.
         tokio::select! {
             () = async { while watch.next().await.is_ok() {} } => {}
-            () = self.until(Event::JobsClosed) => {}
+            () = self.until(Event::Closed) => {}
         }
     }
 
     fn run_other(&self) {
-        let (client, key) = (as_async(&self.service), &format!("{}/other", self.key));
+        let (client, key) = (as_async(&self.client), &format!("{}/other", self.key));
         let _busy = (self.scene.other == Other::Waiter).then(|| self.rival.advisory(key).acquire().unwrap());
         match self.scene.other {
             Other::Leader if self.scene.api == Api::Blocking => {
-                self.service.session().lead(key, "v").run(|it| self.wait(self.hold(it))).unwrap();
+                self.client.session().lead(key, "v").run(|it| self.wait(self.hold(it))).unwrap();
             }
             Other::Leader => {
                 self.wait(client.session().lead(key, "v").run(async |it| self.hold(it).await)).unwrap()
@@ -201,9 +178,6 @@ impl<'a> Play<'a> {
     async fn steps(&self, client: &palisade_client::Client, run: &Guard) -> Result<(), ()> {
         self.tell(Event::JobBegan);
         self.until(Event::CloseBegan).await;
-        if self.scene.stops_other() {
-            self.until(Event::OtherEnded).await;
-        }
         let item = format!("{}/item", self.key);
         let lock = async || client.advisory(&item).locked(async |_| Ok::<_, ()>(())).await.map_err(drop);
         let mut is_whole = true;
@@ -228,14 +202,15 @@ impl<'a> Play<'a> {
     }
 
     fn run_job(&self) {
-        let client = as_async(&self.jobs);
+        let client = as_async(&self.client);
         drop(match self.scene.api {
             Api::Async => self.wait(client.once(&self.key, "a", async |run| self.steps(&client, run).await)),
-            _ => self.jobs.once(&self.key, "a", |run| self.wait(self.steps(&client, run))),
+            _ => self.client.once(&self.key, "a", |run| self.wait(self.steps(&client, run))),
         });
+        self.tell(Event::JobEnded);
     }
 
-    /// Starts the job and the other work, and closes the clients. Returns whether the job ended in time.
+    /// Starts the job and the other work, and closes the client. Returns whether the job ended in time.
     fn deploy<'s>(&'s self, scope: &'s Scope<'s, '_>) -> bool {
         let mut starts =
             [(Play::run_other as fn(&Self), Event::OtherBegan), (Play::run_job, Event::JobBegan)];
@@ -244,16 +219,14 @@ impl<'a> Play<'a> {
             scope.spawn(move || work(self));
             self.wait(self.until(began));
         }
-        // A separate session shows the start of the close, so that no work needs to look at its signal.
-        let witness = self.wait(as_async(&self.jobs).session().open()).unwrap();
-        let (began, close) = (Instant::now(), scope.spawn(|| self.jobs.close()));
-        self.wait(witness.lost());
+        let (began, close) = (Instant::now(), scope.spawn(|| self.client.close()));
         self.tell(Event::CloseBegan);
+        self.wait(self.until(Event::JobEnded));
+        // Steps that finish after the signal do not count, even if they all ran.
+        let is_in_time = !self.has(Event::AllStepsRan) || began.elapsed() < GRACE;
         let has_given_up = matches!(close.join().unwrap(), Err(CallError::StillRunning { .. }));
-        let is_in_time = !has_given_up && (self.scene.job == Job::Long || began.elapsed() < JOB_TIME);
-        self.tell(Event::JobsClosed);
-        drop(self.service.close());
-        is_in_time
+        self.tell(Event::Closed);
+        is_in_time && !has_given_up
     }
 
     fn outcome(&self) -> Outcome {
@@ -281,11 +254,11 @@ fn check_all_scenes(api: Api) {
         (scene, plays.map(|play| play.outcome()).find(|it| *it != Outcome::Late).unwrap_or(Outcome::Late))
     };
     let mut results = thread::scope(|scope| {
-        let scenes = Scene::all(api, false).chain(Scene::all(api, true)).enumerate();
+        let scenes = Scene::all(api).enumerate();
         let running = Vec::from_iter(scenes.map(|(number, scene)| scope.spawn(move || play(number, scene))));
         Vec::from_iter(running.into_iter().map(|scene| scene.join().unwrap()))
     });
-    results.retain(|(scene, outcome)| !scene.allows(*outcome));
+    results.retain(|(_, outcome)| *outcome != Outcome::Right);
     assert!(results.is_empty(), "{results:#?}");
 }
 

@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use palisade_client::{Client, ClientConfig, Guard, Holder, Once, Session, Turn};
 use palisade_types::Rng;
@@ -67,6 +68,8 @@ fn a_future_dropped_at_any_await_leaves_nothing_held_and_spoils_no_job(row: &Row
     let (mut config, mut random) = (ClientConfig::new([row.relay.address.to_string()]), Rng::new(seed()));
     // A forgotten key must not be freed by expiry.
     (config.reads_environment, config.ttl) = (false, Some(HOUR));
+    // A close from inside a block takes the whole grace.
+    config.close_grace = Duration::ZERO;
     run(async {
         let client = Client::connect(config).unwrap();
         let rival = client.session().open().await.unwrap();

@@ -156,6 +156,10 @@ impl State {
 }
 
 impl Reader {
+    pub(crate) fn is_full(&self) -> bool {
+        lock(&self.0).bytes >= FULL_BYTES
+    }
+
     pub(crate) fn poll_next(&self, context: &Context<'_>) -> Poll<Result<Entry, End>> {
         let mut state = lock(&self.0);
         let Some(entry) = state.entries.pop_front() else {

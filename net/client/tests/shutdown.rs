@@ -107,8 +107,10 @@ async fn nothing_is_renewed_after_the_time_limit_and_nothing_released_while_the_
     session.shut_down(Duration::ZERO).await.unwrap_err();
     // What was on its way before.
     so_far(&mut server, &client).await;
-    // The work never ends, so this waits for the end of the lease.
-    assert_eq!(session.shut_down(PATIENCE).await, Ok(()));
+    // The work never ends, so the lease does.
+    while !guard.grace().is_zero() {
+        tokio::time::sleep(guard.grace()).await;
+    }
     let sent = so_far(&mut server, &client).await;
     assert!(matches!(sent[..], [Request::Read { .. }]), "{sent:?}");
     assert_eq!(guard.lost().await, LostReason::ShuttingDown);

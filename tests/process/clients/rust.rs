@@ -190,6 +190,7 @@ impl Driver {
             "valid" => return Ok(locks::validity(&named)),
             "fence" => return locks::fence(&named),
             "await_lost" => self.await_lost(&named)?,
+            "set_note" => self.set_note(&command, &named)?,
             "release" => self.release(&named)?,
             "contend" => return self.contend(&command),
             "lead" => self.lead(command, named),

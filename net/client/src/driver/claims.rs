@@ -315,12 +315,19 @@ impl Driver {
         }
     }
 
+    /// Whether a close still waits for the block of a lost claim. A closure runs on, and quarantine means that no fence
+    /// stops the work. A close that has let the lease run out must not free a key before the cluster does.
+    fn outlasts_claim(&self, entry: &ClaimEntry) -> bool {
+        let is_left_open =
+            || self.sessions.get(&entry.queue.session).is_some_and(|it| it.lease.is_left_by_close());
+        entry.reporter.caller.has_closure || entry.has_quarantine || is_left_open()
+    }
+
     pub(super) fn end_claim(&mut self, claim: ClaimId, end: End) {
         if let Some(entry) = self.claims.remove(&claim) {
             self.limits.remove(&(entry.limit, claim));
             entry.explaining.inspect(|call| self.router.drop_call(*call));
-            // A closure runs on after a loss, and quarantine means that no fence would stop the work.
-            if !entry.reporter.caller.has_closure && !entry.has_quarantine {
+            if !self.outlasts_claim(&entry) {
                 self.end_block(&entry.reporter);
             }
             entry.reporter.end(end);

@@ -285,6 +285,10 @@ impl Lease {
         self.lost.get().is_some()
     }
 
+    pub(crate) fn is_left_by_close(&self) -> bool {
+        self.lost.get().is_some_and(LostReason::is_close)
+    }
+
     /// Why the lease does not cover `now`, if it does not.
     pub(crate) fn loss(&self, now: Time) -> Option<LostReason> {
         (!self.covers(now)).then(|| self.lost.get().cloned().unwrap_or(LostReason::DeadlinePassed))

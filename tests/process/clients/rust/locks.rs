@@ -163,6 +163,13 @@ impl Driver {
         self.wait(losses.join_next()).map(drop)
     }
 
+    pub(super) fn set_note(&self, command: &Command, named: &Named) -> Answer<()> {
+        match named.held.read().unwrap().as_ref() {
+            Some(Held::Lock(lock)) => Ok(call!(self, lock, |it| it.set_note(command.text("value")))?),
+            _ => Err(Failure::new("other", "the name is not a lock")),
+        }
+    }
+
     pub(super) fn release(&self, named: &Named) -> Answer<()> {
         let held = named.held.write().unwrap().take();
         held.map_or(Ok(()), |held| self.end(held))

@@ -244,9 +244,12 @@ def build(checkout: Path, built: Path, languages: set[str], peers: Path | None) 
         ):
             subprocess.run(["go", *go], cwd=HERE, env={**os.environ, "CGO_ENABLED": "0"}, stdout=sys.stderr, check=True)
     if "java" in languages:
-        javac = ["javac", "-d", f"{built}", "-sourcepath", f"{checkout}/net/java/src/main/java"]
+        copy = ["mvn", "-B", "-q", "dependency:copy-dependencies", f"-DoutputDirectory={built.resolve()}/jars"]
+        subprocess.run(copy, cwd=f"{checkout}/net/java", stdout=sys.stderr, check=True)
+        jars = [f"{built}/jars/*", *(f"{peers}/java/{peer}/*" for peer in PEERS if peers)]
+        javac = ["javac", "-d", f"{built}", "-sourcepath", f"{checkout}/net/java/src/main/java", "-cp", ":".join(jars)]
         if peers:
-            javac += ["-proc:none", "-cp", ":".join(f"{peers}/java/{peer}/*" for peer in PEERS)]
+            javac.append("-proc:none")
             javac += map(str, HERE.glob("peers/*.java"))
         subprocess.run([*javac, HERE / "Workload.java"], stdout=sys.stderr, check=True)
 
@@ -262,7 +265,7 @@ class Workload:
         command = {
             "node": ["node", f"{HERE}/workload.mjs", *words, f"{column.built}/index.js"],
             "go": [f"{column.built}/workload", *words],
-            "java": [*JAVA, "-cp", classes, "Workload", *words],
+            "java": [*JAVA, "-cp", f"{classes}:{column.built}/jars/*", "Workload", *words],
         }.get(row.language, [python, f"{HERE}/workload.py", *words, row.language])
         env = {name: value for name, value in os.environ.items() if not name.startswith("PALISADE_")}
         env |= {"PALISADE_URL": column.servers.address, "PYTHONPATH": f"{column.checkout}/net/python", "no_proxy": "*"}

@@ -1,6 +1,5 @@
 package palisade;
 
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.ProtocolException;
@@ -145,7 +144,7 @@ final class Attempt {
                 reply.stream = response;
             } else if (status == 200 && request.path.equals(Request.TIE)) {
                 reply.stream = response;
-                reply.read(request, status, Json.parse(firstLine(response)), 0);
+                reply.read(request, status, Json.parse(new EventReader(response).line()), 0);
             } else {
                 reply.read(request, status, Json.parse(body(response)), response.retryAfter());
             }
@@ -157,14 +156,6 @@ final class Attempt {
             throw Failure.unechoed(status, response.retryAfter());
         }
         return reply;
-    }
-
-    private static byte[] firstLine(Response response) throws IOException {
-        var line = new ByteArrayOutputStream();
-        for (int next = response.read(); next >= 0 && next != '\n' && line.size() < 4096; next = response.read()) {
-            line.write(next);
-        }
-        return line.toByteArray();
     }
 
     /** Reads the whole body, and keeps the connection for the next request. */
@@ -188,17 +179,17 @@ final class Attempt {
         if (idle != null) {
             // A server may close an idle connection, and some say 408 first. That is not a failure of the route.
             try {
-                var response = idle.roundTrip(encode());
+                var response = postOn(idle);
                 if (response.status() != 408 || !response.isLast() || !maySendAgain()) {
                     return response;
                 }
-            } catch (Connection.HungUp e) {
+            } catch (Response.HungUp e) {
                 if (!maySendAgain()) {
                     throw e;
                 }
             }
         }
-        return connect().roundTrip(encode());
+        return postOn(connect());
     }
 
     /** A call that has ended must not be sent again. The first sending may have arrived. */
@@ -228,8 +219,7 @@ final class Attempt {
             }
         }
         if (address.isSecure()) {
-            var trusted = proxies.authorities.get();
-            made.secure(trusted != null ? trusted : jvmTls());
+            made.secure(Objects.requireNonNullElseGet(proxies.authorities.get(), Attempt::jvmTls));
         }
         return made;
     }
@@ -257,32 +247,29 @@ final class Attempt {
         }
     }
 
-    /** Gives the attempt a new ID, and returns its request. */
-    private byte[] encode() {
+    /** Each sending has a new ID. */
+    private Response postOn(Connection carrier) throws IOException {
         byte[] random = new byte[16];
         ThreadLocalRandom.current().nextBytes(random);
         id = HexFormat.of().formatHex(random);
         byte[] body = request.writeBody(new StringBuilder(request.size())).toString().getBytes(StandardCharsets.UTF_8);
-        var address = route.endpoint.address;
-        var head = new StringBuilder(512).append("POST ").append(address.prefix()).append(request.path)
-                .append(" HTTP/1.1\r\nHost: ").append(address.authority())
-                .append("\r\nUser-Agent: palisade-java\r\nAccept-Encoding: identity")
-                .append("\r\nContent-Type: application/json\r\nContent-Length: ")
-                .append(body.length).append("\r\nPalisade-Request: ").append(id);
+        var head = carrier.request("POST", route.endpoint.address.prefix() + request.path);
+        head.addHeader("User-Agent", "palisade-java");
+        head.addHeader("Accept-Encoding", "identity");
+        head.addHeader("Content-Type", "application/json");
+        head.addHeader("Content-Length", body.length);
+        head.addHeader("Palisade-Request", id);
         String cluster = proxies.identity.name();
         if (!cluster.isEmpty()) {
-            head.append("\r\nPalisade-Cluster: ").append(cluster);
+            head.addHeader("Palisade-Cluster", cluster);
         }
         String token = proxies.token.get();
         if (token != null) {
-            head.append("\r\nAuthorization: Bearer ").append(token);
+            head.addHeader("Authorization", "Bearer " + token);
         }
         if (request.job != null) {
-            head.append("\r\nPalisade-Job: ").append(request.job);
+            head.addHeader("Palisade-Job", request.job);
         }
-        var all = new ByteArrayOutputStream(head.length() + 4 + body.length);
-        all.writeBytes(head.append("\r\n\r\n").toString().getBytes(StandardCharsets.US_ASCII));
-        all.writeBytes(body);
-        return all.toByteArray();
+        return carrier.roundTrip(head, body);
     }
 }

@@ -1,6 +1,7 @@
 package palisade;
 
-import java.io.BufferedInputStream;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -9,54 +10,48 @@ import java.net.StandardProtocolFamily;
 import java.net.StandardSocketOptions;
 import java.nio.channels.Channels;
 import java.nio.channels.SocketChannel;
-import java.nio.charset.StandardCharsets;
+import java.security.cert.CertificateException;
+import java.security.cert.X509Certificate;
 import java.util.List;
 import javax.net.ssl.SNIServerName;
+import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLSocket;
 import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.StandardConstants;
+import org.apache.hc.core5.http.ClassicHttpRequest;
+import org.apache.hc.core5.http.HttpException;
+import org.apache.hc.core5.http.impl.io.DefaultHttpRequestWriter;
+import org.apache.hc.core5.http.impl.io.SessionInputBufferImpl;
+import org.apache.hc.core5.http.impl.io.SessionOutputBufferImpl;
+import org.apache.hc.core5.http.message.BasicClassicHttpRequest;
 
 /**
  * Carries one HTTP/1.1 request at a time. The JDK's clients cannot be told to use a new connection, one address of a
  * name, or a Unix socket.
  */
 final class Connection {
+    private static final int BUFFER_BYTES = 8 << 10;
+    private static final int LINE_BYTES_MAX = 64 << 10;
+    /** The type of a host name among a certificate's alternative names. */
+    private static final Integer DNS_NAME = 2;
+
     /** When the connection was last put aside. */
     long idleSince;
 
     private final Address address;
     private final SocketChannel channel;
-    private Input input;
+    private final SessionInputBufferImpl received = newBuffer();
+    private final SessionOutputBufferImpl unsent = new SessionOutputBufferImpl(BUFFER_BYTES, UTF_8.newEncoder());
+    private InputStream input;
     private OutputStream output;
-
-    private static final class Input extends BufferedInputStream {
-        Input(InputStream in) {
-            super(in);
-        }
-
-        /** Headers are read byte by byte and by one thread, and the inherited method takes a lock for each byte. */
-        @Override
-        public int read() throws IOException {
-            return isEmpty() ? super.read() : buf[pos++] & 0xff;
-        }
-
-        boolean isEmpty() {
-            return pos == count;
-        }
-    }
-
-    /** The connection was closed before the first byte of an answer. */
-    static final class HungUp extends IOException {
-        private static final long serialVersionUID = 1;
-
-        HungUp(IOException cause) {
-            super("the connection closed without a response", cause);
-        }
-    }
 
     Connection(Address address) throws IOException {
         this.address = address;
         channel = address.socket() != null ? SocketChannel.open(StandardProtocolFamily.UNIX) : SocketChannel.open();
+    }
+
+    static SessionInputBufferImpl newBuffer() {
+        return new SessionInputBufferImpl(BUFFER_BYTES, LINE_BYTES_MAX);
     }
 
     void connect(SocketAddress to) throws IOException {
@@ -64,56 +59,62 @@ final class Connection {
         if (address.socket() == null) {
             channel.setOption(StandardSocketOptions.TCP_NODELAY, true);
         }
-        input = new Input(Channels.newInputStream(channel));
+        input = Channels.newInputStream(channel);
         output = Channels.newOutputStream(channel);
     }
 
     void secure(SSLSocketFactory factory) throws IOException {
-        var socket = (SSLSocket) factory.createSocket(channel.socket(), address.host(), address.port(), true);
+        String host = address.host().replaceAll("\\.$", "");
+        var socket = (SSLSocket) factory.createSocket(channel.socket(), host, address.port(), true);
         var parameters = socket.getSSLParameters();
         parameters.setEndpointIdentificationAlgorithm("HTTPS");
-        parameters.setServerNames(serverNames());
+        // By default, the JDK sends no SNI for a name without a dot. SNIHostName would reject an underscore.
+        var name = new SNIServerName(StandardConstants.SNI_HOST_NAME, host.getBytes(UTF_8)) { };
+        parameters.setServerNames(address.isName() ? List.of(name) : List.of());
         socket.setSSLParameters(parameters);
         socket.startHandshake();
-        input = new Input(socket.getInputStream());
+        if (address.isName()) {
+            requireHostNames((X509Certificate) socket.getSession().getPeerCertificates()[0]);
+        }
+        input = socket.getInputStream();
         output = socket.getOutputStream();
     }
 
-    /** By default, the JDK sends no SNI for a name without a dot. */
-    private List<SNIServerName> serverNames() {
-        if (!address.isName()) {
-            return List.of();
+    /** Without host names among the alternative names, the JDK has matched the common name instead. */
+    private static void requireHostNames(X509Certificate certificate) throws SSLException {
+        try {
+            var names = certificate.getSubjectAlternativeNames();
+            if (names == null || names.stream().noneMatch(name -> DNS_NAME.equals(name.get(0)))) {
+                throw new CertificateException("the certificate has no host name among its alternative names");
+            }
+        } catch (CertificateException e) {
+            throw new SSLException(e.getMessage(), e);
         }
-        byte[] name = address.host().replaceAll("\\.$", "").getBytes(StandardCharsets.US_ASCII);
-        // SNIHostName would reject a name with an underscore.
-        return List.of(new SNIServerName(StandardConstants.SNI_HOST_NAME, name) { });
     }
 
-    Response roundTrip(byte[] request) throws IOException {
-        IOException unwritten = null;
+    /** Begins a request, to which the caller adds headers. */
+    ClassicHttpRequest request(String method, String target) {
+        var request = new BasicClassicHttpRequest(method, null, null, target);
+        request.addHeader("Host", address.authority());
+        return request;
+    }
+
+    Response roundTrip(ClassicHttpRequest head, byte[] body) throws IOException {
         try {
-            output.write(request);
+            new DefaultHttpRequestWriter().write(head, unsent, output);
+            unsent.write(body, output);
+            unsent.flush(output);
+        } catch (HttpException e) {
+            throw new IllegalArgumentException(e);
         } catch (IOException e) {
             // A server may refuse a request before it has read all of it, so an answer still counts.
-            unwritten = e;
         }
-        int first;
-        try {
-            input.mark(1);
-            first = input.read();
-            input.reset();
-        } catch (IOException e) {
-            throw new HungUp(e);
-        }
-        if (first < 0) {
-            throw new HungUp(unwritten);
-        }
-        return new Response(input);
+        return new Response(received, input);
     }
 
     /** Whether nothing has come after the answer. */
     boolean isDrained() {
-        return input.isEmpty();
+        return !received.hasBufferedData();
     }
 
     /** Does not block, and ends the I/O of another thread. */

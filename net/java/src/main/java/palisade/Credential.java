@@ -1,8 +1,6 @@
 package palisade;
 
-import java.io.BufferedInputStream;
 import java.io.ByteArrayInputStream;
-import java.io.FileInputStream;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -12,13 +10,9 @@ import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.CertificateFactory;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.FutureTask;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
 import java.util.function.Function;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLSocketFactory;
@@ -26,10 +20,8 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** A fixed value, or the last good content of a file. */
 final class Credential<T> {
-    private static final int BYTES_MAX = 4 << 20;
-    private static final int PIPE_SECONDS = 10;
     /** A pipe can be read only once, so all clients of the process share what it has given. */
-    private static final Map<List<Object>, FutureTask<String>> PIPES = new ConcurrentHashMap<>();
+    private static final Map<List<Object>, String> PIPES = new HashMap<>();
 
     private final Path file;
     private final Function<String, T> parse;
@@ -72,39 +64,19 @@ final class Credential<T> {
     }
 
     private String readPipe(List<Object> identity) throws IOException {
-        var reading = PIPES.computeIfAbsent(identity, unused -> {
-            // Nothing can interrupt the open of a pipe that has no writer.
-            var task = new FutureTask<>(this::read);
-            Hub.daemon("pipe", task).start();
-            return task;
-        });
-        try {
-            String given = reading.get(PIPE_SECONDS, TimeUnit.SECONDS);
-            if (given.isEmpty()) {
-                PIPES.remove(identity);
+        synchronized (PIPES) {
+            if (PIPES.getOrDefault(identity, "").isEmpty()) {
+                PIPES.put(identity, read());
             }
-            return given;
-        } catch (ExecutionException e) {
-            PIPES.remove(identity);
-            throw new IOException(e.getCause());
-        } catch (TimeoutException e) {
-            throw new IOException("no program has written to the pipe and closed it within " + PIPE_SECONDS + " s", e);
-        } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
-            throw new IOException("the wait for the pipe was interrupted", e);
+            return PIPES.get(identity);
         }
     }
 
     /** Reads as the command line does: PowerShell's > writes UTF-16, and cat leaves byte order marks in the middle. */
     private String read() throws IOException {
-        try (var in = new BufferedInputStream(new FileInputStream(file.toFile()))) {
-            byte[] saved = in.readNBytes(BYTES_MAX + 1);
-            if (saved.length > BYTES_MAX) {
-                throw new IOException("the file is larger than " + BYTES_MAX + " bytes");
-            }
-            boolean isWide = saved.length >= 2 && saved[0] == (byte) 0xff && saved[1] == (byte) 0xfe;
-            return new String(saved, isWide ? StandardCharsets.UTF_16LE : StandardCharsets.UTF_8).replace("\ufeff", "");
-        }
+        byte[] saved = Files.readAllBytes(file);
+        boolean isWide = saved.length >= 2 && saved[0] == (byte) 0xff && saved[1] == (byte) 0xfe;
+        return new String(saved, isWide ? StandardCharsets.UTF_16LE : StandardCharsets.UTF_8).replace("\ufeff", "");
     }
 
     /** Removes what editors and shells leave around a value. */

@@ -52,7 +52,7 @@ final class EventReader {
     }
 
     /** A line ends with CR, LF or both. It does not wait for the byte after a CR. */
-    private String line() throws IOException {
+    String line() throws IOException {
         var line = new ByteArrayOutputStream();
         while (true) {
             int before = last;

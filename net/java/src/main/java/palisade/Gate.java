@@ -56,7 +56,12 @@ record Gate(Address address, String target) implements FenceAt.Target {
                 var trusted = grant.client.proxies.authorities.get();
                 connection.secure(trusted != null ? trusted : Attempt.jvmTls());
             }
-            var response = connection.roundTrip(request(grant));
+            var head = connection.request("OPTIONS", target);
+            head.addHeader("Connection", "close");
+            head.addHeader("Palisade-Fence", grant.fence());
+            head.addHeader("Palisade-Cluster", grant.cluster());
+            grant.signature().ifPresent(signature -> head.addHeader("Palisade-Signature", signature));
+            var response = connection.roundTrip(head, new byte[0]);
             status = response.status();
             body = new String(response.readNBytes(BODY_BYTES_MAX), StandardCharsets.UTF_8);
         } catch (IOException e) {
@@ -69,13 +74,6 @@ record Gate(Address address, String target) implements FenceAt.Target {
             });
         }
         check(status, body);
-    }
-
-    private byte[] request(Grant grant) {
-        return ("OPTIONS " + target + " HTTP/1.1\r\nHost: " + address.authority() + "\r\nConnection: close\r\n"
-                + "Palisade-Fence: " + grant.fence() + "\r\nPalisade-Cluster: " + grant.cluster() + "\r\n"
-                + grant.signature().map(signature -> "Palisade-Signature: " + signature + "\r\n").orElse("")
-                + "\r\n").getBytes(StandardCharsets.UTF_8);
     }
 
     /** Throws an IOException if a later grant may succeed. */

@@ -1,7 +1,12 @@
 package palisade;
 
-import java.nio.ByteBuffer;
-import java.nio.charset.CharacterCodingException;
+import com.fasterxml.jackson.core.JsonFactory;
+import com.fasterxml.jackson.core.JsonFactoryBuilder;
+import com.fasterxml.jackson.core.JsonParser;
+import com.fasterxml.jackson.core.JsonToken;
+import com.fasterxml.jackson.core.StreamReadConstraints;
+import com.fasterxml.jackson.core.io.JsonStringEncoder;
+import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -18,7 +23,10 @@ import java.util.Map;
 record Json(Object value) {
     static final Json ABSENT = new Json(null);
 
-    private static final int DEPTH_MAX = 32;
+    /** Interning would take a lock that all threads share, which {@link Mutex} warns of. */
+    private static final JsonFactory FACTORY = new JsonFactoryBuilder().disable(JsonFactory.Feature.INTERN_FIELD_NAMES)
+            .disable(JsonFactory.Feature.CHARSET_DETECTION)
+            .streamReadConstraints(StreamReadConstraints.builder().maxNestingDepth(32).build()).build();
 
     /** The text is not JSON, or not what was expected. */
     static final class Mismatch extends RuntimeException {
@@ -35,20 +43,44 @@ record Json(Object value) {
         }
     }
 
+    static Json parse(String text) {
+        return parse(text.getBytes(StandardCharsets.UTF_8));
+    }
+
     static Json parse(byte[] bytes) {
-        try {
-            return parse(StandardCharsets.UTF_8.newDecoder().decode(ByteBuffer.wrap(bytes)).toString());
-        } catch (CharacterCodingException e) {
+        try (var parser = FACTORY.createParser(bytes)) {
+            require(parser.nextToken() != null);
+            Object value = read(parser);
+            require(parser.nextToken() == null);
+            return new Json(value);
+        } catch (IOException e) {
             throw new Mismatch();
         }
     }
 
-    static Json parse(String text) {
-        var parser = new Parser(text);
-        Object value = parser.value(0);
-        parser.skipSpace();
-        require(parser.at == text.length());
-        return new Json(value);
+    private static Object read(JsonParser parser) throws IOException {
+        return switch (parser.currentToken()) {
+            case START_OBJECT -> {
+                var members = new LinkedHashMap<String, Object>();
+                while (parser.nextValue() != JsonToken.END_OBJECT) {
+                    members.put(parser.currentName(), read(parser));
+                }
+                yield members;
+            }
+            case START_ARRAY -> {
+                var items = new ArrayList<>();
+                while (parser.nextToken() != JsonToken.END_ARRAY) {
+                    items.add(read(parser));
+                }
+                yield items;
+            }
+            case VALUE_STRING -> parser.getText();
+            case VALUE_NUMBER_INT -> parser.getNumberType() == JsonParser.NumberType.BIG_INTEGER
+                    ? (Object) parser.getDoubleValue() : (Object) parser.getLongValue();
+            case VALUE_NUMBER_FLOAT -> parser.getDoubleValue();
+            case VALUE_TRUE, VALUE_FALSE -> parser.getBooleanValue();
+            default -> null;
+        };
     }
 
     Json get(String name) {
@@ -168,162 +200,15 @@ record Json(Object value) {
         return out.append(bracket);
     }
 
-    /** The index of the next character that needs an escape or a check, or the length if there is none. */
-    private static int plainEnd(String text, int from) {
-        for (int at = from; at < text.length(); at++) {
-            char c = text.charAt(at);
-            if (c < ' ' || c == '"' || c == '\\' || Character.isSurrogate(c)) {
-                return at;
-            }
-        }
-        return text.length();
-    }
-
     private static StringBuilder quote(StringBuilder out, String text) {
-        out.append('"');
-        if (plainEnd(text, 0) == text.length()) {
-            return out.append(text).append('"');
-        }
-        for (int at = 0; at < text.length();) {
-            int c = text.codePointAt(at);
-            if (c >= Character.MIN_SURROGATE && c <= Character.MAX_SURROGATE) {
+        for (int at = 0; at < text.length(); at += Character.charCount(text.codePointAt(at))) {
+            if (Character.getType(text.codePointAt(at)) == Character.SURROGATE) {
                 // UTF-8 would turn it into a question mark, so two keys could become one.
                 throw new IllegalArgumentException("a string has an unpaired surrogate at index " + at
                         + "; hint: use valid Unicode, or pass bytes");
-            } else if (c < ' ') {
-                out.append("\\u00").append(HexFormat.of().toHexDigits((byte) c));
-            } else {
-                out.append(c == '"' || c == '\\' ? "\\" : "").appendCodePoint(c);
             }
-            at += Character.charCount(c);
         }
+        JsonStringEncoder.getInstance().quoteAsString(text, out.append('"'));
         return out.append('"');
-    }
-
-    private static final class Parser {
-        private final String text;
-        private int at;
-
-        Parser(String text) {
-            this.text = text;
-        }
-
-        /** The next character, or -1 at the end. */
-        private int peek() {
-            return at < text.length() ? text.charAt(at) : -1;
-        }
-
-        void skipSpace() {
-            for (int c = peek(); c == ' ' || c == '\t' || c == '\r' || c == '\n'; c = peek()) {
-                at++;
-            }
-        }
-
-        private boolean takeOneOf(String characters) {
-            boolean isNext = at < text.length() && characters.indexOf(text.charAt(at)) >= 0;
-            at += isNext ? 1 : 0;
-            return isNext;
-        }
-
-        private boolean take(char token) {
-            skipSpace();
-            boolean isNext = peek() == token;
-            at += isNext ? 1 : 0;
-            return isNext;
-        }
-
-        private boolean take(String token) {
-            boolean isNext = text.startsWith(token, at);
-            at += isNext ? token.length() : 0;
-            return isNext;
-        }
-
-        private char next() {
-            require(at < text.length());
-            return text.charAt(at++);
-        }
-
-        Object value(int depth) {
-            require(depth <= DEPTH_MAX);
-            if (take('"')) {
-                return string();
-            } else if (take('{')) {
-                var members = new LinkedHashMap<String, Object>();
-                while (!take('}')) {
-                    require((members.isEmpty() || take(',')) && take('"'));
-                    String name = string();
-                    require(take(':'));
-                    members.put(name, value(depth + 1));
-                }
-                return members;
-            } else if (take('[')) {
-                var items = new ArrayList<>();
-                while (!take(']')) {
-                    require(items.isEmpty() || take(','));
-                    items.add(value(depth + 1));
-                }
-                return items;
-            } else if (take("true")) {
-                return true;
-            } else if (take("false")) {
-                return false;
-            }
-            return take("null") ? null : number();
-        }
-
-        private String string() {
-            int start = at;
-            at = plainEnd(text, start);
-            if (peek() == '"') {
-                return text.substring(start, at++);
-            }
-            var out = new StringBuilder().append(text, start, at);
-            for (char c = next(); c != '"'; c = next()) {
-                require(c >= ' ');
-                out.append(c == '\\' ? escaped() : c);
-            }
-            return out.toString();
-        }
-
-        private char escaped() {
-            char c = next();
-            if (c != 'u') {
-                int index = "\"\\/bfnrt".indexOf(c);
-                require(index >= 0);
-                return "\"\\/\b\f\n\r\t".charAt(index);
-            }
-            for (int i = 0; i < 4; i++) {
-                require(HexFormat.isHexDigit(next()));
-            }
-            return (char) HexFormat.fromHexDigits(text, at - 4, at);
-        }
-
-        private Object number() {
-            int start = at;
-            takeOneOf("-");
-            if (!takeOneOf("0")) {
-                digits();
-            }
-            int wholeEnd = at;
-            if (takeOneOf(".")) {
-                digits();
-            }
-            if (takeOneOf("eE")) {
-                takeOneOf("+-");
-                digits();
-            }
-            if (at == wholeEnd && at - start <= 18) {
-                return Long.parseLong(text, start, at, 10);
-            }
-            return Double.parseDouble(text.substring(start, at));
-        }
-
-        private void digits() {
-            int start = at;
-            while (peek() >= '0' && peek() <= '9') {
-                at++;
-            }
-            require(at > start);
-        }
     }
 }

@@ -60,6 +60,15 @@ final class GateTests {
         }
     }
 
+    void aFenceIsSentAsUtf8() throws Exception {
+        try (var gate = listen(); var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script("/v1/locks/acquire", FakeProxy.GRANTED.replace("'k@", "'\u9501@").replace("'k'", "'\u9501'"));
+            var request = answer(gate, "204");
+            client.lock("\u9501", at(gate)).close();
+            has(request.get(), "Palisade-Fence: \u9501@1/1");
+        }
+    }
+
     void aGrantKnowsItsClusterUnderEveryFormOfPin() throws Exception {
         String id = "0123456789abcdef";
         for (String pin : List.of(id, "f".repeat(32), "f".repeat(32) + "-" + id)) {
@@ -133,6 +142,19 @@ final class GateTests {
             answer(gate, "204");
             equal(fails(TakeoverException.class, () -> other.lock(key, options)).getCause().getCause().getClass(),
                     SSLHandshakeException.class);
+        }
+    }
+
+    void aGatesCommonNameDoesNotCountAsItsHostName() throws Exception {
+        Suite.need("PALISADE_URL");
+        var context = TlsTests.Localhost.newContext("ip:127.0.0.1");
+        try (var gate = context.getServerSocketFactory().createServerSocket(0, 50, InetAddress.getLoopbackAddress());
+                var client = Client.builder().sslContext(context).build()) {
+            answer(gate, "204");
+            client.lock(key, FENCED.fenceAt(URI.create("https://127.0.0.1:" + gate.getLocalPort()))).close();
+            answer(gate, "204");
+            var byName = FENCED.fenceAt(URI.create("https://localhost:" + gate.getLocalPort()));
+            has(fails(TakeoverException.class, () -> client.lock(key, byName)), "alternative names");
         }
     }
 

@@ -10,6 +10,8 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.jar.JarEntry;
+import java.util.jar.JarFile;
 import java.util.regex.Pattern;
 
 /** The manual's commands and examples, as a new user runs them. */
@@ -37,7 +39,8 @@ final class ManualTests {
         // tests/fencing runs the example that needs a database.
         var examples = blocks("java").stream().filter(block -> !block.contains("java.sql")).toList();
         var folder = Files.createTempDirectory("palisade-manual");
-        Files.createSymbolicLink(folder.resolve("net"), Path.of("..").toRealPath());
+        // Other builds may be using the checkout's own target folder.
+        shell(Path.of("."), "", "to='%s/net/java'; mkdir -p \"$to\"; cp -r pom.xml src \"$to\"".formatted(folder));
         Files.writeString(folder.resolve("Main.java"), examples.get(0));
         Files.writeString(folder.resolve("Rest.java"), """
                 import java.time.*; import java.util.*; import java.util.concurrent.*; import palisade.*;
@@ -56,9 +59,31 @@ final class ManualTests {
                 has(output, line);
             }
             equal(client.list("").stream().map(Item::value).toList(), List.of("1", "3"));
+            checkBesideOtherVersions(folder, cluster.url());
         } finally {
             shell(folder, "", "rm -r \"$PWD\"");
         }
+    }
+
+    /** These versions lack classes that the client uses, and come first on the class path. */
+    private static void checkBesideOtherVersions(Path folder, String url) throws Exception {
+        has(shell(folder, url, """
+                for library in com.fasterxml.jackson.core:jackson-core:2.12.7 \\
+                        org.apache.httpcomponents.core5:httpcore5:5.0.4; do
+                    mvn -B -q dependency:copy -Dartifact=$library -DoutputDirectory=others
+                done
+                java -cp 'others/*:palisade-client.jar' Main.java"""), "write with fence report@");
+        try (var jar = new JarFile(folder.resolve("palisade-client.jar").toFile())) {
+            equal(jar.stream().map(JarEntry::getName)
+                    .filter(name -> !name.matches("palisade/.*|META-INF/(maven/.*|[^/]*)")).toList(), List.of());
+            equal(jar.getManifest().getMainAttributes().getValue("Automatic-Module-Name"), "palisade");
+            String notice = new String(jar.getInputStream(jar.getEntry("META-INF/NOTICE")).readAllBytes(),
+                    StandardCharsets.UTF_8);
+            has(notice, "Tatu Saloranta");
+            has(notice, "The Apache Software Foundation");
+        }
+        Suite.check(!Files.readString(folder.resolve("net/java/dependency-reduced-pom.xml")).contains("<dependency>"),
+                "the published pom has dependencies");
     }
 
     void aTestClusterSaysWhatIsWrongWithItsProgram() {

@@ -135,19 +135,25 @@ final class ParserTests {
         return (out + "0\r\n" + pick("", "Trailer: 1\r\n") + "\r\n").getBytes(ISO_8859_1);
     }
 
+    private Response response(byte[] bytes) throws IOException {
+        return new Response(Connection.newBuffer(), trickle(bytes));
+    }
+
     void anHttpAnswerEndsExactlyWhereItsFramingSays() throws IOException {
         for (int i = 0; i < ROUNDS; i++) {
             byte[] body = new byte[random.nextInt(80)];
             random.nextBytes(body);
             byte[] bytes = answer(new String(body, ISO_8859_1));
             var in = trickle(Arrays.copyOf(bytes, bytes.length + 1));
-            var response = new Response(in);
+            var buffer = Connection.newBuffer();
+            var response = new Response(buffer, in);
             equal(List.of(response.status(), response.header("palisade-answer"), response.isLast()),
                     List.of(200, "x", false));
             equal(response.readAllBytes(), body);
-            equal(in.readAllBytes().length, 1);
+            equal(buffer.length() + in.readAllBytes().length, 1);
             byte[] cut = Arrays.copyOf(bytes, random.nextInt(bytes.length));
-            fails(EOFException.class, () -> new Response(trickle(cut)).readAllBytes());
+            equal(fails(IOException.class, () -> response(cut).readAllBytes()).getClass(),
+                    cut.length == 0 ? Response.HungUp.class : EOFException.class);
         }
     }
 
@@ -155,7 +161,7 @@ final class ParserTests {
         int refused = 0;
         for (int i = 0; i < 5 * ROUNDS; i++) {
             try {
-                new Response(trickle(damaged(answer("{}")))).readAllBytes();
+                response(damaged(answer("{}"))).readAllBytes();
             } catch (IOException e) {
                 refused++;
             }
@@ -164,13 +170,14 @@ final class ParserTests {
     }
 
     private Response head(String headers) throws IOException {
-        return new Response(trickle(("HTTP/1.1 503 No\r\n" + headers + "\r\n\r\nrest").getBytes(ISO_8859_1)));
+        return response(("HTTP/1.1 503 No\r\n" + headers + "\r\n\r\nrest").getBytes(ISO_8859_1));
     }
 
     void httpHeadersAreBoundedAndUnambiguous() throws IOException {
-        fails(ProtocolException.class, () -> new Response(trickle(new byte[] {21})));
+        fails(ProtocolException.class, () -> response(new byte[] {21}));
         for (String wrong : List.of("A: " + "a".repeat(70_000), "Content-Length: 1\r\nContent-Length: 2",
-                "Content-Length: -1", "Content-Length:", "Transfer-Encoding: gzip", "no colon")) {
+                "Content-Length: -1", "Content-Length:", "Transfer-Encoding: gzip", "no colon",
+                "A: b\r\n".repeat(1000))) {
             fails(IOException.class, () -> head(wrong));
         }
         check(head("Content-Length: 0\r\nConnection: Close").isLast() && head("A: b").isLast(), "no further request");

@@ -38,7 +38,8 @@ final class SettingsTests {
         has(refusal(Map.of("PALISADE_CLUSTER_ID", "prod")), "palisade status");
         has(refusal(Map.of("PALISADE_TOKEN", "two\r\nlines")), "one word");
         has(refusal(Map.of("PALISADE_TOKEN", "t", "PALISADE_URL", "localhost.invalid")), "unencrypted");
-        has(refusal(Map.of("PALISADE_TOKEN_FILE", "no-such-file")), "no-such-file");
+        has(refusal(Map.of("PALISADE_TOKEN_FILE", "no-such-file")), "NoSuchFileException: no-such-file");
+        has(refusal(Map.of("PALISADE_TOKEN_FILE", "src")), "`src`: java.io.IOException: Is a directory");
         has(refusal(Map.of("PALISADE_AUTHORITIES", "pom.xml")), "PEM");
         has(fails(IllegalArgumentException.class, new Client.Builder(Map.of()).tied(true)::build), "unix:");
         has(fails(IllegalArgumentException.class, () -> Client.builder().ttl(Duration.ofMillis(30))), "500 ms");

@@ -32,25 +32,30 @@ final class TlsTests {
         }
     }
 
-    /** A store with a key and a certificate for localhost. */
-    private static Path newStore() throws Exception {
+    /** A store with a key and a certificate, whose common name is localhost. */
+    private static Path newStore(String alternativeName) throws Exception {
         var file = Files.createTempFile("palisade", ".p12");
         Files.delete(file);
         file.toFile().deleteOnExit();
         equal(new ProcessBuilder(System.getProperty("java.home") + "/bin/keytool", "-genkeypair", "-keyalg", "EC",
-                "-dname", "CN=localhost", "-keystore", file.toString(), "-storepass", PASSWORD).start().waitFor(), 0);
+                "-dname", "CN=localhost", "-ext", "san=" + alternativeName, "-keystore", file.toString(),
+                "-storepass", PASSWORD).start().waitFor(), 0);
         return file;
     }
 
     void aWrongTrustStorePasswordIsNotAnOutage() throws Exception {
-        has(Suite.launch("java", FirstRead.class, "-Djavax.net.ssl.trustStore=" + newStore(),
+        has(Suite.launch("java", FirstRead.class, "-Djavax.net.ssl.trustStore=" + newStore("dns:localhost"),
                 "-Djavax.net.ssl.trustStorePassword=wrong"), "PalisadeException: cannot use the JVM's trust store");
     }
 
     static final class Localhost {
         /** A context that has a certificate for localhost, and trusts it. */
         static SSLContext newContext() throws Exception {
-            var store = KeyStore.getInstance(newStore().toFile(), PASSWORD.toCharArray());
+            return newContext("dns:localhost");
+        }
+
+        static SSLContext newContext(String alternativeName) throws Exception {
+            var store = KeyStore.getInstance(newStore(alternativeName).toFile(), PASSWORD.toCharArray());
             var keys = KeyManagerFactory.getInstance("PKIX");
             keys.init(store, PASSWORD.toCharArray());
             var trust = TrustManagerFactory.getInstance("PKIX");

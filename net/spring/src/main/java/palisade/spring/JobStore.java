@@ -1,11 +1,12 @@
 package palisade.spring;
 
+import java.time.DateTimeException;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.format.DateTimeFormatter;
 import java.time.format.DateTimeFormatterBuilder;
-import java.time.format.DateTimeParseException;
 import java.util.Comparator;
+import java.util.Locale;
 import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executors;
@@ -17,7 +18,10 @@ import palisade.Item;
 import palisade.UnavailableException;
 import palisade.Write;
 
-/** Stores each ShedLock lock as a lasting key, whose value is the lock's deadline and its holder's unique token. */
+/**
+ * Stores each ShedLock lock as a lasting key. The value has three words: the deadline by the writer's clock, the
+ * holder's unique token, and the deadline by the cluster's clock. Version 0.1.5 reads and writes only the first two.
+ */
 final class JobStore {
     /**
      * How many free jobs keep their keys, and can therefore run when the cluster has no capacity for new keys. Without
@@ -31,43 +35,71 @@ final class JobStore {
     private static final Duration WRITE_TIME = Duration.ofSeconds(10);
     /** Has a fixed width, because a full cluster also rejects a longer value. */
     private static final DateTimeFormatter DEADLINE = new DateTimeFormatterBuilder().appendInstant(9).toFormatter();
+    /** The latest deadline that has 13 digits. With a token of 22 characters, a value is as long as in 0.1.5. */
+    private static final Instant LATEST = Instant.ofEpochMilli(9_999_999_999_999L);
     /** Many threads can create keys, so one deletion at a time would fall behind until the cluster is full. */
     private static final int SWEEPERS = 32;
 
     private final Client client;
+    private final Clock clock;
 
+    /** The cluster's clock. */
+    interface Clock {
+        Instant now() throws InterruptedException;
+    }
+
+    /** A reading of the cluster's clock, and what this host's clock showed when the reading arrived. */
+    record Reading(Instant cluster, Instant host) {
+        Duration hostAhead() {
+            return Duration.between(cluster, host);
+        }
+    }
+
+    /** The deadline is by the cluster's clock. */
     record Row(String key, Instant until, String token, long revision) {
-        static Optional<Row> parse(Item item) {
+        static Optional<Row> parse(Item item, Reading now) {
             String[] words = item.value().split(" ");
+            if (words.length < 2) {
+                return Optional.empty();
+            }
             try {
-                return words.length < 2 ? Optional.empty()
-                        : Optional.of(new Row(item.key(), Instant.parse(words[0]), words[1], item.modified()));
-            } catch (DateTimeParseException e) {
+                var byHost = Instant.parse(words[0]);
+                var until = words.length > 2 ? Instant.ofEpochMilli(Long.parseLong(words[2]))
+                        : byHost.minus(now.hostAhead());
+                return Optional.of(new Row(item.key(), until, words[1], item.modified()));
+            } catch (DateTimeException | NumberFormatException e) {
                 return Optional.empty();
             }
         }
     }
 
-    JobStore(Client client) {
+    JobStore(Client client, Clock clock) {
         this.client = client;
+        this.clock = clock;
+    }
+
+    Reading now() throws InterruptedException {
+        return new Reading(clock.now(), ClockProvider.now());
     }
 
     /** A missing key reads as a lock that expired long ago. */
-    Row read(String key) throws InterruptedException {
-        return client.get(key).map(item -> Row.parse(item).orElseThrow(() -> new LockException(
+    Row read(String key, Reading now) throws InterruptedException {
+        return client.get(key).map(item -> Row.parse(item, now).orElseThrow(() -> new LockException(
                 "the value of `" + key + "` is not a ShedLock lock; hint: delete the key, or change palisade.prefix")))
                 .orElseGet(() -> new Row(key, Instant.MIN, "", 0));
     }
 
     /** Returns false if another writer has changed the row. */
-    boolean replace(Row row, Instant until, String token) throws InterruptedException {
+    boolean replace(Row row, Instant until, String token, Reading now) throws InterruptedException {
+        String value = String.format(Locale.ROOT, "%s %s %013d", DEADLINE.format(until.plus(now.hostAhead())), token,
+                (until.isAfter(LATEST) ? LATEST : until).toEpochMilli());
         try {
-            return write(row, new Write().set(row.key, DEADLINE.format(until) + " " + token));
+            return write(row, new Write().set(row.key, value));
         } catch (UnavailableException e) {
             if (Write.mayHaveBeenApplied(e)) {
-                var stored = read(row.key);
-                if (stored.revision != row.revision) {
-                    return stored.token.equals(token) && stored.until.equals(until);
+                var stored = client.get(row.key);
+                if (stored.map(Item::modified).orElse(0L) != row.revision) {
+                    return stored.filter(item -> item.value().equals(value)).isPresent();
                 }
             }
             throw e;
@@ -90,8 +122,13 @@ final class JobStore {
 
     /** Deletes the keys of free jobs, except for the jobs that ran most recently. */
     void sweep(String prefix) throws InterruptedException, ExecutionException {
-        var now = ClockProvider.now();
-        var free = client.list(prefix).stream().flatMap(item -> Row.parse(item).stream())
+        var items = client.list(prefix);
+        if (items.isEmpty()) {
+            return;
+        }
+        var reading = now();
+        var now = reading.cluster;
+        var free = items.stream().flatMap(item -> Row.parse(item, reading).stream())
                 .filter(row -> row.until.isBefore(now.minus(RETENTION)))
                 .sorted(Comparator.comparing(Row::until).reversed()).toList();
         long kept = free.stream().limit(KEPT_MAX).filter(row -> row.until.isAfter(now.minus(KEPT_TIME))).count();

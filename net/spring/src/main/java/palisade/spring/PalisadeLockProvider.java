@@ -1,18 +1,20 @@
 package palisade.spring;
 
+import java.nio.ByteBuffer;
 import java.security.SecureRandom;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Base64;
 import java.util.Comparator;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentSkipListSet;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.UnaryOperator;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -27,7 +29,7 @@ import palisade.UnavailableException;
 
 /**
  * A ShedLock provider. A lock is a lasting key with a deadline, so it outlives its process and any outage, like a row
- * in a database. The deadlines use the clocks of the application's hosts, and count from the moment of locking.
+ * in a database. The deadlines use the cluster's clock, and count from the moment of locking.
  *
  * <p>Locking throws {@link LockException} if the cluster is unavailable. Extending first retries until the lock's
  * deadline. A failed unlock is logged, and retried in the background.
@@ -63,7 +65,11 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
      * @param prefix the start of all keys, such as {@code "spring/"}. Providers with the same prefix share their locks
      */
     public PalisadeLockProvider(Client client, String prefix) {
-        store = new JobStore(Objects.requireNonNull(client, "client"));
+        this(client, prefix, new ClusterClock(client, new Keys(prefix, "job/").of("palisade-clock")));
+    }
+
+    PalisadeLockProvider(Client client, String prefix, JobStore.Clock clock) {
+        store = new JobStore(Objects.requireNonNull(client, "client"), clock);
         probe = new Probe(client);
         keys = new Keys(prefix, "job/");
     }
@@ -79,7 +85,6 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         }
         try {
             return holder.call("lock", () -> {
-                // Expiry is checked against this time, so a delayed caller does not repeat a run that ended meanwhile.
                 var asked = ClockProvider.now();
                 probe.failInKnownOutage(holder.key);
                 return holder.take(configuration, true, asked);
@@ -87,7 +92,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         } catch (LockException e) {
             probe.recordFailure(e.getCause());
             // The write may have been applied, and would then block a job that nobody runs, even for delayed callers.
-            holder.releaseLater(kept.contains(holder.key) ? ClockProvider.now().minus(JobStore.RETENTION) : null);
+            holder.releaseLater(kept.contains(holder.key) ? now -> now.minus(JobStore.RETENTION) : null);
             if (!(e.getCause() instanceof InterruptedException)) {
                 failures.warn(holder.key, Objects.requireNonNullElse(e.getCause(), e), e.getMessage());
             }
@@ -139,8 +144,9 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     private final class Holder {
         final String key;
         final CompletableFuture<Void> ended = new CompletableFuture<>();
-        private final String token = new UUID(instance, tokens.incrementAndGet()).toString();
-        /** The latest deadline that may have been written. */
+        private final String token = Base64.getUrlEncoder().withoutPadding().encodeToString(
+                ByteBuffer.allocate(2 * Long.BYTES).putLong(instance).putLong(tokens.incrementAndGet()).array());
+        /** The latest deadline that may have been written, by this host's clock. It only limits retries and waits. */
         private volatile Instant deadline = Instant.MIN;
         /** The key then stays after the unlock, to show delayed callers that the job has run. */
         volatile boolean hasStalled;
@@ -171,23 +177,27 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             });
         }
 
-        /** Acquires or extends the lock. */
+        /** Acquires or extends the lock. This host's clock, which showed {@code asked}, only measures delays. */
         Optional<SimpleLock> take(LockConfiguration configuration, boolean isNew, Instant asked)
                 throws InterruptedException {
-            boolean hasWritten = false;
-            while (true) {
-                var row = store.read(key);
+            var most = configuration.getLockAtMostFor();
+            var began = asked;
+            var start = store.now();
+            // Expiry is checked against the time of the call, so a delayed caller does not repeat a run that ended
+            // meanwhile. A usual round trip is not subtracted, or a lock would seem held just after its unlock.
+            var delay = Duration.between(asked, start.host());
+            var called = delay.compareTo(STALL) > 0 ? start.cluster().minus(delay) : start.cluster();
+            for (boolean hasWritten = false;; began = ClockProvider.now(), start = store.now()) {
+                var row = store.read(key, start);
                 boolean isOwn = row.token().equals(token);
-                boolean isHeld = row.until().isAfter(asked);
+                boolean isHeld = row.until().isAfter(called);
                 boolean mayWrite = hasWritten ? isOwn : isNew ? !isHeld : isOwn && isHeld;
                 if (!mayWrite) {
                     break;
                 }
-                var start = ClockProvider.now();
-                var until = later(configuration.getLockAtMostUntil(), start.plus(configuration.getLockAtMostFor()));
-                deadline = later(deadline, until);
+                deadline = later(deadline, start.host().plus(most));
                 holders.add(this);
-                if (!store.replace(row, until, token)) {
+                if (!store.replace(row, start.cluster().plus(most), token, start)) {
                     // Only a rival creates a key, and may have run the job by now. A deletion can be a sweep's.
                     if (row.revision() == 0) {
                         break;
@@ -197,8 +207,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
                 var now = ClockProvider.now();
                 hasStalled |= now.isAfter(asked.plus(STALL));
                 // A second write gives the task its full time. It can fail and cost the run, so it must be worth it.
-                if (hasWritten || now.isBefore(start.plus(configuration.getLockAtMostFor().dividedBy(10)))) {
-                    if (!now.isBefore(until)) {
+                if (hasWritten || now.isBefore(began.plus(most.dividedBy(10)))) {
+                    if (!now.isBefore(began.plus(most))) {
                         LOG.warn("`" + key + "` expired before its task could start; hint: raise lockAtMostFor");
                     }
                     return Optional.of(new Handle(this, configuration, start));
@@ -223,20 +233,24 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             }
         }
 
-        /** Shortens the lock to the given time, or deletes the key for null. Never changes a successor's lock. */
-        void release(Instant freeAt) {
+        /**
+         * Shortens the lock to a time that depends on the cluster's present time, or deletes the key for null. Never
+         * changes a successor's lock.
+         */
+        void release(UnaryOperator<Instant> freeAt) {
             call("unlock", () -> {
-                var row = store.read(key);
-                while (row.token().equals(token)
-                        && !(freeAt == null ? store.delete(row) : store.replace(row, freeAt, token))) {
-                    row = store.read(key);
+                var now = store.now();
+                var row = store.read(key, now);
+                while (row.token().equals(token) && !(freeAt == null ? store.delete(row)
+                        : store.replace(row, freeAt.apply(now.cluster()), token, now))) {
+                    row = store.read(key, now);
                 }
                 return null;
             });
             forget();
         }
 
-        void releaseLater(Instant freeAt) {
+        void releaseLater(UnaryOperator<Instant> freeAt) {
             if (isExpired()) {
                 forget();
                 return;
@@ -253,9 +267,9 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
 
     private final class Handle extends AbstractSimpleLock {
         private final Holder holder;
-        private final Instant start;
+        private final JobStore.Reading start;
 
-        Handle(Holder holder, LockConfiguration configuration, Instant start) {
+        Handle(Holder holder, LockConfiguration configuration, JobStore.Reading start) {
             super(configuration);
             this.holder = holder;
             this.start = start;
@@ -265,8 +279,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         protected void doUnlock() {
             transactions.onRelease(holder.key);
             var minimum = lockConfiguration.getLockAtLeastFor();
-            var freeAt = minimum.isZero() && !holder.hasStalled && !kept.contains(holder.key) ? null
-                    : later(lockConfiguration.getUnlockTime(), start.plus(minimum));
+            UnaryOperator<Instant> freeAt = minimum.isZero() && !holder.hasStalled && !kept.contains(holder.key) ? null
+                    : now -> later(now, start.cluster().plus(minimum));
             try {
                 holder.release(freeAt);
             } catch (LockException e) {
@@ -277,7 +291,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
 
         @Override
         protected Optional<SimpleLock> doExtend(LockConfiguration configuration) {
-            var until = start.plus(lockConfiguration.getLockAtMostFor());
+            var until = start.host().plus(lockConfiguration.getLockAtMostFor());
             try {
                 var extended = holder.call("extend", () -> holder.extend(configuration, until));
                 if (extended.isEmpty()) {

@@ -108,6 +108,16 @@ final class DenialTest extends NodeTest {
     }
 
     @Test
+    void jobsRunByTheHostsClockWithAWarningIfTheClustersClockIsRefused() throws Exception {
+        allowLocksOnlyIn(prefix + "job/job");
+        var provider = closing(new PalisadeLockProvider(closing(builder.build()), prefix));
+        var lock = provider.lock(job()).orElseThrow();
+        assertTrue(provider.lock(job()).isEmpty());
+        lock.unlock();
+        assertEquals(1, warningsWith("use this host's clock until the job `" + prefix));
+    }
+
+    @Test
     void manyKeysDoNotFloodTheLogAndNoCauseHidesAnother() {
         var failures = new FailureLog(DenialTest.class);
         for (var failure : List.of(new UnavailableException("outage"), new RefusedException("not_allowed", "policy"),

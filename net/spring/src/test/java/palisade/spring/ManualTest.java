@@ -23,6 +23,7 @@ import net.javacrumbs.shedlock.provider.jdbctemplate.JdbcTemplateLockProvider;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.integration.jdbc.lock.DefaultLockRepository;
 import org.springframework.integration.jdbc.lock.JdbcLockRegistry;
@@ -101,6 +102,13 @@ final class ManualTest extends NodeTest {
                     locked_by VARCHAR(255))""");
         var old = application(Map.of());
         var between = applicationOf("SwitchOver", "Jobs", "Orders", "Shipping", "Caller");
+        between.getBeanFactory().addBeanPostProcessor(new BeanPostProcessor() {
+            /** Lets the test move the provider's clock. */
+            @Override
+            public Object postProcessAfterInitialization(Object bean, String name) {
+                return bean instanceof PalisadeLockProvider ? provider(client) : bean;
+            }
+        });
         for (var application : List.of(old, between)) {
             application.registerBean(DataSource.class, () -> database);
             application.registerBean(DataSourceTransactionManager.class, database);

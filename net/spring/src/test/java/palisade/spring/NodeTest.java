@@ -87,8 +87,9 @@ abstract class NodeTest {
         return warnings.stream().filter(warning -> warning.contains(text)).count();
     }
 
+    /** Takes ShedLock's clock for the cluster's, so that {@link #pass} moves both. */
     PalisadeLockProvider provider(Client through) {
-        return closing(new PalisadeLockProvider(through, prefix));
+        return closing(new PalisadeLockProvider(through, prefix, ClockProvider::now));
     }
 
     /** Has its own client, like another instance of the application. */

@@ -219,14 +219,11 @@ export class RefusedError extends PalisadeError {
   }
 }
 
-/** @internal Whether the session has as many claims and ephemeral keys as the cluster allows. */
-export function isSessionFull(problem?: Problem): boolean {
-  return problem?.code === "limit_reached" && problem.cause === "keys_per_session";
-}
-
 function explain(problem: Problem): string {
-  const { code, detail = code } = problem;
-  if (isSessionFull(problem)) return withHint(detail, "release some keys, or use an additional client");
+  const { code, cause, detail = code } = problem;
+  if (code === "limit_reached" && cause === "keys_per_session") {
+    return withHint(detail, "release some keys, or use an additional client");
+  }
   if (code === "no_route") return withHint(detail, "check the URL");
   if (code === "unauthenticated") {
     return withHint(detail, "check the token in `token`, `tokenFile` or PALISADE_TOKEN_FILE");

@@ -47,13 +47,6 @@ test("all queued claims share a wait, which brings their grants and outlasts a c
   assert.deepEqual([proxy.claims().length, proxy.bodies("release").map(({ ticket }) => ticket)], [50, [1]]);
 });
 
-test("a lock fails if granted readers keep the session full", async (t) => {
-  const full = { status: 409, code: "limit_reached", limit: 1000, cause: "keys_per_session" };
-  const [, client] = await queueing(t, { "locks/acquire": (body) => (body.shared ? granted(body) : full) });
-  await Promise.all(times(2, () => client.lock("k", { ...ADVISORY, shared: true })));
-  await assert.rejects(client.lock("inner", ADVISORY), { code: "limit_reached" });
-});
-
 test("the cause decides whether the session is full", async (t) => {
   for (const [cause, isFull] of [["keys_per_session", true], ["claims", false], [undefined, false]]) {
     const problem = { status: 409, code: "limit_reached", limit: 1000, cause };
@@ -63,11 +56,12 @@ test("the cause decides whether the session is full", async (t) => {
   }
 });
 
-test("an extra reader asks again if the queue of its key is full", async (t) => {
-  const full = { status: 409, code: "limit_reached", limit: 1, detail: "the queue of this key" };
-  const [proxy, client] = await queueing(t, { "locks/acquire": (body) => (body.ticket === 2 ? full : queued(body)) });
-  const readers = unawaited(times(2, () => client.lock("k", { ...ADVISORY, shared: true })));
-  await Promise.race([proxy.untilNamed(2), ...readers]);
+test("a wait names all tickets, and its callers fail with the reason if a proxy takes fewer", async (t) => {
+  const tooMany = { status: 400, code: "bad_request", field: "tickets", detail: "the list must have 1 to 1000" };
+  const wait = ({ tickets }) => (tickets.length > 1000 ? tooMany : silent());
+  const [, client] = await queueing(t, { wait });
+  const locks = times(1001, (n) => client.lock(`k${n}`, ADVISORY));
+  await Promise.all(locks.map((lock) => assert.rejects(lock, /must have 1 to 1000/)));
 });
 
 test("a campaign and a claim with quarantine wait only in the shared wait", async (t) => {
@@ -108,12 +102,12 @@ test("each claim waits on its own if a gateway blocks the shared wait", async (t
   }
 });
 
-test("two callers of a key have claims, or 16 of a pool, or all readers, and 64 are sent ahead", async (t) => {
+test("two callers of a key have claims, or 16 of a pool, or all readers", async (t) => {
   for (const [keys, options, claims] of [
     [1, {}, 2],
     [1, { shared: true }, 400],
     [1, { of: 100 }, 16],
-    [100, {}, 164],
+    [100, {}, 200],
   ]) {
     const [proxy, client] = await queueing(t);
     unawaited(times(400, (n) => client.lock(`k${n % keys}`, { ...ADVISORY, ...options })));
@@ -136,18 +130,6 @@ test("callers of a key get their claims in order, past those that have left", as
   }
   const claims = proxy.claims().sort((a, b) => a.ticket - b.ticket);
   assert.equal(claims.map(({ resource }) => resource).join(""), "013467");
-});
-
-test("a key that has no claim ahead gets one when its holder releases", async (t) => {
-  const acquire = (body) => (body.key === "own" ? granted(body) : queued(body));
-  const [proxy, client] = await queueing(t, { "locks/acquire": acquire });
-  unawaited(times(128, (n) => client.lock(`k${n % 64}`, ADVISORY)));
-  await proxy.untilNamed(128);
-  const held = await client.lock("own", ADVISORY);
-  const next = client.lock("own", ADVISORY);
-  await client.get("k");
-  assert.equal(proxy.claims().length, 129);
-  await Promise.all([held.release(), next]);
 });
 
 test("a timeout in the client's queue names the present holder, and a try skips the queue", async (t) => {

@@ -179,7 +179,7 @@ export class Batches {
   }
 
   async #sendPlain(flight: Flight, { path, body, text, call, attempt }: Rider): Promise<void> {
-    flight.header = call.attempts.repeat.header;
+    flight.job = call.attempts.repeat.job;
     call.attempts.succeeded(attempt, await this.proxies.send(flight, path, body, text));
   }
 

@@ -2,17 +2,17 @@
 
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
-import { createSecureContext, type SecureContext } from "node:tls";
+import type { SecureContext } from "node:tls";
 
 import { misconfigured, PalisadeError, unhinted } from "./errors.js";
 import type { Log } from "./log.js";
+import { contextOf } from "./trust.js";
 
 const BYTES_MAX = 4 << 20;
 
 export interface Credential<T> {
-  /** The last good content. Nothing while a pipe has not been written to its end. */
-  read(): T | undefined;
-  readonly source: string;
+  /** The last good content. */
+  read(): T;
 }
 
 export interface Credentials {
@@ -22,27 +22,28 @@ export interface Credentials {
 
 export function fixedToken(text: string, source: string): Credential<string> {
   const token = cleanToken(text, source);
-  return { read: () => token, source };
+  return { read: () => token };
 }
 
 export function tokenIn(path: string, log: Log): Credential<string> {
   const name = `the token file ${unhinted(path)}`;
-  const file = new CredentialFile(path, "the token file", (text) => cleanToken(text, name), log);
+  const file = new CredentialFile(path, name, (text) => cleanToken(text, name), log);
   const hint = "run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes";
   if (isLeftOpen(path)) log.warn(`other users can access ${name}; hint: ${hint}`);
   return file;
 }
 
 export function authoritiesIn(path: string, log: Log): Credential<SecureContext> {
+  const name = `the CA file ${unhinted(path)}`;
   const parse = (text: string): SecureContext => {
     const ca = text.trimStart();
-    if (isCertificates(ca)) return createSecureContext({ ca });
+    if (isCertificates(ca)) return contextOf(ca);
     throw misconfigured(
-      `cannot use the CA file ${unhinted(path)}: the file has no valid certificate, or is incomplete; ` +
+      `cannot use ${name}: the file has no valid certificate, or is incomplete; ` +
         "hint: use a PEM file such as the cluster's ca.crt",
     );
   };
-  return new CredentialFile(path, "the CA file", parse, log);
+  return new CredentialFile(path, name, parse, log);
 }
 
 function cleanToken(text: string, source: string): string {
@@ -75,78 +76,49 @@ function isLeftOpen(path: string): boolean {
 }
 
 /** A pipe can be read only once, so all clients of the process share what it has given. */
-const pipes = new Map<string, Pipe>();
-
-/** It is read without blocking, as far as it has been written. */
-class Pipe {
-  #descriptor?: number;
-  #bytes = Buffer.alloc(0);
-
-  constructor(path: string) {
-    this.#descriptor = fs.openSync(path, fs.constants.O_RDONLY | fs.constants.O_NONBLOCK);
-  }
-
-  read(): Buffer | undefined {
-    while (this.#descriptor !== undefined) {
-      const chunk = Buffer.alloc(1 << 16);
-      let length: number;
-      try {
-        length = fs.readSync(this.#descriptor, chunk);
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === "EAGAIN") return undefined;
-        throw error;
-      }
-      // Before its writer has opened it, a named pipe also reads as ended.
-      if (length + this.#bytes.length === 0) return undefined;
-      this.#bytes = Buffer.concat([this.#bytes, chunk.subarray(0, length)]);
-      if (length > 0 && this.#bytes.length <= BYTES_MAX) continue;
-      fs.closeSync(this.#descriptor);
-      this.#descriptor = undefined;
-    }
-    return this.#bytes;
-  }
-}
+const pipes = new Map<string, Buffer>();
 
 class CredentialFile<T> implements Credential<T> {
-  #pipe?: Pipe;
+  #isPipe = false;
   #bytes?: Buffer;
   #content?: T;
   #failing = false;
 
   constructor(
-    readonly source: string,
-    readonly what: string,
+    readonly path: string,
+    readonly name: string,
     readonly parse: (text: string) => T,
     readonly log: Log,
   ) {
     this.read();
   }
 
-  read(): T | undefined {
+  read(): T {
+    if (this.#isPipe) return this.#content!;
     try {
-      const bytes = this.#pipe ? this.#pipe.read() : this.#load();
-      if (bytes && !this.#bytes?.equals(bytes)) [this.#content, this.#bytes] = [this.parse(textOf(bytes)), bytes];
+      const bytes = this.#load();
+      if (!this.#bytes?.equals(bytes)) [this.#content, this.#bytes] = [this.parse(textOf(bytes)), bytes];
       this.#failing = false;
     } catch (error) {
       const message = error instanceof PalisadeError ? error.message : unhinted((error as Error).message);
       if (this.#content === undefined) {
-        throw error instanceof PalisadeError ? error : misconfigured(`cannot read ${this.what}: ${message}`);
+        throw error instanceof PalisadeError ? error : misconfigured(`cannot read ${this.name}: ${message}`);
       }
-      const name = unhinted(this.source);
-      if (!this.#failing) this.log.warn(`cannot reload ${name}, using its previous content: ${message}`);
+      if (!this.#failing) this.log.warn(`cannot reload ${this.name}, using its previous content: ${message}`);
       this.#failing = true;
     }
-    return this.#content;
+    return this.#content!;
   }
 
-  #load(): Buffer | undefined {
-    const file = fs.statSync(this.source);
-    if (file.isFile() && file.size <= BYTES_MAX) return fs.readFileSync(this.source);
-    if (!file.isFIFO()) throw new Error(`${this.source} must be a pipe or a regular file of at most 4 MiB`);
-    const name = `${file.dev}:${file.ino}:${file.birthtimeMs}`;
-    this.#pipe = pipes.get(name) ?? new Pipe(this.source);
-    pipes.set(name, this.#pipe);
-    return this.#pipe.read();
+  #load(): Buffer {
+    const file = fs.statSync(this.path);
+    if (file.isFile() && file.size <= BYTES_MAX) return fs.readFileSync(this.path);
+    // Reading a pipe waits for its writer, which a client that has renewals to send must not do.
+    this.#isPipe = file.isFIFO() && this.#content === undefined;
+    if (!this.#isPipe) throw new Error("it is not a regular file of at most 4 MiB");
+    const id = `${file.dev}:${file.ino}:${file.birthtimeMs}`;
+    if (!pipes.has(id)) pipes.set(id, fs.readFileSync(this.path));
+    return pipes.get(id)!;
   }
 }
 

@@ -5,6 +5,7 @@ import http from "node:http";
 import https from "node:https";
 
 import type { Credentials } from "./credentials.js";
+import { tlsOptions } from "./trust.js";
 import type { TakeOverDetails } from "./types.js";
 import { abortable, after, ignore, Trigger } from "./waiting.js";
 
@@ -32,12 +33,12 @@ export async function takeOverAtGate(
   cluster: string,
   { signature, signal }: TakeOverDetails,
 ): Promise<void> {
-  const [isTls, secureContext] = [url.protocol === "https:", authorities?.read()];
-  if (isTls && authorities && !secureContext) throw new Error(`no program has written to ${authorities.source}`);
+  const isTls = url.protocol === "https:";
+  const trust = isTls && tlsOptions(url.hostname.replace(/^\[|\]$/g, ""), authorities?.read());
   const signed = signature && { "palisade-signature": signature };
   const headers = { "palisade-fence": fence, "palisade-cluster": cluster, ...signed };
   // The global agent can use a proxy from the environment, or a connection that has gone stale.
-  const options = { method: "OPTIONS", headers, secureContext, agent: false };
+  const options = { method: "OPTIONS", headers, ...trust, agent: false };
   const request = (isTls ? https : http).request(url, options).on("error", ignore).end();
   const late = new Trigger();
   const cancel = after(TIMEOUT_MS, () => late.abort(failure(url, `gave no response in ${TIMEOUT_MS / 1000} s`, true)));

@@ -82,7 +82,7 @@ export class Turn {
   async #askForSlot(body: object): Promise<Named> {
     const signals = [this.options.signal, this.closed];
     const until = this.#calledAt + Math.max(this.#timeoutMs, OUTAGE_MS);
-    const repeat = { signals, until, brief: true, header: jobHeader(this.key) };
+    const repeat = { signals, until, brief: true, job: jobHeader(this.key) };
     this.#outage?.begin();
     const named = await this.sessions.shards.askForSlot<Named>(this.key, body, repeat);
     this.#outage?.end();

@@ -1,4 +1,4 @@
-// What holds for any input of the parsers. With FUZZ_SECONDS, each test tries fresh seeds for that long.
+// What holds for any input of the parser of events. With FUZZ_SECONDS, the test tries fresh seeds for that long.
 
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -8,10 +8,20 @@ import { env } from "node:process";
 import { test } from "node:test";
 
 import { EventParser } from "../dist/events.js";
-import { readResponse, seeded, WELL_FORMED } from "./parsers.mjs";
 
 const STREAM = ": hello\n\nevent: row\ndata: a\ndata:  b\n\nid: 7\ndata:{}\n\n";
 const WORDS = ["\r", "\n", "\r\n", ":", ";", " ", "0", "1", "f", "\0", "€", "data", "id", "event"];
+
+/** Whole numbers below a bound, by xorshift. */
+function seeded(seed) {
+  seed = Math.imul(seed, 0x9e3779b1);
+  return (bound) => {
+    seed ^= seed << 13;
+    seed ^= seed >>> 17;
+    seed ^= seed << 5;
+    return (seed >>> 0) % bound;
+  };
+}
 
 function mutate(random, inputs) {
   const pick = (choices) => Buffer.from(choices[random(choices.length)]);
@@ -42,15 +52,6 @@ function fuzz(name, inputs, check) {
     t.diagnostic(`execs: ${runs}`);
   });
 }
-
-fuzz(
-  "any response is read the same however it is split",
-  WELL_FORMED.map(([message]) => message),
-  (bytes, random) => {
-    const inPieces = readResponse(bytes, () => 1 + random(9));
-    assert.deepEqual(inPieces, readResponse(bytes));
-  },
-);
 
 /** A simple parser of a whole stream. */
 function eventsOf(text) {

@@ -55,7 +55,8 @@ test("a token goes only over TLS, to loopback or into a Unix socket", () => {
 
 test("the token's file is read as editors save it, and again when it changes", async (t) => {
   const [proxy, tokenFile] = [await mock(t), join(folder(t), "token")];
-  assert.throws(() => new Client({ url: proxy.url, tokenFile }), /cannot read the token/);
+  assert.throws(() => new Client({ url: proxy.url, tokenFile }), /cannot read the token file .*token: ENOENT/);
+  assert.throws(() => new Client({ authorities: folder(t) }), /the CA file .*palisade-.* not a regular file/);
   writeFileSync(tokenFile, "first");
   const client = clientOf(t, { url: proxy.url, tokenFile, logger: recorder() });
   for (const [saved, sent] of [
@@ -90,14 +91,12 @@ test("the CAs are read as editors save and join them, and the last good ones sta
   assert.match(logger.lines.warn[1], /a.invalid:1 is not encrypted/);
 });
 
-test("a pipe holds up no timeout, and gives its token to every client", async (t) => {
+test("a pipe is read once, and gives its token to every client", async (t) => {
   const [proxy, tokenFile] = [await mock(t), join(folder(t), "token")];
   await run("mkfifo", [tokenFile]);
   const client = () => clientOf(t, { url: proxy.url, tokenFile, logger: recorder() });
-  await assert.rejects(client().lock("k", { ...ADVISORY, timeoutMs: 0 }), { code: "unavailable", message: /pipe/ });
-  const early = client().get("k");
-  writeFileSync(tokenFile, "piped\n");
-  await Promise.all([early, client().get("k")]);
+  const written = run("sh", ["-c", 'echo piped >"$0"', tokenFile]);
+  await Promise.all([client().get("k"), client().get("k"), written]);
   assert.deepEqual(
     proxy.seen.map(({ headers }) => headers.authorization),
     ["Bearer piped", "Bearer piped"],

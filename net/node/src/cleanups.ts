@@ -39,14 +39,14 @@ export function cleanUp(session: Session, path: string, fields: object, earlier?
 }
 
 /** Retries the cleanups of the chosen lapsed sessions immediately, and waits a moment for them. */
-export async function flush(isChosen: (session: Session) => boolean, limitMs = Infinity): Promise<void> {
+export async function flush(isChosen: (session: Session) => boolean): Promise<void> {
   const due = [...unflushed].filter(({ session }) => session.hasLapsed && isChosen(session));
   if (due.length === 0) return;
   for (const cleanup of due) {
     forget(cleanup);
     cleanup.hurry.abort(cleanup.hurry);
   }
-  await pending(atMost(Math.min(limitMs, FLUSH_MS), Promise.all(due.map(({ done }) => done))));
+  await pending(atMost(FLUSH_MS, Promise.all(due.map(({ done }) => done))));
 }
 
 function flushAtExit(): void {

@@ -15,6 +15,8 @@ export class Tenure {
   writes: Promise<unknown> = NO_WRITES;
   /** How many levels the application has not ended. A loss does not change this. */
   inUse = 0;
+  /** Aborts at the signal of a close or an exit, which leaves the key held. */
+  readonly stop: Trigger;
   #levels = 0;
 
   constructor(
@@ -22,7 +24,11 @@ export class Tenure {
     readonly session: Session,
     /** Aborts with a `LostError` when the key is lost although the session lives. */
     readonly taken = new Trigger(),
-  ) {}
+    /** Only a lock has one. Leaderships and runs cannot be re-entered. */
+    readonly mode?: Mode,
+  ) {
+    this.stop = session.blocks.stop;
+  }
 
   /** Reads the clock, which can show a loss. */
   remainingMs(): number {
@@ -69,10 +75,9 @@ export class Grant extends Tenure {
 
   constructor(
     readonly claim: Claim,
-    /** Leaderships and runs have none, and cannot be re-entered. */
-    readonly mode?: Mode,
+    mode?: Mode,
   ) {
-    super(claim.key, claim.session, claim.taken);
+    super(claim.key, claim.session, claim.taken, mode);
     this.note = claim.answer.note;
   }
 

@@ -32,7 +32,8 @@ export class LockHolder {
 
   /** Returns whether this holder has a valid grant of the key. No request is sent. */
   holds(key: string): boolean {
-    return this.#grants.get(key)?.isHeld ?? false;
+    const grant = this.#grants.get(key);
+    return grant !== undefined && grant.isHeld && !grant.stop.aborted;
   }
 
   /** @internal */

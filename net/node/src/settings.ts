@@ -25,6 +25,7 @@ export interface Endpoint {
 export interface Settings extends Credentials {
   endpoints: Endpoint[];
   ttlMs: number;
+  closeGraceMs: number;
   owner: string;
   tied: boolean;
   trackCallers: boolean;
@@ -62,10 +63,14 @@ export function checkMaxHold(maxHoldMs?: number): void {
 
 export function resolveSettings(options: ClientOptions): Settings {
   const access = ["token", "tokenFile", "authorities", "clusterId"];
-  checkOptions(options, "url", "ttlMs", "owner", "tied", "trackCallers", ...access, "logger");
+  checkOptions(options, "url", "ttlMs", "owner", "tied", "closeGraceMs", "trackCallers", ...access, "logger");
   const { ttlMs = 30_000, owner = `${hostname()}:${process.pid}`, tied = false, trackCallers = false } = options;
   if (!Number.isInteger(ttlMs) || ttlMs < 500 || ttlMs > 3_600_000) {
     throw new TypeError(`ttlMs must be a whole number of milliseconds between 500 and 3600000, not ${ttlMs}`);
+  }
+  const { closeGraceMs = 5000 } = options;
+  if (typeof closeGraceMs !== "number" || !(closeGraceMs >= 0)) {
+    throw new TypeError(`closeGraceMs must be at least 0 milliseconds, not ${closeGraceMs}`);
   }
   const [log, url] = [new Log(options.logger), options.url ?? variable(options, "PALISADE_URL")];
   const endpoints = parseUrls(url ?? DEV_URLS);
@@ -82,7 +87,7 @@ export function resolveSettings(options: ClientOptions): Settings {
   const pin = pinOf(options);
   const holding = (variable(options, "PALISADE_HOLDING") ?? "").split("\n").filter(isFence).reverse();
   const credentials = credentialsOf(options, endpoints, log);
-  return { endpoints, ttlMs, owner, tied, trackCallers, pin, holding, log, advice, ...credentials };
+  return { endpoints, ttlMs, closeGraceMs, owner, tied, trackCallers, pin, holding, log, advice, ...credentials };
 }
 
 /** A line that is not a fence would make the cluster refuse the others too. */

@@ -57,7 +57,7 @@ function inDatabase(given: unknown): TakeOver {
 /** Takes over with each lock in turn. A signal or a loss ends the wait. The caller must release after a failure. */
 export async function takeOver(locks: Lock[], targets: Target[], signals: Signals): Promise<void> {
   const stop = new AbortController();
-  const ends = [...signals, ...locks.map((lock) => lock.ownSignal)];
+  const ends = [...signals, ...locks.map((lock) => lock.signal)];
   const forget = onAbort(ends, (reason) => stop.abort(reason));
   const check = (): void => {
     throwIfAborted(ends);

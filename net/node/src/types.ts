@@ -24,6 +24,8 @@ export interface ClientOptions {
    * needs the `unix:` URL of a proxy on the same host.
    */
   tied?: boolean | undefined;
+  /** How long {@link Client.close} lets open locks and jobs finish before it stops them. The default is 5,000 ms. */
+  closeGraceMs?: number | undefined;
   /**
    * Tracks the caller of every lock, election and job callback, for {@link Client.holds}. This is off by default,
    * because tracking can slow down every promise in the process.
@@ -36,7 +38,7 @@ export interface ClientOptions {
   token?: string | undefined;
   /**
    * The path of a file that contains the bearer token. You can replace the file while the client runs. The default is
-   * `PALISADE_TOKEN_FILE`.
+   * `PALISADE_TOKEN_FILE`. A pipe is read once, and the constructor waits for its writer.
    */
   tokenFile?: string | undefined;
   /**
@@ -213,7 +215,7 @@ export interface LeadOptions extends Omit<ElectOptions, "timeoutMs" | "signal"> 
   onLost?: ((error: LostError) => unknown) | undefined;
   /**
    * Called with the current leader, and again after each change. The argument is `undefined` while the election has no
-   * leader. Calls never overlap.
+   * leader. Calls never overlap, and a slow callback skips to the newest leader.
    */
   onLeader?: ((leader: ObservedLeader | undefined) => unknown) | undefined;
 }

@@ -13,12 +13,14 @@ import type { Signals, Trigger } from "./waiting.js";
 /** A proxy sends `progress` three times as often. */
 const SILENCE_MS = 15_000;
 
-interface Request {
+export interface Request {
   key?: string;
   prefix?: string;
   cursor?: string;
   consistency?: string;
   signal?: AbortSignal | Trigger;
+  /** Whether the process may exit while the watch waits. */
+  isBackground?: boolean;
   /** Called before the events of each stream. */
   onStream?: () => void;
 }
@@ -63,23 +65,24 @@ class Position {
 /** The events of a watch, as many at a time as have arrived. It ends quietly when the client is closed. */
 export async function* batches(
   proxies: Proxies,
-  { key, prefix, cursor, consistency, signal, onStream }: Request,
+  { key, prefix, cursor, consistency, signal, isBackground, onStream }: Request,
   closed: Trigger,
   judge?: Judge,
 ): AsyncGenerator<WatchEvent[], void> {
   const [position, signals] = [new Position(cursor), [signal, closed]];
+  const awaited = <T>(work: Promise<T>): Promise<T> => (isBackground ? work : pending(work));
   throwIfAborted([closed]);
   // A round is a stream that has ended since the last cursor came.
   for (let rounds = 0; ; rounds++) {
     let [stream, forget]: [Attempt | undefined, () => void] = [undefined, ignore];
     try {
-      if (rounds > 0) await pending(pause(backoff(rounds - 1), signals));
-      stream = await pending(connect(proxies, { key, prefix, cursor: position.cursor, consistency }, signals, judge));
+      if (rounds > 0) await awaited(pause(backoff(rounds - 1), signals));
+      stream = await awaited(connect(proxies, { key, prefix, cursor: position.cursor, consistency }, signals, judge));
       const [parser, cluster] = [new EventParser(), proxies.cluster.id];
       forget = onAbort(signals, () => stream?.close());
       onStream?.();
       for (;;) {
-        const [batch, piece]: [WatchEvent[], string] = [[], await pending(read(stream, signals))];
+        const [batch, piece]: [WatchEvent[], string] = [[], await awaited(read(stream, signals))];
         if (cluster !== undefined && cluster !== proxies.cluster.id) {
           throw new Miss("the watch belongs to the previous cluster");
         }
@@ -133,13 +136,13 @@ export function hasValue({ space }: KeyEvent): boolean {
   return space === "ephemeral" || space === "lasting";
 }
 
-/** The keys and values that a watch tells of, whenever they are whole and have changed. */
+/** The keys and values that a watch tells of, whenever they have changed. A yielded map changes, but stays whole. */
 export async function* members(
   proxies: Proxies,
   request: Request,
   closed: Trigger,
 ): AsyncGenerator<Map<string, string>, void> {
-  const view = new Map<string, string>();
+  let view = new Map<string, string>();
   /** What has come since the last cursor. It may be half of a write, or half of a listing. */
   const staged = new Map<string, string | undefined>();
   let [isListing, changed] = [false, false];
@@ -148,7 +151,7 @@ export async function* members(
   for await (const batch of batches(proxies, { ...request, onStream }, closed)) {
     for (const event of batch) {
       if (event.type === "listing") {
-        view.clear();
+        view = new Map();
         staged.clear();
         [isListing, changed] = [true, true];
         continue;
@@ -169,7 +172,7 @@ export async function* members(
     }
     if (changed && !isListing) {
       changed = false;
-      yield new Map(view);
+      yield view;
     }
   }
 }

@@ -1,45 +1,24 @@
 // What a close records for 5 kinds of job beside 5 kinds of other work, which begins before or during the job.
-// A record is right if the slot is done exactly if all steps ran, and no attempt was used.
+// A job that ends within the grace runs all its steps, and is done. A job that ends later is stopped.
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import timers from "node:timers";
-import { setTimeout as sleep } from "node:timers/promises";
 
-// The client keeps the `setTimeout` that it finds when it is loaded.
-const startTimer = timers.setTimeout;
-let heldTimers;
-timers.setTimeout = (callback, ms) => {
-  if (!heldTimers || ms < 5000) return startTimer(callback, ms);
-  heldTimers.set(ms, callback);
-  return startTimer(() => {}, ms);
-};
-const { ADVISORY, clientOf, gate, granted, mock, queued, recorder, silent } = await import("./support.mjs");
-
-/** Begins a close whose time limits never pass, however slow the machine is. The result skips to the last 1.5 s. */
-function beginClose(client) {
-  heldTimers = new Map();
-  void client.close();
-  const windUp = heldTimers.get(8500);
-  heldTimers = undefined;
-  return windUp;
-}
+import { ADVISORY, clientOf, gate, granted, mock, queued, recorder, silent, times } from "./support.mjs";
 
 const SLOT = { slot: "v1" };
-/** Keeps the endless loop cheap. No result depends on this time. */
-const PACE_MS = 250;
 
-/** Each calls `ready`, and ends when the close reaches it. */
+/** Each calls `ready`, and ends at the signal. Those that delay the signal also end when the job is `over`. */
 const OTHERS = {
-  leader: (client, ready) => client.lead("other", {}, ({ signal }) => (ready(), sleep(1e9, 0, { signal }))),
-  block: (client, ready) => client.lock("other", ADVISORY, (lock) => (ready(), lock.ended())),
-  watch: (client, ready, proxy) => (proxy.once("watch", ready), client.watch({ key: "other" }).next()),
-  waiter: (client, ready, proxy) => (proxy.once("wait", ready), client.lock("busy", ADVISORY)),
-  async worker(client, ready) {
-    for (;;) await client.lock("other", ADVISORY, () => (ready(), sleep(PACE_MS)));
+  leader: ({ client }, ready) => client.lead("other", {}, (leader) => (ready(), leader.ended())),
+  block: ({ client, over }, ready) =>
+    client.lock("other", ADVISORY, async (lock) => (ready(), Promise.race([lock.ended(), over]))),
+  watch: ({ client, proxy }, ready) => (proxy.once("watch", ready), client.watch({ key: "other" }).next()),
+  waiter: ({ client, proxy }, ready) => (proxy.once("wait", ready), client.lock("busy", ADVISORY)),
+  async worker({ client }, ready) {
+    for (;;) await client.lock("other", ADVISORY, () => (ready(), client.get("k")));
   },
 };
-const STOPPED_FIRST = ["leader", "block", "watch"];
 
 /** Each returns whether it has done all its steps. */
 const JOBS = {
@@ -47,13 +26,11 @@ const JOBS = {
   ownSignal: ({ run }) => !run.signal.aborted,
   followsOther: ({ hasOtherEnded }) => !hasOtherEnded,
   skipsErrors: ({ client }) => client.lock("step", ADVISORY, () => true).catch(() => false),
-  async long({ client, windUp }) {
-    for (;;) await client.lock("step", ADVISORY, silent).then(windUp);
-  },
+  long: ({ client }) => Promise.all(times(10, () => client.lock("step", ADVISORY, silent))).then(() => true),
 };
 
 /** The key `busy` is held by a rival until `freed` opens. */
-async function stage(t) {
+async function stage(t, closeGraceMs) {
   const [freed, keys] = [gate(), new Map()];
   const proxy = await mock(t, {
     "elections/campaign": granted,
@@ -65,53 +42,37 @@ async function stage(t) {
     },
     watch: silent,
   });
-  return { proxy, freed, connect: () => clientOf(t, { url: proxy.url, ttlMs: 3_600_000, logger: recorder() }) };
+  return { proxy, freed, client: clientOf(t, { url: proxy.url, ttlMs: 3_600_000, closeGraceMs, logger: recorder() }) };
 }
 
-async function play(t, job, other, order, isShared) {
-  const [{ proxy, connect }, begun, reached] = [await stage(t), gate(), gate()];
-  const client = connect();
-  const service = isShared ? client : connect();
+async function play(t, closeGraceMs, job, other, order) {
+  const [{ proxy, client }, over] = [await stage(t, closeGraceMs), gate()];
   let [otherEnded, hasOtherEnded, isComplete] = [undefined, false, false];
   const startOther = (ready) => {
-    otherEnded = OTHERS[other](service, ready, proxy).catch(silent).then(() => (hasOtherEnded = true));
+    otherEnded = OTHERS[other]({ client, proxy, over }, ready).catch(silent).then(() => (hasOtherEnded = true));
   };
   if (order === "before") await new Promise(startOther);
   const work = async (run) => {
-    begun.open();
-    const windUp = await reached;
-    isComplete = await JOBS[job]({ client, run, hasOtherEnded, windUp });
+    if (order === "during") await new Promise(startOther);
+    void client.close();
+    await client.get("round-trip");
+    isComplete = await JOBS[job]({ client, run, hasOtherEnded });
   };
-  const running = client.once("job", SLOT, work).catch(silent);
-  await begun;
-  if (order === "during") await new Promise(startOther);
-  const windUp = beginClose(client);
-  await (isShared && STOPPED_FIRST.includes(other) ? otherEnded : client.get("round-trip"));
-  reached.open(windUp);
-  await Promise.all([running, client.close().then(() => service.close()), otherEnded]);
+  await client.once("job", SLOT, work).catch(silent).then(over.open);
+  await Promise.all([client.close(), otherEnded]);
   const [record] = proxy.bodies("jobs/finish");
-  if (record?.status === 0) return isComplete ? "right" : "falsely done";
-  if (!record?.stopped) return "used an attempt";
-  return isComplete ? "runs twice" : "right";
-}
-
-/** A shared client has to guess whether the work that it stops first is a part of the job. */
-function wrongGuess(job, other, order) {
-  if (!STOPPED_FIRST.includes(other)) return undefined;
-  const countsAsPart = other === "leader" ? order === "before" : order === "during";
-  if (countsAsPart) return ["blind", "skipsErrors"].includes(job) ? "runs twice" : undefined;
-  return job === "followsOther" ? "falsely done" : undefined;
+  if (record.status === 0) return isComplete ? "done" : "falsely done";
+  return record.stopped ? "stopped" : "used an attempt";
 }
 
 describe("a close during a job", () => {
-  for (const isShared of [true, false]) {
+  for (const [closeGraceMs, expected] of [[3_600_000, "done"], [0, "stopped"]]) {
     for (const job of Object.keys(JOBS)) {
-      test(`records a job on ${isShared ? "a shared client" : "its own client"}: ${job}`, async (t) => {
-        const scenes = Object.keys(OTHERS).flatMap((other) => [[job, other, "before"], [job, other, "during"]]);
-        const results = await Promise.all(scenes.map((scene) => play(t, ...scene, isShared)));
-        for (const [index, scene] of scenes.entries()) {
-          const result = results[index];
-          assert.ok(result === "right" || (isShared && result === wrongGuess(...scene)), `${scene}: ${result}`);
+      test(`records the job as ${expected} with a grace of ${closeGraceMs} ms: ${job}`, async (t) => {
+        for (const other of Object.keys(OTHERS)) {
+          for (const order of ["before", "during"]) {
+            assert.equal(await play(t, closeGraceMs, job, other, order), expected, `${other} ${order}`);
+          }
         }
       });
     }
@@ -125,12 +86,11 @@ describe("a close during a job", () => {
     queue: (client, work) => Promise.all([1, 2, 3].map(() => client.lock("busy", ADVISORY, work))),
   })) {
     test(`lets a wait go on, and does not tell its work to stop: ${name}`, async (t) => {
-      const { proxy, freed, connect } = await stage(t);
-      const client = connect();
+      const { proxy, freed, client } = await stage(t, 3_600_000);
       await client.once("job", SLOT, async () => {
         const waiting = wait(client, ({ signal }) => signal.throwIfAborted());
         await proxy.until("wait", 1);
-        beginClose(client);
+        void client.close();
         await client.get("round-trip");
         assert.deepEqual(proxy.bodies("release"), []);
         freed.open();
@@ -138,27 +98,10 @@ describe("a close during a job", () => {
       });
     });
 
-    test(`fails a wait in time for the job to be recorded as stopped: ${name}`, async (t) => {
-      const { proxy, connect } = await stage(t);
-      const client = connect();
-      proxy.once("wait", () => timers.setImmediate(beginClose(client)));
+    test(`fails a wait when the grace is over, and records the job as stopped: ${name}`, async (t) => {
+      const { proxy, client } = await stage(t, 1);
+      proxy.once("wait", () => client.close());
       const work = async () => wait(client, silent).catch(silent);
-      await assert.rejects(client.once("job", SLOT, work), { reason: "closed" });
-      assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
-    });
-  }
-
-  for (const [name, step] of Object.entries({
-    block: (client, work) => client.lock("k", ADVISORY, work).catch(silent),
-    handle: (client, work) => client.lock("k", ADVISORY).then(work),
-  })) {
-    test(`does not record a job as done that stops for the signal of a new lock: ${name}`, async (t) => {
-      const { proxy, connect } = await stage(t);
-      const client = connect();
-      const work = async () => {
-        const windUp = beginClose(client);
-        await step(client, (lock) => (windUp(), lock.ended()));
-      };
       await assert.rejects(client.once("job", SLOT, work), { reason: "closed" });
       assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
     });

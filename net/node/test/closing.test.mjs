@@ -1,7 +1,9 @@
-// Closing a client or a candidate, and the other limits of 10 s. The tests run concurrently, so they share that wait.
+// Closing a client or a candidate, and other time limits. The tests run concurrently, so they share their waits.
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+
+import { attach } from "palisade-client/testing";
 
 import { ADVISORY, clientOf, gate, granted, mock, program, recorder, silent } from "./support.mjs";
 
@@ -15,10 +17,11 @@ const BLOCKS = {
   register: (client, work) => client.register("mine", "v", {}, work),
 };
 const FREEING = ["release", "jobs/finish", "keys/delete", "sessions/close"];
-const START = `import { Client } from "palisade-client"; const client = new Client();`;
+const START = `import { Client } from "palisade-client"; const client = new Client({ closeGraceMs: 0 });`;
+const HOUR_MS = 3_600_000;
 
 /** The key `other` is in a second shard. */
-async function scene(t, routes) {
+async function scene(t, routes, closeGraceMs = 0) {
   const shardOf = (key) => Number(key === "other");
   const proxy = await mock(t, {
     "elections/campaign": granted,
@@ -35,22 +38,25 @@ async function scene(t, routes) {
   // On a slow machine, the client sends some requests twice.
   const distinct = () => new Map(proxy.seen.map(({ path, body }) => [path + JSON.stringify(body), path]));
   const freed = () => [...distinct().values()].filter((path) => FREEING.includes(path));
-  return { proxy, client: clientOf(t, { url: proxy.url, ttlMs: 3_600_000, logger }), freed, warnings, warned };
+  const client = clientOf(t, { url: proxy.url, ttlMs: HOUR_MS, closeGraceMs, logger });
+  return { proxy, client, freed, warnings, warned };
 }
 
 describe("with open blocks", { concurrency: true }, () => {
   for (const [name, block] of Object.entries(BLOCKS)) {
-    test(`a close from an inherited context lets the work finish, and then frees all: ${name}`, async (t) => {
+    test(`a close from an inherited context lets the work save its state, and then frees all: ${name}`, async (t) => {
       const [{ client, proxy, freed, warnings }, closes] = [await scene(t), []];
       const plain = await client.lock("other", ADVISORY);
-      const close = () => closes.push(client.close().then(() => freed().slice(1)));
+      const close = () => closes.push(client.close().then(() => freed().slice(2)));
       const call = block(client, async (held) => {
         held.signal.addEventListener("abort", close);
         close();
         await Promise.all([held.ended(), plain.ended()]);
-        if (name !== "once") await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
+        await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
         await client.update("other", () => "saved", { ifHeld: plain });
-        assert.deepEqual([held.valid, freed()], [!["lead", "elect"].includes(name), []]);
+        assert.deepEqual([held.valid, freed()], [false, []]);
+        assert.throws(() => held.check(), { reason: "closed" });
+        await assert.rejects(plain.release(), { reason: "closed" });
       });
       // The work has seen the signal, so it may be only half done.
       await (name === "lead" ? call : assert.rejects(call, { reason: "closed" }));
@@ -60,9 +66,13 @@ describe("with open blocks", { concurrency: true }, () => {
       await assert.rejects(client.get("other"), { code: "closed" });
     });
 
-    test(`work that never looks at its signal succeeds during a close: ${name}`, async (t) => {
-      const { client } = await scene(t);
-      await block(client, async () => (void client.close(), client.set("k", "v")));
+    test(`work succeeds only if it ends before the signal: ${name}`, async (t) => {
+      for (const closeGraceMs of [0, HOUR_MS]) {
+        const { client } = await scene(t, {}, closeGraceMs);
+        const call = block(client, async () => (void client.close(), client.set("k", "v")));
+        const isSignalled = closeGraceMs === 0 || ["elect", "register"].includes(name);
+        await (isSignalled && name !== "lead" ? assert.rejects(call, { reason: "closed" }) : call);
+      }
     });
 
     test(`closing frees no key in any shard until work that outlasts the limit has ended: ${name}`, async (t) => {
@@ -72,10 +82,11 @@ describe("with open blocks", { concurrency: true }, () => {
       assert.deepEqual([(await closed).valid, plain.valid], [false, false]);
       await clientOf(t, proxy.url).get("k");
       assert.deepEqual(freed(), []);
-      assert.match(warnings[0], /the work for mine has not ended/);
+      assert.match(warnings[0], /the work for other, mine has not ended/);
       if (name === "lead") await call;
       end.open();
       if (name !== "lead") await assert.rejects(call, { reason: "closed" });
+      await assert.rejects(plain.release(), { reason: "closed" });
       await proxy.until("sessions/close", 2);
     });
 
@@ -92,76 +103,45 @@ describe("with open blocks", { concurrency: true }, () => {
     });
   }
 
-  test("a job that a close stops through its leader's signal or through a watch is not done", async (t) => {
-    for (const [look, status] of [
-      [(client, leader) => leader.ended(), 1],
-      [(client, leader) => client.set("k", "v").then(() => leader.valid), 1],
-      [(client) => client.watch({ key: "k" }).next(), 1],
-      [(client) => client.follow("k").next(), 1],
-      [(client) => client.set("k", "v"), 0],
-    ]) {
-      const { client, proxy } = await scene(t, { watch: silent });
-      await client.lead("leader", {}, async (leader) => {
-        const earlier = [leader.ended(), client.follow("k").next()];
-        await BLOCKS.once(client, async () => Promise.all([look(client, leader), void client.close(), ...earlier]));
-      });
-      assert.equal(proxy.bodies("jobs/finish")[0].status, status);
-    }
-  });
-
-  test("a job that stops for a signal that was saved before the job began is not done", async (t) => {
-    const handle = (client, work) => client.elect("mine").then(work);
-    for (const around of [...Object.values(BLOCKS), handle]) {
-      const { client, proxy } = await scene(t);
-      const job = async ({ signal }) => client.once("job", { slot: "v1" }, () => (client.close(), signal.aborted));
-      await around(client, job).catch(silent);
-      assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
-    }
-  });
-
-  test("a job takes new keys during a close, and their work is told to stop when the job has ended", async (t) => {
+  test("the listener of one lock finds all others stopped, and cannot release one as a success", async (t) => {
     const { client, proxy } = await scene(t);
-    const { value: lock } = await BLOCKS.once(client, async () => {
-      void client.close();
-      for (const block of [BLOCKS.lock, BLOCKS.lockAll, BLOCKS.register]) {
-        await block(client, ({ signal }) => signal.throwIfAborted());
-      }
-      return client.lock("late", { ...ADVISORY, quarantine: true });
-    });
-    await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
-    await client.get("k");
-    assert.deepEqual([lock.signal.aborted, lock.valid, proxy.bodies("sessions/close")], [true, true, []]);
-    await lock.release();
+    const [first, second] = [await client.lock("mine", ADVISORY), await client.lock("other", ADVISORY)];
+    const seen = gate();
+    first.signal.onabort = () => seen.open([second.valid, second.release().catch(({ reason }) => reason)]);
+    void client.close();
+    assert.deepEqual(await Promise.all(await seen), [false, "closed"]);
+    await assert.rejects(first[Symbol.asyncDispose](), { reason: "closed" });
+    assert.equal(proxy.bodies("release").length, 2);
   });
 
-  for (const [name, step] of Object.entries({
-    campaign: (client, close) => (close(), client.elect("k")),
-    candidate: (client, close) => client.lead("k", {}, close),
-    watch: (client, close) => (close(), client.follow("k").next()),
-    block: (client, close) => BLOCKS.lock(client, (lock) => (close(), lock.ended())),
-    handle: (client, close) => client.lock("k", ADVISORY).then((lock) => (close(), lock.ended())),
-    job: (client, close) => (close(), client.once("k", { slot: "v1" }, assert.fail)),
-  })) {
-    test(`a job that ignores a step that the close has ended is not done: ${name}`, async (t) => {
-      const { client, proxy } = await scene(t);
-      const call = BLOCKS.once(client, async () => step(client, () => void client.close()).catch(silent));
-      await assert.rejects(call, { reason: "closed" });
-      assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
-    });
-  }
-
-  test("a job is done although the close stops a candidate and rejects another worker's job", async (t) => {
-    const [{ client, proxy }, begun, elected, end] = [await scene(t, { watch: silent }), gate(), gate(), gate()];
-    const leading = client.lead("k", {}, async (leader) => (elected.open(), leader.ended()));
-    await elected;
-    const job = BLOCKS.once(client, async () => (begun.open(), end));
-    await begun;
-    const standby = client.lead("k", { onLeader: silent }, silent);
+  test("a release after the signal fails although the cluster does not respond to it", async (t) => {
+    const { client } = await scene(t, { release: silent });
+    const lock = await client.lock("mine", ADVISORY);
     void client.close();
-    const rejected = BLOCKS.once(client, assert.fail).catch(({ code }) => [code, proxy.bodies("jobs/finish").length]);
-    await Promise.all([leading, standby]);
-    end.open();
-    assert.deepEqual([(await job).ran, await rejected], [true, ["closed", 1]]);
+    await assert.rejects(lock[Symbol.asyncDispose](), { reason: "closed" });
+  });
+
+  test("a lost lock without a callback delays a close only if it has quarantine", async (t) => {
+    for (const quarantine of [false, true]) {
+      const evicted = () => ({ status: 410, code: "session_ended", cause: "evicted" });
+      const { client } = await scene(t, { "notes/set": evicted }, HOUR_MS);
+      const lock = await client.lock("mine", { ...ADVISORY, quarantine });
+      await assert.rejects(lock.setNote("v"), { code: "lost" });
+      const closed = client.close();
+      if (quarantine) {
+        await client.lock("other", ADVISORY, silent);
+        await assert.rejects(lock.release(), { reason: "evicted" });
+      }
+      await closed;
+    }
+  });
+
+  test("the end of a fixture frees locks that were never released", async (t) => {
+    const { proxy, freed } = await scene(t);
+    const fixture = attach(proxy.url, { closeGraceMs: HOUR_MS });
+    await fixture.client().lockAll(["a", "b"], ADVISORY);
+    await fixture.stop();
+    assert.deepEqual(freed(), ["sessions/close"]);
   });
 
   test("an elected leader that loops on `valid` notices a close, and can still write", async (t) => {
@@ -180,33 +160,35 @@ describe("with open blocks", { concurrency: true }, () => {
       const lock = await client.lock("mine", { ...ADVISORY, quarantine: true });
       const closed = client.close();
       await (isLate ? closed : client.set("k", "v"));
-      assert.deepEqual([lock.signal.aborted, lock.valid, freed()], [true, !isLate, []]);
-      await (isLate ? assert.rejects(lock.release(), { reason: "closed" }) : lock.release());
+      assert.deepEqual([lock.signal.aborted, lock.valid, freed()], [true, false, []]);
+      await assert.rejects(lock.release(), { reason: "closed" });
       await proxy.until("sessions/close", 1);
     }
   });
 
-  test("a close keeps the success of a job, and a stopped run uses no attempt", async (t) => {
-    for (const how of ["cancel", "close"]) {
-      for (const [fails, tries, stopped] of [[false, 2, false], [true, 2, true], [true, 1, false]]) {
-        if (how === "cancel" && !fails) continue;
-        const [{ client, proxy }, stop] = [await scene(t), new AbortController()];
-        const work = () => {
-          void (how === "cancel" ? stop.abort() : client.close());
-          if (fails) throw new RangeError();
-        };
-        const call = client.once("job", { slot: "v1", tries, signal: stop.signal }, work);
-        await (fails ? assert.rejects(call, RangeError) : call);
-        await client.close();
-        const [result] = proxy.bodies("jobs/finish");
-        assert.deepEqual([result.status, Boolean(result.stopped)], [Number(fails), stopped]);
-      }
+  test("a job that fails uses no attempt only if it was stopped, and has a second attempt", async (t) => {
+    for (const [how, tries, stopped] of [
+      ["cancel", 2, true],
+      ["cancel", 1, false],
+      ["signal", 2, true],
+      ["signal", 1, false],
+      ["grace", 2, false],
+    ]) {
+      const [{ client, proxy }, stop] = [await scene(t, {}, how === "grace" ? HOUR_MS : 0), new AbortController()];
+      const work = () => {
+        void (how === "cancel" ? stop.abort() : client.close());
+        throw new RangeError();
+      };
+      await assert.rejects(client.once("job", { slot: "v1", tries, signal: stop.signal }, work), RangeError);
+      await client.close();
+      const [result] = proxy.bodies("jobs/finish");
+      assert.deepEqual([result.status, Boolean(result.stopped)], [1, stopped]);
     }
   });
 
   test("a close waits for the result of a cancelled run whose call has returned", async (t) => {
     const [recorded, stop] = [gate(), new AbortController()];
-    const { client, proxy } = await scene(t, { "jobs/finish": () => recorded });
+    const { client, proxy } = await scene(t, { "jobs/finish": () => recorded }, HOUR_MS);
     const work = () => (stop.abort(), stop.signal.throwIfAborted());
     await assert.rejects(client.once("job", { slot: "v1", signal: stop.signal }, work), { name: "AbortError" });
     const closed = client.close();
@@ -217,14 +199,14 @@ describe("with open blocks", { concurrency: true }, () => {
   });
 
   test("a job call from a pool fails in time for the outer job to stop", async (t) => {
-    const [{ client, proxy }, asked] = [await scene(t), gate()];
+    const [{ client, proxy }, asked] = [await scene(t, {}, 100), gate()];
     const inner = assert.rejects(asked.then(() => client.once("inner", { slot: "v1" }, assert.fail)), /closed/);
     await assert.rejects(BLOCKS.once(client, () => (void client.close(), asked.open(), inner)), { code: "lost" });
     assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
   });
 
   test("a close ends in an outage, and the unrecorded job is not a success", async (t) => {
-    const { client } = await scene(t, { "jobs/finish": silent, "sessions/close": silent });
+    const { client } = await scene(t, { "jobs/finish": silent, "sessions/close": silent }, 1);
     await assert.rejects(BLOCKS.once(client, () => void client.close()), { code: "lost" });
     await client.close();
   });

@@ -106,8 +106,9 @@ function begin(name, manner, future, call) {
 }
 
 const operations = {
-  client({ ttl_ms, owner, tied, cluster_id }) {
-    client = new Client({ ttlMs: ttl_ms, owner, tied, clusterId: cluster_id });
+  client({ ttl_ms, owner, tied, cluster_id, close_grace_ms: closeGraceMs }) {
+    const grace = closeGraceMs === undefined ? {} : { closeGraceMs };
+    client = new Client({ ttlMs: ttl_ms, owner, tied, clusterId: cluster_id, ...grace });
   },
   async lock({ name, key, shared, of, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs, ...others }) {
     const { caller, reentrant, on_lost, quarantine } = others;

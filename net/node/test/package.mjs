@@ -100,7 +100,7 @@ async function passesInJest(project, node) {
     test("fake timers from the start stop no renewal", async () => {
       jest.useFakeTimers();
       jest.resetModules();
-      const other = new (require("palisade-client").Client)({ ttlMs: 6000 });
+      const other = new (require("palisade-client").Client)({ ttlMs: 6000, closeGraceMs: 0 });
       const lock = await other.lock("k", { advisory: true });
       await lock.setNote(require("node:fs").readFileSync(__filename).subarray(0, 5));
       for (let before = Infinity; lock.remainingMs <= before && lock.valid; ) {
@@ -108,7 +108,9 @@ async function passesInJest(project, node) {
         await require("node:timers/promises").setTimeout(20);
       }
       expect(lock.valid).toBe(true);
-      await other.close();
+      const closed = other.close();
+      await expect(lock.release()).rejects.toThrow("the session was closed");
+      await closed;
       expect(lock.signal.reason.name).toBe("LostError");
     });`;
   writeFileSync(join(project, "lock.test.js"), example("jest.") + renews);

@@ -134,6 +134,7 @@ test("a wrong argument is refused before anything is sent", async (t) => {
   const proxy = await mock(t);
   const client = clientOf(t, proxy.url);
   assert.throws(() => new Client({ ttl: 5 }), /unknown option ttl; hint: the valid options are url, ttlMs/);
+  for (const closeGraceMs of [-1, NaN, "5"]) assert.throws(() => new Client({ closeGraceMs }), /closeGraceMs/);
   assert.throws(() => new Client({ ttlMs: 30 }), /milliseconds/);
   assert.throws(() => new Client({ url: proxy.url, tied: true }), /unix:/);
   await assert.rejects(client.lock("k"), /resource/);

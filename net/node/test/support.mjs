@@ -29,7 +29,7 @@ export function gate() {
 
 export function clientOf(t, options) {
   const client = new Client(options);
-  t.after(() => client.close());
+  t.after(() => client.closeAndFree());
   return client;
 }
 

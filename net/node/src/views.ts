@@ -31,6 +31,7 @@ export function view<T, V>(
         yield show(feed.unread.pop() as T);
       }
     } finally {
+      forget();
       stop.abort();
     }
   }

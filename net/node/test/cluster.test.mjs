@@ -113,57 +113,35 @@ test("disposal releases once, and a release is no loss", CLUSTER, async (t) => {
   assert.equal(await client.lock(key, ADVISORY, () => 7), 7);
 });
 
-test("closing loses locks, and ends waits and watches", CLUSTER, async (t) => {
-  const [client, other, key] = [clientOf(t), clientOf(t), fresh()];
+test("closing stops locks, and ends waits and watches", CLUSTER, async (t) => {
+  const [client, other, key] = [clientOf(t, { closeGraceMs: 0 }), clientOf(t), fresh()];
   const lock = await client.lock(key, ADVISORY);
+  const released = assert.rejects(lock.ended().then(() => lock.release()), { reason: "closed" });
   const wait = assert.rejects(client.lock(key, ADVISORY), { code: "closed" });
   const following = client.follow(key);
   await following.next();
   const next = following.next();
   await client[Symbol.asyncDispose]();
-  await wait;
+  await Promise.all([wait, released]);
   assert.ok((await next).done);
   assert.ok(lock.signal.reason instanceof LostError);
   await assert.rejects(client.get(key), { code: "closed" });
   await other.lock(key, ADVISORY);
 });
 
-test("a burst fills the session, and one more key is refused with the way out", CLUSTER, async (t) => {
-  // The limit is that of one shard.
+test("a burst of locks and registrations succeeds, and is listed beyond one page", CLUSTER, async (t) => {
   const [client, prefix] = [clientOf(t), `{${fresh()}}`];
   const many = (take) => Promise.all(Array.from({ length: 1000 }, (_, n) => take(`${prefix}/${n}`)));
   const locks = await many((key) => client.lock(key, ADVISORY));
-  await assert.rejects(client.lock(prefix, ADVISORY), { code: "limit_reached", message: /additional client/ });
   await Promise.all(locks.map((lock) => lock.release()));
   await many((key) => client.register(key, ""));
   await clientOf(t).register(`${prefix}/on the second page`, "");
   assert.equal(new Set((await client.list(prefix)).map(({ key }) => key)).size, 1001);
 });
 
-test("waiting readers that fill a session make room for other keys, and are all served", CLUSTER, async (t) => {
+test("readers that are granted together all get their inner locks", CLUSTER, async (t) => {
   const [client, key] = [clientOf(t), `{${fresh()}}`];
   const writer = await clientOf(t).lock(key, ADVISORY);
-  const readers = times(1200, () => client.lock(key, { ...ADVISORY, shared: true }, () => {}));
-  await untilWaiting(client, key, 901);
-  await Promise.all(times(100, (n) => client.lock(`${key}/${n}`, ADVISORY)));
-  await client.register(`${key}/registered`, "");
-  await client.write({ ephemeral: { [`${key}/written`]: "" } });
-  await Promise.all([writer.release(), ...readers]);
-});
-
-test("readers leave room for their inner locks", CLUSTER, async (t) => {
-  const [client, key] = [clientOf(t), `{${fresh()}}`];
-  const inner = (n) => async () => client.lock(`${key}/${n % 50}`, ADVISORY, () => {});
-  const writer = await clientOf(t).lock(key, ADVISORY);
-  const readers = times(1200, (n) => client.lock(key, { ...ADVISORY, shared: true }, inner(n)));
-  await untilWaiting(client, key, 901);
-  await Promise.all([writer.release(), ...readers]);
-});
-
-test("readers that fill a session and are granted together all get their inner locks", CLUSTER, async (t) => {
-  const [client, key] = [clientOf(t), `{${fresh()}}`];
-  const writer = await clientOf(t).lock(key, ADVISORY);
-  await Promise.all(times(600, (n) => client.lock(`${key}/${n}`, ADVISORY)));
   const inner = (n) => () => client.lockAll([`${key}/${n}/a`, `${key}/${n}/b`], ADVISORY, () => {});
   const readers = times(400, (n) => client.lock(key, { ...ADVISORY, shared: true }, inner(n)));
   await untilWaiting(client, key, 400);

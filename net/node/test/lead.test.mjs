@@ -106,7 +106,7 @@ test("another lease that runs out is an outage only for the term at that time", 
   assert.equal(terms, 2);
 });
 
-test("an observer sees the present leader and each change, without repeats or gaps", CLUSTER, async (t) => {
+test("an observer that keeps up sees the present leader and each change, without repeats or gaps", CLUSTER, async (t) => {
   const [[first, second], key] = [times(2, (n) => clientOf(t, { owner: `host-${n}` })), fresh()];
   const next = async (stream) => (await stream.next()).value;
   const early = first.observe(key);
@@ -126,9 +126,11 @@ test("an observer sees the present leader and each change, without repeats or ga
   await leader.setNote("no change of the leader");
   await first.set(key, "neither is this");
   await leader.proclaim("b");
+  assert.equal((await next(early)).value, "b");
   await leader.release();
-  await (await waiting).release();
   // Nobody leads while the turn is only an offer.
-  const rest = [await next(early), (await next(early)) ?? (await next(early)), await next(early)];
-  assert.deepEqual(rest.map((it) => it && `${it.owner} ${it.value}`), ["host-0 b", "host-1 c", undefined]);
+  const successor = (await next(early)) ?? (await next(early));
+  assert.deepEqual([successor.owner, successor.value], ["host-1", "c"]);
+  await (await waiting).release();
+  assert.equal(await next(early), undefined);
 });

@@ -106,7 +106,7 @@ test("another lease that runs out is an outage only for the term at that time", 
   assert.equal(terms, 2);
 });
 
-test("an observer that keeps up sees the present leader and each change, without repeats or gaps", CLUSTER, async (t) => {
+test("a fast observer sees the present leader and each change, without repeats or gaps", CLUSTER, async (t) => {
   const [[first, second], key] = [times(2, (n) => clientOf(t, { owner: `host-${n}` })), fresh()];
   const next = async (stream) => (await stream.next()).value;
   const early = first.observe(key);

@@ -38,11 +38,6 @@ impl Watch {
         Ok(Watch { watches, actor: None })
     }
 
-    /// Leaves out what other shards have. Call it before the first input.
-    pub fn confine_to(&mut self, shard: ShardId) {
-        self.watches.entries.entry(ID).and_modify(|entry| entry.only = Some(shard));
-    }
-
     /// For the simulator. Call it before the first input.
     #[doc(hidden)]
     pub fn set_mutants(&mut self, mutants: Mutants) {

@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn each_reach_is_told_once_as_boottime_and_none_after_the_loss() {
-        let lease = Arc::new(Lease::default());
+        let lease = Arc::new(Lease::new(Default::default()));
         let mut renewals = Renewals::of(lease.clone());
         assert!(poll(&mut renewals).is_pending(), "it is not open");
         let began = now();
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn whoever_waits_is_woken_by_a_renewal() {
-        let lease = Arc::new(Lease::default());
+        let lease = Arc::new(Lease::new(Default::default()));
         let mut renewals = Renewals::of(lease.clone());
         let mut waiting = std::pin::pin!(renewals.next());
         let mut cx = Context::from_waker(Waker::noop());

@@ -54,7 +54,7 @@ fn a_full_session_can_use_scattered_tickets_and_learns_of_every_loss() {
     // A finished ticket lies between every two open ones.
     let take = |machine: &mut Machine, n: u64| {
         let refusal = alone(machine, &acquire(session, 2 * n + 1, &format!("k{n}"), false));
-        refusal.or_else(|| alone(machine, &release(session, 2 * n + 2)))
+        refusal.or_else(|| alone(machine, &Command::Release { session, ticket: Ticket(2 * n + 2) }))
     };
     assert_eq!((0..9_999).find_map(|n| take(&mut machine, n)), None);
     assert_eq!(alone(&mut machine, &acquire(session, 19_999, "k9999", false)), None);

@@ -123,8 +123,8 @@ fn no_job_starts_during_a_close_and_its_call_fails_only_at_the_signal(row: &Row)
     let handle = client.lock(&row.key("handle"));
     let (close, standby) = begin_close(row, &client);
     let next = client.ask("job", job(&key)).done();
-    let ends =
-        [&standby, &next].map(|job| client.commands.post("ended", json!({ "name": job.name })).unwrap());
+    let ends = [&standby, &next]
+        .map(|job| client.commands.post("ended", json!({ "name": job.name })).expect("a driver"));
     client.lock(&row.key("other")).release();
     assert!(ends.iter().all(|id| client.commands.is_unanswered(*id)), "a call has failed before the signal");
     handle.release();

@@ -79,3 +79,30 @@ class Views(WithCluster, unittest.TestCase):
             self.assertEqual(next(views), {})
             self.assertRaises(palisade.NotAllowed, next, views)
             self.assertEqual(in_thread(next, views).result(PATIENCE), {"a": "v"})
+
+    def relisted(self, view, before, after):
+        """The first two states of a view that is listed again. One listing in between is cut off."""
+
+        def listing(rows, *end):
+            return events(("listing", "", {}), *(("row", "", row) for row in rows), *end)
+
+        streams = [listing(before, ("listed", "1", {}))]
+        server = Server(self, lambda *_: streams.pop(0) if len(streams) > 1 else streams[0], keep_alive=False)
+        with view(self.new_client(server.url), "k") as views:
+            first = next(views)
+            streams[:] = [listing([before[0] | {"value": "cut"}]), listing(after, ("listed", "2", {}))]
+            return first, in_thread(next, views).result(PATIENCE)
+
+    def test_a_new_listing_replaces_all_keys(self):
+        for keys in (["k2", "k3"], []):
+            with self.subTest(keys):
+                before, after = ([put(key, 1) | {"what": "stands"} for key in each] for each in (["k1", "k2"], keys))
+                states = self.relisted(palisade.Client.follow, before, after)
+                self.assertEqual(states, ({"k1": "v", "k2": "v"}, dict.fromkeys(keys, "v")))
+
+    def test_a_new_listing_replaces_the_leader(self):
+        old = put("k", 1) | {"what": "leads", "space": "lock", "value": "old", "epoch": "1"}
+        for after, value in (([old | {"value": "new", "epoch": "2"}], "new"), ([], None)):
+            with self.subTest(value):
+                leaders = self.relisted(palisade.Client.observe, [old], after)
+                self.assertEqual([leader and leader.value for leader in leaders], ["old", value])

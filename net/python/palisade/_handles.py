@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable, Iterator
@@ -185,7 +186,8 @@ class Handle:
         """Begins a block. That of `with lock.acquire():` has its grant already."""
         block, own = Block.entering(self), self._grants.own
         claim = own if own and self._is_acquired and not own.is_block and not own.is_over else self._new_claim(True)
-        claim.is_block, claim.block = True, block
+        # A handle may have been passed to another thread, whose work a close or an exit must then respect.
+        claim.is_block, claim.block, claim.thread = True, block, threading.current_thread()
         if block:
             block.claim = claim
         return claim
@@ -449,9 +451,7 @@ class BaseRun(Granted):
                 raise stop
             await claim.finish_run(self._io, 0, stopped=False)
         except Error as cause:
-            error = NotRecorded(
-                f"slot {quoted(self.slot)} succeeded, but may run again because recording the result failed: {cause}"
-            )
+            error = NotRecorded(f"the work for slot {quoted(self.slot)} has returned, but may run again: {cause}")
             error.result = result
             raise error from cause
 

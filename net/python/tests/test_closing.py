@@ -98,6 +98,19 @@ class Grace(WithCluster, unittest.TestCase):
         self.assertFalse(lock.lost)
         self.assertRaises(palisade.Closed, self.client.get, self.key)
 
+    def test_a_close_waits_for_a_handle_that_its_thread_has_passed_on(self):
+        def work(lock):
+            with lock:
+                inside.set()
+                until_closing(self.client)
+
+        inside = threading.Event()
+        working = in_thread(work, self.lock().acquire())
+        self.assertTrue(inside.wait(PATIENCE))
+        self.client.close()
+        self.assertRaises(palisade.Closed, self.client.get, self.key)
+        working.result(PATIENCE)
+
     def test_candidates_and_views_go_on_until_the_signal(self):
         lock, views = self.lock().acquire(), self.client.follow(self.b)
         self.client.close()

@@ -73,7 +73,9 @@ final class Closing {
     private void awaitOutcome() throws InterruptedException {
         var caller = Thread.currentThread();
         while (!outcome.isSet()) {
-            if (!blocks.awaited.isEmpty() && blocks.awaited.stream().allMatch(block -> block.thread == caller)) {
+            // Leaders run until the signal, so waiting for them would use up the grace of the caller's own work.
+            var ahead = hub.stopping.isSet() ? blocks.awaited : blocks.graced;
+            if (!ahead.isEmpty() && ahead.stream().allMatch(block -> block.thread == caller)) {
                 // The process may exit before the time limit would report a forgotten handle.
                 var keys = blocks.runningKeys(block -> block.isPlain);
                 if (!keys.isEmpty()) {

@@ -246,6 +246,20 @@ final class ClosingTests {
         Suite.launch("java", ExitingLeader.class);
     }
 
+    void aJobThatClosesItsClientDoesNotWaitForALeaderAndIsDone() throws Exception {
+        var job = Job.of(Suite.prefix(), "v1");
+        var leads = new Semaphore(0);
+        try (var other = client(); var client = lasting().build()) {
+            client.lead(Suite.prefix() + "/leader", "v", leadership -> {
+                leads.release();
+                new Semaphore(0).acquire();
+            });
+            leads.acquire();
+            check(client.once(job, run -> client.close()), "the job has not run");
+            check(!other.once(job, run -> { }), "the job has run again");
+        }
+    }
+
     void aJobThatFailsInTheGraceUsesAnAttempt() throws Exception {
         var job = Job.of(Suite.prefix(), "v1");
         try (var other = client(); var client = lasting().build()) {

@@ -16,15 +16,10 @@ const BYTES_MAX = 128 << 10;
 /** What a batch adds to the path and the body of a call. */
 const FRAMING_BYTES = '{"calls":[{"path":"","body":}]}'.length;
 
-// These are classes because V8 moves object literals that often survive a garbage collection to the old generation.
-// There they would keep the rest of their calls alive, which costs a fifth of a busy client's CPU.
-class Call {
-  constructor(
-    readonly attempts: Attempts<unknown>,
-    readonly body: () => object,
-  ) {}
-}
+type Call = Attempts<unknown>;
 
+// This is a class because V8 moves object literals that often survive a garbage collection to the old generation.
+// There they would keep the rest of their calls alive, which costs a fifth of a busy client's CPU.
 /** A call as it is sent. */
 class Rider {
   constructor(
@@ -58,7 +53,7 @@ class Flight extends Attempt {
     this.#cancelTimer = afterSilence(Math.ceil(this.sentAt + ms - now()), () => {
       this.land();
       const miss = silenceOf(this);
-      for (const { call, attempt } of this.riders) call.attempts.silent(attempt, miss);
+      for (const { call, attempt } of this.riders) call.silent(attempt, miss);
     });
   }
 
@@ -92,14 +87,16 @@ export class Batches {
   /** As `Proxies.call`. The call must not wait at the proxy. */
   call<T>(path: string, body: () => object, repeat: Repeat): Promise<T> {
     const { routes, cluster } = this.proxies;
-    const queue = repeat.lane === "releases" ? this.#releases : this.#others;
-    return new Attempts<unknown>(routes, cluster, path, repeat, (attempts) => {
-      const link = queue.push(new Call(attempts, body));
-      if (this.#hasPlace) this.#flushSoon();
-      else this.#hurry(attempts.patienceMs());
-      return () => queue.remove(link);
-    }).result as Promise<T>;
+    return new Attempts(routes, cluster, path, repeat, this.#dispatch, body).result as Promise<T>;
   }
+
+  readonly #dispatch = (call: Call): (() => void) => {
+    const queue = call.repeat.lane === "releases" ? this.#releases : this.#others;
+    const link = queue.push(call);
+    if (this.#hasPlace) this.#flushSoon();
+    else this.#hurry(call.patienceMs());
+    return () => queue.remove(link);
+  };
 
   get #hasPlace(): boolean {
     return this.#flights.size < (this.isSerial ? 1 : this.proxies.isPlain ? PLAIN_MAX : IN_FLIGHT_MAX);
@@ -134,21 +131,20 @@ export class Batches {
       for (let link = queue.first, next; link && seats > 0; link = next, seats--) {
         next = link.next;
         const call = link.value;
-        const { attempts } = call;
-        const route = attempts.nextRoute();
+        const route = call.nextRoute();
         if (route && flight && route !== flight.route) continue;
-        const body = call.body();
-        const text = route && encode(attempts, body);
+        const body = call.body!();
+        const text = route && encode(call, body);
         if (!route || !text) {
           queue.remove(link);
           continue;
         }
-        const bytes = Buffer.byteLength(text) + attempts.path.length + FRAMING_BYTES;
+        const bytes = Buffer.byteLength(text) + call.path.length + FRAMING_BYTES;
         if (flight && flight.bytes + bytes > bytesMax) return flight;
         queue.remove(link);
         flight ??= new Flight(route, "calls", false);
         flight.bytes += bytes;
-        flight.riders.push(new Rider(attempts.path, body, text, call, attempts.begin(route, flight)));
+        flight.riders.push(new Rider(call.path, body, text, call, call.begin(route, flight)));
       }
     }
     return flight;
@@ -157,7 +153,7 @@ export class Batches {
   async #fly(flight: Flight): Promise<void> {
     const { riders } = flight;
     let patienceMs = Infinity;
-    for (const { call } of riders) patienceMs = Math.min(patienceMs, call.attempts.patienceMs());
+    for (const { call } of riders) patienceMs = Math.min(patienceMs, call.patienceMs());
     const link = this.#flights.push(flight);
     flight.onLanded = () => {
       this.#flights.remove(link);
@@ -165,22 +161,21 @@ export class Batches {
     };
     flight.limitPatience(patienceMs);
     try {
-      await (riders.length === 1 ? this.#sendPlain(flight, riders[0]!) : this.#sendBatch(flight));
+      const { path, body, text, call, attempt } = riders[0]!;
+      // A call that has a job is always alone.
+      flight.job = call.repeat.job;
+      if (riders.length > 1) await this.#sendBatch(flight);
+      else call.succeeded(attempt, await this.proxies.send(flight, path, body, text));
     } catch (error) {
       const isUnfit = riders.length > 1 && (this.proxies.fallsBackAt(error) || this.#shrinksAt(error, flight));
       for (const { call, attempt } of riders) {
         // A batch whose answer is too long has been carried out.
-        if (error instanceof Miss && error.facts.status === 200) call.attempts.repeat.onDoubt?.();
-        if (isUnfit) call.attempts.withdraw(attempt);
-        else call.attempts.failed(attempt, error);
+        if (error instanceof Miss && error.facts.status === 200) call.repeat.onDoubt?.();
+        if (isUnfit) call.withdraw(attempt);
+        else call.failed(attempt, error);
       }
     }
     flight.land();
-  }
-
-  async #sendPlain(flight: Flight, { path, body, text, call, attempt }: Rider): Promise<void> {
-    flight.job = call.attempts.repeat.job;
-    call.attempts.succeeded(attempt, await this.proxies.send(flight, path, body, text));
   }
 
   async #sendBatch(flight: Flight): Promise<void> {
@@ -193,8 +188,8 @@ export class Batches {
       const { status, body } = answers[index]!;
       const error = status < 400 ? undefined : errorOf(body as Problem);
       if (!(error instanceof Miss)) this.proxies.routes.answered(route, attempt.lane, attempt.isRetry);
-      if (error) call.attempts.failed(attempt, error);
-      else call.attempts.succeeded(attempt, body);
+      if (error) call.failed(attempt, error);
+      else call.succeeded(attempt, body);
     });
   }
 
@@ -207,10 +202,10 @@ export class Batches {
 }
 
 /** An argument that JSON cannot express ends only its own call. */
-function encode(attempts: Attempts<unknown>, body: object): string | undefined {
+function encode(call: Call, body: object): string | undefined {
   try {
     return JSON.stringify(body);
   } catch (error) {
-    return void attempts.giveUp(error);
+    return void call.giveUp(error);
   }
 }

@@ -9,7 +9,7 @@ const UPTIME_EVERY_MS = 1000;
 const STEP_MS = 10;
 const IS_LINUX = process.platform === "linux";
 
-export const { setTimeout, clearTimeout, setInterval, clearInterval, setImmediate, clearImmediate } = timers;
+export const { setTimeout, clearTimeout, setInterval, setImmediate, clearImmediate } = timers;
 /** Sinon and the mocks of `node:test` replace even these, if they are installed before the client is loaded. */
 export const timersAreFake = "clock" in setTimeout || setTimeout.name.startsWith("bound ");
 

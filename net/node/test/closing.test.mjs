@@ -111,7 +111,7 @@ describe("with open blocks", { concurrency: true }, () => {
     void client.close();
     assert.deepEqual(await Promise.all(await seen), [false, "closed"]);
     await assert.rejects(first[Symbol.asyncDispose](), { reason: "closed" });
-    assert.equal(proxy.bodies("release").length, 2);
+    assert.notDeepEqual(proxy.bodies("sessions/close"), []);
   });
 
   test("a release after the signal fails although the cluster does not respond to it", async (t) => {
@@ -119,6 +119,31 @@ describe("with open blocks", { concurrency: true }, () => {
     const lock = await client.lock("mine", ADVISORY);
     void client.close();
     await assert.rejects(lock[Symbol.asyncDispose](), { reason: "closed" });
+  });
+
+  test("a released lock does not delay a close, and its release succeeds when the session is closed", async (t) => {
+    const { client, proxy, freed, warnings } = await scene(t, { release: silent }, HOUR_MS);
+    const [lock, set] = [await client.lock("mine", ADVISORY), await client.lockAll(["a", "b"], ADVISORY)];
+    const releases = [lock.release(), set[Symbol.asyncDispose]()].map((it) => it.then(() => freed().at(-1)));
+    await proxy.until("release", 3);
+    const closed = client.close();
+    assert.equal(await Promise.race([closed, ...releases]), "sessions/close");
+    await Promise.all([closed, ...releases]);
+    assert.deepEqual([lock.signal.aborted, warnings], [false, []]);
+  });
+
+  test("a close waits for the release of a lock with quarantine, also after its call has returned", async (t) => {
+    const [arrived, stop] = [gate(), new AbortController()];
+    const { client, proxy, warnings } = await scene(t, { release: () => arrived }, HOUR_MS);
+    const lock = await client.lock("mine", { ...ADVISORY, quarantine: true, signal: stop.signal });
+    stop.abort();
+    await lock[Symbol.asyncDispose]();
+    const closed = client.close();
+    await client.get("k");
+    assert.deepEqual(proxy.bodies("sessions/close"), []);
+    arrived.open({ outcome: "released" });
+    await closed;
+    assert.deepEqual(warnings, []);
   });
 
   test("a lost lock without a callback delays a close only if it has quarantine", async (t) => {

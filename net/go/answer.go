@@ -2,6 +2,7 @@ package palisade
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -143,11 +144,12 @@ func needEcho(isEchoed bool, status int) error {
 
 func readUpTo(response *http.Response, most int64) ([]byte, error) {
 	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, most+1))
-	if int64(len(body)) > most {
+	body := bytes.NewBuffer(make([]byte, 0, min(response.ContentLength, answerBytesMax)+bytes.MinRead))
+	size, err := body.ReadFrom(io.LimitReader(response.Body, most+1))
+	if size > most {
 		return nil, fmt.Errorf("the response is too large (more than %d bytes)", most)
 	}
-	return body, err
+	return body.Bytes(), err
 }
 
 // checkEnvelope checks the headers, and tells whether they prove that the answer is to this attempt.

@@ -42,10 +42,6 @@ type flight struct {
 	timer   *time.Timer
 }
 
-func newFlight(ps *proxies, in *lane, calls []*call) *flight {
-	return &flight{ps: ps, lane: in, calls: calls}
-}
-
 func (f *flight) fly() {
 	f.notice(func() {
 		for _, c := range f.calls {

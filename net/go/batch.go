@@ -1,9 +1,7 @@
 package palisade
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -118,7 +116,7 @@ func (l *lane) isCrowded() bool {
 func (l *lane) dispatchAndUnlock() {
 	for len(l.releases)+len(l.others) > 0 && (len(l.flights) < flightsMax || l.ps.isPlain()) {
 		if calls := l.takeLocked(l.ps.batchSize()); len(calls) > 0 {
-			f := newFlight(l.ps, l, calls)
+			f := &flight{ps: l.ps, lane: l, calls: calls}
 			l.flights[f] = slices.Clone(calls)
 			l.mu.Unlock()
 			f.fly()
@@ -154,11 +152,15 @@ func requestFor(calls []*call) *request {
 		return &calls[0].request
 	}
 	// The bodies are only joined, because package json would scan each of them again.
-	batch, parts := &request{path: batchPath, parts: make([]*request, len(calls))}, make([][]byte, len(calls))
+	const usualSize = 224 // Of a call.
+	batch := &request{path: batchPath, parts: make([]*request, len(calls))}
+	body := append(make([]byte, 0, usualSize*len(calls)), `{"calls":[`...)
 	for i, c := range calls {
-		batch.parts[i], parts[i] = &c.request, fmt.Appendf(nil, `{"path":"%s","body":%s}`, c.path, c.body)
+		batch.parts[i] = &c.request
+		body = append(append(body, `{"path":"`...), c.path...)
+		body = append(append(append(body, `","body":`...), c.body...), "},"...)
 	}
-	batch.body = slices.Concat([]byte(`{"calls":[`), bytes.Join(parts, []byte(",")), []byte("]}"))
+	batch.body = append(body[:len(body)-1], "]}"...)
 	return batch
 }
 

@@ -298,7 +298,7 @@ func TestEachRequestForASlotGoesAloneAndNamesItsJob(t *testing.T) {
 	client, ended, missing := connect(t, Config{URL: m.URL}), make(chan error), map[[2]string]int{}
 	client.proxies.now = func() time.Duration { return time.Hour } // No attempt becomes overdue.
 	m.will("/v1/keys/shard", usual)
-	slots, err := client.slotLane(background, "nightly")
+	slots, err := client.laneOf(background, "nightly", client.slotLanes, 1)
 	check(t, err)
 	for key, header := range named {
 		missing[[2]string{"/v1/jobs/slot", header}]++

@@ -52,13 +52,6 @@ func (bs *openBlocks) leave(b *block) {
 	}
 }
 
-// drop is leave for a caller that must not wait.
-func (bs *openBlocks) drop(b *block) {
-	if finishClose := bs.remove(b); finishClose != nil {
-		go finishClose()
-	}
-}
-
 func (bs *openBlocks) remove(b *block) (finishClose func()) {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()

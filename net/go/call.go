@@ -25,9 +25,8 @@ func (t *task) awaitResumed() {
 type call struct {
 	request
 	task
-	answer  reply       // Set before done is closed.
-	then    func(*call) // If set: runs before done is closed, and may change the error.
-	invalid error       // If set: why the request cannot be sent.
+	answer reply       // Set before done is closed.
+	then   func(*call) // If set: runs before done is closed, and may change the error.
 
 	isEnded atomic.Bool
 	flight  atomic.Pointer[flight] // The latest that has carried it.
@@ -35,9 +34,12 @@ type call struct {
 	tour    *tour                  // Only the flight that carries the call uses it.
 }
 
+// newCall returns a call that has already failed if the request cannot be encoded.
 func newCall(r request) *call {
 	c := &call{request: r, task: task{done: make(chan struct{})}}
-	c.invalid = c.encode()
+	if err := c.encode(); err != nil {
+		c.finish(nil, err)
+	}
 	return c
 }
 
@@ -108,13 +110,10 @@ func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, er
 }
 
 func (ps *proxies) start(in *lane, c *call) {
-	switch {
-	case c.invalid != nil:
-		c.finish(nil, c.invalid)
-	case in != nil:
+	if in != nil {
 		in.add(c)
-	default:
-		newFlight(ps, nil, []*call{c}).fly()
+	} else {
+		(&flight{ps: ps, calls: []*call{c}}).fly()
 	}
 }
 
@@ -128,24 +127,22 @@ func askFor[T any](ctx context.Context, ps *proxies, in *lane, r request) (T, er
 
 // await waits for a task, or until ctx ends.
 func (ps *proxies) await(ctx context.Context, t *task) error {
-	began := time.Now()
-	select {
-	case <-t.done:
-		return t.err
-	case <-ctx.Done():
-		return ps.unanswered(ctx, began)
+	if err := ps.awaitWithin(ctx, t, never); err != nil {
+		return err
 	}
+	return t.err
 }
 
-// awaitWithin waits for a task, for at most the limit. It returns false if ctx ends first.
-func (t *task) awaitWithin(ctx context.Context, limit time.Duration) bool {
+// awaitWithin waits for a task, for at most the limit. It fails only if ctx ends first.
+func (ps *proxies) awaitWithin(ctx context.Context, t *task, limit time.Duration) error {
+	began := time.Now()
 	t.sleepers.RLock()
 	defer t.sleepers.RUnlock()
 	select {
 	case <-t.done:
 	case <-time.After(limit):
 	case <-ctx.Done():
-		return false
+		return ps.unanswered(ctx, began)
 	}
-	return true
+	return nil
 }

@@ -50,7 +50,8 @@ func (g *Grant) SetNote(ctx context.Context, note string) error {
 // A wish is what a caller asks for, in whichever session.
 type wish struct {
 	path, key        string
-	fields           *fields
+	fields           *fields      // Nil for a lock.
+	options          *LockOptions // Nil unless it is a lock.
 	queues           bool
 	stopping         context.Context // Ends when a close fails the call.
 	until            time.Time       // If set: when the wait for another holder ends. Requests can go on.
@@ -76,7 +77,6 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 		ctx, cancel = untilGraceAfter(ctx, w.until)
 		defer cancel()
 	}
-	w.fields.Key = ref(text(w.key))
 	err = c.inSession(ctx, w.stopping, w.key, w.queues, func(s *session) (err error) {
 		grant, err = w.claim(ctx, s, w.queues && !w.isOver())
 		if w.outage != nil && errors.Is(err, ErrLost) {
@@ -109,7 +109,7 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 
 // takeTurn waits for the turn, asks under a new ticket, and finishes that ticket unless it returns a grant.
 func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (*Grant, error) {
-	c := &claim{shared: levels{hasQuarantine: w.fields.Quarantine}}
+	c := &claim{shared: levels{hasQuarantine: w.options != nil && w.options.Quarantine}}
 	if t.admitted != nil {
 		w.explain(ctx, s, c, time.Now())
 		defer s.client.explainer.forget(c)
@@ -213,11 +213,11 @@ func (w *wish) recall(s *session, t *turn) {
 func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*claimAnswer, error) {
 	s, ps := c.session, c.session.client.proxies
 	r := request{
-		path: w.path, fields: w.fields, session: s, ticket: c.ticket, key: w.key,
+		path: w.path, fields: w.fields, options: w.options, session: s, ticket: c.ticket, key: w.key,
 		isClaim: true, isPool: w.isPool, isHasty: !w.queues, closing: w.stopping.Done(),
 	}
 	// Only a claim that is named in a wait gets an offer, which a dead caller cannot accept, instead of a grant.
-	needsOffer := w.fields.Quarantine || w.path == campaignPath
+	needsOffer := c.hasQuarantine || w.path == campaignPath
 	var alarm <-chan time.Time
 	sent, isQueued := time.Now(), false
 	defer func() {

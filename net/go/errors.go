@@ -205,23 +205,17 @@ func hasStatus(err error, status int) bool {
 	return errors.Is(err, page(status)) || (errors.As(err, &r) && r.Status == status)
 }
 
-// isFinal tells whether asking again, here or at another proxy, would get the same answer.
-func (r *refusal) isFinal() bool { return !isPassing(r.Status) && !r.isDoubtful() }
-
-// isDoubtful tells whether the refusal may be the fault of one proxy.
-func (r *refusal) isDoubtful() bool {
-	return r.Status == http.StatusUnauthorized || r.Code == "no_route" || r.Code == "foreign_origin" ||
-		(r.Code == "bad_request" && r.Field == "")
-}
-
+// isFinal tells whether err is a refusal that asking again, here or at another proxy, would get too.
 func isFinal(err error) bool {
 	var r *refusal
-	return errors.As(err, &r) && r.isFinal()
+	return errors.As(err, &r) && !isPassing(r.Status) && !isDoubtful(r)
 }
 
+// isDoubtful tells whether err is a refusal that may be the fault of one proxy.
 func isDoubtful(err error) bool {
 	var r *refusal
-	return errors.As(err, &r) && r.isDoubtful()
+	return errors.As(err, &r) && (r.Status == http.StatusUnauthorized || r.Code == "no_route" ||
+		r.Code == "foreign_origin" || (r.Code == "bad_request" && r.Field == ""))
 }
 
 // hadNoEffect tells whether an attempt that has ended in this way is known to have changed nothing.

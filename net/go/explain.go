@@ -176,7 +176,7 @@ func (w *waiter) tell() bool {
 	filler := slices.Repeat([]string{fillerFence}, explainFencesMax-len(w.holding))
 	content := &fields{Key: ref(text(w.key)), Holding: slices.Concat(w.holding, filler)}
 	c := s.newCall(request{path: "/v1/waits/explain", ticket: w.ticket, fields: content})
-	route, _, _ := newFlight(ps, nil, []*call{c}).next()
+	route, _, _ := (&flight{ps: ps, calls: []*call{c}}).next()
 	if route == nil {
 		return false
 	}

@@ -16,11 +16,6 @@ type fields struct {
 
 	Key *text `json:"key,omitempty"`
 	value
-	Resource   text `json:"resource,omitempty"`
-	Advisory   bool `json:"advisory,omitempty"`
-	Shared     bool `json:"shared,omitempty"`
-	Of         int  `json:"of,omitempty"`
-	Quarantine bool `json:"quarantine,omitempty"`
 
 	Holds   uint64   `json:"holds,omitempty"`
 	Status  *int     `json:"status,omitempty"`

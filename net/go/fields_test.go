@@ -18,7 +18,7 @@ func FuzzFields(f *testing.F) {
 
 		c := newCall(keyed(getPath, given))
 		if !utf8.ValidString(given) {
-			says(t, c.invalid, "not UTF-8")
+			says(t, c.err, "not UTF-8")
 			return
 		}
 		check(t, json.Unmarshal(c.body, &read))

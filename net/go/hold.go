@@ -91,9 +91,9 @@ func (h *Hold) awaitRelease(ctx context.Context, told *task, limit time.Duration
 	if told == nil {
 		return nil
 	}
-	s, ps, began := h.session, h.session.client.proxies, time.Now()
-	if !told.awaitWithin(ctx, limit) {
-		return ps.unanswered(ctx, began)
+	s, ps := h.session, h.session.client.proxies
+	if err := ps.awaitWithin(ctx, told, limit); err != nil {
+		return err
 	}
 	if isClosed(told.done) {
 		switch err := told.err; {

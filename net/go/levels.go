@@ -113,7 +113,9 @@ func (ls *levels) endAllLocked(cause error) {
 	ls.cause = cmp.Or(ls.endedLocked(), cause)
 	end := func(h *Hold) {
 		if h.end(ls.cause); ls.endsBlocks(ls.cause) {
-			ls.session.client.blocks.drop(&h.block)
+			if finishClose := ls.session.client.blocks.remove(&h.block); finishClose != nil {
+				go finishClose() // This caller must not wait.
+			}
 		}
 	}
 	end(ls.first)

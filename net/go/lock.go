@@ -108,11 +108,7 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 
 // acquire asks the cluster for a lock.
 func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
-	w.path, w.isShared, w.isPool = "/v1/locks/acquire", options.Shared, options.Of != 0
-	w.fields = &fields{
-		Resource: text(options.Resource), Advisory: options.Advisory, Shared: options.Shared, Of: options.Of,
-		Quarantine: options.Quarantine,
-	}
+	w.path, w.options, w.isShared, w.isPool = "/v1/locks/acquire", &options, options.Shared, options.Of != 0
 	grant, err := c.obtain(ctx, w)
 	if err != nil {
 		return nil, err
@@ -124,7 +120,7 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 	if grant.Conflict != nil {
 		c.warnOfConflict(ctx, w.key, grant.Conflict)
 	}
-	grant.options = &options
+	grant.options = w.options
 	c.limitHolds(options.MaxHold, nil, grant.Hold)
 	return &Lock{grant, grant.place}, nil
 }
@@ -181,7 +177,7 @@ func (c *Client) CampaignWith(
 		return nil, err
 	}
 	grant, err := c.obtain(ctx, wish{
-		path: campaignPath, key: key, fields: &fields{value: valueOf(value)},
+		path: campaignPath, key: key, fields: &fields{Key: ref(text(key)), value: valueOf(value)},
 		queues: !options.NoWait, until: endOfWait(options.Wait), stopping: c.blocks.signal,
 	})
 	if err != nil {

@@ -159,7 +159,7 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot slot, w wish) (*Gr
 		tries = 1
 	}
 	for {
-		w.fields = &fields{Slot: text(slot.name), Tries: tries}
+		w.fields = &fields{Key: ref(text(job.Key)), Slot: text(slot.name), Tries: tries}
 		if slot.zone != "" {
 			w.fields.Schedule, w.fields.Zone = text(job.Schedule), text(slot.zone)
 		}

@@ -313,13 +313,9 @@ func read[T any](ctx context.Context, reader Reader, r request) (none T, err err
 	defer cancel()
 	in := c.lists
 	if !r.isList && reader.consistency != Stale {
-		at, err := c.shardOf(ctx, r.key)
-		if err != nil {
+		if in, err = c.laneOf(ctx, r.key, c.lanes, batchCallsMax); err != nil {
 			return none, err
 		}
-		c.mu.Lock()
-		in = c.laneLocked(at)
-		c.mu.Unlock()
 	}
 	r.fields.Consistency, r.isRead, r.isHasty = ref(text(reader.consistency)), true, true
 	return askFor[T](ctx, c.proxies, in, r)

@@ -38,6 +38,7 @@ const (
 type request struct {
 	path    string
 	fields  *fields       // Nil if there are none.
+	options *LockOptions  // Of a claim for a lock, which has no fields.
 	body    []byte        // JSON, as it is sent.
 	session *session      // If set: its handle is sent, and status 410 ends it.
 	ticket  uint64        // Is sent unless it is 0.
@@ -75,24 +76,42 @@ func decode[T any](body []byte) (any, error) {
 
 // encode sets the body of any request but a batch. It fails only if a text is not UTF-8.
 func (r *request) encode() error {
-	body := struct {
-		*fields
+	// Package json pays for each field that it omits, so locks and releases do without the long type fields.
+	type common struct {
 		Session  string   `json:"session,omitempty"`
 		Ticket   uint64   `json:"ticket,omitempty"`
 		Overheld bool     `json:"overheld,omitempty"`
 		WaitMs   int64    `json:"wait_ms,omitempty"`
 		Tickets  []uint64 `json:"tickets,omitempty"`
-	}{fields: r.fields, Ticket: r.ticket, Overheld: r.isOverheld, WaitMs: r.wait.Milliseconds()}
+	}
+	rest := &common{Ticket: r.ticket, Overheld: r.isOverheld, WaitMs: r.wait.Milliseconds()}
 	if r.session != nil {
-		body.Session = r.session.handle
+		rest.Session = r.session.handle
 	}
 	for _, part := range r.parts {
-		body.Tickets = append(body.Tickets, part.ticket)
+		rest.Tickets = append(rest.Tickets, part.ticket)
+	}
+	var body any = rest
+	if o := r.options; o != nil {
+		body = &struct {
+			Key        string `json:"key"` // inSession has checked it.
+			Resource   text   `json:"resource,omitempty"`
+			Advisory   bool   `json:"advisory,omitempty"`
+			Shared     bool   `json:"shared,omitempty"`
+			Of         int    `json:"of,omitempty"`
+			Quarantine bool   `json:"quarantine,omitempty"`
+			*common
+		}{r.key, text(o.Resource), o.Advisory, o.Shared, o.Of, o.Quarantine, rest}
+	} else if r.fields != nil {
+		body = &struct {
+			*fields
+			*common
+		}{r.fields, rest}
 	}
 	var encoded bytes.Buffer
 	encoder := json.NewEncoder(&encoded)
 	encoder.SetEscapeHTML(false) // Or a value could take six times its size.
-	if err := encoder.Encode(&body); err != nil {
+	if err := encoder.Encode(body); err != nil {
 		return cmp.Or(errors.Unwrap(err), err)
 	}
 	r.body = bytes.TrimSpace(encoded.Bytes())
@@ -138,9 +157,6 @@ func (r *request) limit(pause time.Duration) time.Duration {
 
 // isSettledBy tells whether the outcome of an attempt is the answer to the request, and not a failure of the route.
 func (r *request) isSettledBy(err error) bool {
-	if err == nil || (r.isOptional && isTurnedAway(err)) {
-		return true
-	}
-	var no *refusal
-	return errors.As(err, &no) && no.isFinal() && (!r.insists || no.Status == http.StatusGone)
+	return err == nil || (r.isOptional && isTurnedAway(err)) ||
+		(isFinal(err) && (!r.insists || hasStatus(err, http.StatusGone)))
 }

@@ -58,7 +58,7 @@ func newSessionLocked(c *Client, f *family, at shard, key string) *session {
 		abandoned: c.abandonedLocked(at),
 		client:    c,
 		family:    f,
-		lane:      c.laneLocked(at),
+		lane:      c.laneLocked(at, c.lanes, batchCallsMax),
 		key:       key,
 		queues:    localQueues{byKey: map[string]*localQueue{}},
 		waits:     waits{added: make(chan struct{}, 1), queued: map[uint64]*call{}},

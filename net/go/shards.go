@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 )
 
@@ -109,11 +107,21 @@ func (c *Client) shardLocked(key string) (at shard, isKnown bool) {
 	return at, isKnown
 }
 
-func (c *Client) laneLocked(at shard) *lane {
-	if c.lanes[at.Number] == nil {
-		c.lanes[at.Number] = newLane(c.proxies, batchCallsMax)
+func (c *Client) laneLocked(at shard, lanes map[int]*lane, callsMax int) *lane {
+	if lanes[at.Number] == nil {
+		lanes[at.Number] = newLane(c.proxies, callsMax)
 	}
-	return c.lanes[at.Number]
+	return lanes[at.Number]
+}
+
+func (c *Client) laneOf(ctx context.Context, key string, lanes map[int]*lane, callsMax int) (*lane, error) {
+	at, err := c.shardOf(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.laneLocked(at, lanes, callsMax), nil
 }
 
 func (c *Client) shardOf(ctx context.Context, key string) (shard, error) {
@@ -181,11 +189,7 @@ func (c *Client) startOver() {
 	c.dropAbandonedLocked()
 }
 
-// validSessionsLocked returns the sessions that the cluster has opened and the client believes in.
-func (c *Client) validSessionsLocked() []*session {
-	return slices.DeleteFunc(slices.Collect(maps.Values(c.sessions)), func(s *session) bool { return !s.isValid() })
-}
-
+// isValid tells whether the cluster has opened the session and the client believes in it.
 func (s *session) isValid() bool { return isClosed(s.opened) && s.remaining() > 0 }
 
 // isOwnLeftover tells whether a write was refused for an ephemeral key of a session that this client has lost. The

@@ -44,7 +44,7 @@ func (c *Client) slotOf(ctx context.Context, job Job, outage *outageWatch) (slot
 	content := &fields{Schedule: text(job.Schedule), Zone: text(job.Zone), Time: called.Unix()}
 	ctx, done := outage.during(ctx, never)
 	defer done()
-	in, err := c.slotLane(ctx, job.Key)
+	in, err := c.laneOf(ctx, job.Key, c.slotLanes, 1)
 	if err != nil {
 		return slot{}, err
 	}
@@ -66,20 +66,6 @@ func (c *Client) slotOf(ctx context.Context, job Job, outage *outageWatch) (slot
 		c.proxies.output().WarnContext(ctx, "palisade: "+answer.Notice, "key", job.Key)
 	}
 	return found, nil
-}
-
-// slotLane is for the shard of the job's record, so that a shard that is down holds up no job of another.
-func (c *Client) slotLane(ctx context.Context, key string) (*lane, error) {
-	at, err := c.shardOf(ctx, key)
-	if err != nil {
-		return nil, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.slotLanes[at.Number] == nil {
-		c.slotLanes[at.Number] = newLane(c.proxies, 1)
-	}
-	return c.slotLanes[at.Number], nil
 }
 
 // jobHeader is the header value that has the proxy store a job's schedule. It is empty if no job can have such a key.

@@ -77,7 +77,10 @@ func (c *claim) giveBack() *task {
 		// The end of the session cannot replace this release: it would hide a loss, or leave the key in quarantine.
 		if c.isGiven.Load() || c.hasQuarantine {
 			s.client.blocks.addPending(1)
-			release.then = releasedPending
+			release.then = func(release *call) {
+				released(release)
+				release.session.client.blocks.addPending(-1)
+			}
 		}
 	}
 	s.mu.Unlock()
@@ -102,11 +105,6 @@ func released(release *call) {
 		s.abandoned.releaseAfterLapse(s.newRelease(release.ticket))
 	}
 	s.forget(release.ticket)
-}
-
-func releasedPending(release *call) {
-	released(release)
-	release.session.client.blocks.addPending(-1)
 }
 
 // keepsQuarantine tells whether a loss has cut short the work under a lock with quarantine.

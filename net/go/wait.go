@@ -29,12 +29,11 @@ type waits struct {
 
 // takeOwn tells whether a claim may wait on its first request. If so, call returnOwn afterwards.
 func (ws *waits) takeOwn() bool {
-	for {
-		taken := ws.own.Load()
-		if taken == ownWaitsMax || ws.own.CompareAndSwap(taken, taken+1) {
-			return taken < ownWaitsMax
-		}
+	if ws.own.Add(1) <= ownWaitsMax {
+		return true
 	}
+	ws.returnOwn()
+	return false
 }
 
 func (ws *waits) returnOwn() { ws.own.Add(-1) }

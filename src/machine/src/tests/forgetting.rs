@@ -90,8 +90,11 @@ fn day(n: usize) -> String {
 
 const MANY: usize = SLOTS_KEPT + 400;
 
-/// Ways to name the nth slot, and whether the names need no room once they are forgotten.
-const NAMES: [(fn(usize) -> String, bool); 13] = [
+/// Names the nth slot.
+type Naming = fn(usize) -> String;
+
+/// Ways to name slots, and whether the names need no room once they are forgotten.
+const NAMES: [(Naming, bool); 13] = [
     (day, true),
     (|n| day(5_000 - n), true),
     (|n| format!("{}T{:02}:00Z", day(n / 24), n % 24), true),
@@ -191,7 +194,7 @@ fn the_largest_job_makes_room_for_all_others_also_under_a_lowered_quota() {
 
 #[test]
 fn a_job_that_keeps_few_slots_refuses_no_new_one_after_a_mistyped_year_or_a_new_year() {
-    let names: [fn(usize) -> String; 3] = [
+    let names: [Naming; 3] = [
         |n| if n == 50 { "2072-01-01".into() } else { day(n) },
         |n| format!("{:02}{:02}{}", date(n)[1], date(n)[2], date(n)[0]),
         |n| format!("{:02}{:02}{}", date(n)[2], date(n)[1], date(n)[0]),

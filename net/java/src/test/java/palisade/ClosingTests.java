@@ -249,7 +249,8 @@ final class ClosingTests {
     void aJobThatClosesItsClientDoesNotWaitForALeaderAndIsDone() throws Exception {
         var job = Job.of(Suite.prefix(), "v1");
         var leads = new Semaphore(0);
-        try (var other = client(); var client = lasting().build()) {
+        try (var other = client()) {
+            var client = lasting().build();
             client.lead(Suite.prefix() + "/leader", "v", leadership -> {
                 leads.release();
                 new Semaphore(0).acquire();

@@ -89,7 +89,7 @@ fn a_bad_batch_or_wait_is_told_why(proxy: &Proxy) {
         ("/v1/batch", batch(vec![id.clone(); 257]), "calls"),
         ("/v1/batch", batch([id.clone(), ("/v1/release", json!([1]))]), "calls[1].body"),
         ("/v1/wait", json!({"session": session, "tickets": [], "wait_ms": 1}), "tickets"),
-        ("/v1/wait", json!({"session": session, "tickets": vec![1; 1_001], "wait_ms": 1}), "tickets"),
+        ("/v1/wait", json!({"session": session, "tickets": vec![1; 10_001], "wait_ms": 1}), "tickets"),
     ] {
         assert_eq!(proxy.post(path, &body).is(400, "bad_request")["field"], field);
     }

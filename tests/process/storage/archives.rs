@@ -52,6 +52,13 @@ fn answers_beside(archive: &Path) -> Vec<Answer> {
             // The revision of the read.
             forget(&mut rows[0], "revision");
         }
+        if command == "limits" {
+            // See `has_large_sessions`.
+            forget(&mut rows[0]["limits"], "keys_per_session");
+            for shard in rows[0].get_mut("shards").and_then(Value::as_array_mut).into_iter().flatten() {
+                forget(&mut shard["limits"], "keys_per_session");
+            }
+        }
         Answer { command, rows }
     });
     answers.collect()
@@ -142,6 +149,12 @@ impl Stored {
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
 
+    /// The upgrade raises this one limit.
+    fn has_large_sessions(&self) {
+        let is_raised = |row: &Value| row["limits"]["keys_per_session"]["value"] == 10_000;
+        until("a session can have 10,000 keys", || self.ask("limits").iter().all(is_raised).then_some(()));
+    }
+
     fn rows(&self, command: &str) -> &[Value] {
         self.answers.iter().find(|answer| answer.command == command).map_or(&[], |answer| &answer.rows)
     }
@@ -201,6 +214,7 @@ fn the_directories_of_every_release_open_whole() {
         stored.cluster.prints("palisade log verify node-3");
         stored.cluster.start_all();
         stored.is_whole();
+        stored.has_large_sessions();
         stored.grants_higher_fences();
     }
 }
@@ -246,6 +260,7 @@ fn the_backups_of_every_release_are_restored_whole() {
                 .prints(&format!("rm -rf node-1; palisade restore --no-wait {backup} {settings} {node}"));
             stored.cluster.start_node(1);
             stored.is_restored();
+            stored.has_large_sessions();
             stored.grants_higher_fences();
             stored.cluster.kill_all();
         }

@@ -1,6 +1,7 @@
 //! Taking a snapshot: the state is fixed at once and given chunk by chunk, between commands.
 
 use alloc::boxed::Box;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use palisade_types::{ClusterVersion, Key, Members, Mutant, OperatorAct};
@@ -48,7 +49,8 @@ pub(crate) struct Freeze {
     packed: Option<u32>,
     v8_counts: Option<v8::Counts>,
     leaps: Option<v9::Leaps>,
-    traces: Option<u64>,
+    /// Chunks of sessions that are made, and not given yet.
+    sessions: VecDeque<Vec<u8>>,
 }
 
 impl Machine {
@@ -83,7 +85,7 @@ impl Machine {
             packed: (format >= 7).then(|| self.locks.packed.count(By::Key) as u32),
             v8_counts: (format >= 8).then(|| self.v8_counts()),
             leaps: (format >= 9).then(|| self.leaps_record()),
-            traces: (format >= 9).then_some(self.jobs.forgotten.0.len() as u64),
+            sessions: VecDeque::new(),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -225,7 +227,12 @@ impl Machine {
             section::FREE_CLAIMS => self.claims.records.give_free(SLOTS).map(|v| chunk(at, &v)),
             section::FREE_HOLDS => self.holders.holds_mut().give_free(SLOTS).map(|v| chunk(at, &v)),
             section::FREE_GROUPS => self.holders.groups_mut().give_free(SLOTS).map(|v| chunk(at, &v)),
-            section::SESSIONS => self.session_chunk(freeze.format),
+            section::SESSIONS => {
+                if freeze.sessions.is_empty() {
+                    freeze.sessions = self.session_chunks(freeze.format)?;
+                }
+                freeze.sessions.pop_front()
+            }
             section::LOCKS => self.lock_chunk(freeze.format),
             section::HISTORIES => {
                 let (bytes, places) = limits_of_keys(freeze.format);
@@ -271,14 +278,13 @@ impl Machine {
             section::EXPECTATIONS => self.expectation_chunk(BYTES),
             section::CHANGES => self.change_chunk(BYTES),
             section::LEAPS => freeze.leaps.take().map(|leaps| chunk(at, &Vec::from([leaps]))),
-            section::TRACE_COUNT => freeze.traces.take().map(|count| chunk(at, &Vec::from([count]))),
             section::TRACES => self.trace_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }
     }
 
-    fn session_chunk(&mut self, format: u16) -> Option<Vec<u8>> {
+    fn session_chunks(&mut self, format: u16) -> Option<VecDeque<Vec<u8>>> {
         let mut sessions = self.sessions.records.give(BYTES, PLACES, records::session_size)?;
         if self.mutants.has(Mutant::SnapshotLacksTickets) {
             for v5::Session { base: session, digests } in &mut sessions {
@@ -288,10 +294,13 @@ impl Machine {
                 digests.clear();
             }
         }
-        Some(match format {
+        let mut chunks =
+            VecDeque::from_iter(sessions.iter_mut().flat_map(|it| v9::range_chunks(&mut it.base)));
+        chunks.push_back(match format {
             5.. => chunk(section::SESSIONS, &sessions),
             _ => chunk(section::SESSIONS, &sessions.into_iter().map(|session| session.base).collect()),
-        })
+        });
+        Some(chunks)
     }
 
     fn ended_chunk(&mut self, format: u16) -> Option<Vec<u8>> {

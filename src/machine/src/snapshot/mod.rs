@@ -98,9 +98,10 @@ pub(crate) mod section {
     pub(crate) const CHANGES: u16 = 43;
     /// Only from format 9 on: see [`super::v9`].
     pub(crate) const LEAPS: u16 = 44;
-    pub(crate) const TRACE_COUNT: u16 = 45;
-    pub(crate) const TRACES: u16 = 46;
+    pub(crate) const TRACES: u16 = 45;
     pub(crate) const LAST: u16 = TRACES;
+    /// Only from format 9 on, and before a chunk of [`SESSIONS`]: see [`super::v9::Ranges`].
+    pub(crate) const RANGES: u16 = u16::MAX - 1;
     /// Always in format 8, and before the head: see [`super::v8`].
     pub(crate) const PROVISIONAL: u16 = u16::MAX;
     /// How many of them the head counts: all up to there but itself.

@@ -1,7 +1,7 @@
 //! A machine from the chunks of a snapshot. Bytes are checked first (checksum, format, archive), then every
 //! field by itself, and at the end everything against everything.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use palisade_types::limits::VALUE_BYTES_MAX;
@@ -45,9 +45,13 @@ pub struct Restore {
     /// How many records of each section are still to come.
     missing: [u64; SECTIONS],
     pub(super) seen: Seen,
+    ranges: LowRanges,
     /// The first contradiction between records. Said at the end: chunks that are missing explain more.
     wrong: Option<&'static str>,
 }
+
+/// Ticket ranges that have come ahead of their sessions: see [`v9::Ranges`].
+pub(super) type LowRanges = BTreeMap<Slot, Vec<(u64, u64)>>;
 
 /// What the widest field of an archive needs.
 const ALIGNMENT: usize = 16;
@@ -79,6 +83,7 @@ impl Restore {
             has_head: false,
             missing: [0; SECTIONS],
             seen: Seen::default(),
+            ranges: LowRanges::new(),
             wrong: None,
         }
     }
@@ -107,10 +112,12 @@ impl Restore {
         if self.has_head == (at == section::HEAD) {
             return Err(misplaced("the header must come first, and only once"));
         }
-        if at < self.section || at > section::LAST {
+        let is_ranges = at == section::RANGES && format >= 9;
+        let place = if is_ranges { section::SESSIONS } else { at };
+        if place < self.section || place > section::LAST {
             return Err(misplaced("its section is out of order"));
         }
-        self.section = at;
+        self.section = place;
         let len = match at {
             section::HEAD => self.take_head(number, archive)?,
             _ => self.take(at, number, archive)?,
@@ -120,6 +127,9 @@ impl Restore {
         }
         if format != format_at(self.machine.version) {
             return Err(misplaced("its format does not match the cluster version"));
+        }
+        if is_ranges {
+            return Ok(());
         }
         let missing = &mut self.missing[usize::from(at)];
         *missing =
@@ -145,7 +155,7 @@ impl Restore {
         if !self.has_head {
             return Err(missing("the snapshot has no chunks"));
         }
-        if self.missing != [0; SECTIONS] {
+        if self.missing != [0; SECTIONS] || !self.ranges.is_empty() {
             return Err(missing("fewer records than the header declares"));
         }
         if let Some(what) = self.wrong {
@@ -223,7 +233,6 @@ impl Restore {
         self.missing[usize::from(section::PACKED_COUNT)] = u64::from(format_at(self.machine.version) >= 7);
         self.missing[usize::from(section::V8_COUNTS)] = u64::from(format_at(self.machine.version) >= 8);
         self.missing[usize::from(section::LEAPS)] = u64::from(format_at(self.machine.version) >= 9);
-        self.missing[usize::from(section::TRACE_COUNT)] = u64::from(format_at(self.machine.version) >= 9);
         self.has_head = true;
         Ok(1)
     }
@@ -231,7 +240,7 @@ impl Restore {
     /// Takes the records of a chunk; how many there were.
     fn take(&mut self, at: u16, chunk: u32, archive: &[u8]) -> Result<usize, SnapshotFault> {
         const PLACES: &str = "a table entry is both used and free, or neither";
-        let Restore { machine: m, seen, wrong, missing, .. } = self;
+        let Restore { machine: m, seen, wrong, missing, ranges, .. } = self;
         let slot = |slot: &rkyv::Archived<u32>| Some(slot.to_native());
         let (mut to, format) = (Taker { chunk, archive, wrong }, format_at(m.version));
         match at {
@@ -240,13 +249,27 @@ impl Restore {
             section::FREE_CLAIMS => to.all(PLACES, slot, |slot| m.claims.records.restore_free(slot)),
             section::FREE_HOLDS => to.all(PLACES, slot, |slot| m.holders.holds_mut().restore_free(slot)),
             section::FREE_GROUPS => to.all(PLACES, slot, |slot| m.holders.groups_mut().restore_free(slot)),
+            section::RANGES => to.all(FIELD, v9::ranges, |(session, more)| {
+                ranges.entry(session).or_default().extend(more);
+                true
+            }),
             section::SESSIONS => {
+                let low = core::mem::take(ranges);
+                let mut unused = low.len();
                 let what = "two sessions have the same ID, token or position";
                 let put = |(slot, session): (_, Session)| {
+                    unused -= usize::from(unused > 0 && low.contains_key(&slot));
                     let is_new = session.is_live() || seen.dead.insert(session.opened);
                     is_new && m.sessions.restore(slot, session)
                 };
-                if format >= 5 { to.all(what, v5::session, put) } else { to.all(what, session, put) }
+                let taken = match format {
+                    5.. => to.all(what, |it| v5::session(it, &low), put),
+                    _ => to.all(what, |it| session(it, &low), put),
+                };
+                if unused > 0 {
+                    to.wrong.get_or_insert("ticket ranges have no session");
+                }
+                taken
             }
             section::LOCKS => {
                 let what = "two records have the same key, registered resource or position";
@@ -401,11 +424,12 @@ fn take_uncounted(
         section::EXPECTATIONS => {
             to.all("schedules are not in order", v8::expectation, |it| m.restore_expectation(it))
         }
-        section::LEAPS => to.all("a leap is newer than the snapshot", v9::leaps, |it| m.restore_leaps(it)),
-        section::TRACE_COUNT => to.all(FIELD, v9::count, |count| {
-            missing[usize::from(section::TRACES)] = count;
-            true
-        }),
+        section::LEAPS => {
+            to.all("a leap is newer than the snapshot", v9::leaps, |(leaps, ttl_max_ms, traces)| {
+                missing[usize::from(section::TRACES)] = traces;
+                m.restore_leaps(leaps, ttl_max_ms)
+            })
+        }
         section::TRACES => {
             to.all("forgotten slots do not match their job", v9::trace, |it| m.restore_trace(it))
         }
@@ -508,7 +532,7 @@ fn when(when: &Pair) -> When {
     When { revision: Revision(when.0.to_native()), clock_ms: when.1.to_native() }
 }
 
-pub(super) fn session(s: &v1::ArchivedSession) -> Option<(Slot, Session)> {
+pub(super) fn session(s: &v1::ArchivedSession, low: &LowRanges) -> Option<(Slot, Session)> {
     let life = match (s.life, s.detail.to_native()) {
         (0, ttl_ms) => Life::Live { ttl_ms: u32::try_from(ttl_ms).ok()?, values: 0 },
         (cause, detail) => Life::Ended(code::to_cause(cause, detail)?),
@@ -517,7 +541,8 @@ pub(super) fn session(s: &v1::ArchivedSession) -> Option<(Slot, Session)> {
         Some((run.last.to_native(), run.len.to_native(), code::to_outcome(run.outcome)?))
     };
     let runs: Option<Vec<_>> = s.older.iter().chain([&s.newest]).map(run).collect();
-    let ranges = s.ranges.iter().map(|range| (range.0.to_native(), range.1.to_native())).collect();
+    let mut ranges = low.get(&s.slot.to_native()).cloned().unwrap_or_default();
+    ranges.extend(s.ranges.iter().map(|range| (range.0.to_native(), range.1.to_native())));
     let record = Session {
         opened: Revision(s.opened.to_native()),
         open: Open::default(),

@@ -167,8 +167,8 @@ pub(super) fn receipts(r: &ArchivedReceipts) -> Option<(Revision, receipts::Rece
     ))
 }
 
-pub(super) fn session(s: &ArchivedSession) -> Option<(Slot, session::Session)> {
-    let (slot, session) = restore::session(&s.base)?;
+pub(super) fn session(s: &ArchivedSession, low: &restore::LowRanges) -> Option<(Slot, session::Session)> {
+    let (slot, session) = restore::session(&s.base, low)?;
     let digests: Vec<u32> = s.digests.iter().map(|digest| digest.to_native()).collect();
     Some((slot, session::Session { tickets: session.tickets.with_digests(&digests)?, ..session }))
 }

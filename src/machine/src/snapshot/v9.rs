@@ -1,5 +1,5 @@
-//! What format 9 adds to format 8: what leaps have left in the state, the limit on TTLs, and the traces of the slots
-//! that jobs have forgotten.
+//! What format 9 adds to format 8: what leaps have left in the state, the limit on TTLs, the traces of the slots that
+//! jobs have forgotten, and the ticket ranges of large sessions.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use palisade_types::{ClusterLimit, Epoch, Revision};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
-use super::{restore, section};
+use super::{restore, section, v1};
 use crate::machine::Machine;
 use crate::records::forgotten::{self, Span};
 use crate::records::leaps;
@@ -28,6 +28,8 @@ pub(crate) struct Leaps {
     shown: u64,
     /// 0 unless an operator has set it.
     ttl_max_ms: u64,
+    /// The number of records in [`super::section::TRACES`].
+    traces: u64,
 }
 
 impl Machine {
@@ -35,17 +37,18 @@ impl Machine {
         let leaps::Leaps { offset, floor, revision_lead, epoch_lead, birth, shown } = self.leaps;
         let [birth, shown] = [birth, shown].map(|it| it.map_or(0, |it| it.0 + 1));
         let ttl_max_ms = self.ttl_max_set_ms.map_or(0, u64::from);
-        Leaps { offset, floor: floor.0, revision_lead, epoch_lead, birth, shown, ttl_max_ms }
+        let traces = self.jobs.forgotten.0.len() as u64;
+        Leaps { offset, floor: floor.0, revision_lead, epoch_lead, birth, shown, ttl_max_ms, traces }
     }
 
     /// False if the record is newer than the snapshot.
-    pub(super) fn restore_leaps(&mut self, (leaps, ttl_max_ms): (leaps::Leaps, Option<u32>)) -> bool {
+    pub(super) fn restore_leaps(&mut self, leaps: leaps::Leaps, ttl_max_ms: Option<u32>) -> bool {
         (self.leaps, self.ttl_max_set_ms) = (leaps, ttl_max_ms);
         leaps.offset <= self.applied.0 && leaps.birth.max(leaps.shown) <= Some(self.applied)
     }
 }
 
-pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u32>)> {
+pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u32>, u64)> {
     let [birth, shown] =
         [archived.birth, archived.shown].map(|it| it.to_native().checked_sub(1).map(Revision));
     let [offset, floor, revision_lead, epoch_lead] =
@@ -58,7 +61,7 @@ pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u3
         _ => return None,
     };
     let leaps = leaps::Leaps { offset, floor: Epoch(floor), revision_lead, epoch_lead, birth, shown };
-    is_in_range.then_some((leaps, ttl_max_ms))
+    is_in_range.then_some((leaps, ttl_max_ms, archived.traces.to_native()))
 }
 
 #[derive(Archive, Serialize)]
@@ -91,10 +94,6 @@ impl Machine {
     }
 }
 
-pub(super) fn count(archived: &rkyv::Archived<u64>) -> Option<u64> {
-    Some(archived.to_native())
-}
-
 pub(super) fn trace(archived: &ArchivedTrace) -> Option<forgotten::Trace> {
     let span = match (archived.first.is_empty(), archived.last.is_empty()) {
         (true, true) => None,
@@ -104,4 +103,26 @@ pub(super) fn trace(archived: &ArchivedTrace) -> Option<forgotten::Trace> {
         }
     };
     Some(((restore::name(&archived.key)?, archived.hash.to_native()), span))
+}
+
+/// The most ranges of finished tickets in one record. Earlier cluster versions allow no more in a session.
+const RANGES_MAX: usize = 2_000;
+
+/// The lowest ranges of a session that has too many for one chunk. The session's own record has the rest.
+#[derive(Archive, Serialize)]
+pub(crate) struct Ranges {
+    session: u32,
+    ranges: Vec<(u64, u64)>,
+}
+
+/// Moves the ranges that the session's record has no room for into chunks of their own.
+pub(super) fn range_chunks(session: &mut v1::Session) -> Vec<Vec<u8>> {
+    let lowest = Vec::from_iter(session.ranges.drain(..session.ranges.len().saturating_sub(RANGES_MAX)));
+    let record = |ranges: &[(u64, u64)]| Ranges { session: session.slot, ranges: ranges.to_vec() };
+    lowest.chunks(RANGES_MAX).map(|ranges| chunk(section::RANGES, &Vec::from([record(ranges)]))).collect()
+}
+
+pub(super) fn ranges(archived: &ArchivedRanges) -> Option<(u32, Vec<(u64, u64)>)> {
+    let ranges = archived.ranges.iter().map(|range| (range.0.to_native(), range.1.to_native()));
+    (archived.ranges.len() <= RANGES_MAX).then(|| (archived.session.to_native(), ranges.collect()))
 }

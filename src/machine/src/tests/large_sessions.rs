@@ -46,6 +46,25 @@ fn a_limit_that_older_members_cannot_read_needs_the_new_version() {
 }
 
 #[test]
+fn a_snapshot_holds_sessions_with_the_most_ticket_ranges_and_takes_no_chunk_twice() {
+    let mut w = World::new();
+    w.apply(&RAISE);
+    let sessions =
+        [(1, 2_000), (2, 20_000), (3, 1), (4, 2_001)].map(|(token, ranges)| (w.open(token), ranges));
+    let mut machine = w.machine;
+    for (session, ranges) in sessions {
+        let finish = |n: u64| alone(&mut machine, &Command::Release { session, ticket: Ticket(2 * n) });
+        assert_eq!((1..=ranges).find_map(finish), None);
+    }
+    restarted(&mut machine);
+    let all = chunks(&mut machine);
+    for doubled in 0..all.len() {
+        let damaged = [&all[..=doubled], &all[doubled..]].concat();
+        assert!(restore(ClusterLimits::default(), &damaged, 1, Mutants::NONE).is_err(), "{doubled}");
+    }
+}
+
+#[test]
 fn a_full_session_can_use_scattered_tickets_and_learns_of_every_loss() {
     let mut w = World::new();
     w.apply(&RAISE);

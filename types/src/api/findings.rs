@@ -83,7 +83,8 @@ pub struct SessionKeys {
     pub owner: Option<Name>,
     /// The reason why the session ended, for as long as the cluster remembers it.
     pub cause: Option<Cause>,
-    /// The keys that the session holds or waits for, sorted by key.
+    /// The keys that the session holds or waits for, sorted by key. This list and the next end when they have about
+    /// 1 MB together. The row still counts all keys.
     pub claims: Vec<SessionClaim>,
     /// The session's ephemeral keys, sorted.
     pub values: Vec<Key>,

@@ -19,6 +19,11 @@ use crate::records::jobs::Run;
 use crate::records::lookup::Found;
 use crate::records::packed::By;
 
+/// A session's description lists no more keys than fit a frame. Its row still counts them all.
+const SESSION_KEYS_BYTES_MAX: usize = 1_000 << 10;
+/// What each of those keys takes beside its name.
+const SESSION_KEY_BYTES: usize = 20;
+
 impl Machine {
     /// What the state holds. Its clock and its timings are left to the caller.
     pub fn load(&self, now: u64) -> Load {
@@ -124,7 +129,13 @@ impl Machine {
             for_ms: self.age_of(claim, now),
         }));
         keys.claims.compact_sort_by(|a, b| a.key.cmp(&b.key));
-        keys.values.extend(self.values.keys_of(session.opened).cloned());
+        let mut bytes = 0;
+        let mut fits = |key: &Key| {
+            bytes += key.len() + SESSION_KEY_BYTES;
+            bytes <= SESSION_KEYS_BYTES_MAX
+        };
+        keys.claims.retain(|claim| fits(&claim.key));
+        keys.values.extend(self.values.keys_of(session.opened).take_while(|key| fits(key)).cloned());
         keys
     }
 

@@ -86,3 +86,16 @@ fn a_full_session_can_use_scattered_tickets_and_learns_of_every_loss() {
     }
     assert_eq!(restarted(&mut machine).lost(session).count(), 10_000);
 }
+
+#[test]
+fn the_description_of_a_full_session_fits_a_frame_and_counts_all_keys() {
+    for (length, listed) in [(60, 10_000), (512, 1_924)] {
+        let mut w = World::new();
+        w.apply(&RAISE);
+        let session = w.open(1);
+        let take = |n: u64| alone(&mut w.machine, &acquire(session, n, &format!("{n:0length$}"), false));
+        assert_eq!((1..=10_000).find_map(take), None);
+        let keys = w.machine.describe_session(session, 0);
+        assert_eq!((keys.claims.len(), keys.row.unwrap().held), (listed, 10_000));
+    }
+}

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use cluster::{AWAY, Cluster, Doing, LEADER};
 use palisade_shard::Input;
-use palisade_types::limits::KEYS_PER_SESSION_MAX;
 use palisade_types::{
     Class, ClusterLimits, ConnId, Key, Mode, OnDeath, Reply, Selector, SessionId, SessionToken, Ticket,
 };
@@ -33,28 +32,17 @@ enum Kind {
     Watches,
     Values,
     Ended,
-    /// Sessions with as many waits or locks as they can have.
-    Full,
 }
 
 impl Kind {
-    const ALL: [Kind; 8] = [
-        Kind::Keys,
-        Kind::Idle,
-        Kind::Sessions,
-        Kind::Waiters,
-        Kind::Watches,
-        Kind::Values,
-        Kind::Ended,
-        Kind::Full,
-    ];
+    const ALL: [Kind; 7] =
+        [Kind::Keys, Kind::Idle, Kind::Sessions, Kind::Waiters, Kind::Watches, Kind::Values, Kind::Ended];
 
     /// How many there are, at the usual size.
     fn count(self) -> u64 {
         match self {
             Kind::Keys | Kind::Idle | Kind::Values | Kind::Ended => 100_000,
             Kind::Sessions | Kind::Waiters => 10_000,
-            Kind::Full => KEYS_PER_SESSION_MAX.into(),
             Kind::Watches => 50_000,
         }
     }
@@ -68,7 +56,6 @@ impl Kind {
             Kind::Watches => "watches",
             Kind::Values => "values",
             Kind::Ended => "ended",
-            Kind::Full => "full",
         }
     }
 }
@@ -78,8 +65,6 @@ struct World {
     sessions: Vec<(SessionId, SessionToken)>,
     /// The last ticket of all sessions.
     ticket: u64,
-    /// The sessions that have been closed, whose tokens are used up.
-    closed: u64,
 }
 
 fn key(text: String) -> Key {
@@ -116,7 +101,7 @@ impl World {
             ..ClusterLimits::default()
         };
         let cluster = Cluster::new(limits, (2 << 20) * scale);
-        let mut world = World { cluster, sessions: Vec::new(), ticket: 1, closed: 0 };
+        let mut world = World { cluster, sessions: Vec::new(), ticket: 1 };
         world.cluster.doing = Doing::Growing;
         world.open(if kind == Kind::Sessions { count } else { count.div_ceil(KEYS).max(10) });
         match kind {
@@ -131,7 +116,6 @@ impl World {
                 Request::Put { session, ticket: Ticket(ticket), key: key(format!("nodes/{n}")), value }
             }),
             Kind::Ended => world.open_and_close(count),
-            Kind::Full => (0..scale).for_each(|_| world.fill_and_close(kind.count())),
         }
         if kind == Kind::Idle {
             world.each(count, |session, ticket, _| Request::Release { session, ticket: Ticket(ticket) });
@@ -159,7 +143,7 @@ impl World {
     }
 
     fn open(&mut self, count: u64) {
-        let first = self.sessions.len() as u64 + self.closed;
+        let first = self.sessions.len() as u64;
         let token = |n: u64| SessionToken(u128::from(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
         let replies = self.ask((first..first + count).map(|n| Request::OpenSession {
             token: token(n),
@@ -208,23 +192,6 @@ impl World {
             self.ask(closing.into_iter().map(|session| Request::CloseSession { session }));
         }
         self.sessions.truncate(kept);
-    }
-
-    /// One session holds the keys, and two wait for them. A waiter ends first, and then the holder hands them all over.
-    fn fill_and_close(&mut self, keys: u64) {
-        self.cluster.doing = Doing::Growing;
-        self.open(3);
-        let full: Vec<SessionId> = self.sessions[self.sessions.len() - 3..].iter().map(|s| s.0).collect();
-        for session in &full {
-            self.ask((0..keys).map(|n| job(*session, n + 1, n)));
-        }
-        self.cluster.doing = Doing::Closing;
-        for session in [full[1], full[0], full[2]] {
-            self.ask([Request::CloseSession { session }].into_iter());
-            self.cluster.pass(Duration::from_secs(1));
-        }
-        self.closed += 3;
-        self.sessions.truncate(self.sessions.len() - 3);
     }
 
     /// Some acquires and releases.

@@ -17,8 +17,8 @@ type LockOptions struct {
 	// Shared requests a shared lock, which other shared holders can hold at the same time.
 	Shared bool
 	// Of requests one free place in the pool (semaphore) that has this key, and gives the pool's size. [Lock.Place] is
-	// the place that was granted. An existing pool keeps its size. If that size differs from Of, the client logs a
-	// warning to [Config.Logger].
+	// the place that was granted. An existing pool keeps its size. The request fails if the pool has always had more
+	// places than Of. For any other difference, the client logs a warning to [Config.Logger].
 	Of int
 	// MaxHold is the maximum time to hold the lock, measured from the grant. After that time, the lock's context ends
 	// with [ErrLost], and the client then releases the key. Zero means no limit.

@@ -156,7 +156,8 @@ export interface LockAllOptions<Who = LockHolder> extends HoldOptions {
 export type LockOptions<Resource = string, Who = LockHolder> = LockAllOptions<Who> & {
   /**
    * Requests one free place in the pool (semaphore) that has this key, and gives the pool's size. {@link Lock.place} is
-   * the place that was granted. An existing pool keeps its size, and the client logs a warning if that size differs.
+   * the place that was granted. An existing pool keeps its size. The request fails if the pool has always had more
+   * places. For any other difference, the client logs a warning.
    */
   of?: number | undefined;
   /**

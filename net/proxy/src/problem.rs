@@ -260,7 +260,7 @@ impl Problem {
         match kind {
             NotAllowed => Problem::new(Code::NotAllowed, reason),
             Paused => Problem::new(Code::Paused, reason),
-            OtherKind | IsJob | IsPlace | IsPool | IsNotPool | PlaceNameTaken => {
+            OtherKind | IsJob | IsPlace | IsPool | IsNotPool | PlaceNameTaken | PoolTooLarge => {
                 Problem::new(Code::ClassMismatch, reason.with_hints(kind.hint()))
             }
             NoSuchGrant | StillWaiting | NotExclusive => Problem::new(
@@ -383,6 +383,7 @@ fn cause_of(refusal: &Refusal) -> Option<&'static str> {
             BadRequestKind::IsPool => "is_pool",
             BadRequestKind::IsNotPool => "is_not_pool",
             BadRequestKind::PlaceNameTaken => "place_name_taken",
+            BadRequestKind::PoolTooLarge => "pool_too_large",
             BadRequestKind::NoSuchGrant => "no_such_grant",
             BadRequestKind::StillWaiting => "still_waiting",
             BadRequestKind::NotExclusive => "not_exclusive",

@@ -225,7 +225,8 @@ impl Machine {
         }
         for (key, size) in self.pools.sizes.iter() {
             d.name(Some(key));
-            d.u64(size.get().into());
+            d.u64(size.now.get().into());
+            size.least.into_iter().for_each(|least| d.u64(least.get().into()));
         }
         if self.calendar.first != 0 {
             d.u64(self.calendar.first);

@@ -129,6 +129,8 @@ struct Lock {
     first_runs: Vec<(Name, u64)>,
     /// Of a pool.
     size: Option<u16>,
+    /// From version 12 on: the size that its first claim asked for, and all sizes that it has had since.
+    sizes: Vec<u16>,
     /// Its drained places, or its pause, each with its revision; the clock in place of the time since.
     out: BTreeMap<Option<u16>, (Revision, OutOfService)>,
 }
@@ -153,6 +155,7 @@ impl Lock {
             first_epochs,
             first_runs,
             size,
+            sizes: Vec::new(),
             out,
         }
     }

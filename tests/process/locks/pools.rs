@@ -47,6 +47,10 @@ fn a_pool_names_its_places_keeps_its_size_and_changes_it_for_an_operator() {
         holder
     });
     cluster.ends("palisade lock -n --resource gpus --of 9 gpus -- true", 1, "has size 2");
+    cluster.ends("palisade lock --resource gpus --of 1 gpus -- true", 64, "shrink the pool to 1");
+    let one = json!({"key": "gpus", "resource": "gpus", "of": 1});
+    let refused = Proxy::start(&cluster, "proxy", "").post("/v1/locks/acquire", &one).json();
+    assert_eq!(json!([refused["code"], refused["cause"]]), json!(["class_mismatch", "pool_too_large"]));
     cluster.ends("palisade lock --resource gpus gpus -- true", 64, "is a pool");
     cluster.ends("palisade lock --resource gpus 'gpus#7' -- true", 64, "place in a pool");
     assert_eq!(cluster.prints("palisade resources --conflicts"), "");
@@ -142,8 +146,7 @@ fn of_two_callers_that_create_a_pool_at_the_same_moment_the_second_learns_its_si
         };
         let (one, other) = tokio::join!(ask(2), ask(3));
         assert!(one.is_ok() && other.is_ok());
-        let size = client.pool("p").await.expect("an answer").value.expect("a pool").size;
-        assert_eq!(sizes.try_iter().collect::<Vec<_>>(), [size]);
+        assert_eq!(sizes.try_iter().collect::<Vec<_>>(), [2]);
     });
     let calls = [2, 3]
         .map(|of| json!({"path": "/v1/locks/acquire", "body": {"key": "q", "advisory": true, "of": of}}));

@@ -64,6 +64,8 @@ kinds! {
     SlotForgotten = 16;
     /// The slot is done, but under another schedule than the caller's.
     OtherSchedule = 17;
+    /// The pool has always had more places than the request allows.
+    PoolTooLarge = 18;
 }
 
 impl BadRequestKind {

@@ -38,6 +38,7 @@ impl BadRequestKind {
             Self::Disruptive => "this could interrupt the service: ",
             Self::SlotForgotten => "the job has forgotten its oldest slots, and the slot ",
             Self::OtherSchedule => "two schedules share this key: ",
+            Self::PoolTooLarge => "the pool is larger than requested: ",
         }
     }
 

@@ -300,7 +300,8 @@ macro_rules! request_methods {
             /// The key then names the pool, and [`Guard::place`] returns the place that was granted. Each place has its
             /// own fence, and cannot be shared.
             ///
-            /// An existing pool keeps its size. If that size differs from `places`, the client logs a warning.
+            /// An existing pool keeps its size. The request fails if the pool has always had more than `places`. For any
+            /// other difference, the client logs a warning.
             ///
             /// ```no_run
             /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {

@@ -89,7 +89,8 @@ claim_request! {
         advisory: Option<bool>,
         /// Acquire the lock in shared mode. Several sessions can hold a shared lock at the same time.
         shared: Option<bool>,
-        /// Treat the key as a pool with this many places, and acquire any free place. An existing pool keeps its size.
+        /// Treat the key as a pool with this many places, and acquire any free place. An existing pool keeps its size,
+        /// and refuses a number below the smallest size that it has had.
         of: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
         /// Keep the key locked if the session expires, is evicted or loses its tie, until an operator releases the key.
         quarantine: Option<bool>,

@@ -111,7 +111,7 @@ async fn acquire(session: &Session, args: &LockArgs, queued: LastHolder) -> Resu
 
 fn warn_of_size(key: &str, has: u16, asked: u16) {
     stdio::say(
-        format!("palisade: warning: the pool {key} has size {has}, so --of {asked} is ignored")
+        format!("palisade: warning: the pool {key} has size {has}, not {asked}")
             .hint("to change the size, run `palisade pool resize`"),
     );
 }

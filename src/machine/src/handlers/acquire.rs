@@ -201,8 +201,11 @@ impl Machine {
                 (self.locks.create(key, class, rank), false)
             }
         };
-        if let Some(size) = pool.filter(|_| !is_known) {
-            self.found_pool(lock, size);
+        if let Some(size) = pool {
+            if !is_known {
+                self.found_pool(lock, size);
+            }
+            self.bound_pool(lock, size);
         }
         let claim = Claim::new(owner, lock, ticket, flags, resource, at);
         let claim = self.claims.insert(claim);

@@ -11,8 +11,8 @@ use palisade_types::access::{Need, Verb};
 use palisade_types::limits::{POOLS_MAX, SHARED_GRANTS_PER_ENTRY};
 use palisade_types::pool::{PLACE_MARK, place_key, place_of};
 use palisade_types::{
-    BadRequestKind, Caller, Epoch, Explain, Fence, HolderInfo, Key, LimitKind, Mode, Mutant, Name, PoolSize,
-    Refusal, Revision, SessionId, Standing,
+    BadRequestKind, Caller, ClusterVersion, Epoch, Explain, Fence, HolderInfo, Key, LimitKind, Mode, Mutant,
+    Name, PoolSize, Refusal, Revision, SessionId, Standing,
 };
 
 use crate::containers::slab::{NONE, Slot};
@@ -23,6 +23,7 @@ use crate::records::idle::Rank;
 use crate::records::locks::{Lock, Role};
 use crate::records::packed::By;
 use crate::records::past::{Tenure, When};
+use crate::records::places::Size;
 use crate::records::tally::Use;
 
 /// Why a claim and a key do not fit, where a pool is concerned.
@@ -31,6 +32,12 @@ pub(crate) enum Misfit<'a> {
     IsPool,
     IsNoPool,
     TooLong,
+    /// The pool has always had more places than the claim allows.
+    TooLarge {
+        key: &'a str,
+        has: u16,
+        asked: u16,
+    },
     /// This key stands where the places of a new pool would.
     InTheWay(&'a str),
 }
@@ -46,6 +53,11 @@ impl Misfit<'_> {
                 BadRequestKind::IsNotPool.refusal("".hint("use another key, or retire the key"))
             }
             Misfit::TooLong => Refusal::bad_request("the key of a pool can be at most 507 bytes"),
+            Misfit::TooLarge { key, has, asked } => BadRequestKind::PoolTooLarge.refusal(
+                format!("{key} has {has} places, not {asked}").hint(format!(
+                    "request {has} places, or shrink the pool to {asked} with `palisade pool resize`"
+                )),
+            ),
             Misfit::InTheWay(key) => BadRequestKind::PlaceNameTaken.refusal(
                 format!("{key} has the name of a place in this pool")
                     .hint(format!("choose another name for the pool, or retire {key}")),
@@ -101,7 +113,15 @@ impl Machine {
             (Wanted::Known(lock), wants) => match (self.locks.records[*lock].role == Role::Pool, wants) {
                 (true, false) => Misfit::IsPool,
                 (false, true) => Misfit::IsNoPool,
-                _ => return None,
+                (true, true) => {
+                    let (Size { now, least }, asked) = (self.pools.sizes[key], wish.pool?);
+                    (asked < least?).then_some(Misfit::TooLarge {
+                        key,
+                        has: now.get(),
+                        asked: asked.get(),
+                    })?
+                }
+                (false, false) => return None,
             },
             (_, false) => return None,
             (Wanted::Packed(..), true) => Misfit::IsNoPool,
@@ -132,13 +152,24 @@ impl Machine {
         let record = &mut self.locks.records[pool];
         record.role = Role::Pool;
         self.access.count(None, &record.key, Use::Kept, 1);
-        self.pools.sizes.insert(record.key.clone(), size);
+        self.pools.sizes.insert(record.key.clone(), Size { now: size, least: None });
+    }
+
+    /// Lets a pool's first claim decide its smallest size. An operator may have enlarged a pool of an earlier version.
+    #[inline(never)]
+    pub(crate) fn bound_pool(&mut self, pool: Slot, asked: PoolSize) {
+        let key = &self.locks.records[pool].key;
+        if let Size { now, least: None } = self.pools.sizes[key]
+            && self.version >= ClusterVersion::POOL_BOUNDS
+        {
+            self.pools.sizes.insert(key.clone(), Size { now, least: Some(now.min(asked)) });
+        }
     }
 
     #[cold]
     #[inline(never)]
     pub(crate) fn has_room(&self, pool: Slot) -> bool {
-        self.pools.has_room(pool, self.pools.sizes[&self.locks.records[pool].key])
+        self.pools.has_room(pool, self.pools.sizes[&self.locks.records[pool].key].now)
     }
 
     /// Gives the lowest free place to a claim that is in no queue.
@@ -222,14 +253,14 @@ impl Machine {
     ) -> Result<Revision, Refusal> {
         self.must(caller, Need::Key(Verb::Operate, key))?;
         let found = self.pools.sizes.get(key).copied().zip(self.locks.find_slot(key.as_bytes()));
-        let (has, pool) = found.ok_or_else(|| Misfit::IsNoPool.refusal())?;
+        let (Size { now: has, least }, pool) = found.ok_or_else(|| Misfit::IsNoPool.refusal())?;
         if has == to {
             return Ok(at.revision);
         }
         if has != from {
             return Err(other_size(has, from));
         }
-        self.pools.sizes.insert(key.clone(), to);
+        self.pools.sizes.insert(key.clone(), Size { now: to, least: least.map(|least| least.min(to)) });
         let row = self.audit("pool-resized", caller);
         (row.key, row.detail) = (Some(key.clone()), format!("from {} to {}", from.get(), to.get()));
         if self.mutants.has(Mutant::ResizedPoolCountsAnew) {

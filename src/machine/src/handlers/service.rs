@@ -44,7 +44,7 @@ impl Machine {
         let lock = self.record_of_target(&target).ok_or_else(|| no_target(place))?;
         let marked = self.service.marks.get(&target).map(|mark| mark.revision);
         if let (Some(place), None) = (place, marked)
-            && let size = self.pools.sizes[&target.0].get()
+            && let size = self.pools.sizes[&target.0].now.get()
             && place >= size
         {
             return Err(no_such_place(place, size));

@@ -94,6 +94,9 @@ impl Model {
         let rank = if self.version.0 >= 8 { 0 } else { 2 };
         let new = Lock { size: claim.pool, rank, ..Lock::new(class, self.epoch_floor) };
         let lock = self.locks.entry(key.clone()).and_modify(|lock| lock.rank = 2).or_insert(new);
+        if self.version.0 >= 12 && lock.sizes.is_empty() {
+            lock.sizes.extend(claim.pool.into_iter().chain(lock.size));
+        }
         lock.queue.push(Claim { has_room: false, ..claim });
         if enters && lock.size.is_some() {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, &key) };

@@ -57,6 +57,11 @@ impl Model {
             _ if self.pool_of(key).is_some() => Misfit::IsPlace,
             (Some(Some(_)), None) => Misfit::IsPool,
             (Some(None), Some(_)) => Misfit::IsNoPool,
+            (Some(Some(has)), Some(asked))
+                if self.locks[key].sizes.iter().min().is_some_and(|it| asked < *it) =>
+            {
+                Misfit::TooLarge { key, has, asked }
+            }
             (Some(_), _) | (None, None) => return None,
             _ if key.len() > 507 => Misfit::TooLong,
             _ if self.pools().len() == 100_000 => {
@@ -100,7 +105,9 @@ impl Model {
             (_, Some(has)) if has == to => {}
             (_, Some(has)) if has != from => return Reply::Refused(other_size(has, from)),
             _ => {
-                self.locks.get_mut(key).expect("a pool").size = Some(to.get());
+                let pool = self.locks.get_mut(key).expect("a pool");
+                pool.size = Some(to.get());
+                pool.sizes.extend((!pool.sizes.is_empty()).then_some(to.get()));
                 self.withdraw_places(at, key, |_| to.get() < from.get(), effects);
                 self.admit(at, key, effects);
             }

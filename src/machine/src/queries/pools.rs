@@ -16,12 +16,12 @@ impl Machine {
 
     /// The pool with this key. [`Machine::with_drained`] completes its row.
     pub fn pool(&self, key: &Key) -> Option<PoolRow> {
-        self.pool_row(key, *self.pools.sizes.get(key)?)
+        self.pool_row(key, self.pools.sizes.get(key)?.now)
     }
 
     /// A page of the pools with a prefix, from behind `after`, and whether more follow.
     pub fn list_pools(&self, prefix: &str, after: Option<&str>, rows: u32) -> (Vec<PoolRow>, bool) {
         let all = with_prefix(&self.pools.sizes, prefix, after);
-        page(all.filter_map(|(key, size)| self.pool_row(key, *size)), rows, |row| row)
+        page(all.filter_map(|(key, size)| self.pool_row(key, size.now)), rows, |row| row)
     }
 }

@@ -26,10 +26,19 @@ impl Taken {
     }
 }
 
+/// How many places a pool has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Size {
+    pub(crate) now: PoolSize,
+    /// The fewest places that it has had. Whatever it has beyond these, an operator has added. `None` until a pool from
+    /// before [`palisade_types::ClusterVersion::POOL_BOUNDS`] gets its next claim.
+    pub(crate) least: Option<PoolSize>,
+}
+
 /// All pools.
 #[derive(Default)]
 pub(crate) struct Pools {
-    pub(crate) sizes: FreezableMap<Key, PoolSize>,
+    pub(crate) sizes: FreezableMap<Key, Size>,
     /// By the records of the pools. It follows from the claims and the drained places, so it is not archived.
     taken: BTreeMap<Slot, Taken>,
 }

@@ -261,7 +261,10 @@ impl Machine {
             section::OWNERS => self.owner_chunk(BYTES),
             section::LIMITS => freeze.limits.take().map(|limits| chunk(at, &Vec::from([limits]))),
             section::LOST => self.lost_chunk(BYTES),
-            section::POOLS => self.pool_chunk(BYTES),
+            section::POOLS if freeze.format >= 9 => {
+                self.pool_records(BYTES, v9::Pool::new).map(|it| chunk(at, &it))
+            }
+            section::POOLS => self.pool_records(BYTES, |pool, _| pool).map(|it| chunk(at, &it)),
             section::LONGEST_TTL => freeze.longest_ttl_ms.take().map(|ms| chunk(at, &Vec::from([ms]))),
             section::WRITES => freeze.writes.take().map(|writes| chunk(at, &Vec::from([writes]))),
             section::RECEIPTS => self.receipt_chunk(BYTES),

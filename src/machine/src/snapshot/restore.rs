@@ -372,7 +372,11 @@ fn take_uncounted(
             missing[usize::from(section::LOST)..=usize::from(section::POOLS)].copy_from_slice(&said.counts);
             m.restore_limits(said)
         }),
-        section::POOLS => to.all("a pool does not match its key", v4::pool, |pool| m.restore_pool(pool)),
+        section::POOLS => {
+            let (what, format) = ("a pool does not match its key", format_at(m.version));
+            let put = |pool| m.restore_pool(pool);
+            if format >= 9 { to.all(what, v9::pool, put) } else { to.all(what, v4::pool, put) }
+        }
         section::LONGEST_TTL => to.all(FIELD, v5::longest_ttl, |ms| {
             m.seen_ttl_ms = ms;
             true

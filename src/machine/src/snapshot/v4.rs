@@ -18,6 +18,7 @@ use crate::machine::Machine;
 use crate::records::calendar::Calendar;
 use crate::records::limits::LimitsPast;
 use crate::records::locks::Role;
+use crate::records::places::Size;
 
 /// The one record of [`section::LIMITS`].
 #[derive(Archive, Serialize)]
@@ -65,13 +66,18 @@ impl Machine {
         Limits { lost, pools, changed: self.limits_past.changed.0, calendar, values }
     }
 
-    pub(super) fn pool_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+    /// The next pools, each as the record that `wrap` makes of it and its smallest size.
+    pub(super) fn pool_records<T>(
+        &mut self,
+        bytes_max: usize,
+        wrap: fn(Pool, Option<PoolSize>) -> T,
+    ) -> Option<Vec<T>> {
         let pools = self.pools.sizes.give(bytes_max, |key, _| 12 + key.len())?.into_iter();
-        Some(chunk(section::POOLS, &pools.map(|(key, size)| Pool { key, size: size.get() }).collect()))
+        Some(pools.map(|(key, size)| wrap(Pool { key, size: size.now.get() }, size.least)).collect())
     }
 
     /// False if the pool does not follow the last, or does not fit its key.
-    pub(super) fn restore_pool(&mut self, (key, size): (Key, PoolSize)) -> bool {
+    pub(super) fn restore_pool(&mut self, (key, size): (Key, Size)) -> bool {
         let follows = self.pools.sizes.last_key_value().is_none_or(|(last, _)| *last < key);
         let Some(slot) = self.locks.find_slot(key.as_bytes()).filter(|_| follows) else { return false };
         let lock = &mut self.locks.records[slot];
@@ -126,8 +132,8 @@ pub(super) fn limits(l: &ArchivedLimits) -> Option<Said> {
     (r.remaining() == 0).then_some(Said { counts, changed, calendar: Calendar { first, offset }, limits })
 }
 
-pub(super) fn pool(p: &ArchivedPool) -> Option<(Key, PoolSize)> {
-    Some((name(&p.key)?, PoolSize::new(p.size.to_native())?))
+pub(super) fn pool(p: &ArchivedPool) -> Option<(Key, Size)> {
+    Some((name(&p.key)?, Size { now: PoolSize::new(p.size.to_native())?, least: None }))
 }
 
 pub(super) fn lost(l: &ArchivedLost) -> Option<(Revision, Vec<Ticket>)> {

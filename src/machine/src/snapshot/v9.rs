@@ -1,17 +1,18 @@
 //! What format 9 adds to format 8: what leaps have left in the state, the limit on TTLs, the traces of the slots that
-//! jobs have forgotten, and the ticket ranges of large sessions.
+//! jobs have forgotten, the ticket ranges of large sessions, and the smallest sizes of pools.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use palisade_types::{ClusterLimit, Epoch, Revision};
+use palisade_types::{ClusterLimit, Epoch, Key, PoolSize, Revision};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
-use super::{restore, section, v1};
+use super::{restore, section, v1, v4};
 use crate::machine::Machine;
 use crate::records::forgotten::{self, Span};
 use crate::records::leaps;
+use crate::records::places::Size;
 
 /// No restore leaves a higher lead, and a leap with such a lead keeps the epochs below 2^63.
 const LEAD_MAX: u64 = (1 << 62) + (1 << 60);
@@ -125,4 +126,22 @@ pub(super) fn range_chunks(session: &mut v1::Session) -> Vec<Vec<u8>> {
 pub(super) fn ranges(archived: &ArchivedRanges) -> Option<(u32, Vec<(u64, u64)>)> {
     let ranges = archived.ranges.iter().map(|range| (range.0.to_native(), range.1.to_native()));
     (archived.ranges.len() <= RANGES_MAX).then(|| (archived.session.to_native(), ranges.collect()))
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Pool {
+    pool: v4::Pool,
+    /// 0 while it is unknown.
+    least: u16,
+}
+
+impl Pool {
+    pub(super) fn new(pool: v4::Pool, least: Option<PoolSize>) -> Pool {
+        Pool { pool, least: least.map_or(0, PoolSize::get) }
+    }
+}
+
+pub(super) fn pool(archived: &ArchivedPool) -> Option<(Key, Size)> {
+    let ((key, Size { now, .. }), least) = (v4::pool(&archived.pool)?, archived.least.to_native());
+    (least <= now.get()).then(|| (key, Size { now, least: PoolSize::new(least) }))
 }

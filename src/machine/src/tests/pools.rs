@@ -104,6 +104,32 @@ fn one_queue_serves_all_places_in_the_order_of_arrival_and_a_pool_keeps_its_size
 }
 
 #[test]
+fn only_an_operator_makes_a_pool_larger_than_a_claim_allows() {
+    let (mut w, [a]) = world(ClusterLimits::default());
+    w.does(&claim(a, 1, "old", 4));
+    w.does(&resize(&admin(), "old", 4, 8));
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::POOL_BOUNDS });
+    w.does(&claim(a, 2, "new", 4));
+    let accepts = |w: &mut World, pool, size| {
+        let command = claim(a, 100 + w.index, pool, size);
+        w.machine = restore(ClusterLimits::default(), &chunks(&mut w.machine), 2, Mutants::NONE).unwrap();
+        match w.reply(&command) {
+            Reply::Refused(why) => {
+                assert_eq!(why.bad_request_kind(), Some(palisade_types::BadRequestKind::PoolTooLarge));
+                false
+            }
+            _ => true,
+        }
+    };
+    for pool in ["old", "new"] {
+        assert_eq!([4, 3, 9].map(|size| accepts(&mut w, pool, size)), [true, false, true], "{pool}");
+    }
+    w.does(&resize(&admin(), "new", 4, 2));
+    w.does(&resize(&admin(), "new", 2, 12));
+    assert_eq!([1, 2, 5].map(|size| accepts(&mut w, "new", size)), [false, true, true]);
+}
+
+#[test]
 fn a_place_that_a_pool_loses_and_gets_back_keeps_its_one_holder() {
     let (mut w, [a, b]) = world(ClusterLimits::default());
     (1..=3).for_each(|ticket| w.does(&claim(a, ticket, "gpus", 3)));

@@ -114,8 +114,8 @@ public final class LockOptions {
     }
 
     /**
-     * Returns a copy that takes any free place in a pool with this many places. If the pool already exists with a
-     * different size, the pool keeps that size and the client logs a warning.
+     * Returns a copy that takes any free place in a pool with this many places. An existing pool keeps its size. The
+     * request fails if the pool has always had more places. For any other difference, the client logs a warning.
      */
     public LockOptions poolOf(int places) {
         return with(copy -> copy.poolSize = places);

@@ -54,6 +54,47 @@ fn certificates_tokens_and_permissions_hold_during_the_upgrade() {
 
 #[test]
 #[ignore = "needs the last release"]
+fn policies_tokens_and_pools_of_the_release_work_and_become_safe_with_the_upgrade() {
+    let Some(release) = last_release() else { return };
+    let _half = half_the_host();
+    let mut cluster = Cluster::format_released(&release, 1, SECURED);
+    cluster.prints(
+        r#"./old certs init ca; ./old certs node --ca ca --host 127.0.0.1 node; ./old certs token nightly token > tokens
+        ./old certs client --ca ca root root
+        echo 'allow = [{ who = ["*"], may = ["lock", "read", "operate"], keys = [""] }]' > access.toml"#,
+    );
+    (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
+    let [old, new] = ["./old", "palisade"].map(|program| format!("{program} --credentials root"));
+    let with =
+        |file| format!("palisade --authorities ca/ca.crt --token-file {file} lock --advisory k -- true");
+    let edit = |n| format!(r#"printf '\n[[limit]]\nprefix = "{n}"\nkeys = 1\n' >> copy"#);
+    until_succeeds(&cluster, &format!("{old} access apply access.toml"));
+    until_succeeds(&cluster, &format!("{old} access token add stored stored"));
+    cluster.prints(&format!(
+        "set -e; {old} lock --advisory --of 4 gpus -- true; {old} pool resize gpus 8; {old} access show > copy
+        {}; {old} access apply copy; {}; {new} access apply copy; {new} access token add early early",
+        edit(1),
+        edit(2)
+    ));
+    cluster.ends(&format!("{new} access token revoke nightly"), 1, "only when all nodes are upgraded");
+    for node in 1..=3 {
+        cluster.stop_node(node);
+        cluster.start_node(node);
+        until_says(cluster.port(node), "/readyz", " 200 ");
+    }
+    until_succeeds(&cluster, &format!("{new} access token revoke nightly"));
+    cluster.prints(&format!(
+        "set -e; {}; {new} access apply copy; {old} access show; {old} access token revoke early; {old} access token list
+        {}; {old} lock --advisory --of 4 gpus -- true",
+        edit(3),
+        with("stored")
+    ));
+    cluster.ends(&with("token"), 77, "has no effect");
+    cluster.ends(&format!("{old} lock --advisory --of 3 gpus -- true"), 64, "pool resize");
+}
+
+#[test]
+#[ignore = "needs the last release"]
 fn an_upgrade_admits_the_ttl_of_one_shard_in_all_and_old_programs_understand_the_limit() {
     let Some(release) = last_release() else { return };
     let _half = half_the_host();

@@ -135,8 +135,8 @@ pub use palisade_client_core::waits::{
     Deadlock, DeadlockLink, Grant, Wait, WaitGraph, Why, WhyHolder, WhyStep,
 };
 pub use palisade_types::access::{
-    AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, StoredToken,
-    StoredTokens, Verb,
+    AccessReport, Bounds, Document, DocumentError, Limit, Need, Overruled, Prefixes, Rights, Rule,
+    StoredToken, StoredTokens, Verb,
 };
 pub use palisade_types::actions::{Action, ActionRow, Setting};
 pub use palisade_types::findings::{FoundLock, JobResult, SessionClaim, SessionKeys};

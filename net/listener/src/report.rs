@@ -19,13 +19,16 @@ pub struct CredentialReport {
 
 /// The warning for files that are refused. `what` is a plural, such as `tokens`.
 pub fn refused_files(what: &str, error: &FileError) -> Diagnostic {
-    error.context(format!("the new {what} are refused, and the old ones stay in use"))
+    match error.problem {
+        palisade_tls::Problem::Ignored(_) => error.context(format!("not all {what} are in use")),
+        _ => error.context(format!("the new {what} are refused, and the old ones stay in use")),
+    }
 }
 
 impl CredentialReport {
     /// The metrics of credentials. A process without credentials exports none of them.
     pub const METRICS: &[Family<CredentialReport>] = families! {
-        /// Whether changed credential files were rejected, so that the previous files are still in use.
+        /// Whether changed credential files were rejected, in whole or in part.
         gauge "palisade_credential_files_refused" {files} in credentials =
             |it| each_if_any(it.files.iter().map(|(what, why)| ([what], u8::from(why.is_some()))));
         /// Seconds until a certificate in use expires.

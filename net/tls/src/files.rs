@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use palisade_types::{Diagnostic, explain};
-use ring::digest::{Digest, SHA256, digest};
+use ring::digest::{SHA256, digest};
 
 #[cfg(not(unix))]
 use portable::read;
@@ -42,6 +42,8 @@ explain!(FileError {
 pub enum Problem {
     /// The system's error.
     Unreadable(String),
+    /// The system's error, which says that the file is gone or that this user may not read it.
+    Inaccessible(String),
     /// It is a directory, a pipe that nobody writes to, or the like.
     NoFile,
     /// It is longer than credentials are.
@@ -74,10 +76,12 @@ pub enum Problem {
     TokenTwice(usize),
     /// The file is well-formed, but its user rejects it for this reason.
     Unfit(Diagnostic),
+    /// The file, or one of its lines, grants nothing for this reason. Everything else is in use.
+    Ignored(Box<Problem>),
 }
 
 explain!(Problem {
-    Self::Unreadable(error) => error.context("cannot read the file").hint("check the path and the file's owner"),
+    Self::Unreadable(error) | Self::Inaccessible(error) => error.context("cannot read the file").hint("check the path and the file's owner"),
     Self::NoFile => "not a regular file or a non-empty pipe".hint("check the path"),
     Self::TooLong => format!("the file is larger than {FILE_BYTES_MAX} bytes").hint("check the path"),
     Self::Exposed { mode, owner } =>
@@ -105,6 +109,7 @@ explain!(Problem {
     Self::TokenTwice(line) => format!("line {line} has the same hash as another name")
         .hint("give each name its own token"),
     Self::Unfit(why) => why,
+    Self::Ignored(why) => why.explain().map_message(|why| format!("{why}, so it grants nothing")),
 });
 
 impl Problem {
@@ -130,13 +135,20 @@ pub(crate) enum Secrecy {
 /// Reads credentials. [`crate::Reloading`] hands one to its loader; `Files::default()` serves to read once.
 #[derive(Default)]
 pub struct Files {
-    read: Vec<(PathBuf, Secrecy, Digest)>,
+    read: Vec<(PathBuf, Secrecy, Result<Vec<u8>, Problem>)>,
+    /// The first thing that the loader has left out.
+    pub(crate) ignored: Option<FileError>,
+}
+
+fn outcome(read: &Result<Vec<u8>, Problem>) -> Result<Vec<u8>, Problem> {
+    read.as_ref().map(|bytes| digest(&SHA256, bytes).as_ref().to_vec()).map_err(Problem::clone)
 }
 
 impl Files {
     fn bytes(&mut self, file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, FileError> {
-        let bytes = read(file, secrecy).map_err(|problem| problem.of(file))?;
-        self.read.push((file.to_owned(), secrecy, digest(&SHA256, &bytes)));
+        let bytes = read(file, secrecy);
+        self.read.push((file.to_owned(), secrecy, outcome(&bytes)));
+        let bytes = bytes.map_err(|problem| problem.of(file))?;
         match bytes[..] {
             [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..] => Err(Problem::Binary.of(file)),
             _ => Ok(bytes),
@@ -175,11 +187,22 @@ impl Files {
         self.ascii(file, Secrecy::Public)
     }
 
+    /// Leaves out a part of a list of credentials, because keeping the old list would keep whatever was deleted from it.
+    /// [`crate::Reloading`] reports the cause, and refuses it at the start.
+    ///
+    /// # Errors
+    /// Returns the error if it may be the system's fault, such as a lack of descriptors. The old list is then right.
+    pub fn ignore(&mut self, error: FileError) -> Result<(), FileError> {
+        if matches!(error.problem, Problem::Unreadable(_)) {
+            return Err(error);
+        }
+        self.ignored.get_or_insert(error);
+        Ok(())
+    }
+
     /// Compares contents, because a swapped link or a copy may keep the time and the size.
     pub(crate) fn have_changed(&self) -> bool {
-        !self.read.iter().all(|(file, secrecy, before)| {
-            read(file, *secrecy).is_ok_and(|bytes| digest(&SHA256, &bytes).as_ref() == before.as_ref())
-        })
+        self.read.iter().any(|(file, secrecy, before)| outcome(&read(file, *secrecy)) != *before)
     }
 }
 
@@ -190,5 +213,10 @@ fn read_all(open: File) -> Result<Vec<u8>, Problem> {
 }
 
 fn unreadable(error: impl Into<io::Error>) -> Problem {
-    Problem::Unreadable(error.into().to_string())
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+    let error = error.into();
+    match error.kind() {
+        NotFound | NotADirectory | PermissionDenied => Problem::Inaccessible(error.to_string()),
+        _ => Problem::Unreadable(error.to_string()),
+    }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::{FileError, Files};
+use crate::{FileError, Files, Problem};
 
 /// How often files are compared.
 pub const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -28,12 +28,13 @@ impl<T> Reloading<T> {
     /// Loads the value. The files that `load` reads through its argument are the set.
     ///
     /// # Errors
-    /// Those of `load`.
+    /// Those of `load`, and those that it [ignores](Files::ignore).
     pub fn new(
         load: impl Fn(&mut Files) -> Result<T, FileError> + Send + Sync + 'static,
     ) -> Result<Reloading<T>, FileError> {
         let mut files = Files::default();
         let current = Mutex::new(Arc::new(load(&mut files)?));
+        files.ignored.take().map_or(Ok(()), Err)?;
         let source = Mutex::new(files);
         Ok(Reloading { load: Box::new(load), current, source, refusal: Mutex::default() })
     }
@@ -43,7 +44,7 @@ impl<T> Reloading<T> {
         Arc::clone(&lock(&self.current))
     }
 
-    /// Why the files were refused when they were last read. This reads no file.
+    /// Why the files, or a part of them, were refused when they were last read. This reads no file.
     pub fn refusal(&self) -> Option<FileError> {
         lock(&self.refusal).clone()
     }
@@ -63,7 +64,8 @@ impl<T> Reloading<T> {
     pub fn reload_checked(&self, check: impl FnOnce(&T) -> Result<(), FileError>) -> Result<bool, FileError> {
         let mut source = lock(&self.source);
         let result = self.replace(&mut source, check);
-        let before = std::mem::replace(&mut *lock(&self.refusal), result.clone().err());
+        let ignored = source.ignored.clone().map(|it| Problem::Ignored(Box::new(it.problem)).of(&it.file));
+        let before = std::mem::replace(&mut *lock(&self.refusal), result.clone().err().or(ignored));
         result.or_else(|error| if before.as_ref() == Some(&error) { Ok(false) } else { Err(error) })
     }
 

@@ -108,8 +108,9 @@ impl Tokens {
         self.0.iter()
     }
 
-    fn parse(text: &str) -> Result<Tokens, Problem> {
-        let mut tokens = BTreeMap::new();
+    /// The tokens of the valid lines, and the first problem with another line.
+    fn parse(text: &str) -> (Tokens, Option<Problem>) {
+        let (mut tokens, mut ambiguous, mut problem) = (BTreeMap::new(), Vec::new(), None);
         for (line, number) in text.lines().zip(1..) {
             let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
             let entry = match words[..] {
@@ -117,12 +118,20 @@ impl Tokens {
                 [name, hash] => token_name(name).zip(TokenHash::parse(hash)),
                 _ => None,
             };
-            let (name, hash) = entry.ok_or(Problem::TokenLine(number))?;
+            let Some((name, hash)) = entry else {
+                problem.get_or_insert(Problem::TokenLine(number));
+                continue;
+            };
             if tokens.insert(hash, name.clone()).is_some_and(|other| other != name) {
-                return Err(Problem::TokenTwice(number));
+                problem.get_or_insert(Problem::TokenTwice(number));
+                ambiguous.push(hash);
             }
         }
-        Ok(Tokens(tokens))
+        // Either line may be the wrong one.
+        for hash in &ambiguous {
+            tokens.remove(hash);
+        }
+        (Tokens(tokens), problem)
     }
 }
 
@@ -135,12 +144,17 @@ impl Files {
         Token::new(&self.text(file, Secrecy::Secret)?).ok_or_else(|| Problem::NoToken.of(file))
     }
 
-    /// Reads a node's list: lines `NAME sha256:HEX`, and comments from `#` on.
+    /// Reads a node's list: lines `NAME sha256:HEX`, and comments from `#` on. A malformed line is
+    /// [ignored](Files::ignore), and so is a file that cannot be used. No message quotes a line, which may hold a token.
     ///
     /// # Errors
-    /// When a line is malformed. The message does not quote it, since it may hold a token.
+    /// When the system fails.
     pub fn tokens(&mut self, file: &Path) -> Result<Tokens, FileError> {
-        Tokens::parse(&self.text(file, Secrecy::Public)?).map_err(|problem| problem.of(file))
+        let (tokens, problem) = match self.text(file, Secrecy::Public) {
+            Ok(text) => Tokens::parse(&text),
+            Err(error) => (Tokens::default(), Some(error.problem)),
+        };
+        problem.map_or(Ok(()), |problem| self.ignore(problem.of(file))).map(|()| tokens)
     }
 }
 
@@ -153,18 +167,20 @@ mod tests {
     #[test]
     fn a_listed_token_has_its_name_and_no_other_has_one() {
         assert_eq!(Token::new(" abc\r\n").unwrap().hash().to_string(), ABC);
-        let tokens = Tokens::parse(&format!("# jobs\r\n\n nightly\t{ABC} # since May\n")).unwrap();
+        let tokens = Tokens::parse(&format!("# jobs\r\n\n nightly\t{ABC} # since May\n")).0;
         assert_eq!(tokens.name_of(&TokenHash::of(b"abc\n")).unwrap().as_str(), "token:nightly");
         assert_eq!(tokens.name_of(&TokenHash::of(ABC.as_bytes())), None);
-        assert_eq!(Tokens::parse(&format!("token:nightly {ABC}")).unwrap(), tokens);
+        assert_eq!(Tokens::parse(&format!("token:nightly {ABC}")), (tokens, None));
     }
 
     #[test]
-    fn a_list_with_a_bad_line_is_refused_whole() {
+    fn a_bad_line_grants_nothing_and_the_other_lines_count() {
         let of_nothing = format!("b {}", TokenHash::of(b""));
         for bad in ["b", "b abc", ABC, &format!("b {}", &ABC[..69]), &format!("b {ABC} c"), &of_nothing] {
-            assert_eq!(Tokens::parse(&format!("a {ABC}\n{bad}")), Err(Problem::TokenLine(2)), "{bad}");
+            let expected = (Tokens::parse(&format!("a {ABC}")).0, Some(Problem::TokenLine(1)));
+            assert_eq!(Tokens::parse(&format!("{bad}\na {ABC}")), expected, "{bad}");
         }
-        assert_eq!(Tokens::parse(&format!("a {ABC}\nb {ABC}")), Err(Problem::TokenTwice(2)));
+        let twice = Tokens::parse(&format!("a {ABC}\nb {ABC}\nb {ABC}"));
+        assert_eq!(twice, (Tokens::default(), Some(Problem::TokenTwice(2))));
     }
 }

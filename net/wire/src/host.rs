@@ -15,6 +15,8 @@ pub const FILE_TOKENS_MAX: usize = 1_000;
 /// The flags that say what follows the differences.
 const HAS_SETTINGS: u8 = 1;
 const HAS_FILE_TOKENS: u8 = 2;
+/// Nothing follows for this flag.
+const HAS_RENAMED_TOKEN: u8 = 4;
 
 pub(crate) fn put_host(w: &mut Writer<'_>, host: &HostStatus) {
     put_text(w, &host.io);
@@ -29,7 +31,9 @@ pub(crate) fn put_host(w: &mut Writer<'_>, host: &HostStatus) {
     // A part of a configuration would pass for the whole.
     let settings = host.settings.as_deref().filter(|text| text.len() <= SETTINGS_BYTES_MAX);
     let (history, file_tokens) = (host.history, host.file_tokens.as_ref());
-    let flags = settings.map_or(0, |_| HAS_SETTINGS) | file_tokens.map_or(0, |_| HAS_FILE_TOKENS);
+    let flags = settings.map_or(0, |_| HAS_SETTINGS)
+        | file_tokens.map_or(0, |_| HAS_FILE_TOKENS)
+        | if host.has_renamed_token { HAS_RENAMED_TOKEN } else { 0 };
     if history.is_none() && flags == 0 && host.differences.is_empty() {
         return;
     }
@@ -97,9 +101,10 @@ pub(crate) fn take_host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
     if r.remaining() > 0 {
         host.differences = rows(r, difference)?;
         let flags = r.u8()?;
-        if flags > HAS_SETTINGS | HAS_FILE_TOKENS {
+        if flags > HAS_SETTINGS | HAS_FILE_TOKENS | HAS_RENAMED_TOKEN {
             return Err(DecodeError::Unknown { what: "flags of a host status", value: flags.into() });
         }
+        host.has_renamed_token = flags & HAS_RENAMED_TOKEN != 0;
         if flags & HAS_SETTINGS != 0 {
             host.settings = Some(take_text(r, "settings", SETTINGS_BYTES_MAX)?);
         }

@@ -131,6 +131,16 @@ pub fn reply_in_version(reply: &Reply, version: u16) -> Cow<'_, Reply> {
             let report = Box::new(report.clone().in_version(ClusterVersion::SCHEDULES));
             Cow::Owned(Reply::Limits { read: *read, report })
         }
+        Reply::Access { read, report } if version < 13 => {
+            let mut report = report.clone();
+            report.document = report.document.take().map(|(it, by)| (it.before_revocations().into(), by));
+            Cow::Owned(Reply::Access { read: *read, report })
+        }
+        Reply::Host(host) if version < 13 => {
+            let mut host = host.clone();
+            host.has_renamed_token = false;
+            Cow::Owned(Reply::Host(host))
+        }
         _ => Cow::Borrowed(reply),
     }
 }

@@ -56,7 +56,10 @@ fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
     compare("messages-10.txt", samples::version_10());
     compare("messages-11.txt", samples::version_11());
     compare("messages-12.txt", samples::version_12());
-    compare("messages-13.txt", samples::ttl_max::all());
+    compare(
+        "messages-13.txt",
+        [samples::ttl_max::all(), samples::revocations::all()].into_iter().flatten().collect(),
+    );
 }
 
 fn compare(file: &str, samples: Vec<(String, Message)>) {

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use bytes::BytesMut;
-use palisade_types::access::{DOCUMENT_BYTES_MAX, Document, Rule, Verb};
+use palisade_types::access::{Document, ENCODED_BYTES_MAX, Rule, Verb};
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::reply::{Consistency, HostStatus, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
@@ -114,7 +114,7 @@ fn host_ends(message: &Message) -> Vec<usize> {
     let (mut host, mut ends) = (host.clone(), Vec::new());
     let omissions: [fn(&mut HostStatus); 3] = [
         |it| it.history = None,
-        |it| (it.differences, it.settings, it.file_tokens) = Default::default(),
+        |it| (it.differences, it.settings, it.file_tokens, it.has_renamed_token) = Default::default(),
         |it| it.links = None,
     ];
     for omit in omissions {
@@ -492,11 +492,12 @@ fn the_largest_requests_about_access_fit_a_frame_and_larger_ones_are_refused() {
     let query = Query::SessionActors { sessions: vec![SessionId::default(); RENEW_SESSIONS_MAX] };
     let mut keys = vec!["k".repeat(510); 31];
     keys.push("k".repeat(491));
+    const { assert!(ENCODED_BYTES_MAX + 64 <= palisade_wire::REQUEST_BODY_BYTES_MAX) };
     for (request, count_at, most) in [
         (attach, 0, ATTACH_SESSIONS_MAX),
         (renew, 0, ATTACH_SESSIONS_MAX),
         (Request::Read { consistency: Consistency::Stale, query }, 1, RENEW_SESSIONS_MAX),
-        (set_access(&keys), 1, DOCUMENT_BYTES_MAX),
+        (set_access(&keys), 3, ENCODED_BYTES_MAX),
     ] {
         let error = fault(request, |body| body[count_at] += 1);
         assert!(matches!(error, DecodeError::TooLong { max, .. } if max == most), "{error:?}");

@@ -91,3 +91,15 @@ fn a_client_of_version_12_gets_the_limits_that_it_knows() {
         [old, new]
     );
 }
+
+#[test]
+fn a_client_of_version_12_gets_a_policy_and_a_host_status_that_it_can_read() {
+    for ((_, old), (_, new)) in
+        samples::revocations::replies(false).into_iter().zip(samples::revocations::replies(true))
+    {
+        assert_eq!(
+            [12, 13].map(|version| palisade_wire::reply_in_version(&new, version).into_owned()),
+            [old, new]
+        );
+    }
+}

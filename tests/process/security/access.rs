@@ -150,7 +150,11 @@ fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
         "does not give anonymous the `access` permission",
     );
     cluster.ends("./as root access apply access.toml --if-revision 0", 1, "not 0");
-    let revision = &cluster.object("--credentials root access apply access.toml 2>&1")["revision"];
+    cluster.ends("./as root access apply access.toml", 1, "anonymous changed the access policy");
+    let seen = &cluster.object("--credentials root access whoami")["revision"];
+    let applied =
+        cluster.object(&format!("--credentials root access apply access.toml --if-revision {seen} 2>&1"));
+    let revision = &applied["revision"];
     let again = cluster.prints("./as access access show | ./as root access apply -");
     assert_eq!(again, format!("unchanged: access document of revision {revision}"));
     cluster.until_applied("--credentials read");
@@ -253,7 +257,7 @@ fn names_are_shown_and_rights_are_taken_away(cluster: &Cluster) {
     assert_eq!(objects(&row)[0]["name"], "cn:lock");
     has(&row, r#""from":"127.0.0.1:"#);
 
-    cluster.prints(r#"sed 's|, "c/"||' access.toml | ./as access access apply -"#);
+    cluster.prints(r#"./as access access show | sed 's|, "c/"||' | ./as access access apply -"#);
     line_with(&mut watch, "its rights changed");
     cluster.prints("grep -v -e cn:lock -e cn:narrow access.toml | ./as access access apply -");
     assert_eq!(describe()["holders"][0]["name"], "cn:lock", "a grant stays");

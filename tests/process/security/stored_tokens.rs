@@ -124,7 +124,6 @@ fn careless_token_commands_name_the_cause_and_leave_nothing_behind() {
         ("./ops access token add bravo new --existing", 78, "new"),
         ("./ops access token rotate alpah new", 1, "has no token of token:alpah"),
         ("./ops access token revoke alpah", 1, "has no token of token:alpah"),
-        ("./ops access token revoke filed", 1, "from the token file of node 1 and"),
         ("./with own access token revoke ops", 1, "the token that this command uses"),
         ("./with own access token rotate ops new", 1, "the token that this command uses"),
         ("./with a1 access token add alpha new", 77, "access"),
@@ -133,16 +132,136 @@ fn careless_token_commands_name_the_cause_and_leave_nothing_behind() {
         assert!(!cluster.path("new").exists(), "{line}");
     }
     has(&cluster.prints("./ops access token add alpha a1"), "0 added, 0 revoked, 1 in the policy");
-    has(
-        &cluster
-            .prints("./ops access token add filed filed --existing; ./ops access token revoke filed 2>&1"),
-        "token:filed can still connect",
-    );
     cluster.prints("./ops access token revoke alpha");
     cluster.ends("./ops access token add alpha a1", 1, "unless that token was revoked");
 
     cluster.prints("for n in 1 2 3 4; do ./ops access token add team t$n & done; wait");
     has(&cluster.prints("./ops access token list"), "token:team: 4 in the policy");
+}
+
+/// A cluster with a policy, and a token of each name in every node's file.
+fn with_file_tokens(shards: u32, names: &str) -> Cluster {
+    let cluster = secured(shards, "tokens = \"tokens\"");
+    add_alpha(&cluster);
+    cluster.prints(&format!(
+        "for name in {names}; do palisade certs token $name $name; done > more
+        for n in 1 2 3; do cat node-$n/tokens more > next; mv next node-$n/tokens; done"
+    ));
+    (1..=3).for_each(|node| until_logged(&cluster, node, "new tokens are in use"));
+    cluster
+}
+
+#[test]
+fn a_revoked_token_stops_working_in_every_file_even_while_a_node_is_down() {
+    let _half = half_the_host();
+    let mut cluster = with_file_tokens(2, "moved rotated older renamed stays");
+    cluster.prints("palisade certs token hidden hidden >> node-3/tokens");
+    let mut open = greet(&cluster, cluster.port(1), "filed").expect("a connection");
+    cluster.kill_node(3);
+    cluster.prints(
+        "set -e; ./ops access show > old.toml
+        ./ops access token revoke filed
+        ./ops access token add moved moved --existing; ./ops access token revoke moved
+        ./ops access token rotate rotated rotated-2
+        ./ops access token add older older-2; ./ops access token revoke older --old
+        ./ops access token add bravo renamed --existing; ./with renamed set bravo/k 1; ./ops access token revoke bravo
+        echo '[[limit]]
+prefix = \"\"
+keys = 1000' >> old.toml; ./ops access apply old.toml",
+    );
+    cluster.ends("./ops access token revoke hidden", 1, "cannot check the token file of node 3");
+    assert_eq!(open.kind(), None, "the connection is closed");
+    cluster.start_node(3);
+    cluster.until_listening(3);
+    for port in (1..=3).flat_map(|node| [cluster.port(node), cluster.port(node) + 1]) {
+        for file in ["hidden", "filed", "moved", "rotated", "older", "renamed"] {
+            until(file, || {
+                greet(&cluster, port, file).err().filter(|why| *why == RefusedReason::Credentials)
+            });
+        }
+        assert!(["stays", "rotated-2", "older-2"].iter().all(|file| greet(&cluster, port, file).is_ok()));
+    }
+    cluster.ends("./with filed get filed/k", 77, "its line in the token file has no effect");
+    has(&cluster.prints("./ops access token list"), "token:filed: revoked in the token file of node 1");
+    has(&cluster.prints("./ops audit"), "revoked token:filed in token files");
+}
+
+#[test]
+fn revocations_make_room_for_each_other_but_never_bring_a_listed_token_back() {
+    let _half = half_the_host();
+    let cluster = with_file_tokens(1, "ops renamed");
+    cluster.ends("./with ops access token revoke ops", 1, "the token that this command uses");
+    cluster.prints(&format!(
+        "set -e; ./ops access token revoke filed
+        ./ops access token add bravo renamed --existing; ./ops access token revoke bravo
+        for n in $(seq 9); do ./ops access token add {long}$n t$n; ./ops access token revoke {long}$n; done",
+        long = "n".repeat(500)
+    ));
+    for file in ["filed", "renamed"] {
+        cluster.ends(&format!("./with {file} access whoami"), 77, "has no effect");
+    }
+}
+
+#[test]
+fn a_damaged_token_file_keeps_no_deleted_token_alive() {
+    let _half = half_the_host();
+    let cluster = with_file_tokens(1, "one two three");
+    let knows = |file| greet(&cluster, cluster.port(1), file).is_ok();
+    for (damage, gone, stays, said) in [
+        ("grep -v '^one' more; echo 'new sha256:12'", "one", "two", "line 3 does not have the form"),
+        ("grep ^three more; grep ^two more; sed -n s/^two/twin/p more", "two", "three", "the same hash"),
+    ] {
+        cluster.prints(&format!("({damage}) > next; mv next node-1/tokens"));
+        until(gone, || (!knows(gone)).then_some(()));
+        assert!(knows(stays), "{stays}");
+        until_printed(&cluster, "./ops status", said);
+    }
+    cluster.prints("rm node-1/tokens");
+    until("the file's removal", || (!knows("three")).then_some(()));
+    until_printed(&cluster, "./ops status", "so it grants nothing");
+    cluster.prints("cp more node-1/tokens");
+    until("the new file", || knows("three").then_some(()));
+    until("the end of the problem", || {
+        (!cluster.prints("./ops status").contains("grants nothing")).then_some(())
+    });
+}
+
+#[test]
+fn a_policy_cannot_undo_a_change_that_its_author_has_not_seen() {
+    let _half = half_the_host();
+    let cluster = with_file_tokens(2, "ops");
+    // Both names may change the policy. `edit FILE N` gives a file a limit that no other file has.
+    let run = |script: &str| {
+        format!(
+            "set -e; exec >/dev/null; ann() {{ ./ops access \"$@\"; }}; bob() {{ ./with ops access \"$@\"; }}
+            edit() {{ printf '\\n[[limit]]\\nprefix = \"%s\"\\nkeys = 1\\n' $2 >> $1; }}; {script}"
+        )
+    };
+    let [succeeds, is_refused] = [0, 1].map(|status| {
+        let (cluster, run) = (&cluster, &run);
+        move |script: &str| cluster.ends(&run(script), status, if status == 0 { "" } else { "--if-revision" })
+    });
+    // One operator edits one file, or one copy, again and again. Changes of tokens by others do not count.
+    succeeds("bob token add x x; edit access.toml a; ann apply access.toml");
+    succeeds("ann show > own; bob token revoke x; edit own b; ann apply own; edit own c; ann apply own");
+    succeeds("ann apply own | grep unchanged; bob token add y y; edit own d; ann apply own");
+    // Bob has changed only tokens.
+    is_refused("bob token add z z; bob apply access.toml");
+    is_refused("bob apply access.toml --dry-run");
+    for colleague in ["bob", "ann"] {
+        succeeds(&format!(
+            "ann show > stale; {colleague} show > fresh; edit fresh {colleague}; {colleague} apply fresh"
+        ));
+        is_refused("edit stale e; ann apply stale");
+        has(&cluster.prints("./ops access show"), &format!("\"{colleague}\""));
+    }
+    // A file that changes nothing shows that its author has seen the rules.
+    succeeds("ann show > copy; tail -n +2 copy > same; bob apply same");
+    succeeds("edit same f; bob apply same");
+    is_refused("edit copy g; ann apply copy");
+    let revision = &cluster.object("--credentials o access show")["revision"];
+    succeeds(&format!("ann apply copy --if-revision {revision}"));
+    assert!(!cluster.prints("./ops status").contains("differs"));
 }
 
 #[test]

@@ -223,7 +223,7 @@ fn a_connection_ends_with_its_certificate_or_token_and_half_written_files_end_no
             read("other/ca.crt"),
             "a peer that trusts the same CAs would refuse the certificate",
         ),
-        ("tokens", half("tokens"), "line 1 does not have the form"),
+        ("tokens", [read("tokens"), half("tokens")].concat(), "line 2 does not have the form"),
     ] {
         let whole = read(file);
         fs::write(cluster.path(file), bytes).unwrap();

@@ -7,6 +7,8 @@
 //! section   1: for each rule, except: list of text. Then for each limit, except: list of text, bytes: optional u64,
 //!              watches and connections: optional u32
 //!           2: tokens: list of token
+//!           3, only after 2: overruled names: list of text, imported tokens: list of u64, both ascending
+//!           4: the last change: optional revision u64 and text, the file: optional u64
 //! token     name: text, SHA-256 hash: 32 bytes
 //! list      count u16, the items        optional  0, or 1 and the item        text  length u16, UTF-8
 //! ```
@@ -15,9 +17,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{
-    AccessReport, Bounds, DOCUMENT_BYTES_MAX, Document, DocumentError, Limit, Rule, StoredToken, Verb,
+    AccessReport, Bounds, DOCUMENT_BYTES_MAX, Document, DocumentError, ENCODED_BYTES_MAX, Limit, Origin,
+    Overruled, Rule, StoredToken, Verb,
 };
 use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::ids::Revision;
 use crate::layout;
 
 /// A count that does not fit belongs to a document that is refused for its size.
@@ -61,11 +65,34 @@ fn limit(r: &mut Reader<'_>) -> Result<Limit, DecodeError> {
 const ADDITIONS: u8 = 1;
 /// The section with the stored tokens. An empty list revokes all tokens, and an absent section keeps them.
 const TOKENS: u8 = 2;
+const OVERRULED: u8 = 3;
+const ORIGIN: u8 = 4;
 
 fn token(r: &mut Reader<'_>) -> Result<StoredToken, DecodeError> {
     let mut token = StoredToken::new(r.name()?, [0; 32]);
     token.hash.copy_from_slice(r.take(32)?);
     Ok(token)
+}
+
+/// A policy has only one encoding, so a section that says nothing is invalid, and so is another order.
+fn only_if<T>(is_canonical: bool, section: u8, value: T) -> Result<T, DecodeError> {
+    is_canonical
+        .then_some(value)
+        .ok_or(DecodeError::Unknown { what: "form of section", value: section.into() })
+}
+
+fn take_overruled(r: &mut Reader<'_>) -> Result<Overruled, DecodeError> {
+    let (names, imported) = (list(r, |r| r.name())?, list(r, |r| r.u64())?);
+    let ascends = names.is_sorted_by(|a, b| a < b) && imported.is_sorted_by(|a, b| a < b);
+    let overruled =
+        Overruled { names: names.into_iter().collect(), imported: imported.into_iter().collect() };
+    only_if(ascends && !overruled.is_empty(), OVERRULED, overruled)
+}
+
+fn take_origin(r: &mut Reader<'_>) -> Result<Origin, DecodeError> {
+    let last_change = r.optional(|r| Ok((Revision(r.u64()?), r.name()?)))?;
+    let origin = Origin { last_change, file: r.optional(Reader::u64)? };
+    only_if(origin != Origin::default(), ORIGIN, origin)
 }
 
 fn take_additions(r: &mut Reader<'_>, rules: &mut [Rule], limits: &mut [Limit]) -> Result<(), DecodeError> {
@@ -91,7 +118,8 @@ impl Document {
         has_additions(&self.rules, &self.limits)
     }
 
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    /// The beginning of the encoding, which counts toward [`DOCUMENT_BYTES_MAX`].
+    pub(super) fn counted_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let w = &mut Writer(&mut bytes);
         put_list(w, &self.rules, |w, rule| {
@@ -129,7 +157,22 @@ impl Document {
 
     /// Appends the document, behind its length in four bytes.
     pub fn encode(&self, w: &mut Writer<'_>) {
-        w.bytes(&self.to_bytes());
+        let mut bytes = self.counted_bytes();
+        let more = &mut Writer(&mut bytes);
+        if let Some(Overruled { names, imported }) = self.overruled() {
+            more.u8(OVERRULED);
+            put_list(more, &Vec::from_iter(names), |w, name| w.name(name));
+            put_list(more, &Vec::from_iter(imported), |w, fingerprint| w.u64(**fingerprint));
+        }
+        if self.origin != Origin::default() {
+            more.u8(ORIGIN);
+            more.optional(self.origin.last_change.as_ref(), |w, (revision, author)| {
+                w.u64(revision.0);
+                w.name(author);
+            });
+            more.optional(self.origin.file, Writer::u64);
+        }
+        w.bytes(&bytes);
     }
 
     /// Reads a document.
@@ -137,9 +180,10 @@ impl Document {
     /// # Errors
     /// When the bytes do not begin with one, or [`Document::new`] refuses it.
     pub fn decode(r: &mut Reader<'_>) -> Result<Document, DecodeError> {
-        let mut r = Reader::new(r.bytes("access document", DOCUMENT_BYTES_MAX)?);
+        let mut r = Reader::new(r.bytes("access document", ENCODED_BYTES_MAX)?);
         let (mut rules, mut limits) = (list(&mut r, rule)?, list(&mut r, limit)?);
-        let (mut last, mut tokens) = (0, None);
+        let (mut last, mut tokens, mut overruled, mut origin) =
+            (0, None, Overruled::default(), Origin::default());
         while r.remaining() > 0 {
             match r.u8()? {
                 section @ ADDITIONS if section > last => {
@@ -147,20 +191,24 @@ impl Document {
                     last = section;
                 }
                 section @ TOKENS if section > last => (tokens, last) = (Some(list(&mut r, token)?), section),
+                OVERRULED if last == TOKENS => (overruled, last) = (take_overruled(&mut r)?, OVERRULED),
+                ORIGIN if last < ORIGIN => (origin, last) = (take_origin(&mut r)?, ORIGIN),
                 other => {
                     return Err(DecodeError::Unknown { what: "section of a policy", value: other.into() });
                 }
             }
         }
         let document = Document::new(rules, limits).and_then(|document| match tokens {
-            Some(tokens) => document.with_tokens(tokens),
+            Some(tokens) => document.with_tokens_overruling(tokens, overruled),
             None => Ok(document),
         });
-        document.map_err(|error| match error {
+        document.map(|it| it.with_origin(origin)).map_err(|error| match error {
             DocumentError::Rule(at, _) => DecodeError::Unknown { what: "form of rule", value: at as u64 },
             DocumentError::Limit(at, _) => DecodeError::Unknown { what: "form of limit", value: at as u64 },
             DocumentError::Token(at, _) => DecodeError::Unknown { what: "form of token", value: at as u64 },
-            DocumentError::TooLarge(_) | DocumentError::TooLargeWithTokens(..) => {
+            DocumentError::TooLarge(_)
+            | DocumentError::TooLargeWithTokens(..)
+            | DocumentError::TooMuchOverruled => {
                 DecodeError::TooLong { what: "access document", max: DOCUMENT_BYTES_MAX }
             }
         })

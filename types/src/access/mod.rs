@@ -4,6 +4,8 @@
 
 use alloc::format;
 mod codec;
+mod origin;
+mod overruled;
 mod pattern;
 mod prefix_limit;
 mod rights;
@@ -16,6 +18,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
+pub use origin::Origin;
+pub use overruled::{OVERRULED_BYTES_MAX, Overruled};
 pub use rights::{Ask, Need, Prefixes, Rights};
 pub use tokens::{StoredToken, StoredTokens};
 
@@ -30,6 +34,8 @@ use crate::explain;
 
 /// The most bytes of an encoded document. Comments and layout of its file do not count.
 pub const DOCUMENT_BYTES_MAX: usize = 16 * 1024;
+/// The same with what does not count toward that limit: [`Overruled`], and an [`Origin`] with its name.
+pub const ENCODED_BYTES_MAX: usize = DOCUMENT_BYTES_MAX + OVERRULED_BYTES_MAX + 600;
 
 /// An action that a rule of the access policy can allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -208,6 +214,8 @@ pub enum DocumentError {
     Token(usize, String),
     /// The encoded policy is too large with its tokens. The fields are its size in bytes and the number of tokens.
     TooLargeWithTokens(usize, usize),
+    /// The policy overrules too many lines of token files.
+    TooMuchOverruled,
 }
 
 explain!(DocumentError {
@@ -221,6 +229,8 @@ explain!(DocumentError {
         format!("the access policy would be {bytes} bytes with its {tokens} tokens, but the maximum is \
          {DOCUMENT_BYTES_MAX}")
         .hint("revoke unused tokens, shorten the policy, or use certificates or token files, which do not count"),
+    Self::TooMuchOverruled => "the access policy has no room to overrule another line of the token files"
+        .hint("start all nodes, delete the lines of revoked and imported tokens from their `tokens` files, and retry"),
 });
 
 /// A validated access policy, made of rules and limits. A request is refused unless a rule allows it.
@@ -231,6 +241,7 @@ pub struct Document {
     /// The limits that have a prefix.
     prefixed: Vec<Prefixed>,
     tokens: Option<Arc<StoredTokens>>,
+    origin: Origin,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -262,8 +273,8 @@ impl Document {
                 prefixed.push(Prefixed { at, prefix, may_repeat });
             }
         }
-        let document = Document { rules, limits, prefixed, tokens: None };
-        match document.to_bytes().len() {
+        let document = Document { rules, limits, prefixed, tokens: None, origin: Origin::default() };
+        match document.counted_bytes().len() {
             0..=DOCUMENT_BYTES_MAX => Ok(document),
             bytes => Err(DocumentError::TooLarge(bytes)),
         }
@@ -272,6 +283,9 @@ impl Document {
     /// The lowest cluster version that accepts this policy. A policy needs a later version only for the features that
     /// it uses.
     pub fn version(&self) -> ClusterVersion {
+        if self.overruled().is_some() || self.origin != Origin::default() {
+            return ClusterVersion::REVOCATIONS;
+        }
         let has_placeholder = self.prefixed.iter().any(|it| it.prefix.has_placeholder());
         if self.has_additions() || has_placeholder || self.tokens.is_some() {
             return ClusterVersion::ACCOUNTS;

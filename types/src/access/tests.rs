@@ -167,7 +167,9 @@ fn damaged_bytes_are_refused_or_are_exactly_another_document() {
         let mut r = Reader::new(&damaged);
         // A damaged length can end the document before its sections. Every caller refuses the bytes that are left.
         if let Ok(other) = Document::decode(&mut r).and_then(|other| r.finish().map(|()| other)) {
-            assert_eq!(other.to_bytes(), damaged[4..]);
+            let mut again = vec![];
+            other.encode(&mut Writer(&mut again));
+            assert_eq!(again, damaged);
             other.rights(&caller(&["cn:aé"]));
         }
     }
@@ -239,7 +241,7 @@ fn a_policy_without_the_additions_keeps_its_bytes_and_its_version() {
         Document::new(vec![rule], vec![limit]).unwrap()
     };
     let plain = with(|_, _| {});
-    assert_eq!((plain.version(), plain.to_bytes().len()), (ClusterVersion::ACCESS, 30));
+    assert_eq!((plain.version(), plain.counted_bytes().len()), (ClusterVersion::ACCESS, 30));
     for document in [
         with(|rule, _| rule.except.push("cn:a".into())),
         with(|_, limit| limit.except.push("cn:a".into())),
@@ -290,4 +292,42 @@ fn tokens_have_a_token_name_a_hash_of_their_own_and_count_towards_the_size() {
     let (full, larger) =
         (small.with_tokens(many(37)).unwrap(), lets_lock("token:a", &"k".repeat(400)).unwrap());
     assert!(matches!(Arc::new(larger).replacing(Some(&full)), Err(DocumentError::TooLargeWithTokens(_, 37))));
+}
+
+fn overruling(names: &[&str], imported: &[u64]) -> Overruled {
+    let names = names.iter().map(|name| Name::new(name).unwrap()).collect();
+    Overruled { names, imported: imported.iter().copied().collect() }
+}
+
+#[test]
+fn a_policy_that_overrules_nothing_keeps_the_revocations() {
+    let plain = lets_lock("token:a", "").unwrap();
+    let overruled = overruling(&["token:b"], &[7]);
+    let present = plain.with_tokens_overruling(vec![token("token:a", 1)], overruled.clone()).unwrap();
+    for new in [plain.clone(), plain.with_tokens(vec![]).unwrap(), present.before_revocations()] {
+        assert_eq!(Arc::new(new).replacing(Some(&present)).unwrap().overruled(), Some(&overruled));
+    }
+    assert!(
+        present.before_revocations().repeats(&present) && !present.repeats(&present.before_revocations())
+    );
+    let changes = present.token_changes(Some(&present.before_revocations()));
+    assert_eq!(changes.unwrap(), "revoked token:b in token files");
+}
+
+#[test]
+fn the_largest_policy_has_room_for_revocations_and_an_origin() {
+    let name = "n".repeat(crate::base::name::NAME_BYTES_MAX);
+    let mut keys = vec!["k".repeat(510); 31];
+    keys.push("k".repeat(488));
+    let full = Document::new(vec![Rule::new(&["cn:{t}".to_string()], &[Verb::Lock], &keys)], vec![]).unwrap();
+    let most = |more| overruling(&[], &Vec::from_iter(0..OVERRULED_BYTES_MAX as u64 / 8 + more));
+    assert_eq!(full.with_tokens_overruling(vec![], most(1)), Err(DocumentError::TooMuchOverruled));
+    let origin = Origin { last_change: Some((Revision(1), Name::new(&name).unwrap())), file: Some(2) };
+    let largest = full.with_tokens_overruling(vec![], most(0)).unwrap().with_origin(origin);
+    assert_eq!(largest.counted_bytes().len(), DOCUMENT_BYTES_MAX);
+    let mut bytes = vec![];
+    largest.encode(&mut Writer(&mut bytes));
+    assert_eq!(Document::decode(&mut Reader::new(&bytes)).as_ref(), Ok(&largest));
+    let versions = [largest.version(), largest.before_revocations().version()];
+    assert_eq!(versions, [ClusterVersion::REVOCATIONS, ClusterVersion::ACCOUNTS]);
 }

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::{DOCUMENT_BYTES_MAX, Document, DocumentError};
+use super::{DOCUMENT_BYTES_MAX, Document, DocumentError, Origin, Overruled};
 use crate::base::name::Name;
 
 /// An audit entry names at most this many added tokens, and as many revoked tokens.
@@ -42,10 +42,11 @@ pub struct StoredTokens {
     all: Vec<StoredToken>,
     /// The position of each token in `all`, in the order of the hashes.
     by_hash: Vec<usize>,
+    overruled: Overruled,
 }
 
 impl StoredTokens {
-    fn new(all: Vec<StoredToken>) -> Result<StoredTokens, DocumentError> {
+    fn new(all: Vec<StoredToken>, overruled: Overruled) -> Result<StoredTokens, DocumentError> {
         let mut positions = BTreeMap::new();
         for (at, token) in all.iter().enumerate() {
             // Any other name would let a token pass for a certificate.
@@ -57,7 +58,7 @@ impl StoredTokens {
                 return Err(DocumentError::Token(at + 1, why));
             }
         }
-        Ok(StoredTokens { all, by_hash: positions.into_values().collect() })
+        Ok(StoredTokens { all, by_hash: positions.into_values().collect(), overruled })
     }
 
     /// All tokens, from the oldest to the newest.
@@ -69,6 +70,11 @@ impl StoredTokens {
     pub fn name_of(&self, hash: &[u8; 32]) -> Option<&Name> {
         let found = self.by_hash.binary_search_by_key(&hash, |&at| &self.all[at].hash).ok()?;
         Some(&self.all[self.by_hash[found]].name)
+    }
+
+    /// The lines of token files that the nodes ignore.
+    pub fn overruled(&self) -> &Overruled {
+        &self.overruled
     }
 
     /// Names the tokens that `other` lacks.
@@ -98,19 +104,49 @@ impl Document {
     /// # Errors
     /// Fails if a token is invalid, or if the policy would be too large.
     pub fn with_tokens(&self, tokens: Vec<StoredToken>) -> Result<Document, DocumentError> {
-        self.holding(Arc::new(StoredTokens::new(tokens)?))
+        self.with_tokens_overruling(tokens, self.overruled().cloned().unwrap_or_default())
+    }
+
+    /// Like [`Document::with_tokens`], but also sets which lines of token files the nodes ignore. Applying a policy that
+    /// overrules nothing keeps what the cluster overrules.
+    ///
+    /// # Errors
+    /// Also fails unless `overruled` [fits](Overruled::fits).
+    pub fn with_tokens_overruling(
+        &self,
+        tokens: Vec<StoredToken>,
+        overruled: Overruled,
+    ) -> Result<Document, DocumentError> {
+        if !overruled.fits() {
+            return Err(DocumentError::TooMuchOverruled);
+        }
+        self.holding(Arc::new(StoredTokens::new(tokens, overruled)?))
+    }
+
+    /// The lines of token files that the policy overrules, if there are any.
+    pub fn overruled(&self) -> Option<&Overruled> {
+        Some(&self.tokens.as_ref()?.overruled).filter(|it| !it.is_empty())
     }
 
     /// The same rules and limits, without a word about tokens.
     #[must_use]
     pub fn without_tokens(&self) -> Document {
-        Document { tokens: None, ..self.clone() }
+        Document { tokens: None, origin: Origin::default(), ..self.clone() }
+    }
+
+    /// The policy without the parts that [`crate::ClusterVersion::REVOCATIONS`] has added.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn before_revocations(&self) -> Document {
+        let plain =
+            |tokens: &StoredTokens| StoredTokens { overruled: Overruled::default(), ..tokens.clone() };
+        Document { tokens: self.tokens.as_deref().map(plain).map(Arc::new), ..self.without_tokens() }
     }
 
     fn holding(&self, tokens: Arc<StoredTokens>) -> Result<Document, DocumentError> {
         let count = tokens.all.len();
         let document = Document { tokens: Some(tokens), ..self.clone() };
-        match document.to_bytes().len() {
+        match document.counted_bytes().len() {
             0..=DOCUMENT_BYTES_MAX => Ok(document),
             bytes => Err(DocumentError::TooLargeWithTokens(bytes, count)),
         }
@@ -124,6 +160,9 @@ impl Document {
     pub fn replacing(self: Arc<Self>, present: Option<&Document>) -> Result<Arc<Document>, DocumentError> {
         match (&self.tokens, present.and_then(Document::tokens)) {
             (None, Some(kept)) => self.holding(Arc::clone(kept)).map(Arc::new),
+            (Some(own), Some(kept)) if own.overruled.is_empty() && !kept.overruled.is_empty() => {
+                self.with_tokens_overruling(own.all.clone(), kept.overruled.clone()).map(Arc::new)
+            }
             _ => Ok(self),
         }
     }
@@ -131,8 +170,17 @@ impl Document {
     /// Whether applying this policy in place of `present` would change nothing.
     #[doc(hidden)]
     pub fn repeats(&self, present: &Document) -> bool {
-        (&self.rules, &self.limits) == (&present.rules, &present.limits)
-            && (self.tokens.is_none() || self.tokens == present.tokens)
+        let stores_alike = |own: &Arc<StoredTokens>| present.tokens().is_some_and(|it| it.all == own.all);
+        self.has_rules_of(present)
+            && self.tokens().is_none_or(stores_alike)
+            && self.overruled().is_none_or(|own| Some(own) == present.overruled())
+            && (self.origin == Origin::default() || self.origin == present.origin)
+    }
+
+    /// Whether two policies have the same rules and limits.
+    #[doc(hidden)]
+    pub fn has_rules_of(&self, other: &Document) -> bool {
+        (&self.rules, &self.limits) == (&other.rules, &other.limits)
     }
 
     /// Says which tokens this policy has added and revoked, if any.
@@ -140,7 +188,13 @@ impl Document {
     pub fn token_changes(&self, before: Option<&Document>) -> Option<String> {
         let (new, none) = (self.tokens.as_deref()?, StoredTokens::default());
         let old = before.and_then(|before| before.tokens.as_deref()).unwrap_or(&none);
-        let parts = [("added", new.beyond(old)), ("revoked", old.beyond(new))];
+        let lost_none = |name: &&Name| old.all.iter().all(|it| it.name != **name || new.all.contains(it));
+        let in_files = new.overruled.names.difference(&old.overruled.names).find(lost_none);
+        let parts = [
+            ("added", new.beyond(old)),
+            ("revoked", old.beyond(new)),
+            ("revoked", in_files.map(|name| format!("{name} in token files"))),
+        ];
         let parts: Vec<String> =
             parts.into_iter().filter_map(|(verb, names)| Some(format!("{verb} {}", names?))).collect();
         (!parts.is_empty()).then(|| parts.join("; "))

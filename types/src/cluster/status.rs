@@ -90,6 +90,8 @@ pub struct HostStatus {
     /// The names in the node's token file, and whether the file has more than are listed. `None` if the node has no
     /// such file. Only a caller with the `access` permission receives the names.
     pub file_tokens: Option<(Vec<crate::Name>, bool)>,
+    /// Whether that file lists a token that the access policy has imported under another name.
+    pub has_renamed_token: bool,
 }
 
 /// A setting that is not the same on all members.
@@ -180,6 +182,7 @@ impl HostStatus {
             settings: None,
             history: None,
             file_tokens: None,
+            has_renamed_token: false,
         }
     }
 

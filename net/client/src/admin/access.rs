@@ -52,6 +52,9 @@ impl Client {
     /// [`Document::with_tokens`] or read from a cluster that stores tokens. Pass the revision at which you read the
     /// tokens, so that you do not bring back a token that was revoked in the meantime.
     ///
+    /// A token that you leave out still works if a node's token file lists it, unless you
+    /// [overrule](Document::with_tokens_overruling) its name.
+    ///
     /// Do not revoke the token that this client uses. The nodes would disconnect it before all shards have the change.
     ///
     /// # Errors

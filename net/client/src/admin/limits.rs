@@ -39,9 +39,7 @@ impl Client {
     ) -> Result<Revision, CallError> {
         let needed = changes.min_version();
         // A leader of the previous release closes the connection when it reads a limit that it does not know.
-        if needed > ClusterVersion::OLDEST_SERVED
-            && self.limits().await?.value.rows.iter().all(|row| row.limit.min_version() < needed)
-        {
+        if !self.has_version(needed).await? {
             return Err(bad(format!("cannot set this limit below cluster version {needed}").hint(
                 "upgrade all nodes, and remove `hold_version`. `palisade status` shows the versions",
             )));
@@ -49,6 +47,14 @@ impl Client {
         let revision = self.operate(CallRequest::SetLimits { changes, if_revision }).await?;
         self.spread(copy).await?;
         Ok(revision)
+    }
+
+    /// Whether the cluster has reached a version that added a limit. Unlike the status, the limits can be read with the
+    /// permission `access` alone.
+    #[doc(hidden)]
+    pub async fn has_version(&self, needed: ClusterVersion) -> Result<bool, CallError> {
+        Ok(needed <= ClusterVersion::OLDEST_SERVED
+            || self.limits().await?.value.rows.iter().any(|row| row.limit.min_version() >= needed))
     }
 }
 

@@ -20,7 +20,7 @@ mod tests {
     fn only_a_regular_file_is_read() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
-        assert!(matches!(read(&file, Secrecy::Secret), Err(Problem::Unreadable(_))));
+        assert!(matches!(read(&file, Secrecy::Secret), Err(Problem::Inaccessible(_))));
         assert_eq!(read(dir.path(), Secrecy::Secret), Err(Problem::NoFile));
         std::fs::write(&file, "secret").unwrap();
         assert_eq!(read(&file, Secrecy::Secret).unwrap(), b"secret");

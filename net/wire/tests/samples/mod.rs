@@ -21,6 +21,7 @@ mod record;
 mod recovery;
 mod refusals;
 mod resources;
+pub(crate) mod revocations;
 mod schedules;
 mod search;
 mod service;
@@ -165,6 +166,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         version_11(),
         version_12(),
         ttl_max::all(),
+        revocations::all(),
     ]
     .concat()
 }

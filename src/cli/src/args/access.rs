@@ -24,11 +24,12 @@ pub(crate) enum AccessVerb {
     /// Replace the access policy.
     ///
     /// The cluster then rejects every request that the new policy does not allow. The command prints the added and
-    /// removed rules and limits to stderr, and warns of each live name that loses permissions.
+    /// removed rules and limits to stderr, and warns of each live name that loses permissions. It refuses a file that
+    /// could undo a change that you have not seen.
     Apply {
         /// The policy file in TOML, or `-` for stdin.
         file: PathBuf,
-        /// Replace the policy only if it has this revision [default: its current revision].
+        /// Replace the policy only if it has this revision, whoever changed it last.
         ///
         /// Use 0 to require that the cluster has no policy yet.
         #[arg(long, value_name = "N")]
@@ -57,7 +58,7 @@ pub(crate) enum TokenVerb {
     Add(NewTokenArgs),
     /// Create a token, and immediately revoke the name's other tokens.
     Rotate(NewTokenArgs),
-    /// Revoke the tokens of a name, and close their connections.
+    /// Revoke the tokens of a name, also those in token files, and close their connections.
     Revoke {
         /// The client's name, with or without `token:`.
         name: String,

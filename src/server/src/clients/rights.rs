@@ -51,6 +51,7 @@ impl Clients {
         let sees_settings = sockets.caller(conn).is_some_and(|caller| sockets.guard().shows_settings(caller));
         host.settings = sees_settings.then(|| self.settings.clone());
         host.file_tokens = sockets.caller(conn).and_then(|caller| sockets.guard().file_tokens(caller));
+        host.has_renamed_token = host.file_tokens.is_some() && sockets.guard().has_renamed_token();
         Reply::Host(Box::new(host))
     }
 

@@ -14,7 +14,7 @@ use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
 use palisade_tls::{Certificate, FileError, POLICY_TOKEN_PREFIX, Reloading, TokenHash, Tokens, unix_now};
-use palisade_types::access::{Document, Need, StoredTokens, Verb};
+use palisade_types::access::{Document, Need, Overruled, StoredTokens, Verb};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Diagnostic, Explain, Name, Refusal, ShardId, Time};
@@ -180,6 +180,15 @@ impl Guard {
         let tokens = self.tokens().filter(|_| self.allows(caller, Need::All(Verb::Access)).is_ok())?;
         let mut names = tokens.entries().map(|(_, name)| name.clone());
         Some((names.by_ref().take(palisade_wire::FILE_TOKENS_MAX).collect(), names.next().is_some()))
+    }
+
+    /// Whether the token file gives another name to a token that the policy has imported.
+    pub(crate) fn has_renamed_token(&self) -> bool {
+        let Some((tokens, stored)) = self.tokens().zip(self.stored_tokens()) else { return false };
+        tokens.entries().map(|(hash, name)| (hash.to_bytes(), name)).any(|(hash, name)| {
+            stored.overruled().imported.contains(&Overruled::fingerprint(&hash))
+                && stored.name_of(&hash) != Some(name)
+        })
     }
 
     /// How the set in use would fare in a place. There are none without TLS.
@@ -389,7 +398,9 @@ impl Guard {
             all.extend(set.authority_names().cloned().map(Credential::Authority));
         }
         if let Some(tokens) = self.tokens() {
-            all.extend(tokens.entries().map(|(hash, name)| Credential::Token(*hash, name.clone())));
+            all.extend(
+                tokens.entries().filter_map(|(hash, _)| Some(Credential::Token(*hash, self.name_of(hash)?))),
+            );
         }
         if let Some(tokens) = self.stored_tokens() {
             let stored = tokens.all().iter();
@@ -403,9 +414,12 @@ impl Guard {
         matches!(channel, Channel::Plain) && self.mode() == TlsMode::Require
     }
 
+    /// The policy decides. The file counts only where the policy says nothing.
     fn name_of(&self, token: &TokenHash) -> Option<Name> {
-        let in_file = self.tokens().and_then(|tokens| tokens.name_of(token).cloned());
-        in_file.or_else(|| self.stored_tokens()?.name_of(&token.to_bytes()).cloned())
+        let (stored, hash) = (self.stored_tokens().unwrap_or_default(), token.to_bytes());
+        let in_file =
+            || self.tokens()?.name_of(token).filter(|it| !stored.overruled().covers(it, &hash)).cloned();
+        stored.name_of(&hash).cloned().or_else(in_file)
     }
 
     /// Refuses a token that has no name. The refusal is final unless a newer policy could have the token, so a cluster
@@ -419,6 +433,10 @@ impl Guard {
             _ if is_temporary => {
                 "this node does not know the token, but its access policy may be out of date"
                     .hint("try another node, or retry when this node has caught up with a leader")
+            }
+            (Some(listed), Some(_)) if listed.current().name_of(token).is_some() => {
+                "the access policy has revoked this token or its name, so its line in the token file has no effect"
+                    .hint("ask an operator for a new token from `palisade access token add`")
             }
             (None, None) => "this node does not accept tokens".hint(
                 "add the token with `palisade access token add`, set `tokens` on the node, or \

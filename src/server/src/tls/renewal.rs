@@ -120,7 +120,13 @@ impl Renewal {
         let result = files.reload_checked(|new| check(new).map(|()| std::thread::sleep(SETTLE)));
         match &result {
             Ok(false) => {}
-            Ok(true) => self.guard.reloads.one(),
+            Ok(true) => {
+                self.guard.reloads.one();
+                if let Some(error) = files.refusal() {
+                    self.guard.bad_reloads.one();
+                    tracing::warn!(%error, "not all {what} are in use");
+                }
+            }
             Err(error) => {
                 self.guard.bad_reloads.one();
                 tracing::warn!(%error, "the new {what} are refused, and the old ones stay in use");

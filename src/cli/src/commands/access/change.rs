@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use palisade_client::{Client, Document, Rights, Rule, Verb};
+use palisade_client::{AccessReport, Client, Document, Rights, Rule, Verb};
 use palisade_types::caller::ANONYMOUS;
 use palisade_types::{Diagnostic, Explain};
 
@@ -46,22 +46,28 @@ rows! {
 }
 
 impl Change {
-    pub(super) async fn between(
-        global: &Global,
-        client: &Client,
-        old: Option<&Document>,
-        new: &Document,
-    ) -> Change {
-        let (before, after) = (old.map(file::entries).unwrap_or_default(), file::entries(new));
+    pub(super) fn between(present: &AccessReport, new: &Document) -> Change {
+        let before = present.document.as_ref().map(|(old, _)| file::entries(old)).unwrap_or_default();
+        let after = file::entries(new);
         let only_in =
             |one: &[String], other: &[String]| one.iter().filter(|it| !other.contains(it)).cloned().collect();
+        Change { added: only_in(&after, &before), removed: only_in(&before, &after), losses: None }
+    }
+
+    pub(super) async fn find_losses(
+        &mut self,
+        global: &Global,
+        client: &Client,
+        present: &AccessReport,
+        new: &Document,
+    ) {
+        let old = present.document.as_ref().map(|(old, _)| &**old);
         // Rules only allow, so nobody loses anything while all of them stay.
         let live = match old.is_some_and(|old| old.rules().iter().all(|rule| new.rules().contains(rule))) {
             true => Some(Vec::new()),
             false => live::names(global, client).await,
         };
-        let losses = live.map(|live| losses(live, old, new));
-        Change { added: only_in(&after, &before), removed: only_in(&before, &after), losses }
+        self.losses = live.map(|live| losses(live, old, new));
     }
 
     pub(super) fn say(&self) {

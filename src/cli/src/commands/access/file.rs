@@ -85,11 +85,11 @@ impl Size {
     }
 }
 
-/// Reads and checks a file, or stdin for `-`.
+/// Reads and checks a file, or stdin for `-`. Returns its text too.
 ///
 /// # Errors
 /// With 78, the line and the cause.
-pub(super) fn read(path: &Path) -> Result<Document, Failure> {
+pub(super) fn read(path: &Path) -> Result<(Document, String), Failure> {
     let mut bytes = Vec::new();
     let mut take = |from: &mut dyn Read| from.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     let (name, taken) = match path.as_os_str() == "-" {
@@ -100,32 +100,36 @@ pub(super) fn read(path: &Path) -> Result<Document, Failure> {
         Ok(length) if length as u64 > FILE_BYTES_MAX => {
             Err(format!("the file is larger than the limit of {FILE_BYTES_MAX} bytes").into())
         }
-        Ok(_) => decode(&bytes).and_then(|text| parse(&text)),
+        Ok(_) => decode(&bytes).and_then(|text| Ok((parse(&text)?, text))),
         Err(error) => Err(format!("cannot read the access policy: {error}").into()),
     };
-    let document = document.map_err(|why| Failure::new(exit::CONFIG, why.context(name.display())))?;
+    let (document, text) = document.map_err(|why| Failure::new(exit::CONFIG, why.context(name.display())))?;
     slips(&document)
         .chain(gaps::warnings(&document))
         .for_each(|slip| remark(slip.context(format!("warning: {}", name.display()))));
-    Ok(document)
+    Ok((document, text))
 }
 
 /// What is allowed, and was probably meant otherwise.
 fn slips(document: &Document) -> impl Iterator<Item = Diagnostic> {
     let (rules, limits) = (document.rules().iter(), document.limits().iter());
-    let names = rules.clone().flat_map(|rule| &rule.who).chain(limits.clone().flat_map(|limit| &limit.who));
     let prefixes = rules.flat_map(|rule| &rule.keys).chain(limits.filter_map(|limit| limit.prefix.as_ref()));
-    let is_list = |name: &&String| {
-        name.split([',', ' ']).skip(1).any(|word| NAME_KINDS.iter().any(|kind| word.starts_with(kind)))
-    };
-    let lists = names
-        .filter(is_list)
-        .map(|name| format!("{name:?} is read as a single name").hint("put each name in its own quotes"));
     let padded = prefixes.filter(|prefix| prefix.trim() != *prefix);
-    lists.chain(tags::warnings(document)).chain(overrides::warnings(document)).chain(padded.map(|prefix| {
+    tags::warnings(document).chain(overrides::warnings(document)).chain(padded.map(|prefix| {
         format!("the prefix {prefix:?} begins or ends with a space, so it matches only keys with that space")
             .into()
     }))
+}
+
+/// Finds several names in one pair of quotes. They would match nobody, so nobody would be limited or left out.
+fn list_as_name(document: &Document) -> Option<Diagnostic> {
+    let of_rules = document.rules().iter().flat_map(|rule| [&rule.who, &rule.except]);
+    let of_limits =
+        document.limits().iter().filter(|it| it.prefix.is_none()).flat_map(|it| [&it.who, &it.except]);
+    let list = of_rules.chain(of_limits).flatten().find(|name| {
+        name.split([',', ' ']).skip(1).any(|word| NAME_KINDS.iter().any(|kind| word.starts_with(kind)))
+    })?;
+    Some(format!("{list:?} would be read as a single name").hint("put each name in its own quotes"))
 }
 
 fn at_line(text: &[u8], offset: usize, why: impl Explain) -> Diagnostic {
@@ -205,7 +209,13 @@ fn parse(text: &str) -> Result<Document, Diagnostic> {
     })?;
     let misspelled =
         |(rule, table): (&Rule, &Spanned<AllowTable>)| Some(at(table.span().start, tags::misspelling(rule)?));
-    document.rules().iter().zip(&allow).find_map(misspelled).map_or(Ok(document), Err)
+    document
+        .rules()
+        .iter()
+        .zip(&allow)
+        .find_map(misspelled)
+        .or_else(|| list_as_name(&document))
+        .map_or(Ok(document), Err)
 }
 
 impl LimitTable {
@@ -312,16 +322,16 @@ mod tests {
     const RULE: &str = "[[allow]]\nwho = [\"cn:zoë\"]\nmay = [\"lock\"]\nkeys = [\"a/\"]\n";
 
     #[test]
-    fn a_list_in_one_name_and_a_padded_prefix_are_remarked_upon() {
-        let slips_of = |who, key| {
-            slips(&Document::new(vec![Rule::new(&[who], &[Verb::Lock], &[key])], vec![]).unwrap()).count()
-        };
-        assert_eq!(
-            [("cn:a, cn:b", "a/"), ("cn:a token:b", "a/"), ("cn:a", "a/ ")]
-                .map(|(who, key)| slips_of(who, key)),
-            [1; 3]
-        );
-        assert_eq!(slips_of("cn:Lee, Ann", "my keys/"), 0);
+    fn a_list_in_one_name_is_refused_and_a_padded_prefix_is_remarked_upon() {
+        for list in ["cn:a, cn:b", "cn:a token:b"] {
+            let limit = format!("{RULE}[[limit]]\nwho = [{list:?}]\nkeys = 1");
+            for text in [RULE.replace("cn:zoë", list), format!("{RULE}except = [{list:?}]"), limit] {
+                assert!(parse(&text).is_err_and(|why| why.to_string().contains("a single name")), "{text}");
+            }
+        }
+        let slips_of =
+            |key| slips(&parse(&RULE.replace("zoë", "Lee, Ann").replace("a/", key)).unwrap()).count();
+        assert_eq!(["a/ ", "my keys/"].map(slips_of), [1, 0]);
     }
 
     #[test]

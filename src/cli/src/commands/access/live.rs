@@ -13,7 +13,7 @@ use crate::commands::usage::nodes;
 use crate::connect::advice;
 use crate::output::remark;
 
-/// The longest that one attempt may delay a new policy, which may be an urgent revocation.
+/// The longest that one attempt may delay the end of the command.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 /// A name that has sessions or connections.

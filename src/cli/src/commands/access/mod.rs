@@ -1,5 +1,7 @@
 //! `palisade access`: shows, checks, applies and tests the access document.
 
+mod apply;
+mod base;
 mod change;
 mod file;
 mod gaps;
@@ -7,6 +9,7 @@ mod live;
 mod overrides;
 mod tags;
 mod token;
+mod token_change;
 mod token_files;
 
 use palisade_client::{AccessReport, Caller, Client, Document, Need, Revision, Rule, Verb};
@@ -14,34 +17,26 @@ use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::shards::all_shards;
 use palisade_types::{Explain, Name};
 
-use self::change::{Change, ChangeJson};
+pub(crate) use self::base::in_force;
 use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
 use crate::connect;
 use crate::connect::advice;
 use crate::connect::shards::{self, Access};
 use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
-use crate::output::row::{Brief, merged, rows};
+use crate::output::row::{Brief, rows};
 use crate::output::{conclude, print, remark, word};
 
 pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure> {
     match args.verb {
         AccessVerb::Show => show(global, &read(global).await?),
-        AccessVerb::Check { file } => summary(global, &file::read(&file)?),
+        AccessVerb::Check { file } => summary(global, &file::read(&file)?.0),
         AccessVerb::Apply { file, if_revision, dry_run } => {
-            apply(global, file::read(&file)?, if_revision, dry_run).await
+            apply::run(global, &file, if_revision.map(Revision), dry_run).await
         }
         AccessVerb::Test(args) => test(global, &args).await,
         AccessVerb::Whoami => whoami(global).await,
         AccessVerb::Token(verb) => token::run(global, verb).await,
-    }
-}
-
-/// Says whether an access policy is in force. Scripts may match these words, so they still call it a document.
-pub(crate) fn in_force(revision: Revision) -> String {
-    match revision.0 {
-        0 => "no access document: every client may do everything".to_owned(),
-        _ => format!("access document of revision {revision}"),
     }
 }
 
@@ -102,68 +97,6 @@ fn summary(global: &Global, document: &Document) -> Result<u8, Failure> {
     conclude(global, Brief::Policy { rules, limits }, format!("valid; rules: {rules}, limits: {limits}"))
 }
 
-async fn apply(
-    global: &Global,
-    document: Document,
-    if_revision: Option<u64>,
-    dry_run: bool,
-) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let before = client.whoami().await?.value;
-    if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
-        remark(format!(
-            "warning: this policy does not give {} the `access` permission, which is needed to replace it; \
-             the `admins` in palisade.toml can always replace it",
-            before.caller
-        ));
-    }
-    let shards = client.shards().await?;
-    let expected = if_revision.map_or(before.revision, Revision);
-    let change = match compare(global, &client, &document, expected).await {
-        Ok(change) => change,
-        Err(failure) if dry_run => return Err(failure),
-        // The cluster decides. It accepts a retry even if the first attempt has removed the caller's permissions.
-        Err(_) => Change::default(),
-    };
-    let row = |revision: Revision, changed| {
-        merged(Brief::Applied { revision: revision.0, changed }, ChangeJson::new(&change))
-    };
-    if !global.json {
-        change.say();
-    }
-    if dry_run {
-        return conclude(
-            global,
-            row(expected, false),
-            format!("not applied (dry run): {}", in_force(expected)),
-        );
-    }
-    let some = if shards > 1 { " in some shards" } else { "" };
-    let retry = format!("the policy may have been applied{some}. Retry with --if-revision {expected}");
-    let revision = client.apply_access(document, expected).await;
-    let revision = revision.map_err(|error| connect::change_failure(&error, "", &retry))?;
-    let changed = revision != before.revision;
-    let all = if shards > 1 { format!("; all {shards} shards have it now") } else { String::new() };
-    let text = format!("{}: {}{all}", if changed { "applied" } else { "unchanged" }, in_force(revision));
-    conclude(global, row(revision, changed), text)
-}
-
-/// Compares a new policy with the policy of the revision that it is to replace.
-async fn compare(
-    global: &Global,
-    client: &Client,
-    new: &Document,
-    expected: Revision,
-) -> Result<Change, Failure> {
-    let AccessReport { revision, document, .. } = client.access().await?.value;
-    if revision != expected {
-        let why = format!("the access policy has revision {revision}, not {expected}")
-            .hint("check the current policy with `palisade access show`");
-        return Err(Failure::new(exit::REFUSED, why));
-    }
-    Ok(Change::between(global, client, document.as_ref().map(|(old, _)| &**old), new).await)
-}
-
 /// The client that the values of an option describe.
 pub(super) fn caller(option: &str, names: &[String]) -> Result<Caller, Failure> {
     let name = |text: &String| {
@@ -192,7 +125,7 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
         None => Need::All(verb),
     };
     let document = match &args.file {
-        Some(path) => Some(file::read(path)?.into()),
+        Some(path) => Some(file::read(path)?.0.into()),
         None => read(global).await?.document.map(|(document, _)| document),
     };
     let verdict = |allowed: bool, rule: Option<usize>, text: String| {

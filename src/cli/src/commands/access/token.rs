@@ -1,25 +1,22 @@
 //! `palisade access token`: changes and lists the tokens that are stored in the access policy.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use palisade_client::{CallError, Caller, Client, Document, Need, Revision, StoredToken, Verb};
+use palisade_client::{Caller, Client, Need, StoredToken, Verb};
 use palisade_tls::issue::{IssueError, create_policy_token};
 use palisade_tls::{Files, token_name};
 use palisade_types::doubt::named;
 use palisade_types::shards::all_shards;
 use palisade_types::{Diagnostic, Explain, Name};
 
+use super::token_change::{Change, Edit, Policy, Revokes, Unfinished, change};
 use super::token_files::TokenFiles;
 use crate::args::{Global, NewTokenArgs, TokenVerb};
 use crate::connect;
-use crate::connect::credentials::{self, quoted};
+use crate::connect::credentials::quoted;
 use crate::exit::{self, Failure};
 use crate::output::row::rows;
 use crate::output::{conclude, print, remark, say_if_none, word};
-
-/// How often a change is made again because another change came first.
-const ATTEMPTS: u32 = 100;
 
 pub(super) async fn run(global: &Global, verb: TokenVerb) -> Result<u8, Failure> {
     match verb {
@@ -40,91 +37,6 @@ fn refused(message: impl Explain) -> Failure {
     Failure::new(exit::REFUSED, message)
 }
 
-/// A shard's access policy.
-struct Policy {
-    revision: Revision,
-    document: Arc<Document>,
-}
-
-impl Policy {
-    async fn read(client: &Client) -> Result<Option<Policy>, CallError> {
-        let report = client.access().await?.value;
-        Ok(report.document.map(|(document, _)| Policy { revision: report.revision, document }))
-    }
-
-    fn tokens(&self) -> &[StoredToken] {
-        self.document.tokens().map_or(&[], |tokens| tokens.all())
-    }
-
-    fn count(&self, name: &Name) -> usize {
-        self.tokens().iter().filter(|it| it.name == *name).count()
-    }
-}
-
-/// Why a change has failed.
-struct Unfinished {
-    failure: Failure,
-    /// Whether some shard may have the change.
-    may_be_applied: bool,
-}
-
-/// The policy after a change, and the number of tokens that the change has added and revoked.
-struct Change {
-    policy: Policy,
-    added: usize,
-    revoked: usize,
-}
-
-/// Edits the tokens of the current policy, and gives the result to all shards. An edit that changes nothing is applied
-/// too, which finishes an interrupted command.
-async fn change(
-    client: &Client,
-    mut policy: Policy,
-    edit: impl Fn(&mut Vec<StoredToken>),
-) -> Result<Change, Unfinished> {
-    let own = match credentials::chosen() {
-        Ok(Some(credentials)) => credentials.token_hash().await.map(|hash| hash.to_bytes()),
-        _ => None,
-    };
-    let (mut attempt, mut added, mut revoked) = (0, 0, 0);
-    loop {
-        let stop = move |why: Diagnostic| Unfinished { failure: refused(why), may_be_applied: false };
-        let mut tokens = policy.tokens().to_vec();
-        edit(&mut tokens);
-        let gone: Vec<&StoredToken> = policy.tokens().iter().filter(|it| !tokens.contains(it)).collect();
-        if gone.iter().any(|it| Some(it.hash) == own) {
-            return Err(stop("cannot revoke the token that this command uses".hint(
-                "run the command with other credentials, such as a new token from \
-                 `palisade access token add`",
-            )));
-        }
-        // An earlier attempt may have been applied although it failed.
-        added = added.max(tokens.len() + gone.len() - policy.tokens().len());
-        revoked = revoked.max(gone.len());
-        let document = policy.document.with_tokens(tokens).map_err(|why| stop(why.explain()))?;
-        let error = match client.apply_access_with_tokens(document.clone(), policy.revision).await {
-            Ok(revision) => {
-                return Ok(Change { policy: Policy { revision, document: document.into() }, added, revoked });
-            }
-            Err(error) => error,
-        };
-        attempt += 1;
-        let now = if error.is_final() { Policy::read(client).await.ok().flatten() } else { None };
-        match now {
-            Some(now) if now.revision != policy.revision && attempt < ATTEMPTS => policy = now,
-            now => {
-                let retry = "the change may have been applied in some shards, so run the same command again";
-                let may_be_applied =
-                    now.is_none_or(|now| now.tokens() == document.tokens().map_or(&[][..], |it| it.all()));
-                return Err(Unfinished {
-                    failure: connect::change_failure(&error, "", retry),
-                    may_be_applied,
-                });
-            }
-        }
-    }
-}
-
 rows! {
     struct TokenChangeJson(name: &Name, change: &Change, files: &TokenFiles) {
         name: String = name.to_string(),
@@ -142,9 +54,21 @@ rows! {
     }
 }
 
-fn report(global: &Global, name: &Name, change: &Change, files: &TokenFiles) -> Result<u8, Failure> {
+fn report(global: &Global, edit: &Edit<'_>, change: &Change, files: &TokenFiles) -> Result<u8, Failure> {
+    let name = edit.name;
+    let is_overruled = change.policy.overrules(name);
+    if let Some(why) = files.listing(name).filter(|_| edit.revokes.is_some() && !is_overruled) {
+        return Err(refused(why.context(format!("revoked only the tokens of {} in the policy", word(name))).hint(
+            "delete the name's lines from the `tokens` file of every node. The policy overrules those files only when \
+             all nodes are upgraded, and while it has room",
+        )));
+    }
+    let in_files = match is_overruled && files.nodes.contains_key(name) {
+        true => "; its tokens in token files are revoked",
+        false => "",
+    };
     let text = format!(
-        "{}: {} added, {} revoked, {} in the policy of revision {}",
+        "{}: {} added, {} revoked, {} in the policy of revision {}{in_files}",
         word(name),
         change.added,
         change.revoked,
@@ -184,18 +108,14 @@ async fn add(global: &Global, args: &NewTokenArgs, replaces: bool) -> Result<u8,
                 .hint("run `palisade access apply` first"),
         )
     })?;
-    if replaces && policy.count(&name) == 0 {
-        return Err(unknown(&name, &TokenFiles::ask(&client).await?));
+    if replaces && let Some(files) = lacking(&client, &name).await? {
+        return Err(refused(unknown(&name, &files)));
     }
     let (token, is_created) = token_of(args, &name, &policy)?;
     let is_repeated = policy.tokens().contains(&token);
-    let edit = |tokens: &mut Vec<StoredToken>| {
-        tokens.retain(|it| !replaces || it.name != name || *it == token);
-        if !tokens.contains(&token) {
-            tokens.push(token.clone());
-        }
-    };
-    let change = change(&client, policy, edit).await.map_err(|Unfinished { failure, may_be_applied }| {
+    let revokes = replaces.then_some(Revokes::Others);
+    let edit = Edit { name: &name, adds: Some(token), imports: args.existing, revokes };
+    let change = change(&client, policy, &edit).await.map_err(|Unfinished { failure, may_be_applied }| {
         if is_created && !may_be_applied {
             // The file would only stand in the way of the next attempt.
             let _ = std::fs::remove_file(&args.file);
@@ -203,13 +123,11 @@ async fn add(global: &Global, args: &NewTokenArgs, replaces: bool) -> Result<u8,
         failure
     })?;
     let files = TokenFiles::ask(&client).await?;
-    if replaces {
-        warn_of_files(&name, &files);
-    } else if is_repeated {
+    if is_repeated && !replaces {
         remark("the file already contains a valid token of this name, so no token was created");
     }
     advise(global, args, &name, &change, &files);
-    report(global, &name, &change, &files)
+    report(global, &edit, &change, &files)
 }
 
 /// Says what the new token still needs.
@@ -242,46 +160,50 @@ fn advise(global: &Global, args: &NewTokenArgs, name: &Name, change: &Change, fi
     }
 }
 
-fn warn_of_files(name: &Name, files: &TokenFiles) {
-    files.still_accepted(name).iter().for_each(|text| remark(text.context("warning")));
-    files.warn_of_doubt();
+fn unknown(name: &Name, files: &TokenFiles) -> Diagnostic {
+    let cause = format!("the cluster has no token of {}", word(name));
+    files.doubt.iter().fold(cause.explain(), |cause, doubt| cause.append(", but ").append(doubt)).hint(
+        "unless the name's tokens were already revoked, check the name with `palisade access token list`",
+    )
 }
 
-fn unknown(name: &Name, files: &TokenFiles) -> Failure {
-    files.warn_of_doubt();
-    let cause = format!("the access policy has no token of {}", word(name));
-    refused(match files.still_accepted(name) {
-        Some(text) => cause.append(", but ").append(text),
-        None => cause.hint(
-            "unless the name's tokens were already revoked, check the name with `palisade access token list`",
-        ),
-    })
-}
-
-/// Whether any shard has a token of the name. After an interrupted revocation, shard 0 has none.
-async fn is_in_any_shard(client: &Client, name: &Name) -> Result<bool, CallError> {
+/// The token files, if neither they nor any shard has a token of the name. An interrupted revocation leaves none in
+/// shard 0.
+async fn lacking(client: &Client, name: &Name) -> Result<Option<TokenFiles>, Failure> {
     for shard in all_shards(client.shards().await?) {
         if Policy::read(&client.shard(shard)).await?.is_some_and(|it| it.count(name) > 0) {
-            return Ok(true);
+            return Ok(None);
         }
     }
-    Ok(false)
+    // The files are usually alike, and another node may hang.
+    let nearest = client.host_status().await.ok().and_then(|host| host.file_tokens);
+    if nearest.is_some_and(|(names, _)| names.contains(name)) {
+        return Ok(None);
+    }
+    Ok(Some(TokenFiles::ask(client).await?).filter(|files| !files.nodes.contains_key(name)))
 }
 
 async fn revoke(global: &Global, name: &Name, keeps_newest: bool) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let policy = match Policy::read(&client).await? {
-        Some(policy) if is_in_any_shard(&client, name).await? => policy,
-        _ => return Err(unknown(name, &TokenFiles::ask(&client).await?)),
-    };
-    let edit = |tokens: &mut Vec<StoredToken>| {
-        let kept = tokens.iter().rfind(|it| keeps_newest && it.name == *name).cloned();
-        tokens.retain(|it| it.name != *name || Some(it) == kept.as_ref());
-    };
-    let change = change(&client, policy, edit).await.map_err(|unfinished| unfinished.failure)?;
-    let files = TokenFiles::ask(&client).await?;
-    warn_of_files(name, &files);
-    report(global, name, &change, &files)
+    let policy = Policy::read(&client).await?.ok_or_else(|| {
+        refused("the cluster has no access policy to record a revocation in".hint(
+            "delete the name's lines from the `tokens` file of every node, or run `palisade access apply` first",
+        ))
+    })?;
+    let revokes = Some(if keeps_newest { Revokes::AllButNewest } else { Revokes::Others });
+    let edit = Edit { name, adds: None, imports: false, revokes };
+    let unconfirmed = lacking(&client, name).await?;
+    if let Some(files) = unconfirmed.as_ref().filter(|files| files.doubt.is_none()) {
+        return Err(refused(unknown(name, files)));
+    }
+    let change = change(&client, policy, &edit).await.map_err(|unfinished| unfinished.failure)?;
+    match unconfirmed {
+        // The name is revoked in case a silent node lists it, but it may just as well be misspelled.
+        Some(files) if change.policy.overrules(name) => Err(refused(
+            unknown(name, &files).append(". Any token that such a file lists for the name is revoked"),
+        )),
+        _ => report(global, &edit, &change, &TokenFiles::ask(&client).await?),
+    }
 }
 
 async fn list(global: &Global) -> Result<u8, Failure> {
@@ -291,13 +213,15 @@ async fn list(global: &Global) -> Result<u8, Failure> {
     for token in report.document.iter().filter_map(|(it, _)| it.tokens()).flat_map(|it| it.all()) {
         *counts.entry(&token.name).or_default() += 1;
     }
+    let overruled = report.document.as_ref().and_then(|(it, _)| it.overruled());
     for (&name, &count) in &counts {
+        let revoked = if overruled.is_some_and(|it| it.names.contains(name)) { "revoked " } else { "" };
         let places = [
             (count > 0).then(|| format!("{count} in the policy")),
             files
                 .nodes
                 .contains_key(name)
-                .then(|| format!("in the token file of {}", named(files.nodes_of(name)))),
+                .then(|| format!("{revoked}in the token file of {}", named(files.nodes_of(name)))),
         ];
         let places: Vec<String> = places.into_iter().flatten().collect();
         print(
@@ -306,7 +230,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
             format!("{}: {}", word(name), places.join("; ")),
         )?;
     }
-    files.warn_of_doubt();
+    files.doubt.iter().for_each(|why| remark(why.context("warning")));
     say_if_none(global, counts.is_empty(), "`palisade access token add` creates a token");
     Ok(0)
 }

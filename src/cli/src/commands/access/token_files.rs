@@ -1,15 +1,14 @@
-//! Asks the nodes which names their token files contain. The policy cannot revoke those tokens.
+//! Asks the nodes which names their token files contain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use palisade_client::{Client, HostStatus};
+use palisade_client::{Client, HostStatus, Overruled};
 use palisade_types::doubt::named;
 use palisade_types::{Diagnostic, Explain, Name, NodeId};
 
 use crate::connect::{self, advice, shards};
 use crate::exit::Failure;
-use crate::output::{remark, word};
 
 /// How long to wait for each node.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -20,8 +19,9 @@ pub(super) struct TokenFiles {
     pub(super) nodes: BTreeMap<Name, BTreeSet<NodeId>>,
     /// The nodes that have `tls = "off"`.
     pub(super) without_tls: Vec<NodeId>,
+    has_renamed_token: bool,
     /// Why the answer may be incomplete.
-    doubt: Option<Diagnostic>,
+    pub(super) doubt: Option<Diagnostic>,
 }
 
 impl TokenFiles {
@@ -41,11 +41,12 @@ impl TokenFiles {
         }
         let mut unknown = Vec::new();
         for (node, answer) in shards::each(asked).await? {
-            let Ok(HostStatus { tls, file_tokens, .. }) = answer else {
+            let Ok(HostStatus { tls, file_tokens, has_renamed_token, .. }) = answer else {
                 unknown.push(node);
                 continue;
             };
             let (names, has_more) = file_tokens.unwrap_or_default();
+            files.has_renamed_token |= has_renamed_token;
             unknown.extend(has_more.then_some(node));
             files.without_tls.extend(tls.filter(|tls| tls.mode == "off").map(|_| node));
             for name in names {
@@ -63,19 +64,18 @@ impl TokenFiles {
         self.nodes.get(name).into_iter().flatten().copied()
     }
 
-    /// Says that a name can still connect, if it is in a file.
-    pub(super) fn still_accepted(&self, name: &Name) -> Option<Diagnostic> {
-        self.nodes.contains_key(name).then(|| {
-            format!(
-                "{} can still connect with a token from the token file of {}",
-                word(name),
-                named(self.nodes_of(name))
-            )
-            .hint("to revoke that token, delete its line from the `tokens` file of every node")
-        })
+    /// Leaves out what overrules no line of any file.
+    pub(super) fn still_needed(&self, mut overruled: Overruled) -> Overruled {
+        if self.doubt.is_none() {
+            overruled.names.retain(|name| self.nodes.contains_key(name));
+            overruled.imported.retain(|_| self.has_renamed_token);
+        }
+        overruled
     }
 
-    pub(super) fn warn_of_doubt(&self) {
-        self.doubt.iter().for_each(|why| remark(why.context("warning")));
+    /// Says that the name has, or may have, a token in a file.
+    pub(super) fn listing(&self, name: &Name) -> Option<Diagnostic> {
+        let listed = || format!("the token file of {} lists the name", named(self.nodes_of(name))).into();
+        self.nodes.contains_key(name).then(listed).or_else(|| self.doubt.clone())
     }
 }

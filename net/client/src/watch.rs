@@ -165,6 +165,7 @@ impl Watch {
         self.request.shared.limit(Duration::MAX, started).await.map_err(|error| match error {
             CallError::Unavailable { waited, last } => WatchError::Unavailable { waited, last },
             CallError::Authentication(error) => WatchError::Authentication(error),
+            CallError::Config(why) => WatchError::Config(why),
             _ => WatchError::Stopped,
         })?
     }

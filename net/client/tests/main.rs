@@ -3,6 +3,7 @@
 mod backups;
 mod blocking;
 mod blocks;
+mod clusters;
 mod costs;
 mod kit;
 mod listing;

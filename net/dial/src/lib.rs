@@ -49,6 +49,19 @@ pub fn known_hosts(endpoint: &str) -> BTreeSet<IpAddr> {
     addresses.iter().map(SocketAddr::ip).collect()
 }
 
+/// All addresses of an endpoint. Waits for DNS only if none is known, and returns none if that lookup fails.
+pub async fn addresses(endpoint: &str) -> Vec<SocketAddr> {
+    if let Ok(address) = endpoint.parse() {
+        return vec![address];
+    }
+    if SYSTEM.addresses(endpoint).is_empty()
+        && let Ok(mut look_up) = SYSTEM.look_up(endpoint)
+    {
+        look_up.ended().await;
+    }
+    SYSTEM.addresses(endpoint)
+}
+
 /// Looks up all these names at once, and waits at most so long. Call it before attempts that have less time than DNS
 /// may need.
 pub async fn look_up(endpoints: &[String], within: Duration) {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::Response;
 use futures_util::future::LocalBoxFuture;
+use palisade_client::ConnectError;
+use palisade_client::upstream::until_mixed;
 use palisade_listener::{
     Address, Bound, Link, Service, Serving, ThreadSetup, Threads, TlsSet, raise_file_limit,
 };
@@ -94,11 +96,15 @@ impl Proxy {
     /// Serves until `stop` completes. Waits and streams are then answered at once, and no session is closed.
     ///
     /// # Errors
-    /// When the runtime does not take a socket, or a thread cannot be started.
+    /// When the runtime does not take a socket, or a thread cannot be started. If the endpoints belong to two clusters,
+    /// the proxy stops, and the error contains a [`ConnectError::Config`].
     pub async fn serve(mut self, stop: impl Future<Output = ()>) -> io::Result<()> {
         // A node passes its own address book, and keeps that book current.
         let lookout = self.config.cluster.addresses.is_none().then(Arc::default);
-        self.config.cluster.addresses.get_or_insert_default();
+        let addresses = self.config.cluster.addresses.get_or_insert_default();
+        if let Some(plain) = &mut self.config.plain {
+            plain.addresses = Some(addresses.clone());
+        }
         // All threads run until the last request has ended, because a request may use another thread's upstream.
         let (threads, _running) = Threads::start(self.config.threads, &self.setup)?;
         let shared = Shared::new(&self.config, &threads, self.tls, self.files.clone(), lookout);
@@ -128,8 +134,15 @@ impl Proxy {
             });
         }
         tasks.spawn(sweep(Arc::clone(&shared)));
+        let mut mixture = None;
+        let stop = async {
+            tokio::select! {
+                () = stop => {}
+                found = until_mixed(self.config.cluster) => mixture = Some(found),
+            }
+        };
         shared.server.serve(ports, stop, END_WITHIN).await;
-        Ok(())
+        mixture.map_or(Ok(()), |mixture| Err(io::Error::other(ConnectError::Config(mixture))))
     }
 
     /// Returns the future of [`Proxy::serve`] in a box, so that the code is compiled once instead of in each caller.

@@ -3,7 +3,6 @@
 pub(crate) mod advice;
 pub(crate) mod credentials;
 pub(crate) mod endpoint_status;
-pub(crate) mod mixture;
 pub(crate) mod outage;
 pub(crate) mod shards;
 
@@ -116,10 +115,10 @@ fn config(global: &Global, named_by: &str) -> Result<ClientConfig, Failure> {
     }
 }
 
-/// Commands decide themselves whether [`CLUSTER`] applies, and have their own check of the endpoints.
+/// Commands decide themselves whether [`CLUSTER`] applies.
 pub(crate) fn unpinned(endpoints: impl IntoIterator<Item = impl Into<String>>) -> ClientConfig {
     let mut config = ClientConfig::new(endpoints);
-    (config.reads_environment, config.checks_endpoints) = (false, false);
+    config.reads_environment = false;
     config
 }
 
@@ -136,7 +135,7 @@ fn wants_standbys() -> Result<bool, Failure> {
 /// A client that asks one node, in each of its shards, whichever cluster it belongs to.
 pub(crate) fn client_of_node(endpoint: &str, timeout: Duration) -> Result<Client, Failure> {
     let mut config = unpinned([endpoint]);
-    (config.call_timeout, config.seeks_shards) = (timeout, false);
+    (config.call_timeout, config.seeks_shards, config.checks_endpoints) = (timeout, false, false);
     start(config)
 }
 
@@ -258,6 +257,7 @@ pub(crate) fn code(error: &CallError) -> u8 {
         ) => exit::REFUSED,
         CallError::Refused(refusal) if refusal.is_final() => exit::SOFTWARE,
         CallError::Authentication(_) => exit::NOT_ALLOWED,
+        CallError::Config(_) => exit::CONFIG,
         CallError::Stopped => exit::SOFTWARE,
         _ => exit::UNAVAILABLE,
     }

@@ -6,8 +6,11 @@ use std::process::Command;
 
 use palisade_client::{ClientConfig, blocking};
 
+use crate::support::network::Network;
 use crate::support::sys::KEEPS_CLUSTER_ID;
-use crate::support::{Process, finish, format_alone, one_cluster, our_program, palisade, program, until};
+use crate::support::{
+    Process, finish, format_alone, free_ports, one_cluster, our_program, palisade, program, until,
+};
 
 const TRY_LOCK: [&str; 6] = ["lock", "-n", "--advisory", "k", "--", "true"];
 
@@ -23,6 +26,19 @@ impl Alone {
     fn start() -> Alone {
         let dir = tempfile::tempdir().expect("a directory for temporary files");
         let endpoint = format_alone(dir.path());
+        Alone::serve(dir, endpoint)
+    }
+
+    fn start_at(endpoint: String) -> Alone {
+        let dir = tempfile::tempdir().expect("a directory for temporary files");
+        let peers = format!("1={endpoint}");
+        let options = ["format", "--cluster", "test", "--node", "1", "--peers", &peers];
+        let end = finish(palisade().args(options).arg(dir.path()));
+        assert_eq!(end.code, Some(0), "{}", end.stderr);
+        Alone::serve(dir, endpoint)
+    }
+
+    fn serve(dir: tempfile::TempDir, endpoint: String) -> Alone {
         let node = Process::start(palisade().arg("serve").arg(dir.path()));
         let id = until("it leads", || {
             let end = finish(palisade().args(["--endpoints", &endpoint, "--json", "status"]));
@@ -41,24 +57,108 @@ fn through(clusters: &[&Alone], id: &str) -> Command {
     command
 }
 
+/// Checks that a command has ended with the status and the message for a mixture of these clusters.
+fn assert_refused(what: &str, (code, said): (Option<i32>, &str), clusters: [&Alone; 2]) {
+    let names = |it: &&Alone| said.contains(&it.endpoint) && said.contains(&it.id);
+    let tells = said.contains("belong to 2 different clusters") && said.contains("set PALISADE_CLUSTER_ID");
+    assert!(code == Some(78) && tells && clusters.iter().all(names), "{what}: {code:?}: {said}");
+}
+
 #[test]
-fn endpoints_of_two_clusters_are_told_apart() {
+fn every_command_refuses_endpoints_of_two_clusters() {
     let _one = one_cluster();
     let (one, other) = (Alone::start(), Alone::start());
-    let tells =
-        |said: &str| said.contains("belong to 2 different clusters") && said.contains(&other.endpoint);
-    let end = finish(through(&[&one, &other], "").arg("status"));
-    assert!(end.code == Some(78) && tells(&end.stderr), "{}", end.stderr);
-    let verbs: [&[&str]; 4] = [
-        &["lock", "--hold", "--advisory", "k"],
-        &["elect", "e", "--value", "v"],
-        &["put", "p", "v"],
-        &["proxy", "--listen", "127.0.0.1:0"],
+    let commands = [
+        "status",
+        "status --may-restart 1",
+        "lock --advisory k -- true",
+        "elect e --value v -- true",
+        "put p v -- true",
+        "once j --every 1h -- true",
+        "set s v",
+        "get s",
+        "ls",
+        "locks",
+        "jobs",
+        "describe k",
+        "why k",
+        "history k",
+        "sessions",
+        "usage",
+        "audit",
+        "watch",
+        "observe e",
+        "pool list",
+        "member list",
+        "access show",
+        "limits",
+        "proxy --listen 127.0.0.1:0",
     ];
-    for verb in verbs {
-        let holder = Process::start(through(&[&one, &other], "").args(verb));
-        until("the holder warns", || tells(&holder.stderr()).then_some(()));
+    for order in [[&one, &other], [&other, &one]] {
+        for command in commands {
+            let end = finish(through(&order, "").args(command.split(' ')));
+            assert_refused(command, (end.code, &end.stderr), order);
+        }
     }
+    let status = finish(through(&[&one, &other], "").arg("status"));
+    assert!([&one, &other].iter().all(|it| status.stdout.contains(&it.endpoint)), "{}", status.stdout);
+    for cluster in [&one, &other] {
+        assert_eq!(finish(through(&[cluster], "").args(["get", "s"])).code, Some(1));
+    }
+}
+
+#[test]
+fn a_dead_or_hung_address_beside_one_cluster_is_skipped() {
+    let _one = one_cluster();
+    let ours = Alone::start();
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let others =
+        [format!("127.0.0.1:{}", free_ports() + 1), hung.local_addr().expect("an address").to_string()];
+    for other in others {
+        let endpoints = format!("{other},{}", ours.endpoint);
+        let end = finish(through(&[], "").env("PALISADE_ENDPOINTS", endpoints).args(TRY_LOCK));
+        assert_eq!(end.code, Some(0), "{}", end.stderr);
+    }
+}
+
+#[test]
+fn a_host_name_with_the_addresses_of_two_clusters_is_refused() {
+    let _one = one_cluster();
+    let Some(_privileged) = Network::make() else { return };
+    let port = free_ports() + 1;
+    let clusters = ["127.0.0.1", "127.0.0.2"].map(|host| Alone::start_at(format!("{host}:{port}")));
+    let hosts = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&hosts, "127.0.0.1 both.test\n127.0.0.2 both.test\n").expect("a temporary file");
+    for verb in [&TRY_LOCK[..], &["status"], &["proxy", "--listen", "127.0.0.1:0"]] {
+        let mut command = program("unshare");
+        command
+            .args(["--mount", "sh", "-ec", r#"mount --bind "$0" /etc/hosts; exec "$@""#])
+            .arg(hosts.path());
+        let end =
+            finish(command.args([our_program(), "--endpoints", &format!("both.test:{port}")]).args(verb));
+        assert_refused(verb[0], (end.code, &end.stderr), clusters.each_ref());
+    }
+}
+
+#[test]
+fn a_proxy_exits_when_a_second_cluster_starts_at_its_endpoints() {
+    let _one = one_cluster();
+    let base = free_ports();
+    let [first, second, http] = [1, 2, 3].map(|offset| format!("127.0.0.1:{}", base + offset));
+    let mut command = through(&[], "");
+    command.env("PALISADE_ENDPOINTS", format!("{first},{second}"));
+    let mut proxy = Process::start(command.args(["proxy", "--threads", "2", "--listen", &http]));
+    proxy.line();
+    let one = Alone::start_at(first);
+    until("the proxy serves the first cluster", || {
+        let end =
+            finish(program("curl").args(["-s", "--noproxy", "*", &format!("http://{http}/v1/cluster/id")]));
+        end.stdout.contains(&one.id).then_some(())
+    });
+    let other = Alone::start_at(second);
+    let status = proxy.wait();
+    let end = proxy.finished(status);
+    assert_refused("proxy", (end.code, &end.stderr), [&one, &other]);
 }
 
 #[test]
@@ -107,7 +207,7 @@ fn another_cluster_never_stands_in_for_the_one_that_is_named() {
 fn a_cluster_that_was_formed_anew_at_the_same_addresses_is_another_one() {
     let _one = one_cluster();
     let dir = tempfile::tempdir().expect("a directory for temporary files");
-    let endpoint = format!("127.0.0.1:{}", crate::support::free_ports() + 1);
+    let endpoint = format!("127.0.0.1:{}", free_ports() + 1);
     let form = |name: &str| {
         let mut serve = palisade();
         serve.envs([
@@ -220,5 +320,5 @@ fn a_rust_program_uses_the_cluster_that_it_names_or_else_that_of_its_environment
     }
     let malformed = said(&start_rust_program(&both, "production"), "PALISADE_CLUSTER_ID: ");
     assert!(malformed.starts_with("\"production\" is not a cluster ID"), "{malformed}");
-    said(&start_rust_program(&both, ""), "this node belongs to another cluster");
+    said(&start_rust_program(&both, ""), "belong to 2 different clusters");
 }

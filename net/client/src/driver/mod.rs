@@ -6,7 +6,6 @@ mod drain;
 mod explain;
 mod jobs;
 mod leftovers;
-mod notices;
 mod queues;
 mod sessions;
 
@@ -18,7 +17,7 @@ use foldhash::fast::FixedState;
 use palisade_client_core::{
     CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId, WriteSpec,
 };
-use palisade_types::{Explain, Refusal, Reply, Time};
+use palisade_types::{Explain, NodeId, Refusal, Reply, ShardId, Time};
 use tokio::sync::mpsc;
 
 use crate::errors::error::{CallError, ConnectError, LostReason};
@@ -34,7 +33,6 @@ use drain::{Drain, OpenBlock};
 use explain::Explanations;
 use jobs::{Recording, Unsettled};
 use leftovers::Leftovers;
-use notices::Notices;
 use queues::Queues;
 use sessions::SessionEntry;
 
@@ -78,7 +76,8 @@ pub(crate) struct Driver {
     /// The router's number for each read or write that somebody waits for. Calls and writes never share one.
     work_tags: Map<Tag, u64>,
     replies: Map<u64, Waiter>,
-    notices: Notices,
+    /// The last leader of each shard, for the log.
+    leaders: BTreeMap<ShardId, NodeId>,
     conflict_lines: Throttle,
     loss_lines: Throttle,
     client_signal: ClientSignal,
@@ -100,7 +99,7 @@ impl Driver {
         Ok(Driver {
             router,
             orders,
-            notices: Notices::new(config, links.dialer.clone()),
+            leaders: BTreeMap::new(),
             links,
             session_tags: Map::default(),
             sessions: Map::default(),
@@ -176,8 +175,16 @@ impl Driver {
             self.poll(now);
         }
         self.warn_of_late_renewals(now);
-        self.notices.follow_leaders(&self.router);
+        self.warn_of_new_leaders();
         Ok(())
+    }
+
+    fn warn_of_new_leaders(&mut self) {
+        for (shard, leader) in self.router.leaders() {
+            if let Some(before) = self.leaders.insert(shard, leader).filter(|before| *before != leader) {
+                tracing::warn!(%shard, %before, %leader, "the leader has changed");
+            }
+        }
     }
 
     fn order(&mut self, now: Time, order: Command) {
@@ -287,6 +294,7 @@ impl Driver {
             match notice {
                 Notice::Event(event) => self.event(now, event),
                 Notice::Rejected(_, error) => self.links.diagnosis.reject(error),
+                Notice::Mixed(mixture) => self.links.diagnosis.reject_mixture(mixture),
                 Notice::Up(..) => {}
             }
         }
@@ -297,7 +305,6 @@ impl Driver {
             Event::SessionOpened { handle, session, ttl, gone_within, short_ttl } => {
                 let cluster = self.router.identity();
                 self.session_opened(Opened { handle, session, ttl, gone_within, short_ttl, cluster });
-                self.notices.check_endpoints(&self.router, &self.links.diagnosis);
             }
             Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),
             Event::SessionDelayed { refusal, .. } => self.links.diagnosis.note(None, refusal.explain()),

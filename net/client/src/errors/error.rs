@@ -160,6 +160,9 @@ pub enum CallError {
     /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates. This error is
     /// final. It does not end any session, and a request that was sent earlier may have taken effect.
     Authentication(AuthenticationError),
+    /// The endpoints belong to two clusters, and no cluster ID says which one is meant. The request was not sent. This
+    /// error is final, but the next call checks the endpoints again.
+    Config(Diagnostic),
     /// Closing gave up on work or guards that did not end in time. Nothing was released, and nothing is renewed any
     /// more. The client completes the close when the work ends.
     StillRunning {
@@ -181,6 +184,7 @@ explain!(CallError {
     Self::Beyond { asked, end } => format!("revision {asked} is beyond the end of the log, which is at {end}"),
     Self::Stopped => "the client has stopped",
     Self::Authentication(error) => error.context("authentication failed"),
+    Self::Config(why) => why.context("invalid configuration"),
     Self::StillRunning { keys } => format!("cannot close, because work is still running under {}", keys.join(", ")),
     Self::TakeOver(error) => error,
 });
@@ -262,6 +266,7 @@ impl CallError {
             | CallError::Name { .. }
             | CallError::Beyond { .. }
             | CallError::Authentication(_)
+            | CallError::Config(_)
             | CallError::Stopped => true,
         }
     }

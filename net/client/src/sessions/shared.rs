@@ -133,7 +133,7 @@ impl Shared {
             answer = answer => answer,
             () = self.runtime.sleep(waited) => unavailable(waited),
             rejected = self.diagnosis.mistaken() => match rejected {
-                Some(error) => Err(CallError::Authentication(error)),
+                Some(error) => Err(error),
                 None => unavailable(clock::now().since(began)),
             },
         }

@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use palisade_client_core::{Driven, Learned};
 use palisade_wire::ServerHello;
 
+use crate::settings::choice::Choice;
+
 /// What the tasks with the same endpoints have learned about the members. Clones share the content.
 #[derive(Clone, Debug, Default)]
 pub struct AddressBook(Arc<Inner>);
@@ -19,6 +21,7 @@ struct Inner {
     /// Rises with each change, so that a task needs no lock to see that nothing is new.
     version: AtomicU64,
     content: Mutex<Content>,
+    choice: Choice,
 }
 
 #[derive(Debug, Default)]
@@ -38,6 +41,10 @@ pub(crate) struct Seen {
 impl AddressBook {
     fn lock(&self) -> MutexGuard<'_, Content> {
         self.0.content.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn choice(&self) -> &Choice {
+        &self.0.choice
     }
 
     /// Records the members in the hello of the node in whose process the tasks run.

@@ -11,7 +11,7 @@ use crate::settings::credentials::Credentials;
 use crate::settings::pin::ClusterPin;
 
 /// Names the only cluster that may be used.
-const CLUSTER_VARIABLE: &str = "PALISADE_CLUSTER_ID";
+pub(crate) const CLUSTER_VARIABLE: &str = "PALISADE_CLUSTER_ID";
 
 /// The settings of a [`Client`](crate::Client). Start from [`ClientConfig::new`], then change the fields that you need.
 ///
@@ -36,14 +36,14 @@ pub struct ClientConfig {
     /// The expected cluster ID. If set, the client rejects every other cluster, which protects against a wrong endpoint
     /// and against a cluster whose nodes have all lost their data.
     ///
-    /// With `None`, the client uses the first cluster that answers. [`ClientConfig::only_cluster`] sets this field from
-    /// a string.
+    /// With `None`, the client uses the cluster that its endpoints lead to. [`ClientConfig::only_cluster`] sets this
+    /// field from a string.
     pub identity: Option<ClusterIdentity>,
     /// Whether to read the cluster ID from `PALISADE_CLUSTER_ID` when neither `cluster` nor `identity` is set. The
     /// default is `true`. Set it to `false` in a program that uses several clusters.
     pub reads_environment: bool,
-    /// Whether to check once that all endpoints belong to the same cluster, and log a warning if they do not. This
-    /// applies only if no cluster ID is configured. The default is `true`.
+    /// Whether to check before the first request that all endpoints belong to the same cluster. If they do not, calls
+    /// fail with [`crate::CallError::Config`]. This applies only if no cluster ID is configured. The default is `true`.
     pub checks_endpoints: bool,
     /// How long a call, such as opening a session, reading, releasing or closing, waits for a usable cluster before it
     /// fails as unavailable. The default is 10 s.

@@ -39,7 +39,8 @@ pub(crate) struct Diagnosis(Arc<Inner>);
 struct Inner {
     notes: Mutex<Notes>,
     endpoints: Vec<String>,
-    /// Told whenever each endpoint has answered in HTTP, or authentication has failed. Then no waiting helps.
+    /// Told whenever each endpoint has answered in HTTP, authentication has failed, or the endpoints mix clusters. Then
+    /// no waiting helps.
     mistaken: Notify,
 }
 
@@ -69,7 +70,7 @@ struct Notes {
     /// Why authentication has failed, until a node lets the client in again.
     rejection: Option<AuthenticationError>,
     /// Why [`Inner::mistaken`] was last told. `None` stands for answers in HTTP.
-    mistake: Option<AuthenticationError>,
+    mistake: Option<CallError>,
 }
 
 impl Diagnosis {
@@ -162,11 +163,17 @@ impl Diagnosis {
 
     /// Fails the calls that wait.
     pub(crate) fn reject(&self, error: AuthenticationError) {
-        let before = self.lock().mistake.replace(error.clone());
-        if before.is_none_or(|before| before.cause != error.cause) {
+        let before = self.lock().mistake.replace(CallError::Authentication(error.clone()));
+        if !matches!(before, Some(CallError::Authentication(before)) if before.cause == error.cause) {
             tracing::warn!(%error, "authentication failed");
         }
         self.lock().rejection = Some(error);
+        self.0.mistaken.notify_waiters();
+    }
+
+    /// Fails the calls that wait, because the endpoints mix clusters.
+    pub(crate) fn reject_mixture(&self, mixture: Diagnostic) {
+        self.lock().mistake = Some(CallError::Config(mixture));
         self.0.mistaken.notify_waiters();
     }
 
@@ -174,8 +181,8 @@ impl Diagnosis {
         self.lock().rejection.clone()
     }
 
-    /// Completes when from now on every endpoint has answered in HTTP, or with the error when authentication fails.
-    pub(crate) async fn mistaken(&self) -> Option<AuthenticationError> {
+    /// Completes when from now on every endpoint has answered in HTTP, or with an error that fails all calls.
+    pub(crate) async fn mistaken(&self) -> Option<CallError> {
         self.0.mistaken.notified().await;
         self.lock().mistake.clone()
     }

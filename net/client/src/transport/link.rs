@@ -6,6 +6,7 @@ mod rotation;
 mod socket;
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker, ready};
@@ -13,7 +14,8 @@ use std::time::Duration;
 
 use palisade_client_core::{LinkId, Relay};
 use palisade_tls::{Cause, STANDBY_PROTOCOL, Side, explain_io};
-use palisade_types::{ClusterId, Explain};
+use palisade_types::Explain;
+use palisade_wire::ServerHello;
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -37,8 +39,8 @@ pub(crate) enum LinkEvent {
     Secured(LinkId),
     /// There are newer credentials, and they have passed a trial. Repeated until the link is replaced.
     Outdated(LinkId),
-    /// The link can carry bytes.
-    Made(LinkId, Box<dyn Stream>),
+    /// The link can carry bytes, to this address.
+    Made(LinkId, Box<dyn Stream>, SocketAddr),
     /// The link could not be made, or cannot go on. Always the last event.
     Down(LinkId, io::Error),
 }
@@ -138,14 +140,14 @@ impl Dialer {
         Ok((stream, shown))
     }
 
-    /// Asks the node at an endpoint which cluster it belongs to.
-    pub(crate) async fn cluster_at(&self, endpoint: &str) -> io::Result<ClusterId> {
-        Ok(self.hello_at(endpoint).await?.cluster)
+    /// Greets the node at an endpoint on a new connection.
+    pub(crate) async fn hello_at(&self, endpoint: &str) -> io::Result<ServerHello> {
+        self.hello_by(endpoint, endpoint).await
     }
 
-    /// Greets the node at an endpoint on a new connection.
-    pub(crate) async fn hello_at(&self, endpoint: &str) -> io::Result<palisade_wire::ServerHello> {
-        let (stream, shown) = self.connect(self.credentials().as_ref(), endpoint, 0).await?;
+    /// The same at one of the endpoint's addresses. A certificate must still name the endpoint.
+    pub(crate) async fn hello_by(&self, endpoint: &str, address: &str) -> io::Result<ServerHello> {
+        let (stream, shown) = self.connect(self.credentials().as_ref(), address, 0).await?;
         greet(&mut protect(stream, endpoint, &shown).await?, &shown, None).await
     }
 
@@ -251,7 +253,7 @@ async fn make(
     if has_tls {
         tell(events, LinkEvent::Secured(link)).await?;
     }
-    tell(events, LinkEvent::Made(link, stream)).await?;
+    tell(events, LinkEvent::Made(link, stream, address)).await?;
     let Some(credentials) = credentials.filter(|_| is_own && has_tls) else {
         return std::future::pending().await;
     };

@@ -1,5 +1,6 @@
 //! The connections to the nodes.
 
+pub(crate) mod cluster_check;
 pub(crate) mod diagnosis;
 pub(crate) mod link;
 pub(crate) mod links;

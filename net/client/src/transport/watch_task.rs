@@ -166,6 +166,7 @@ impl Connected<'_> {
             match self.links.poll(&mut self.watches, now) {
                 Some(Notice::Event(event)) => leaving.extend(self.enqueue(event)),
                 Some(Notice::Rejected(_, error)) => return Err(WatchError::Authentication(error)),
+                Some(Notice::Mixed(mixture)) => return Err(WatchError::Config(mixture)),
                 Some(Notice::Up(..)) => {}
                 None if leaving.is_empty() => break,
                 // Only now does each queue end with a complete revision, after which its watch can resume.

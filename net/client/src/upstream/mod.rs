@@ -18,7 +18,7 @@ use palisade_client_core::Conflict;
 use palisade_client_core::upstream::{self as core, Action, CallId, Route};
 pub use palisade_client_core::upstream::{Answer, Awaited, CallerId, PATIENCE, Renewal};
 pub use palisade_client_core::{scatter, watched_shards};
-use palisade_types::{Explain, Refusal, Reply, SessionId, SessionToken, ShardId, Ticket};
+use palisade_types::{Diagnostic, Explain, Refusal, Reply, SessionId, SessionToken, ShardId, Ticket};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
@@ -30,7 +30,9 @@ use crate::settings::config::ClientConfig;
 pub use crate::settings::credentials::Identity;
 pub use crate::settings::pin::ClusterPin;
 use crate::system::clock;
+use crate::transport::cluster_check::ClusterCheck;
 use crate::transport::diagnosis::Diagnosis;
+use crate::transport::link::Dialer;
 pub use failure::{Failure, needs_tls};
 pub use known::KnownLayout;
 use registry::Registrations;
@@ -39,6 +41,16 @@ pub use task::Counters;
 use task::{Order, Task, Work, connect};
 use warnings::Warnings;
 pub use watches::{News, WatchFrom, WatchId, Watches};
+
+/// Completes when the upstreams or watches that share the address book of `config` find that their endpoints belong to
+/// two clusters.
+pub async fn until_mixed(config: ClientConfig) -> Diagnostic {
+    let config = config.settled();
+    match config.addresses.as_ref().and_then(|book| ClusterCheck::of(&config, book, &Dialer::of(&config))) {
+        Some(check) => check.until_mixed().await,
+        None => std::future::pending().await,
+    }
+}
 
 /// A handle to a task that drives a [`core::Upstream`] for all callers with the same identity.
 ///

@@ -218,6 +218,12 @@ impl Task {
                 }
                 self.share_layout(now, true);
             }
+            Notice::Mixed(mixture) => {
+                for (call, (_, reply)) in self.replies.drain() {
+                    self.upstream.withdraw(call);
+                    let _ = reply.send(Err(Failure::Unavailable(mixture.clone())));
+                }
+            }
             Notice::Rejected(rejecting, error) => {
                 for (call, (_, reply)) in self.replies.extract_if(|_, (shard, _)| *shard == rejecting) {
                     let failure = match self.upstream.may_have_written(call) {

@@ -109,6 +109,10 @@ async fn run(
                     let failed = News::Failed(error.into());
                     all.extend(watches.clear(now).into_iter().map(|id| (id, failed.clone())));
                 }
+                Notice::Mixed(mixture) => {
+                    let failed = News::Failed(Failure::Unavailable(mixture));
+                    all.extend(watches.clear(now).into_iter().map(|id| (id, failed.clone())));
+                }
                 Notice::Up(..) => {}
             }
         }

@@ -103,8 +103,17 @@ impl Server {
 }
 
 pub(crate) async fn serve(
-    mut stream: TcpStream,
+    stream: TcpStream,
     address: String,
+    seen: mpsc::UnboundedSender<Request>,
+    orders: mpsc::UnboundedReceiver<Order>,
+) {
+    serve_as(stream, hello(&address), seen, orders).await;
+}
+
+pub(crate) async fn serve_as(
+    mut stream: TcpStream,
+    hello: ServerHello,
     seen: mpsc::UnboundedSender<Request>,
     mut orders: mpsc::UnboundedReceiver<Order>,
 ) {
@@ -118,7 +127,7 @@ pub(crate) async fn serve(
                     while let Some(frame) = frames.next_frame().expect("whole frames") {
                         if frame.kind == Kind::ClientHello {
                             ClientHello::decode(&frame).expect("a greeting");
-                            hello(&address).encode(&mut out);
+                            hello.encode(&mut out);
                             continue;
                         }
                         let request = Request::decode(&frame).expect("a request");

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::{BoolishValueParser, RangedU64ValueParser};
 use clap::{ArgAction, Args};
+use palisade_client::ConnectError;
 use palisade_proxy::{Address, Config, Limits, Proxy, StartError, TlsFiles};
 use palisade_types::Explain;
 
@@ -119,14 +120,13 @@ pub(crate) async fn run(global: &Global, args: ProxyArgs) -> Result<u8, Failure>
     let addresses: Vec<String> = proxy.addresses().iter().map(Address::to_string).collect();
     // Nobody may be there to read it, or may be late.
     tokio::spawn(output::print_aside(format!("ready: {}", addresses.join(" "))));
-    tokio::spawn(connect::mixture::warn_while_serving(global));
     let stop = async move {
         ends.next().await;
     };
-    proxy
-        .serve_boxed(Box::pin(stop))
-        .await
-        .map_err(|e| Failure::new(exit::OS, format!("cannot serve: {e}")))?;
+    proxy.serve_boxed(Box::pin(stop)).await.map_err(|e| match e.downcast::<ConnectError>() {
+        Ok(mixture) => Failure::new(exit::CONFIG, mixture),
+        Err(e) => Failure::new(exit::OS, format!("cannot serve: {e}")),
+    })?;
     Ok(0)
 }
 

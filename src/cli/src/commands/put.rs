@@ -9,7 +9,6 @@ use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{Global, PutArgs};
 use crate::connect;
-use crate::connect::mixture::MixtureCheck;
 use crate::exec::hold::{Held, farewell, hold, unless_ended, with_cause};
 use crate::exec::launch::Launch;
 use crate::exec::leftovers::Purpose;
@@ -67,7 +66,6 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
         Err(code) => return Ok(code),
     };
     let put = unless_ended(session.put(&args.key, value), &mut signals).await?;
-    let mixture_check = MixtureCheck::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
         Ok(Ok(())) => keep(global, &client, &present, launch.as_mut(), &mut signals).await,
@@ -75,7 +73,6 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
         Err(code) => Ok(code),
     };
     farewell(global, "close the session", present.session.close()).await;
-    mixture_check.finish().await;
     end.map_err(|failure| with_cause(&client, failure))
 }
 

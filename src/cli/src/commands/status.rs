@@ -56,6 +56,11 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         // Where nobody is there, nobody has to be waited for.
         verdicts.push(if survey.answers().next().is_some() { leader.await.ok() } else { None });
     }
+    // The survey asks only one address of a host name, and needs a permission.
+    let mixture = verdicts
+        .iter()
+        .flatten()
+        .find_map(|it| it.clone().err().filter(|it| matches!(it, CallError::Config(_))));
     let has_shared_name = global.endpoints.iter().any(|it| has_several_hosts(it));
     if has_shared_name || verdicts.iter().any(|verdict| !matches!(verdict, Some(Ok(_)))) {
         surveys = Surveyor::new(&[], time.min(MEMBERS_TIME)).widen_each(surveys).await?;
@@ -72,7 +77,7 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
         }
     }
     if let Some(node) = &args.may_restart {
-        check_cluster(global, &surveys)?;
+        check_cluster(global, &surveys, mixture)?;
         return restart::answer(global, shards, &surveys, node);
     }
     if serving.len() > 1 {
@@ -99,7 +104,7 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     }
     let warnings = surveys.iter().filter_map(|survey| Some((survey.shard, survey.beyond_repair()?)));
     told(shards, warnings).iter().for_each(remark);
-    check_cluster(global, &surveys)?;
+    check_cluster(global, &surveys, mixture)?;
     if meant.shard.is_empty() && surveys.len() < shards as usize {
         let why =
             format!("only shard 0 of {shards} answered in time").hint("retry, or choose shards with --shard");
@@ -136,12 +141,12 @@ pub(super) async fn overviews(global: &Global, shards: Vec<ShardId>) -> Vec<(Sha
 }
 
 /// Fails if the endpoints are of the wrong cluster, or do not show their status to this client.
-fn check_cluster(global: &Global, surveys: &[Survey]) -> Result<(), Failure> {
+fn check_cluster(global: &Global, surveys: &[Survey], mixture: Option<CallError>) -> Result<(), Failure> {
     if let Some(wrong) = surveys.iter().find_map(|survey| survey.wrong_cluster(connect::meant(global))) {
         return Err(Failure::new(exit::CONFIG, wrong));
     }
-    if let Some(refusal) = surveys.iter().flat_map(Survey::refusals).next() {
-        return Err(connect::failure(refusal));
+    if let Some(error) = mixture.iter().chain(surveys.iter().flat_map(Survey::refusals)).next() {
+        return Err(connect::failure(error));
     }
     Ok(())
 }

@@ -96,6 +96,7 @@ async fn print_all(
 pub(crate) fn failure(error: &WatchError) -> Failure {
     let code = match error {
         WatchError::ClusterReset => exit::REFUSED,
+        WatchError::Config(_) => exit::CONFIG,
         WatchError::Authentication(_) => exit::NOT_ALLOWED,
         _ if error.is_not_allowed() => exit::NOT_ALLOWED,
         WatchError::Refused(Refusal::BadRequest { .. }) => exit::USAGE,

@@ -51,15 +51,8 @@ pub(crate) struct Survey {
     pub(crate) own_failure: Option<Diagnostic>,
 }
 
-/// Asks every endpoint for itself in shard 0, all at once. Whoever says nothing is given so much time.
-///
-/// # Errors
-/// With 64 for endpoints that are none, and with 77 if authentication fails with all that answer.
-pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Survey, Failure> {
-    ask_all(endpoints, within).await?.authenticated()
-}
-
-/// As [`take`], but an endpoint with which authentication fails is only one that does not answer.
+/// Asks every endpoint for itself in shard 0, all at once. Whoever says nothing is given so much time. An endpoint with
+/// which authentication fails is only one that does not answer.
 pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Survey, Failure> {
     Surveyor::new(endpoints, within).ask(ShardId(0)).await
 }
@@ -307,9 +300,11 @@ impl Survey {
         let by_id = identity.and_then(|meant| {
             self.strangers(meant, "belongs to cluster", |one| one.answer.as_ref().ok()?.cluster)
         });
-        by_id
-            .or_else(|| self.strangers(format?, "has the format ID", |one| one.cluster_id))
-            .or_else(|| self.mixture().map(Into::into))
+        by_id.or_else(|| self.strangers(format?, "has the format ID", |one| one.cluster_id)).or_else(|| {
+            let hint =
+                format!("correct the endpoints, or set {CLUSTER} to the ID of the cluster that you want");
+            Some(self.mixture()?.hint(hint))
+        })
     }
 
     fn strangers<Id: PartialEq + Display>(

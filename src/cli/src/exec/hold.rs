@@ -27,7 +27,6 @@ use super::signals::{Caught, SignalNumber, Signals};
 use super::terminal;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
-use crate::connect::mixture::MixtureCheck;
 use crate::exit::{self, Failure};
 use crate::output::row::{self, rows};
 use crate::output::{self, holder_text};
@@ -192,7 +191,6 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(opened) => opened?,
         Err(code) => return Ok(code),
     };
-    let mixture_check = MixtureCheck::start(global, client);
     let queued = LastHolder::default();
     let getting = async {
         tokio::select! {
@@ -243,7 +241,6 @@ pub(crate) async fn in_session<G: Granted>(
         }
     };
     farewell(global, "close the session", session.close()).await;
-    mixture_check.finish().await;
     end.map_err(|failure| with_cause(client, failure))
 }
 

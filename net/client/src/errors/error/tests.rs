@@ -120,6 +120,7 @@ fn calls() -> Vec<CallError> {
         CallError::Stopped,
         CallError::StillRunning { keys: vec!["k".to_owned()] },
         CallError::Authentication(rejected()),
+        CallError::Config("two clusters".into()),
         CallError::TakeOver(TakeOverError::new(TakeOverCause::Superseded, "superseded", None)),
         CallError::TakeOver(TakeOverError::new(TakeOverCause::OtherCluster, "another cluster", None)),
     ];
@@ -140,6 +141,7 @@ fn side_of_call(error: &CallError) -> bool {
         CallError::Name { .. }
         | CallError::Beyond { .. }
         | CallError::Authentication(_)
+        | CallError::Config(_)
         | CallError::Stopped => FINAL,
     }
 }
@@ -214,12 +216,16 @@ fn every_other_error_says_whether_it_is_final() {
         WatchError::ClusterReset,
         WatchError::Stopped,
         WatchError::Authentication(rejected()),
+        WatchError::Config("two clusters".into()),
         WatchError::System("no timer".to_owned()),
         WatchError::Unavailable { waited: Default::default(), last: "no answer".into() },
     ]) {
         let side = match &error {
             WatchError::Refused(refusal) => side_of_refusal(refusal),
-            WatchError::ClusterReset | WatchError::Authentication(_) | WatchError::Stopped => FINAL,
+            WatchError::ClusterReset
+            | WatchError::Authentication(_)
+            | WatchError::Config(_)
+            | WatchError::Stopped => FINAL,
             WatchError::System(_) | WatchError::Unavailable { .. } => MAYBE_LATER,
         };
         check(&error, error.is_final(), side);

@@ -30,6 +30,8 @@ pub enum WatchError {
     Stopped,
     /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates.
     Authentication(AuthenticationError),
+    /// The endpoints belong to two clusters. See [`crate::CallError::Config`].
+    Config(Diagnostic),
     /// The operating system could not provide a resource, such as a file descriptor. Contains the system's message.
     System(String),
     /// The watch has not started in time. Only a wait for the start returns this error.
@@ -46,6 +48,7 @@ explain!(WatchError {
     Self::Refused(refusal) => refusal,
     Self::Stopped => "the watch has stopped",
     Self::Authentication(error) => error.context("authentication failed"),
+    Self::Config(why) => why.context("invalid configuration"),
     Self::System(text) => format!("cannot run the watch: {text}"),
     Self::Unavailable { waited, last } =>
         last.context(format!("the watch has not started within {:.1} s", waited.as_secs_f64())),
@@ -62,7 +65,10 @@ impl WatchError {
     pub fn is_final(&self) -> bool {
         match self {
             WatchError::Refused(refusal) => refusal.is_final(),
-            WatchError::ClusterReset | WatchError::Stopped | WatchError::Authentication(_) => true,
+            WatchError::ClusterReset
+            | WatchError::Stopped
+            | WatchError::Authentication(_)
+            | WatchError::Config(_) => true,
             WatchError::System(_) | WatchError::Unavailable { .. } => false,
         }
     }

@@ -74,7 +74,7 @@ fn every_command_refuses_endpoints_of_two_clusters() {
         "lock --advisory k -- true",
         "elect e --value v -- true",
         "put p v -- true",
-        "once j --every 1h -- true",
+        "once j --slot 1 -- true",
         "set s v",
         "get s",
         "ls",
@@ -151,8 +151,14 @@ fn a_proxy_exits_when_a_second_cluster_starts_at_its_endpoints() {
     proxy.line();
     let one = Alone::start_at(first);
     until("the proxy serves the first cluster", || {
-        let end =
-            finish(program("curl").args(["-s", "--noproxy", "*", &format!("http://{http}/v1/cluster/id")]));
+        let end = finish(program("curl").args([
+            "-s",
+            "--noproxy",
+            "*",
+            "--json",
+            "{}",
+            &format!("http://{http}/v1/cluster/id"),
+        ]));
         end.stdout.contains(&one.id).then_some(())
     });
     let other = Alone::start_at(second);

@@ -228,6 +228,7 @@ async fn ask_leader(client: Client) -> Verdict {
 fn trouble(survey: &Survey, verdict: Option<Verdict>, time: Duration) -> Option<Diagnostic> {
     match verdict {
         Some(Ok(trouble)) => trouble.map(|trouble| trouble.text),
+        Some(Err(CallError::Config(_))) => Some("its endpoints belong to different clusters".into()),
         unanswered => survey.trouble().or_else(|| {
             let leader = survey.newest().and_then(|status| status.leader);
             let leader = leader.map_or(String::new(), |node| format!(", node {node},"));

@@ -4,17 +4,27 @@
 groups:
   - name: palisade
     rules:
+      # If a target has its own label `node`, Prometheus renames Palisade's label to `exported_node`, and a problem of
+      # the whole cluster gets only the target's label. Here `node` is again the node's number, or empty.
+      - record: palisade:reported_problem
+        expr: >-
+          max by (job, instance, core, severity, reason, node, peer) (label_replace(
+          palisade_problem{exported_node!=""} or palisade_problem{node!~"[0-9]*"}
+          or (palisade_problem and on (job, instance, node) up), "node", "$1", "exported_node", "(.*)")
+          or (palisade_problem{exported_node="", node=~"[0-9]*"} unless on (job, instance, node) up))
+
       # The cluster's list of problems. A node that is cut off has lost all its links, which says nothing about the
       # other nodes. So that node's view of the others is left out, and so are the links of an unreachable node.
       - record: palisade:problem
         expr: >-
-          max by (job, severity, reason, node, peer) (palisade_problem
-          unless (palisade_problem{reason=~"link|unreachable|elections"}
+          max by (job, severity, reason, node, peer) (palisade:reported_problem
+          unless (palisade:reported_problem{reason=~"link|unreachable|elections"}
           and on (job, instance, core) palisade_sees_cluster == 0)
-          unless (palisade_problem{reason="link"}
-          and on (job, instance, core, node) palisade_problem{reason="unreachable"})
+          unless (palisade:reported_problem{reason="link"}
+          and on (job, instance, core, node) palisade:reported_problem{reason="unreachable"})
           unless on (job, instance, core, peer)
-          label_replace(palisade_problem{reason="unreachable", node!="", peer=""}, "peer", "$1", "node", "(.*)"))
+          label_replace(palisade:reported_problem{reason="unreachable", node!="", peer=""},
+          "peer", "$1", "node", "(.*)"))
 
       # The leader's count, or else the count of the node that hears the most voters.
       - record: palisade:voters_missing
@@ -275,8 +285,12 @@ groups:
           summary: "The cluster state has reached {{ $value | humanizePercentage }} of its size limit."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
+      # A target may have its own labels `account` and `kind`.
       - alert: PalisadeQuotaNearlyUsed
-        expr: max by (job, kind, account, quota) (palisade_account_used / (palisade_account_quota > 0)) > 0.8
+        expr: >-
+          max by (job, kind, account, quota) (label_replace(label_replace(
+          palisade_account_used / (palisade_account_quota > 0),
+          "account", "$1", "exported_account", "(.+)"), "kind", "$1", "exported_kind", "(.+)")) > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -333,8 +347,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary:
-            "Certificate {{ $labels.name }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          summary: >-
+            Certificate {{ or $labels.exported_name $labels.name }} on {{ $labels.instance }} expires in
+            {{ $value | humanizeDuration }}.
           runbook: docs/on-call.md#a-certificate-ends-or-is-refused
 
       - alert: PalisadeCredentialsRefused

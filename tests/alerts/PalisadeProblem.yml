@@ -203,3 +203,22 @@ tests:
         values: 0x9 1x12 0x18
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[10m])', eval_time: 10m, exp_samples: []}
+  - name: blames only the dead node if each target has its own label `node`
+    interval: 15s
+    input_series:
+      - series: 'palisade_problem{job="palisade", instance="n1", node="m1", core="0", severity="degraded", reason="unreachable", exported_node="3"}'
+        values: 1x40
+      - series: 'palisade_problem{job="palisade", instance="n1", node="m1", core="0", severity="degraded", reason="link", exported_node="1", peer="3"}'
+        values: 1x40
+      - series: 'palisade_problem{job="palisade", instance="n2", node="m2", core="0", severity="degraded", reason="unreachable", exported_node="3"}'
+        values: 1x40
+      - series: 'palisade_problem{job="palisade", instance="n2", node="m2", core="0", severity="degraded", reason="link", exported_node="2", peer="3"}'
+        values: 1x40
+    alert_rule_test:
+      - alertname: PalisadeProblem
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: palisade, reason: unreachable, node: "3", severity: warning}
+            exp_annotations:
+              summary: "Node 3 has a problem (unreachable). Run `palisade status` for details."
+              runbook: docs/on-call.md#problems

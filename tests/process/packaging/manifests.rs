@@ -96,6 +96,7 @@ fn the_manifests_name_the_image_of_this_version() {
 /// Stands in for `kubectl`. The file of a pod holds its revision, and for how many more looks it is not ready.
 const PODS: &str = r#"#!/bin/sh
 pod=${4#pod/}
+[ ! -e fails ] || case $* in *$(cat fails)*) echo Unreachable >&2; exit 1 ;; esac
 case $3$* in
   delete*) grep -qv ' 0$' /dev/null $(ls palisade-? | grep -v $pod) && [ "$(cut -d ' ' -f 2 $pod)" = 0 ] && echo "too early" >> deleted
     echo $pod >> deleted; echo new 1 > $pod ;;
@@ -117,7 +118,8 @@ read status rest < answers; echo ${rest:-$status} > answers
 echo "answer $status to $* $PALISADE_CERTIFICATE"; exit $status
 "#;
 
-/// Runs the shell commands of `setup`, and then `roll`. Returns the output of `roll`, and the pods that it deleted.
+/// Runs the shell commands of `setup`, and then `roll`. Returns the output of `roll`, and the pods that it deleted,
+/// followed by `failed` if it failed.
 fn roll(pods: &str, setup: &str, option: &str) -> (String, String) {
     let dir = tempfile::tempdir().expect("a directory");
     for (n, pod) in pods.split(',').enumerate() {
@@ -125,7 +127,8 @@ fn roll(pods: &str, setup: &str, option: &str) -> (String, String) {
             .expect("a file for the script");
     }
     let script = r#"echo "$1" > kubectl; echo "$2" > palisade; echo > sleep; chmod +x kubectl palisade sleep
-        echo 0 > answers; eval "$3"; PATH=$PWD:$PATH "$0/kubernetes/roll" $4 > said 2>&1; xargs < deleted"#;
+        echo 0 > answers; : > deleted; eval "$3"
+        PATH=$PWD:$PATH "$0/kubernetes/roll" $4 > said 2>&1 || echo failed >> deleted; xargs < deleted"#;
     let args = ["-ec", script, PACKAGING, PODS, ADVISER, setup, option];
     let deleted = output_of(Command::new("sh").args(args).current_dir(&dir));
     (
@@ -135,7 +138,7 @@ fn roll(pods: &str, setup: &str, option: &str) -> (String, String) {
 }
 
 #[test]
-fn a_rollout_waits_for_a_safe_restart_and_warns_if_it_goes_on_without_proof() {
+fn a_rollout_waits_for_a_safe_restart_and_warns_where_the_check_does_not_apply() {
     let (ready, broken) = ("old 0,new 0,new 0", "old 99,new 0,new 0");
     let tls = "export PALISADE_TLS=require PALISADE_TLS_CERTIFICATE=node.crt";
     for (pods, setup, words, warns) in [
@@ -143,19 +146,33 @@ fn a_rollout_waits_for_a_safe_restart_and_warns_if_it_goes_on_without_proof() {
         (ready, "echo 69 69 77 69 69 77 0 > answers", "waiting to restart palisade-0: answer 69", false),
         (ready, "echo 64 1 64 0 > answers", "waiting to restart palisade-0: answer 1", false),
         (ready, tls, "node.crt", false),
-        (ready, "echo 77 > answers", "answer 77", true),
-        (ready, "touch forbidden", "Forbidden", true),
-        (ready, "export ROLL_CHECK=no", "ROLL_CHECK", true),
+        (ready, "touch forbidden; export ROLL_CHECK=no", "ROLL_CHECK", true),
         ("old 0", "echo 1 > answers", "fewer than three", true),
         ("old 0,new 0", "echo 1 > answers", "fewer than three", true),
         (broken, "echo 1 1 1 1 1 1 1 0 > answers; touch palisade-0.blocks", "answer 0", false),
         (broken, "echo 1 0 > answers", "answer 0", false),
-        (broken, "echo 1 > answers", "the change may fix it", true),
         (broken, "echo 1 > answers; touch palisade-0.crashed", "all pods are ready", false),
     ] {
         let (said, deleted) = roll(pods, setup, "");
         assert!(said.contains(words) && said.contains("warning: ") == warns, "{setup}: {said}");
         assert_eq!(deleted, "palisade-0", "{setup}");
+    }
+}
+
+#[test]
+fn a_rollout_that_gets_no_answer_or_no_consent_fails_and_restarts_nothing() {
+    let (ready, broken) = ("old 0,new 0,new 0", "old 99,new 0,new 0");
+    for (pods, setup, words) in [
+        (ready, "echo 77 > answers", "answer 77"),
+        (ready, "touch forbidden", "Forbidden"),
+        (broken, "touch forbidden", "ROLL_CHECK=no"),
+        (broken, "echo 1 > answers", "ROLL_CHECK=no"),
+        (ready, "echo SUSPENDED > fails", "Unreachable"),
+        (ready, "echo eneration > fails", "Unreachable"),
+        (ready, "echo revision-hash > fails", "Unreachable"),
+    ] {
+        let (said, deleted) = roll(pods, setup, "");
+        assert!(said.contains(words) && deleted == "failed", "{setup}: {deleted}: {said}");
     }
 }
 

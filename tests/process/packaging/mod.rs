@@ -3,3 +3,4 @@
 mod deploy;
 mod image;
 mod manifests;
+mod postinst;

@@ -11,7 +11,6 @@ x-node: &node
     PALISADE_LISTEN: "0.0.0.0:7400"
     PALISADE_HTTP: "0.0.0.0:7700"
     PALISADE_INSECURE: "yes"
-    PALISADE_ADMIN_PORT_VALUES: "no"
     PALISADE_REPLACE: "yes"
     # For commands that are run with `docker compose exec`.
     PALISADE_ENDPOINTS: "palisade-1:7400,palisade-2:7400,palisade-3:7400"

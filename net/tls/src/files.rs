@@ -77,7 +77,8 @@ pub enum Problem {
 }
 
 explain!(Problem {
-    Self::Unreadable(error) => error.context("cannot read the file").hint("check the path and the file's owner"),
+    Self::Unreadable(error) =>
+        error.context("cannot read the file").hint("check the path and the file's owner, which `chown` changes"),
     Self::NoFile => "not a regular file or a non-empty pipe".hint("check the path"),
     Self::TooLong => format!("the file is larger than {FILE_BYTES_MAX} bytes").hint("check the path"),
     Self::Exposed { mode, owner } =>

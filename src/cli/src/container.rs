@@ -34,7 +34,6 @@ pub(crate) fn advised(error: &DirectoryError) -> Diagnostic {
             "to start a cluster for development, add `dev --expose` after the image's name. To start a node \
              of a real cluster, set PALISADE_CLUSTER_NAME and PALISADE_PEERS",
         ),
-        DirectoryError::Forbidden { .. } => error.hint_instead(of_owner),
         DirectoryError::Io { error: cause, .. } => match cause.kind() {
             ErrorKind::PermissionDenied => error.hint_instead(of_owner),
             ErrorKind::ReadOnlyFilesystem => {

@@ -31,6 +31,12 @@ pub(crate) const NO_COMMAND: u8 = 127;
 /// Added to the number of the signal that ended the command.
 pub(crate) const SIGNAL_BASE: u8 = 128;
 
+/// The status of a proxy or gate that cannot listen. An address may come late at boot, so that is no reason for a
+/// supervisor to give up.
+pub(crate) fn of_listening(error: &std::io::Error) -> u8 {
+    if error.kind() == std::io::ErrorKind::AddrNotAvailable { OS } else { CONFIG }
+}
+
 /// Why a verb failed: the exit code, and what to say on stderr.
 #[derive(Debug)]
 pub(crate) struct Failure {

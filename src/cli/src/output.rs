@@ -86,7 +86,7 @@ pub(crate) fn print_bytes(global: &Global, row: impl Serialize, bytes: &[u8]) ->
     write(json.as_ref().map_or(bytes, String::as_bytes))
 }
 
-/// Prints bytes as they are, also with `--json`.
+/// Prints bytes, also with `--json`.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
     Stdout.write_all(bytes).map_err(|e| write_failure(&e))
 }
@@ -101,7 +101,7 @@ pub(crate) fn say_if_none(global: &Global, is_empty: bool, why: impl Explain) {
     }
 }
 
-fn write_failure(e: &io::Error) -> Failure {
+pub(crate) fn write_failure(e: &io::Error) -> Failure {
     match e.kind() {
         io::ErrorKind::BrokenPipe => Failure::silent(exit::of_signal(libc::SIGPIPE)),
         _ => Failure::new(exit::OS, format!("cannot write to stdout: {e}")),

@@ -74,7 +74,7 @@ pub enum ConfigError {
 }
 
 explain!(ConfigError {
-    Self::Read { file, error } => format!("cannot read {}: {error}", file.display()),
+    Self::Read { file, error } => crate::owner::diagnostic(error).context(format!("cannot read {}", file.display())),
     Self::Syntax { file, message } => message.context(file.display()),
     Self::UnknownKey { file, key } => format!("{}: unknown key `{key}`", file.display()).hint(suggestion(key)),
     Self::Value { file, key, why } => format!("{}: `{key}` ", file.display()).append(why),

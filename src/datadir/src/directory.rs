@@ -5,17 +5,19 @@ use std::cell::RefCell;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use palisade_shard::StateError;
 use palisade_types::shards::all_shards;
-use palisade_types::{ClusterVersion, Diagnostic, Mutants, SHARDS_MAX, StartNonce, explain};
+use palisade_types::{ClusterVersion, Mutants, SHARDS_MAX, StartNonce, explain};
 use palisade_wal::{
     BOOT_FILE, Boot, BootRecord, BootWrites, IDENTITY_FILE, Identity, IdentityRead, PAGE, RecoverError,
     Slots, Source, SourceError, begin_start, identity_file_of, read_boot, read_identity, shard_dir,
 };
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
+
+use crate::owner;
 
 /// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
 pub const LOCK_FILE: &str = "LOCK";
@@ -62,16 +64,6 @@ pub enum DirectoryError {
     HeldBack { dir: PathBuf, version: ClusterVersion, supports: ClusterVersion },
     /// The state in its snapshot cannot be used.
     State { dir: PathBuf, error: StateError },
-    /// It is another user's.
-    Forbidden {
-        /// The directory.
-        dir: PathBuf,
-        /// What in it could not be opened.
-        path: PathBuf,
-        owner: u32,
-        /// Who has tried.
-        user: u32,
-    },
     /// The system refused.
     Io {
         /// The file or directory.
@@ -105,30 +97,30 @@ explain!(DirectoryError {
          `hold_version` is {supports}", dir.display())
         .hint("remove `hold_version`, which is only for the upgrade of an existing cluster"),
     Self::State { dir, error } => error.context(dir.display()),
-    Self::Forbidden { dir, path, owner, user } =>
-        format!("cannot open {}: permission denied (it belongs to user {owner}, but this process runs as user \
-         {user})", path.display())
-        .hint(format!("run the command as the owner, or change the owner with chown -R {user} '{}'", dir.display())),
-    Self::Io { path, op, error } => error.get_ref().and_then(|it| it.downcast_ref().cloned())
-        .unwrap_or_else(|| Diagnostic::from(error.to_string()))
-        .context(format!("cannot {op} {}", path.display())),
+    Self::Io { path, op, error } => owner::diagnostic(error).context(format!("cannot {op} {}", path.display())),
 });
 
 /// Makes an error of a failed call on a path.
 pub fn failed<'a>(path: &'a Path, op: &'static str) -> impl FnOnce(io::Error) -> DirectoryError + 'a {
-    move |error| DirectoryError::Io { path: path.to_owned(), op, error }
+    move |error| DirectoryError::Io { path: path.to_owned(), op, error: explained(error, path) }
 }
 
-/// The same for a directory or the first file opened in it, where the cause is often that somebody else has made it.
-fn not_opened<'a>(dir: &'a Path, path: &'a Path) -> impl FnOnce(io::Error) -> DirectoryError + 'a {
-    move |error| {
-        let user = rustix::process::geteuid().as_raw();
-        let owner = path.metadata().map_or(user, |there| there.uid());
-        if error.kind() == ErrorKind::PermissionDenied && owner != user {
-            return DirectoryError::Forbidden { dir: dir.to_owned(), path: path.to_owned(), owner, user };
-        }
-        failed(path, "open")(error)
+/// The same for a path in a directory that is known to be meant for a node.
+fn failed_in<'a>(
+    dir: &'a Path,
+    path: &'a Path,
+    op: &'static str,
+) -> impl FnOnce(io::Error) -> DirectoryError + 'a {
+    move |error| DirectoryError::Io {
+        path: path.to_owned(),
+        op,
+        error: owner::explained(error, path, Some(dir)),
     }
+}
+
+/// Explains a "Permission denied" for a path that may be in a node's directory.
+pub fn explained(error: io::Error, path: &Path) -> io::Error {
+    owner::explained(error, path, path.ancestors().find(|dir| dir.join(IDENTITY_FILE).exists()))
 }
 
 /// Exclusive use of a directory, until dropped or the process ends.
@@ -165,13 +157,20 @@ pub fn lock(dir: &Path) -> Result<DirectoryLock, DirectoryError> {
         Ok(file) => file,
         // A disk that has failed is often mounted so, and it can still be read.
         Err(e) if e.kind() == ErrorKind::ReadOnlyFilesystem => {
-            File::open(&path).map_err(not_opened(dir, &path))?
+            File::open(&path).map_err(failed_in(dir, &path, "open"))?
         }
         Err(e) if e.kind() == ErrorKind::NotFound => {
             explain_missing(dir)?;
-            open_lock(&path)?
+            let file =
+                lock_options().create_new(true).open(&path).map_err(failed_in(dir, &path, "create"))?;
+            // An offline backup stays root, because its output is root's. Other users cannot give a file away.
+            let _ = dir
+                .join(IDENTITY_FILE)
+                .metadata()
+                .and_then(|it| fchown(&file, Some(it.uid()), Some(it.gid())));
+            file
         }
-        Err(e) => return Err(not_opened(dir, &path)(e)),
+        Err(e) => return Err(failed_in(dir, &path, "open")(e)),
     };
     take(dir, &path, &file)?;
     Ok(DirectoryLock { dir: whole, file })
@@ -184,14 +183,14 @@ pub fn lock(dir: &Path) -> Result<DirectoryLock, DirectoryError> {
 pub(crate) fn lock_new(dir: &Path) -> Result<DirectoryLock, DirectoryError> {
     let whole = lock_whole(dir)?;
     let path = dir.join(LOCK_FILE);
-    let file = open_lock(&path)?;
+    let file = lock_options().create(true).open(&path).map_err(failed_in(dir, &path, "create"))?;
     take(dir, &path, &file)?;
     Ok(DirectoryLock { dir: whole, file })
 }
 
 /// Locks the directory itself. The descriptor is closed in whatever this process starts.
 fn lock_whole(dir: &Path) -> Result<File, DirectoryError> {
-    let file = File::open(dir).map_err(not_opened(dir, dir))?;
+    let file = File::open(dir).map_err(failed_in(dir, dir, "open"))?;
     take(dir, dir, &file)?;
     if !is_named(&file, dir).map_err(failed(dir, "stat"))? {
         // Another directory was put in its place meanwhile.
@@ -206,10 +205,10 @@ pub fn is_named(file: &File, path: &Path) -> io::Result<bool> {
     Ok((opened.dev(), opened.ino()) == (named.dev(), named.ino()))
 }
 
-fn open_lock(path: &Path) -> Result<File, DirectoryError> {
+fn lock_options() -> OpenOptions {
     let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false).mode(PRIVATE);
-    options.open(path).map_err(failed(path, "create"))
+    options.read(true).write(true).mode(PRIVATE);
+    options
 }
 
 fn take(dir: &Path, path: &Path, file: &File) -> Result<(), DirectoryError> {
@@ -241,7 +240,7 @@ fn explain_missing(dir: &Path) -> Result<(), DirectoryError> {
 
 /// The names in a directory, in order.
 pub(crate) fn entries(dir: &Path) -> Result<Vec<String>, DirectoryError> {
-    let list = std::fs::read_dir(dir).map_err(failed(dir, "read the directory"))?;
+    let list = std::fs::read_dir(dir).map_err(failed_in(dir, dir, "read the directory"))?;
     let mut names = Vec::new();
     for entry in list {
         let entry = entry.map_err(failed(dir, "read the directory"))?;
@@ -405,7 +404,7 @@ pub(crate) fn create_dir_private(dir: &Path) -> Result<(), DirectoryError> {
             created => created,
         }
     };
-    create().map_err(failed(dir, "create the directory"))
+    create().map_err(failed_in(dir, dir, "create the directory"))
 }
 
 /// Makes the entries of a directory durable.
@@ -457,7 +456,8 @@ impl DirectorySource<'_> {
 
 impl DirectorySource<'_> {
     fn open(&self, file: &str) -> Result<File, SourceError> {
-        let handle = File::open(self.dir.join(file)).map_err(Self::explain(file))?;
+        let path = self.dir.join(file);
+        let handle = File::open(&path).map_err(|e| Self::explain(file)(explained(e, &path)))?;
         handle.sync_all().map_err(Self::explain(file))?;
         // Without O_DIRECT, a sync that failed in the last process leaves pages that look written and are not. A file
         // system that refuses this advice has no pages to drop.

@@ -3,7 +3,7 @@
 //! [`format`] and [`join`] make one, [`config`] reads its settings, [`directory`] locks it and reads its identity,
 //! [`shards`] finds the shards in it, [`volume`] tells whether it has taken part in a cluster, and [`inspect`] looks at
 //! its log. [`swap`] replaces its contents, and [`rescue`] overrides two safety checks.
-//! The command line shares [`duration`] and [`spelling`] with the settings.
+//! The command line shares [`duration`] and [`spelling`] with the settings. [`owner`] decides whose the files are.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -16,6 +16,7 @@ pub mod first;
 pub mod format;
 pub mod inspect;
 pub mod join;
+pub mod owner;
 pub mod passed;
 pub mod refused;
 pub mod rejoin;

@@ -8,5 +8,6 @@
 pub mod build;
 pub mod bulk;
 pub mod clock;
+mod inert;
 pub mod stdio;
 pub mod sys;

@@ -2,9 +2,11 @@
 //! pipe full, and neither may stop this process or end it. So a thread of its own writes, and whoever has something
 //! to say hands it over and goes on. What nobody takes is lost, and the next line that gets through is led by one that
 //! says how many were. What is printed on stdout waits for its reader: [`Stdout`].
+//!
+//! Any text may hold stored data, so a terminal gets no raw control characters on either stream.
 
 use std::collections::VecDeque;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,6 +16,8 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use rustix::time::Timespec;
+
+use crate::inert::inert;
 
 /// The most bytes that wait for their reader.
 const WAITING_MAX: usize = 1 << 20;
@@ -178,7 +182,15 @@ fn missing(lines: u64) -> String {
 }
 
 fn write_all(bytes: &[u8]) -> io::Result<()> {
-    Unlocked(io::stderr()).write_all(bytes)
+    show(io::stderr(), bytes)
+}
+
+/// Only a pipe or a file gets the exact bytes.
+fn show(out: impl AsFd, bytes: &[u8]) -> io::Result<()> {
+    match out.as_fd().is_terminal() {
+        true => Unlocked(out).write_all(inert(bytes).as_bytes()),
+        false => Unlocked(out).write_all(bytes),
+    }
 }
 
 fn write_if_taken(bytes: &[u8]) -> io::Result<()> {
@@ -251,9 +263,16 @@ pub fn end_of_stdin() {
 #[derive(Clone, Copy, Debug)]
 pub struct Stdout;
 
+impl Stdout {
+    /// Prints the program's own text with its colours. The text must not hold stored data.
+    pub fn write_styled(text: &str) -> io::Result<()> {
+        Unlocked(io::stdout()).write_all(text.as_bytes())
+    }
+}
+
 impl Write for Stdout {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Unlocked(io::stdout()).write(bytes)
+        show(io::stdout(), bytes).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -103,7 +103,6 @@ impl ServeError {
             // A file that cannot be read may be as it should be.
             ServeError::Directory(
                 DirectoryError::Io { .. }
-                | DirectoryError::Forbidden { .. }
                 | DirectoryError::Recover { error: RecoverError::Source(SourceError::Io { .. }), .. },
             ) => 71,
             ServeError::Directory(_)

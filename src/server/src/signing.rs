@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use palisade_datadir::owner;
 use palisade_fence::{KeyError, Signer, SigningKey};
 use palisade_tls::{OPEN_SECRETS, is_left_open};
 use palisade_types::{ClusterIdentity, Fence, Reply, explain};
@@ -33,7 +34,7 @@ pub enum SigningKeyError {
 
 explain!(SigningKeyError {
     Self::Read { file, error } =>
-        format!("cannot read the `fence_signing_key` file {}: {error}", file.display()),
+        owner::diagnostic(error).context(format!("cannot read the `fence_signing_key` file {}", file.display())),
     Self::NoFile { file } => "`fence_signing_key` must be a regular file".context(file.display()),
     Self::Exposed { file, mode, owner } =>
         format!("other users can access the `fence_signing_key` file, which has mode {mode:04o} and \
@@ -50,7 +51,10 @@ explain!(SigningKeyError {
 /// See [`SigningKeyError`].
 pub(crate) fn read_key(dir: &Path, path: &Path) -> Result<SigningKey, SigningKeyError> {
     let file = dir.join(path);
-    let unreadable = |error| SigningKeyError::Read { file: file.clone(), error };
+    let unreadable = |error| SigningKeyError::Read {
+        file: file.clone(),
+        error: owner::explained(error, &file, Some(&file)),
+    };
     // Opening a pipe would wait for its other end.
     if !std::fs::metadata(&file).map_err(unreadable)?.is_file() {
         return Err(SigningKeyError::NoFile { file });

@@ -477,4 +477,5 @@ fn the_shipped_unit_starts_a_node_again_that_this_repairs_and_no_other_that_gave
     let prevented: Vec<i32> = prevented.unwrap().split(' ').map(|status| status.parse().unwrap()).collect();
     assert_eq!(prevented, [crate::exit::EXIT_FATAL, crate::exit::EXIT_OUTDATED]);
     assert!(!prevented.contains(&crate::exit::EXIT_REPAIR) && unit.contains("\nRestart=on-failure\n"));
+    assert!(unit.contains("\nStartLimitIntervalSec=0\n"), "an address may come at any time");
 }

@@ -8,6 +8,7 @@ mod guides;
 mod habits;
 mod help;
 mod hints;
+mod inert;
 mod one_name;
 pub(crate) mod readme;
 mod tour;

@@ -97,10 +97,10 @@ fn every_port_follows_rfc_9112_and_outlives_more_idle_connections_than_it_has_ro
 }
 
 #[test]
-fn a_setting_keeps_values_and_notes_off_the_administration_port() {
+fn the_administration_port_shows_values_and_notes_only_with_a_setting() {
     let _one = one_cluster();
     let mut cluster = Cluster::format_steady(HTTP);
-    cluster.prints("sed -i '1i admin_port_values = false' node-1/palisade.toml");
+    cluster.prints("sed -i '1i admin_port_values = true' node-2/palisade.toml");
     cluster.start_all();
     cluster.prints("palisade lock --advisory noted -- palisade note set hidden");
     let _holders = ["put put hidden", "elect elected --value hidden"]

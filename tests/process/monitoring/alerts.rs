@@ -189,7 +189,7 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
     prometheus.until_fired("JobFailed", r#"key="nightly""#);
 
     damage_first_batch(&cluster, first);
-    cluster.prints(&format!("sed -i '1i admin_port_values = false' node-{first}/palisade.toml"));
+    cluster.prints(&format!("sed -i '1i admin_port_values = true' node-{first}/palisade.toml"));
     cluster.start_node(first);
     prometheus.until_fired("SettingsDiffer", "");
     prometheus.until_fired("DiskDamaged", &format!(r#"instance="127.0.0.1:{}""#, cluster.port(first) + 100));
@@ -217,6 +217,42 @@ fn the_dashboard_says_that_no_lock_can_be_acquired_when_all_nodes_are_down() {
     }] });
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&file, case.to_string()).expect("a file");
+    let end = finish(program("promtool").args(["test", "rules"]).arg(file.path()));
+    assert_eq!(end.code, Some(0), "{}{}", end.stdout, end.stderr);
+}
+
+#[test]
+fn the_dashboard_names_the_same_node_whatever_labels_the_target_has() {
+    if !is_installed("promtool") {
+        return;
+    }
+    let dashboard: Value = serde_json::from_str(&read("dashboard.json")).expect("JSON");
+    let panels = dashboard["panels"].as_array().expect("panels");
+    let table = panels.iter().find(|panel| panel["title"] == "Current problems").expect("a panel");
+    let case = |(target, named): (&str, &str)| {
+        let series = [
+            format!("up{{job='$cluster', {target}}}"),
+            format!("palisade_problem{{job='$cluster', reason='limit', {target}}}"),
+            format!("palisade_problem{{job='$cluster', reason='unreachable', {named}}}"),
+        ];
+        let rows = ["{reason='limit'}", "{reason='unreachable', node='3'}"];
+        serde_json::json!({
+            "interval": "1m",
+            "input_series": series.map(|series| serde_json::json!({ "series": series, "values": "1" })),
+            "promql_expr_test": [{
+                "expr": table["targets"][0]["expr"],
+                "exp_samples": rows.map(|labels| serde_json::json!({ "labels": labels, "value": 1 })),
+            }],
+        })
+    };
+    let labels = [
+        ("", "node='3'"),
+        ("node='m1'", "node='m1', exported_node='3'"),
+        ("node='1'", "node='1', exported_node='3'"),
+        ("node='m1'", "node='3'"),
+    ];
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, serde_json::json!({ "tests": labels.map(case) }).to_string()).expect("a file");
     let end = finish(program("promtool").args(["test", "rules"]).arg(file.path()));
     assert_eq!(end.code, Some(0), "{}{}", end.stdout, end.stderr);
 }

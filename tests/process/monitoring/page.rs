@@ -1,8 +1,10 @@
 //! The live page in a browser, at the administration port and at a proxy.
 
+use palisade_types::ClusterVersion;
 use rustix::process::Signal;
 use serde_json::json;
 
+use crate::support::asking::{all_at, run};
 use crate::support::browser::{Browser, section};
 use crate::support::night::{
     followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter,
@@ -19,7 +21,8 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
         return;
     }
     let _half = half_the_host();
-    let mut cluster = newest_cluster();
+    let mut cluster = Cluster::start_with("admin_port_values = true");
+    run(all_at(&cluster, ClusterVersion::NEWEST));
     let [shown, dying] = followers(&cluster);
     let first = holder(&cluster, "first", "k");
     let _second = waiter(&cluster, "second", "k");

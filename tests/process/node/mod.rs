@@ -2,4 +2,5 @@
 
 pub(crate) mod cores;
 mod hosts;
+mod owners;
 mod service;

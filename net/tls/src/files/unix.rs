@@ -32,7 +32,8 @@ pub fn is_left_open(secret: &File) -> io::Result<bool> {
 pub(super) fn read(file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, Problem> {
     // Opening a pipe would otherwise wait for its other end.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
-    let open = File::from(rustix::fs::open(file, flags, Mode::empty()).map_err(unreadable)?);
+    let open =
+        File::from(rustix::fs::open(file, flags, Mode::empty()).map_err(|e| not_opened(file, e.into()))?);
     let there = open.metadata().map_err(unreadable)?;
     if there.file_type().is_fifo() {
         return read_pipe(open, (there.dev(), there.ino()));
@@ -44,6 +45,18 @@ pub(super) fn read(file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, Problem> {
         return Err(Problem::Exposed { mode: there.mode() & 0o7777, owner: there.uid() });
     }
     read_all(open)
+}
+
+/// The usual cause of a "Permission denied" is that root has copied the file, or its directory, into place.
+fn not_opened(file: &Path, error: io::Error) -> Problem {
+    let seen = file.ancestors().find_map(|path| Some((path.display(), path.metadata().ok()?.uid())));
+    match seen.filter(|_| error.kind() == io::ErrorKind::PermissionDenied) {
+        Some((path, owner)) => Problem::Unreadable(format!(
+            "{error}; {path} belongs to user {owner}, and this process runs as user {}",
+            rustix::process::geteuid().as_raw()
+        )),
+        None => unreadable(error),
+    }
 }
 
 /// A pipe can be read only once, so it keeps what it has given.

@@ -149,7 +149,11 @@ impl<'a> Draft<'a> {
             Target::Stdout => (Out::Stdout(Stdout), None),
             Target::Stream { path, append } => {
                 let open = OpenOptions::new().write(true).append(*append).open(path);
-                (Out::File(open.map_err(failed(path, "open"))?), None)
+                let file = open.map_err(failed(path, "open"))?;
+                if file.is_terminal() {
+                    return Err(TakeError::Terminal);
+                }
+                (Out::File(file), None)
             }
             Target::File(path) => {
                 let beside = beside(path);

@@ -139,8 +139,7 @@ fn failure(error: &TakeError) -> Failure {
         TakeError::Outrun(_) | TakeError::CutShort => exit::UNAVAILABLE,
         TakeError::Terminal | TakeError::Shards(_) => exit::USAGE,
         TakeError::Exists(_) | TakeError::Busy(_) | TakeError::Empty(_) => exit::REFUSED,
-        TakeError::Unverified { .. }
-        | TakeError::Directory(DirectoryError::Io { .. } | DirectoryError::Forbidden { .. }) => exit::OS,
+        TakeError::Unverified { .. } | TakeError::Directory(DirectoryError::Io { .. }) => exit::OS,
         TakeError::Directory(_) => exit::CONFIG,
     };
     Failure::new(code, error)

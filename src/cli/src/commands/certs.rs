@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use palisade_datadir::directory::failed;
 use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, IssueError, Subject, Validity, create_token};
 use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Certificate, KEY_FILE, token_name, unix_now};
 use palisade_types::{Explain, NodeId};
 
 use crate::args::Global;
+use crate::commands::node::act_for;
 use crate::connect::credentials::{absolute, assignment, quoted};
 use crate::exit::{self, Failure};
 use crate::output::row::{self, Brief};
@@ -105,6 +107,7 @@ impl From<IssueError> for Failure {
             IssueError::Name(..) => exit::USAGE,
             IssueError::Exists(_) => exit::REFUSED,
             IssueError::Read(_) => exit::CONFIG,
+            IssueError::Write(path, cause) => return Failure::new(exit::OS, failed(&path, "write")(cause)),
             _ => exit::OS,
         };
         Failure::new(code, error)
@@ -186,6 +189,10 @@ impl Order {
             return Err(unfit("the CA has expired"));
         }
         let is_renewal = self.out.join(CERTIFICATE_FILE).exists();
+        // A renewed file keeps its own owner.
+        if !is_renewal {
+            act_for(&self.out)?;
+        }
         let certificate = authority.issue(subject, validity, &self.out)?;
         if certificate.not_after() < validity.not_after {
             remark(
@@ -212,6 +219,7 @@ fn token(global: &Global, name: &str, file: &Path) -> Result<(), Failure> {
     let known_as = token_name(name).ok_or_else(|| {
         Failure::usage(format!("invalid token name {name:?}").hint("use a single word without #"))
     })?;
+    act_for(file)?;
     let line = format!("{name} {}", create_token(file)?.hash());
     let file = file.display().to_string();
     let next = format!(

@@ -7,12 +7,17 @@ use std::time::Duration;
 
 use clap::Args;
 use palisade_client::ClusterId;
+use palisade_datadir::owner;
 use palisade_fence::{ClusterIdentity, Epoch, Key, Ledger, NotLowered, RedbLedger};
 use palisade_gate::{Config, Gate, GateError, Route, Signatures, Tls, Upstream};
+use palisade_os::stdio::Stdout;
 use palisade_types::{Diagnostic, Explain};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 use tokio::net::TcpListener;
 
 use crate::args::{Global, duration};
+use crate::commands::node::act_for;
 use crate::connect::credentials::{absolute, quoted};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
@@ -212,6 +217,7 @@ impl GateArgs {
 
 /// Serves until SIGTERM or SIGINT, then finishes what is under way.
 pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> {
+    act_for(&args.dir.join(LEDGER))?;
     if let (Some(key), Some(to)) = (&args.lower_floor, args.to) {
         let key = Key::new(key).map_err(|e| Failure::usage(format!("--lower-floor: {e}")))?;
         return lower_floor(&args.dir, &key, Epoch(to));
@@ -329,7 +335,21 @@ fn existing_ledger(dir: &Path) -> Result<PathBuf, Failure> {
         ));
         return Err(Failure::new(exit::CONFIG, why));
     }
+    check_writable(dir, &dir.join(LEDGER))?;
     Ok(dir.join(LEDGER))
+}
+
+/// The database's own error names neither the owner nor the remedy.
+fn check_writable(dir: &Path, path: &Path) -> Result<(), Failure> {
+    match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
+        Err(denied @ Errno::ACCESS) => Err(unusable(dir, path, "write to", denied.into())),
+        _ => Ok(()),
+    }
+}
+
+fn unusable(dir: &Path, path: &Path, op: &str, error: std::io::Error) -> Failure {
+    let why = owner::diagnostic(&owner::explained(error, path, Some(dir)));
+    Failure::new(exit::CONFIG, why.context(format!("cannot {op} {}", path.display())))
 }
 
 fn open_ledger(path: &Path) -> Result<RedbLedger, Failure> {
@@ -337,9 +357,8 @@ fn open_ledger(path: &Path) -> Result<RedbLedger, Failure> {
 }
 
 fn new_ledger(dir: &Path) -> Result<u8, Failure> {
-    std::fs::create_dir_all(dir).map_err(|e| {
-        Failure::new(exit::CONFIG, format!("cannot create the directory {}: {e}", dir.display()))
-    })?;
+    std::fs::create_dir_all(dir).map_err(|e| unusable(dir, dir, "create the directory", e))?;
+    check_writable(dir, dir)?;
     if !has_no_ledger(dir) {
         let why =
             format!("{} already has a ledger", dir.display()).hint("start the gate without --new-ledger");
@@ -347,14 +366,14 @@ fn new_ledger(dir: &Path) -> Result<u8, Failure> {
     }
     open_ledger(&dir.join(LEDGER))?;
     // Nobody may be there to read it.
-    let _ = writeln!(std::io::stdout(), "created a ledger in {}", dir.display());
+    let _ = writeln!(Stdout, "created a ledger in {}", dir.display());
     Ok(0)
 }
 
 fn adopt(dir: &Path, cluster: ClusterIdentity) -> Result<u8, Failure> {
     open_ledger(&existing_ledger(dir)?)?.adopt(cluster).map_err(|e| failure(&GateError::Ledger(e)))?;
     // Nobody may be there to read it.
-    let _ = writeln!(std::io::stdout(), "the ledger in {} belongs to cluster {cluster}", dir.display());
+    let _ = writeln!(Stdout, "the ledger in {} belongs to cluster {cluster}", dir.display());
     Ok(0)
 }
 
@@ -364,7 +383,7 @@ fn lower_floor(dir: &Path, key: &Key, to: Epoch) -> Result<u8, Failure> {
     match ledger.lower_floor(key, to) {
         Ok(before) => {
             // Nobody may be there to read it.
-            let _ = writeln!(std::io::stdout(), "the floor of {key} was {before} and is {to}");
+            let _ = writeln!(Stdout, "the floor of {key} was {before} and is {to}");
             Ok(0)
         }
         Err(e @ NotLowered::NotAbove { .. }) => Err(Failure::new(exit::REFUSED, e.to_string())),
@@ -383,5 +402,5 @@ fn failure(error: &GateError) -> Failure {
 async fn listen(address: SocketAddr) -> Result<TcpListener, Failure> {
     TcpListener::bind(address)
         .await
-        .map_err(|e| Failure::new(exit::CONFIG, format!("cannot listen on {address}: {e}")))
+        .map_err(|e| Failure::new(exit::of_listening(&e), format!("cannot listen on {address}: {e}")))
 }

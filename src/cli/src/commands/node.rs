@@ -5,21 +5,33 @@ use std::path::Path;
 
 use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::format::FormatSpec;
+use palisade_datadir::owner;
 use palisade_server::{ServeError, ServeOptions, Startup};
 use palisade_types::{Diagnostic, Explain, Name, NodeId};
-use palisade_wal::Identity;
+use palisade_wal::{IDENTITY_FILE, Identity};
 use rustix::fs::Mode;
 
 use crate::args::{FormatArgs, Global, LogFormat, ServeArgs};
 use crate::connect::advice;
 use crate::dev::layout::format_failure;
-use crate::exit::Failure;
+use crate::exit::{self, Failure};
 use crate::output::row::{Brief, rows};
 use crate::output::{self, Output, remark};
 use crate::{container, forming};
 
+/// Lets root act as the owner of this path. A command calls it before it writes files for a service.
+pub(crate) fn act_for(path: &Path) -> Result<(), Failure> {
+    owner::act_for(path).map_err(|error| Failure::new(exit::OS, error))
+}
+
+/// The same for a data directory. A node belongs to the owner of its identity, whoever owns the volume.
+pub(crate) fn act_for_node(dir: &Path) -> Result<(), Failure> {
+    act_for(&dir.join(IDENTITY_FILE))
+}
+
 /// Makes the directory of one node.
 pub(crate) fn format(global: &Global, args: &FormatArgs) -> Result<u8, Failure> {
+    act_for_node(&args.dir)?;
     let spec = spec(args)?;
     // A node from variables waits among running peers. With options alone, `format` needs no network.
     if args.cluster.is_none() || args.node.is_none() || args.peers.is_none() {
@@ -91,6 +103,7 @@ pub(crate) fn serve(global: &Global, args: &ServeArgs) -> Result<u8, Failure> {
     if args.check {
         return check(global, &args.dir);
     }
+    act_for_node(&args.dir)?;
     // Whatever a node writes is for its owner alone.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     if global.log_format == LogFormat::Json {

@@ -138,6 +138,9 @@ fn failure(error: StartError) -> Failure {
              --insecure on such an address"
         }
         StartError::LendsName(_) => "remove --own-name, or add --insecure to accept this risk",
+        StartError::Listen { error: ref cause, .. } => {
+            return Failure::new(exit::of_listening(cause), &error);
+        }
         _ => return Failure::new(exit::CONFIG, error),
     };
     Failure::new(exit::CONFIG, error.hint_instead(hint))

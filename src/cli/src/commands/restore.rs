@@ -78,6 +78,7 @@ rows! {
 
 /// Makes the directory of one node of a new cluster.
 pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure> {
+    node::act_for_node(&args.node.dir)?;
     let spec = node::spec(&args.node)?;
     let start = Start { epoch_floor: Epoch(args.epoch_floor), shards: shards_asked(args.node.shards)? };
     let given = args.settings.read()?;

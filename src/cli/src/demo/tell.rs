@@ -5,12 +5,13 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use palisade_os::clock;
+use palisade_os::stdio::Stdout;
 use palisade_types::Time;
 use serde::Serialize;
 
 use super::books::Entry;
 use crate::exit::Failure;
-use crate::output::Output;
+use crate::output::{Output, write_failure};
 
 /// No line is longer, in characters.
 const COLUMNS: usize = 80;
@@ -149,8 +150,7 @@ impl Teller {
                 None => write!(block, "{separator}{}", format!("{head}{line}").trim_end()),
             };
         }
-        self.out.lines([block])?;
-        self.out.flush()
+        Stdout::write_styled(&(block + "\n")).map_err(|e| write_failure(&e))
     }
 }
 

@@ -8,6 +8,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use palisade_datadir::config::HttpAddress;
+use palisade_datadir::config::inherit::Inherited;
 use palisade_os::{clock, stdio};
 use palisade_types::Explain;
 use rustix::process::{Pid, Signal};
@@ -31,6 +32,7 @@ const MALLOC_TUNABLES: &str = "GLIBC_TUNABLES";
 const FIRST_TRIES: u32 = 5;
 /// How long a node may take to hand over and stop.
 const STOP_TIME: Duration = Duration::from_secs(5);
+const SHOWS_VALUES: &str = "PALISADE_ADMIN_PORT_VALUES";
 
 /// Which `PALISADE_*` variables the nodes get.
 #[derive(Clone, Copy)]
@@ -265,6 +267,12 @@ impl NodeRunner {
                 self.http.map(|address| (HttpAddress::VARIABLE, format!("0.0.0.0:{}", address.port()))),
             );
             command.env(crate::forming::INSECURE, "yes");
+        }
+        // The web UI of a development cluster shows values, unless its user has decided otherwise.
+        let is_set = std::env::var_os(SHOWS_VALUES).is_some() && !matches!(self.settings, Settings::Only(_))
+            || Inherited::read(&self.dir).is_ok_and(|own| own.has("admin_port_values"));
+        if !is_set {
+            command.env(SHOWS_VALUES, "yes");
         }
         // Tables in huge pages, where the host allows it to those who ask: see docs/deploy/tuning.md.
         if std::env::var_os(MALLOC_TUNABLES).is_none() {

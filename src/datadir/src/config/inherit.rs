@@ -61,6 +61,11 @@ impl Inherited {
         Ok(Inherited(Sources::new(origin).and_text(origin, &text_of(&table))?.table))
     }
 
+    /// Whether this key is set.
+    pub fn has(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
     /// As TOML, without the peers.
     pub fn text(&self) -> String {
         text_of(&self.0)

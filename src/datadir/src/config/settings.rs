@@ -141,10 +141,9 @@ settings! {
     admins: Vec<String> = Vec::new(), Tls, Cluster, Words(r#"Names with their kind, such as `["cn:alice"]`"#),
         "# Clients that may always replace the access policy, such as \"cn:alice\".";
     /// Whether the [admin port](../operate/monitoring.md#the-admin-port) shows notes, and the values of keys and
-    /// elections. Set this key to `false` if your monitoring system can reach the admin port.
-    admin_port_values: bool = true, Tls, Cluster, Flag,
-        "# Whether the admin port shows values and notes. Set this key to false if your",
-        "# monitoring should not read them.";
+    /// elections. Set this key to `true` only if all who can reach that port, such as your monitoring, may read them.
+    admin_port_values: bool = false, Tls, Cluster, Flag,
+        "# Whether the admin port shows values and notes, also to your monitoring.";
 
     /// Which messages the node logs to stderr, such as `"warn"` or `"info,palisade=debug"`.
     log: String = "info".into(), Log, Host, Words("A filter of the Rust crate `tracing`"),

@@ -47,7 +47,10 @@ impl Sources {
         match std::fs::read_to_string(file) {
             Ok(text) => self.and_text(file, &text),
             Err(error) if error.kind() == ErrorKind::NotFound && !is_needed => Ok(self),
-            Err(error) => Err(ConfigError::Read { file: self.file.clone(), error }),
+            Err(error) => Err(ConfigError::Read {
+                file: self.file.clone(),
+                error: crate::directory::explained(error, &self.file),
+            }),
         }
     }
 

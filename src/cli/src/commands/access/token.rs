@@ -161,6 +161,7 @@ fn token_of(args: &NewTokenArgs, name: &Name, policy: &Policy) -> Result<(Stored
     if args.existing {
         return Ok((read().map_err(IssueError::Read)?, false));
     }
+    crate::commands::node::act_for(&args.file)?;
     match create_policy_token(&args.file) {
         Ok(token) => Ok((stored(token), true)),
         // Only a repetition uses the file unasked. Any other token in it may have been revoked for a reason.

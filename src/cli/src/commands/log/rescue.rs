@@ -11,6 +11,7 @@ use palisade_types::{Diagnostic, Explain, ShardId};
 
 use super::{refused, say};
 use crate::args::Global;
+use crate::commands::node::act_for_node;
 use crate::exit::{self, Failure};
 use crate::output::{Output, remark};
 
@@ -34,6 +35,7 @@ pub(super) fn vouch(global: &Global, dir: &Path) -> Result<u8, Failure> {
 }
 
 pub(super) fn reinstate(global: &Global, dir: &Path) -> Result<u8, Failure> {
+    act_for_node(dir)?;
     let _lock = directory::lock(dir).map_err(refused)?;
     let (kind, text) = match superseded::lift(dir).map_err(refused)? {
         true => ("reinstated", "the node can start again, and ignores the cluster that had replaced its own"),
@@ -71,6 +73,7 @@ fn for_each_shard(
     dir: &Path,
     change: impl Fn(&ShardDir) -> Result<Outcome, Failure>,
 ) -> Result<u8, Failure> {
+    act_for_node(dir)?;
     let _lock = directory::lock(dir).map_err(refused)?;
     let (mut out, mut code) = (Output::new(global.json), 0);
     for shard in shard_dirs(dir).map_err(refused)? {

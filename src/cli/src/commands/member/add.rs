@@ -12,7 +12,7 @@ use palisade_wal::IDENTITY_FILE;
 use super::{MemberAddArgs, Place, find, first_port, is_voter, refused, voters_but};
 use crate::commands::each_shard::{Chosen, named};
 use crate::commands::inherit::Source;
-use crate::commands::node::warn_unless_servable;
+use crate::commands::node::{act_for_node, warn_unless_servable};
 use crate::commands::operator::operator_of;
 use crate::connect;
 use crate::dev::layout::format_failure;
@@ -27,6 +27,7 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
     let is_repeated = args.dir.join(IDENTITY_FILE).exists();
     check(chosen, place, args, &reports, is_repeated)?;
     let settings = settings(chosen, args).await?;
+    act_for_node(&args.dir)?;
     let newcomer =
         Newcomer { node, address: address.to_owned(), listen: args.listen, insecure: args.insecure };
     let dir = args.dir.display();

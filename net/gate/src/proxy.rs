@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::http::header;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use palisade_fence::{Failed, Fence, FenceError, Key, Ledger, RedbLedger, SignedFence};
+use palisade_fence::{Failed, Fence, FenceError, Key, Ledger, RedbLedger, SignedFence, Unverified};
 use palisade_types::{Diagnostic, Explain};
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -150,19 +150,22 @@ impl Proxy {
 
     /// The same fence, if the cluster has signed it or no signature is wanted.
     fn verified(&self, fence: Fence, request: &Request) -> Result<Fence, Box<Response>> {
-        let Some(verifier) = self.signatures().map(|keys| keys.0.current()) else { return Ok(fence) };
-        if let Some(shown) = fence.cluster().filter(|shown| *shown != verifier.cluster()) {
-            return Err(Box::new(answers::other_cluster(&self.config, verifier.cluster(), shown)));
+        let Some(keys) = self.signatures() else { return Ok(fence) };
+        if let Some(shown) = fence.cluster().filter(|shown| *shown != keys.cluster) {
+            return Err(Box::new(answers::other_cluster(&self.config, keys.cluster, shown)));
         }
         let mut shown = request.headers().get_all(SIGNATURE_HEADER).iter();
         let bad = |why: &str| Box::new(answers::bad_signature(why));
         let value = match (shown.next(), shown.next()) {
             (Some(value), None) => value,
             (Some(_), Some(_)) => return Err(bad("the header appears more than once")),
-            (None, _) => return Err(Box::new(answers::unsigned(verifier.cluster()))),
+            (None, _) => return Err(Box::new(answers::unsigned(keys.cluster))),
         };
         let signature = value.to_str().ok().and_then(|text| text.parse().ok());
         let signature = signature.ok_or_else(|| bad("expected 128 lowercase hexadecimal digits"))?;
+        let Ok(verifier) = keys.verifier() else {
+            return Err(Box::new(answers::unverified(&Unverified { fence, cluster: keys.cluster })));
+        };
         match verifier.verify(SignedFence { fence, signature }) {
             Ok(verified) => Ok(verified.fence().clone()),
             Err(refused) => Err(Box::new(answers::unverified(&refused))),

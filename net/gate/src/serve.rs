@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::RedbLedger;
 use palisade_listener::{
-    CredentialReport, Limits, Link, Loan, Server, Service, Serving, TlsSet, keep_reloading, raise_file_limit,
+    CredentialReport, Limits, Link, Loan, Server, Service, Serving, TlsSet, raise_file_limit,
 };
 use palisade_tls::rustls::{CommonState, ServerConfig};
 use palisade_types::{Diagnostic, Explain};
@@ -22,6 +22,7 @@ use crate::config::Config;
 use crate::links::Front;
 use crate::proxy::{self, Proxy};
 use crate::routes::Routes;
+use crate::signatures::Signatures;
 use crate::tls::{Proof, Tls};
 
 /// How long a connection may be idle.
@@ -67,7 +68,7 @@ impl Gate {
         }
         let routes = Routes::new(&config.routes)?;
         let ledger = RedbLedger::open(&config.ledger)?;
-        let signer = config.require_signed.as_ref().map(|keys| keys.0.current().cluster());
+        let signer = config.require_signed.as_ref().map(|keys| keys.cluster);
         if let Some((owner, signer)) = ledger.cluster()?.zip(signer).filter(|(owner, signer)| owner != signer)
         {
             return Err(GateError::OtherCluster { owner, signer, adopt_command: config.adopt_command });
@@ -120,7 +121,7 @@ impl Gate {
         let Gate { proxy, limits, end_within, tls, loan } = self;
         let mut reloading = tls.follow();
         if let Some(keys) = proxy.signatures() {
-            reloading.spawn(keep_reloading(Arc::clone(&keys.0), |_, _| Ok(())));
+            reloading.spawn(keys.clone().follow());
         }
         let (serves, mut has_ended) = oneshot::channel::<()>();
         let (tends, has_served) = oneshot::channel::<()>();
@@ -233,14 +234,22 @@ impl AdminPort {
     fn report(&self) -> CredentialReport {
         let mut report = self.tls.report();
         if let Some(keys) = self.proxy.signatures() {
-            report.add_files("public keys", keys.0.refusal());
+            report.add_files("public keys", keys.problems().pop());
         }
         report
     }
 
+    /// A line for each problem of the credential files.
+    fn warnings(&self) -> String {
+        let of_keys = self.proxy.signatures().into_iter().flat_map(Signatures::warnings);
+        let all = self.tls.report().warning().into_iter().chain(of_keys);
+        all.fold(String::new(), |lines, text| format!("{lines}warning: {text}\n"))
+    }
+
     /// Why no write is admitted.
     async fn trouble(&self) -> Option<Diagnostic> {
-        match self.tls.unusable() {
+        let keyless = || self.proxy.signatures().filter(|keys| keys.verifier().is_err())?.warnings().next();
+        match self.tls.unusable().or_else(keyless) {
             None => self.proxy.look().await.err().map(|why| why.context("cannot write the ledger")),
             unusable => unusable,
         }
@@ -266,10 +275,7 @@ impl Service for AdminPort {
                 (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET,HEAD")]).into_response()
             }
             "/healthz" => match self.trouble().await {
-                None => {
-                    let warning = self.report().warning().map(|text| format!("warning: {text}\n"));
-                    format!("ok\n{}", warning.unwrap_or_default()).into_response()
-                }
+                None => format!("ok\n{}", self.warnings()).into_response(),
                 Some(why) => {
                     (StatusCode::SERVICE_UNAVAILABLE, format!("the gate cannot accept writes: {why}\n"))
                         .into_response()

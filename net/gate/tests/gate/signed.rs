@@ -154,19 +154,27 @@ async fn where_no_signature_is_wanted_it_is_passed_on_unseen() {
 }
 
 #[tokio::test]
-async fn a_replaced_public_key_is_used_without_a_restart_and_a_bad_file_changes_nothing() {
+async fn a_key_file_that_is_missing_or_invalid_grants_nothing_and_the_other_files_still_count() {
     let dir = tempfile::tempdir().unwrap();
     let (_seen, upstream) = resource().await;
-    let (gate, file) = (start(dir.path(), upstream, &[ONE]).await, dir.path().join("0.pub"));
+    let gate = start(dir.path(), upstream, &[ONE, TWO]).await;
     let status = async |pem| put(&gate, "k@1/1", &[&sign(CLUSTER, pem, "k@1/1")]).await.0.as_u16();
-    for (content, warning) in [(Some("junk"), "not an Ed25519"), (None, "cannot read the file")] {
+    for (name, content, health, statuses) in [
+        ("0.pub", None, "ok\nwarning: a public key is no longer accepted", [403, 200]),
+        ("1.pub", Some(ONE_PUBLIC), "cannot read the file", [200, 403]),
+        ("1.pub", Some("junk"), "cannot accept writes", [403, 403]),
+        ("0.pub", Some(TWO_PUBLIC), "not an Ed25519", [403, 200]),
+    ] {
+        let file = dir.path().join(name);
         content.map_or_else(|| std::fs::remove_file(&file), |text| std::fs::write(&file, text)).unwrap();
-        until(async || gate.get(gate.admin, "/healthz").await.contains(warning)).await;
-        assert_eq!([status(ONE).await, status(TWO).await], [200, 403]);
+        until(async || [status(ONE).await, status(TWO).await] == statuses).await;
+        let said = gate.get(gate.admin, "/healthz").await;
+        assert!(said.contains(health), "{said}");
+        assert!(Signatures::read(CLUSTER, ["0.pub", "1.pub"].map(|it| dir.path().join(it)).into()).is_err());
     }
-    std::fs::write(&file, TWO_PUBLIC).unwrap();
+    std::fs::write(dir.path().join("1.pub"), ONE_PUBLIC).unwrap();
     until(async || gate.get(gate.admin, "/healthz").await == "ok\n").await;
-    assert_eq!([status(ONE).await, status(TWO).await], [403, 200]);
+    assert_eq!([status(ONE).await, status(TWO).await], [200, 200]);
 }
 
 #[tokio::test]

@@ -242,8 +242,6 @@ pub struct NodeConfig {
     pub http_endpoints: Vec<String>,
     /// The limits of that API.
     pub http_limits: HttpLimits,
-    /// What is set and has no effect, for the log.
-    pub warnings: Vec<Diagnostic>,
     /// The keys that are set, as TOML, for a node that joins or is restored.
     pub portable: String,
 }
@@ -291,7 +289,7 @@ impl NodeConfig {
         let settings = &sources.settings()?;
         let blame = |refusal| sources.blame(refusal);
         let io = settings.io.parse().map_err(|why: String| blame(("io", why.into())))?;
-        let security = Security::of(settings).map_err(blame)?;
+        let security = Security::of(settings, sources).map_err(blame)?;
         let listen = listen_address(&settings.listen).map_err(|why| blame(("listen", why)))?;
         let may_expose = settings.insecure || security.tls == TlsMode::Require;
         if !listen.ip().is_loopback() && !may_expose {
@@ -308,7 +306,6 @@ impl NodeConfig {
             http_endpoints: http::endpoints(settings).map_err(blame)?,
             http_limits: HttpLimits::of(settings),
             http: http::addresses(settings, may_expose).map_err(blame)?,
-            warnings: security::unused_files(settings, sources).into_iter().collect(),
             portable: inherit::text_of(&sources.table),
         })
     }

@@ -51,13 +51,7 @@ pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Diagn
     if let Some(why) = guard.unusable().or(flaw) {
         return Err(refusal(&guard, &why));
     }
-    Ok(all
-        .warnings
-        .iter()
-        .cloned()
-        .chain(guard.warnings())
-        .chain(affinity::warnings(&all.base.cores))
-        .collect())
+    Ok(guard.warnings().into_iter().chain(affinity::warnings(&all.base.cores)).collect())
 }
 
 /// Why a node with these shards must not start. A verdict on one shard applies to all, because a node's shards usually

@@ -89,8 +89,9 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     host::check(dir)?;
     let plan = host::plan(*io, shards.len())?;
     startup.secure(dir, security)?;
-    let warnings = all.warnings.iter().cloned().chain(lacking(dir, &identity, &shards));
-    warnings.for_each(|warning| tracing::warn!("{warning}"));
+    if let Some(warning) = lacking(dir, &identity, &shards) {
+        tracing::warn!("{warning}");
+    }
     let guard = startup.cores[0].guard();
     pass_trials(dir, &all, identity.node, &guard)?;
     guard.announce();

@@ -27,7 +27,7 @@ fn plain_clients(cluster: &Cluster) -> u64 {
 #[test]
 fn a_node_and_a_proxy_serve_callers_with_and_without_tls_and_only_those_without_count_as_plain() {
     let _one = one_cluster();
-    let mut cluster = Cluster::format_steady(&format!("{HTTP}{FILES}tokens = \"../tokens\""));
+    let mut cluster = Cluster::format_steady(&format!("tls = \"off\"\n{HTTP}{FILES}tokens = \"../tokens\""));
     cluster.prints(
         "palisade certs init ca; palisade certs gate --ca ca --host 127.0.0.1 front; palisade certs token app token > tokens
         for n in 1 2 3; do palisade certs node --ca ca --id $n --host 127.0.0.1 node-$n/tls; done",

@@ -172,7 +172,8 @@ fn credentials_that_would_cost_the_locks_are_an_error_and_change_nothing() {
 #[test]
 fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority() {
     let _half = half_the_host();
-    let mut cluster = Cluster::start_with(&format!("{FILES}client_certificates = \"optional\""));
+    let mut cluster =
+        Cluster::start_with(&format!("tls = \"off\"\n{FILES}client_certificates = \"optional\""));
     let (old, new) = (authority(&cluster, "old"), authority(&cluster, "new"));
     (1..=3).for_each(|node| drop(certify(&cluster, &old, node, 90)));
     certify_client(&cluster, &old, "app", 3_600);

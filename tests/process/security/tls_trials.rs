@@ -107,8 +107,7 @@ fn a_certificate_that_others_would_refuse_replaces_none_that_works_with_or_witho
 #[test]
 fn a_move_to_tls_stops_at_its_first_bad_certificate_and_status_shows_the_links() {
     let _one = one_cluster();
-    let mut cluster = Cluster::start_with(FILES);
-    until_logged(&cluster, 1, "TLS files are configured, but TLS is off");
+    let mut cluster = Cluster::start_with(&format!("tls = \"off\"\n{FILES}"));
     if !issue(&cluster, FLAWS[0].0) {
         return;
     }

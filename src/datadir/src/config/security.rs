@@ -80,11 +80,22 @@ impl Security {
     /// When a variable has a bad value, or one is missing.
     pub fn of_environment() -> Result<Security, ConfigError> {
         let sources = Sources::new("the environment".as_ref()).and_variables(&environment)?;
-        Security::of(&sources.settings()?).map_err(|refusal| sources.blame(refusal))
+        Security::of(&sources.settings()?, &sources).map_err(|refusal| sources.blame(refusal))
     }
 
-    pub(super) fn of(settings: &Settings) -> Result<Security, Refusal> {
+    pub(super) fn of(settings: &Settings, sources: &Sources) -> Result<Security, Refusal> {
+        let is_set = |key| sources.table.contains_key(key);
+        let paths = [
+            &settings.tls_certificate,
+            &settings.tls_key,
+            &settings.tls_authorities,
+            &settings.tls_peer_authorities,
+        ];
         let tls = match settings.tls.as_str() {
+            _ if !is_set("tls") && paths.iter().any(|path| !path.is_empty()) => {
+                let hint = "set `tls` or PALISADE_TLS to \"require\" or \"accept\", or to \"off\" to run without TLS";
+                return Err(("tls", "is required when TLS files are configured".hint(hint)));
+            }
             "off" => TlsMode::Off,
             "accept" => TlsMode::Accept,
             "require" => TlsMode::Require,
@@ -128,14 +139,6 @@ impl Security {
         let hides_values = !settings.admin_port_values;
         Ok(Security { tls, files, allows_anonymous, tokens: path(&settings.tokens), admins, hides_values })
     }
-}
-
-/// What to say of files for TLS if the key `tls` is forgotten.
-pub(super) fn unused_files(settings: &Settings, sources: &Sources) -> Option<Diagnostic> {
-    let files = [&settings.tls_certificate, &settings.tls_key, &settings.tls_authorities];
-    let text = "TLS files are configured, but TLS is off"
-        .hint("set `tls` to \"require\" or \"accept\", or to \"off\" to silence this warning");
-    (files.iter().any(|path| !path.is_empty()) && !sources.table.contains_key("tls")).then_some(text)
 }
 
 /// The file that a key names, unless the key is empty.

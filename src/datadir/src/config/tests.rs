@@ -305,11 +305,13 @@ fn a_hold_below_the_lowest_served_version_is_refused_with_the_step() {
 }
 
 #[test]
-fn files_for_tls_without_the_key_tls_are_warned_of() {
-    let warnings = |line: &str| {
-        NodeConfig::parse(Path::new(FILE), &format!("{line}\n{FILES}{GOOD}"), &|_| None).unwrap().warnings
-    };
-    assert_eq!(["", "tls = \"off\"", "tls = \"accept\""].map(|line| warnings(line).len()), [1, 0, 0]);
+fn a_file_for_tls_needs_the_key_tls() {
+    let parse = |lines: &str| NodeConfig::parse(Path::new(FILE), &format!("{lines}\n{GOOD}"), &|_| None);
+    for line in FILES.lines().chain([FILES, "tls_peer_authorities = \"p\""]) {
+        let error = parse(line).unwrap_err().to_string();
+        assert!(error.contains("is required when TLS files are configured"), "{error}");
+        assert_eq!(parse(&format!("tls = \"off\"\n{line}")).unwrap().security.files, None);
+    }
 }
 
 fn founder() -> FormatSpec {

@@ -43,8 +43,9 @@ explain!(NotMember {
          palisade.toml, and restart this node. Or give node {node} a certificate with the URI \
          {NODE_URI}:{node}")),
     Self::Foreign(node) =>
-        "the certificate is not from a CA in `tls_peer_authorities`, and `tls_peer_authorities_only` is set"
-        .hint(format!("issue the certificate of node {node} from one of those CAs")),
+        "the certificate is not from a CA in `tls_peer_authorities`"
+        .hint(format!("issue the certificate of node {node} from one of those CAs, or set \
+         `tls_peer_authorities_only = false` on all nodes until every node has such a certificate")),
 });
 
 /// Checks that a trusted certificate is that of this member, which is known at these addresses.

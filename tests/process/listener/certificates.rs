@@ -17,7 +17,8 @@ const SERVES: &str = "--tls-certificate front/tls.crt --tls-key front/tls.key";
 #[test]
 fn the_http_api_of_a_node_uses_the_certificates_that_the_node_uses_and_works_only_for_known_callers() {
     let _one = one_cluster();
-    let peers = "tls_peer_authorities = \"../further/ca.crt\"\ntokens = \"../tokens\"";
+    let peers = "tls_peer_authorities = \"../further/ca.crt\"\ntls_peer_authorities_only = false\n\
+        tokens = \"../tokens\"";
     let mut cluster = Cluster::format_steady(&format!("tls = \"require\"\n{HTTP}{FILES}{peers}"));
     cluster.prints(
         "for ca in ca further; do palisade certs init $ca; done

@@ -208,7 +208,7 @@ fn members_need_no_mark_if_their_authority_is_one_for_peers() {
     }
     crate::security::tls_trials::as_if_released(&mut cluster, 3);
     cluster.start_all();
-    until_logged(&cluster, 3, "the peer refused this node: the certificate (cn:program) is for a client");
+    until_logged(&cluster, 3, "the peer refused this node: the certificate is not from a CA in");
     openssl(&cluster.path(""), "leaf node-3/tls peers /CN=three subjectAltName=IP:127.0.0.1");
     (1..=3).for_each(|node| until_says(cluster.base() + node, "/readyz", " 200 "));
     let mut link = Link::open(&cluster.endpoint(1), &settings(&cluster.path("nameless")));
@@ -220,8 +220,8 @@ fn members_need_no_mark_if_their_authority_is_one_for_peers() {
 #[test]
 fn a_cluster_runs_on_whatever_its_authorities_hold_and_a_leaf_among_them_signs_nobody() {
     let _one = one_cluster();
-    let mut cluster =
-        Cluster::format(&format!("tls = \"require\"\ntls_peer_authorities = \"../peers.crt\"\n{FILES}"));
+    let peers = "tls_peer_authorities = \"../peers.crt\"\ntls_peer_authorities_only = false";
+    let mut cluster = Cluster::format(&format!("tls = \"require\"\n{peers}\n{FILES}"));
     let script = r#"
         self() {
             mkdir -p $1; echo "$2" > extensions

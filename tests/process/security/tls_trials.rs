@@ -142,11 +142,14 @@ fn with_members_limited_to_their_own_authority_that_of_the_clients_makes_none() 
     let _one = one_cluster();
     let peers = "tls_peer_authorities = \"../middle/tls.crt\"";
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{peers}\n{FILES}"));
-    let script = "leaf node-2/tls ca /CN=2 subjectAltName=IP:127.0.0.1,URI:palisade:node:2
-        sed -i '1i tls_peer_authorities_only = true' node-[13]/palisade.toml";
+    let script = "leaf node-2/tls ca /CN=2 subjectAltName=IP:127.0.0.1,URI:palisade:node:2";
     if !issue(&cluster, script) {
         return;
     }
+    for start in ["palisade serve --check node-2", "palisade serve node-2"] {
+        cluster.ends(start, 78, "`tls_peer_authorities_only = false`");
+    }
+    cluster.prints("sed -i '1i tls_peer_authorities_only = false' node-2/palisade.toml");
     cluster.start_all();
     until_logged(&cluster, 1, "linked to a peer peer=3");
     until_logged(

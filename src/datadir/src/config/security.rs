@@ -120,17 +120,19 @@ impl Security {
             };
             path(own).ok_or_else(|| (key, why()))
         };
+        let peer_authorities_only = settings.tls_peer_authorities_only
+            && (is_set("tls_peer_authorities_only") || !settings.tls_peer_authorities.is_empty());
         let files = match tls {
             TlsMode::Off => None,
             TlsMode::Accept | TlsMode::Require => Some(TlsFiles {
                 certificate: needed("tls_certificate", &settings.tls_certificate)?,
                 key: needed("tls_key", &settings.tls_key)?,
                 authorities: needed("tls_authorities", &settings.tls_authorities)?,
-                peer_authorities: match settings.tls_peer_authorities_only {
+                peer_authorities: match peer_authorities_only {
                     true => Some(needed("tls_peer_authorities", &settings.tls_peer_authorities)?),
                     false => path(&settings.tls_peer_authorities),
                 },
-                peer_authorities_only: settings.tls_peer_authorities_only,
+                peer_authorities_only,
             }),
         };
         let admins =

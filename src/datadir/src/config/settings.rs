@@ -126,10 +126,10 @@ settings! {
     /// [member URI](#member-certificates) to certificates.
     tls_peer_authorities: String = String::new(), Tls, Cluster, File("a PEM bundle"),
         "# A file of CAs that issue certificates only to nodes.";
-    /// Accepts a member only if the member's certificate comes from `tls_peer_authorities`. Set this key so that the
-    /// clients' CA cannot issue a member certificate.
-    tls_peer_authorities_only: bool = false, Tls, Cluster, Flag,
-        "# Whether members must have certificates from those CAs.";
+    /// If `tls_peer_authorities` is set, accepts a member only if the member's certificate comes from those CAs. Set
+    /// this key to `false` while you [move the nodes to their own CA](../security/certificates.md#a-ca-for-the-nodes).
+    tls_peer_authorities_only: bool = true, Tls, Cluster, Flag,
+        "# If that file is set, whether members must have certificates from its CAs.";
     /// Whether a TLS client must send a certificate or a token.
     client_certificates: String = "required".into(), Tls, Cluster, Words(r#"`"required"`, `"optional"`"#),
         "# With \"optional\", a TLS client can connect anonymously, without a certificate",

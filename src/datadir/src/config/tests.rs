@@ -314,6 +314,18 @@ fn a_file_for_tls_needs_the_key_tls() {
     }
 }
 
+#[test]
+fn a_ca_for_the_nodes_is_their_only_one_unless_that_is_switched_off() {
+    let is_only = |lines: &str| {
+        let text = format!("tls = \"require\"\n{lines}\n{FILES}{GOOD}");
+        Some(NodeConfig::parse(Path::new(FILE), &text, &|_| None).ok()?.security.files?.peer_authorities_only)
+    };
+    assert_eq!(is_only(""), Some(false));
+    assert_eq!(is_only("tls_peer_authorities = \"p\""), Some(true));
+    assert_eq!(is_only("tls_peer_authorities = \"p\"\ntls_peer_authorities_only = false"), Some(false));
+    assert_eq!(is_only("tls_peer_authorities_only = true"), None);
+}
+
 fn founder() -> FormatSpec {
     FormatSpec::new(
         palisade_types::Name::new("prod").unwrap(),

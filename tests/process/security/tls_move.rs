@@ -227,6 +227,7 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
     cluster.signal_node(1, Signal::HUP);
     let late = left_behind.tls.sock.local_addr().unwrap();
     until_logged(&cluster, 1, &format!("connections=1 oldest=\"cn:late at {late}\""));
+    assert_eq!(counts("the link to a peer is lost"), lost, "a new certificate ends no link");
     on_each(&|node| trust(&cluster, &cluster.node_dir(node).join("tls"), &["new"]));
     assert_eq!(left_behind.kind(), None);
     until_logged(&cluster, 1, "CA is no longer trusted");
@@ -234,7 +235,13 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
     until("none uses it", || connections(&old).is_none().then_some(()));
     let metrics = https(&cluster, 1, &renewed, "/metrics");
     assert!(metrics.contains(new.certificate().serial()) && !metrics.contains(old.certificate().serial()));
-    assert_eq!(counts("the link to a peer is lost"), lost, "links made under the old authority stay");
+    until("every link of the old authority has ended", || {
+        counts("the link to a peer is lost")
+            .iter()
+            .zip(lost)
+            .all(|(now, before)| *now >= before + 2)
+            .then_some(())
+    });
     report("another authority", &loads);
 
     cluster.kill_and_restart(1);

@@ -161,6 +161,24 @@ fn with_members_limited_to_their_own_authority_that_of_the_clients_makes_none() 
 }
 
 #[test]
+fn a_member_loses_its_links_when_its_ca_leaves_the_file_for_nodes() {
+    let _one = one_cluster();
+    let mut cluster =
+        Cluster::format(&format!("tls = \"require\"\ntls_peer_authorities = \"../peers.crt\"\n{FILES}"));
+    cluster.prints(
+        "for ca in kept gone; do palisade certs init $ca; done; cat kept/ca.crt gone/ca.crt > peers.crt
+        for n in 1 2; do palisade certs node --ca kept --id $n --host 127.0.0.1 node-$n/tls; done
+        palisade certs node --ca gone --id 3 --host 127.0.0.1 node-3/tls
+        for n in 1 2 3; do cp peers.crt node-$n/tls/ca.crt; done",
+    );
+    cluster.start_all();
+    until_logged(&cluster, 1, "linked to a peer peer=3");
+    cluster.prints("cp kept/ca.crt next; mv next peers.crt");
+    until_logged(&cluster, 1, "the link to a peer is lost peer=3");
+    until_logged(&cluster, 3, "the peer refused this node: the certificate is not from a CA in");
+}
+
+#[test]
 fn only_the_end_of_a_certificate_that_is_needed_is_warned_of_and_not_long_before() {
     let _one = one_cluster();
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{FILES}"));

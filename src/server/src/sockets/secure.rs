@@ -224,7 +224,7 @@ impl Sockets {
         Ok(())
     }
 
-    /// A token or an authority was taken out. Members have no passes, so their links stay.
+    /// A token or an authority was taken out.
     fn review_passes(&mut self, now: Time) {
         let guard = &self.secure.guard;
         let has_lapsed =
@@ -234,12 +234,34 @@ impl Sockets {
         );
     }
 
+    /// Closes the connections with nodes whose CA was removed. A node with a newer certificate connects again.
+    fn close_distrusted_links(&mut self) {
+        let is_distrusted = |conn: &&Conn| {
+            let is_of_node = conn.pass.is_none() && conn.role != Role::New;
+            is_of_node
+                && matches!(conn.channel(), crate::tls::Channel::Tls(Some(proof)) if proof.is_distrusted())
+        };
+        let links: Vec<_> = self
+            .slots
+            .iter()
+            .flatten()
+            .map(Box::as_ref)
+            .filter(is_distrusted)
+            .map(|conn| (conn.id, conn.remote))
+            .collect();
+        for (id, remote) in links {
+            tracing::info!(%remote, "closing a connection with a node whose CA is no longer trusted");
+            self.close(id);
+        }
+    }
+
     /// Closes some of the clients whose passes have lapsed. Their sessions stay, and can be attached again.
     /// Call it before the sockets are read: the core may have stood still while a pass lapsed.
     pub(crate) fn close_lapsed(&mut self, now: Time) {
         let withdrawals = self.guard().withdrawals();
         if std::mem::replace(&mut self.secure.withdrawals, withdrawals) != withdrawals {
             self.review_passes(now);
+            self.close_distrusted_links();
         }
         for _ in 0..LAPSES_PER_TURN {
             if now < self.secure.next_deadline() {

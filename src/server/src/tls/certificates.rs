@@ -94,11 +94,14 @@ impl Certificates {
             .collect()
     }
 
+    pub(super) fn is_of_peer_authority(&self, chain: &[Certificate], at: i64) -> bool {
+        self.peer_authorities.as_ref().is_some_and(|peers| peers.verify_client(chain, at).is_ok())
+    }
+
     /// The proof of a chain that was verified at this date.
     pub(super) fn proof(&self, chain: Vec<Certificate>, may_be_member: bool, at: i64) -> Proof {
-        let peers = self.peer_authorities.as_ref().filter(|_| may_be_member);
         Proof {
-            is_of_peer_authority: peers.is_some_and(|peers| peers.verify_client(&chain, at).is_ok()),
+            is_of_peer_authority: may_be_member && self.is_of_peer_authority(&chain, at),
             needs_peer_authority: self.peer_authorities_only,
             ends: clock::now() + Certificate::time_left(&chain, at),
             is_distrusted: AtomicBool::new(false),
@@ -125,7 +128,7 @@ pub(crate) struct Proof {
     /// The wall clock at the handshake. Later checks use it, so that a jump of that clock ends no connection.
     pub(super) at: i64,
     pub(super) ends: Time,
-    is_of_peer_authority: bool,
+    pub(super) is_of_peer_authority: bool,
     needs_peer_authority: bool,
     is_distrusted: AtomicBool,
 }
@@ -143,9 +146,14 @@ impl Proof {
         self.is_distrusted.store(true, Ordering::Relaxed);
     }
 
+    /// Whether its CA was removed.
+    pub(crate) fn is_distrusted(&self) -> bool {
+        self.is_distrusted.load(Ordering::Relaxed)
+    }
+
     /// Why it no longer counts.
     pub(crate) fn lapse(&self, now: Time) -> Option<Diagnostic> {
-        if self.is_distrusted.load(Ordering::Relaxed) {
+        if self.is_distrusted() {
             return Some(
                 "the certificate's CA is no longer trusted"
                     .hint("connect with a certificate from a trusted CA"),

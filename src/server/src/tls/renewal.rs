@@ -142,20 +142,26 @@ impl Renewal {
         self.proofs.append(&mut lock(&self.guard.proofs));
         self.proofs.retain(|(proof, _)| proof.strong_count() > 0);
         // Many connections share a chain.
-        let mut verdicts = BTreeMap::new();
+        let (mut verdicts, mut has_failed) = (BTreeMap::new(), false);
         for (proof, set) in self.proofs.iter_mut().filter(|(_, set)| !Arc::ptr_eq(set, &current)) {
             let before = std::mem::replace(set, Arc::clone(&current));
-            let Some(proof) = proof.upgrade().filter(|_| !current.authorities.include(&before.authorities))
-            else {
-                continue;
-            };
-            let chain: Vec<Vec<u8>> = proof.chain.iter().map(|one| one.der().to_vec()).collect();
+            let Some(proof) = proof.upgrade() else { continue };
+            let chain = || proof.chain.iter().map(|one| one.der().to_vec()).collect::<Vec<_>>();
             let verify = || current.authorities.verify_client(&proof.chain, proof.at).is_ok();
-            if !*verdicts.entry(chain).or_insert_with(verify) {
+            let is_trusted = match proof.is_of_peer_authority {
+                // A member's CA may have left the file for nodes, and still be in the file for clients.
+                true => current.is_of_peer_authority(&proof.chain, proof.at),
+                false => {
+                    current.authorities.include(&before.authorities)
+                        || *verdicts.entry(chain()).or_insert_with(verify)
+                }
+            };
+            if !is_trusted {
                 proof.distrust();
+                has_failed = true;
             }
         }
-        verdicts.values().any(|is_trusted| !is_trusted)
+        has_failed
     }
 
     fn warn(&mut self, now: Time) {

@@ -1,6 +1,7 @@
 //! What all HTTP ports have in common: those of a node, a proxy and a gate.
 
 mod certificates;
+mod hangup;
 mod moving;
 
 use std::net::{Shutdown, TcpStream};

@@ -180,8 +180,10 @@ impl Ends {
         Signals::catch([libc::SIGINT, libc::SIGTERM, libc::SIGHUP]).map(Ends)
     }
 
-    /// The same without SIGHUP.
+    /// The same for a server, which survives SIGHUP: operators and log rotation send it to ask for a reload.
     pub(crate) fn but_hang_up() -> Result<Ends, Failure> {
+        // The handler stays when its stream is dropped.
+        drop(Signals::catch([libc::SIGHUP])?);
         Signals::catch([libc::SIGINT, libc::SIGTERM]).map(Ends)
     }
 

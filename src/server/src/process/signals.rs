@@ -22,7 +22,8 @@ impl Stops {
     pub(crate) fn start(notifier: impl FnOnce() -> Option<Arc<Notifier>>) -> io::Result<Stops> {
         // Any other process may have children that it waits for itself.
         let is_init = getpid().is_init();
-        let heeded = [libc::SIGTERM, libc::SIGINT].into_iter().filter(|signal| !is_ignored(*signal));
+        let heeded =
+            [libc::SIGTERM, libc::SIGINT, libc::SIGHUP].into_iter().filter(|signal| !is_ignored(*signal));
         let mut signals = Signals::new(heeded.chain(is_init.then_some(libc::SIGCHLD)))?;
         if is_init {
             // A script that became this program by exec may have left some.
@@ -34,6 +35,8 @@ impl Stops {
             for signal in signals.forever() {
                 match signal {
                     libc::SIGCHLD => reap(),
+                    // It asks for a reload. A node that has credential files has another handler for that.
+                    libc::SIGHUP => {}
                     _ => shared.stop(signal, notifier.as_deref()),
                 }
             }

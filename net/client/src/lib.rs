@@ -122,6 +122,7 @@ pub use errors::takeover_error::{TakeOverCause, TakeOverError};
 pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
 pub use jobs::reports::{JobReport, SlotReport, SlotState};
 pub use jobs::schedule::{Period, Schedule, ScheduleError, slot_time};
+pub use jobs::slot::resolve_slot;
 #[doc(hidden)]
 pub use jobs::start::Start;
 pub use keys::write::{WriteError, WriteRequest};

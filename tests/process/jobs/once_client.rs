@@ -54,6 +54,12 @@ fn blocking_calls_count_tries_pass_notes_on_and_run_the_example_once() {
     assert!(matches!(fail(), Err(OnceError::GivenUp(last)) if last.tries == 2));
     assert_eq!(session.job("j", "1").tries(3).run(|run| run.set_note("n")), Ok(Once::Ran(())));
     assert!(matches!(fail(), Ok(Once::AlreadyDone(_))));
+    for period in ["day", "hour", "week"] {
+        let ran = session.once(period, period, |run| Ok::<_, ()>(run.slot().to_owned()));
+        assert!(matches!(&ran, Ok(Once::Ran(slot)) if slot.starts_with("20")), "{ran:?}");
+    }
+    let daily = session.once("j", "daily", |_| Err::<(), _>("it has run")).unwrap_err();
+    assert!(daily.is_final() && daily.to_string().contains("once and never again"), "{daily}");
 
     let writer = session.advisory("k").acquire().unwrap();
     let epoch = writer.fence().epoch();

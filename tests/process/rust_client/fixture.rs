@@ -41,7 +41,7 @@ fn an_attached_test_cluster_revokes_every_kind_of_grant_and_stops_nothing() {
             assert_eq!(guard.lost().await, FORCED);
         }
         assert_eq!(leadership.lost().await, FORCED);
-        let job = session.once("job", "today", async |_| {
+        let job = session.once("job", "day", async |_| {
             cluster.revoke("job").unwrap();
             pending::<std::io::Result<()>>().await
         });

@@ -10,10 +10,11 @@ use palisade_types::{Class, Name, Refusal, RunState, SlotRun, explain};
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
 
-use crate::errors::error::{AcquireError, CallError, LostReason, name};
+use crate::errors::error::{AcquireError, CallError, LostReason, bad, name};
 use crate::errors::work_error::boxed_method;
 use crate::jobs::outage::Outage;
 use crate::jobs::schedule::Schedule;
+use crate::jobs::slot::resolve_slot;
 use crate::jobs::updates;
 use crate::locks::block::{Block, OnDrop, on_thread};
 use crate::locks::guard::{Guard, unless_signalled};
@@ -33,7 +34,8 @@ impl Session {
     /// Runs `work` unless this slot of the job has already succeeded.
     ///
     /// Call it on every host that can run the job. `key` names the job, and `slot` names one occurrence of the job,
-    /// such as a date. To set the wait or the number of attempts, use [`Session::job`].
+    /// such as a date. The slots `day`, `hour` and `week` stand for the current period, and look-alikes such as `daily`
+    /// are [rejected](crate::resolve_slot). To set the wait or the number of attempts, use [`Session::job`].
     ///
     /// While the job runs on another host or the cluster is unavailable, this call waits for up to one hour. If that
     /// run fails or its host dies, the next waiter runs the slot. A slot gets two attempts in total. If the lock is
@@ -211,7 +213,7 @@ impl JobRequest {
         // The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
         let mut spec = OnceSpec {
             key: name("key", &request.key)?,
-            slot: name("slot", &slot.name)?,
+            slot: name("slot", &resolve_slot(&name("slot", &slot.name)?, clock::wall()).map_err(bad)?)?,
             tries: if slot.pause.is_zero() { most } else { NonZeroU16::MIN },
             wait: request.wait,
         };

@@ -7,7 +7,7 @@ use croner::{Cron, CronError, JobType, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 use palisade_types::schedules::JobSchedule;
-use palisade_types::{Name, explain};
+use palisade_types::{Diagnostic, Name, explain};
 
 use crate::system::clock;
 
@@ -51,6 +51,8 @@ pub enum ScheduleError {
     Zone(String),
     /// The time is outside the supported range of dates.
     Clock,
+    /// The slot is empty, or is a fixed name that was probably meant to change. Contains the reason.
+    Slot(Diagnostic),
 }
 
 explain!(ScheduleError {
@@ -59,6 +61,7 @@ explain!(ScheduleError {
     Self::Zone(zone) => format!("the time zone {zone:?} cannot be loaded")
         .hint("use a name such as Europe/Berlin or UTC, and install the tzdata package"),
     Self::Clock => "the time is outside the supported range of dates".hint("check the system clock"),
+    Self::Slot(why) => why,
 });
 
 impl Schedule {

@@ -13,14 +13,13 @@ use std::path::{Path, PathBuf};
 use palisade_client::{CallError, Client};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_datadir::superseded;
-use palisade_types::{Explain, LogIndex, NodeId, ShardId, explain};
+use palisade_types::{Diagnostic, LogIndex, NodeId, ShardId, explain};
 use palisade_wal::{BackupError, BackupHeader, Note};
 
 use draft::{Draft, Overwrite, Target};
 use earlier::Extent;
 use running::{Attempts, Shards};
-use stopped::{Stopped, is_damage};
+use stopped::{Stopped, check_marks, is_damage};
 
 pub use earlier::SetAside;
 pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_shards};
@@ -37,6 +36,8 @@ pub enum TakeError {
     Busy(PathBuf),
     /// The node has nothing.
     Empty(PathBuf),
+    /// The directory is marked as an old copy, or as one of a cluster that a restore has replaced.
+    Outdated(Diagnostic),
     /// The running cluster does not answer, or refuses.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -63,6 +64,7 @@ explain!(TakeError {
         .hint("choose another name, or use --force to overwrite it"),
     Self::Busy(path) => format!("another `palisade backup` is already writing {}", path.display()),
     Self::Empty(path) => format!("cannot back up {}: the node's log is empty", path.display()),
+    Self::Outdated(why) => why.hint("to back up this directory anyway, add --salvage"),
     Self::Call(error) => error,
     Self::Outrun(attempts) =>
         format!("the backup failed {attempts} times, because the nodes compacted their logs before the download \
@@ -104,7 +106,8 @@ pub struct Taken {
 pub struct OfflineOptions {
     /// Replace an existing backup. One that has other data than the new backup is renamed: see [`SetAside`].
     pub force: bool,
-    /// If the node is damaged, back up everything before the damage instead of failing.
+    /// If the node is damaged, back up everything before the damage instead of failing. Also accept a directory that is
+    /// marked as outdated.
     pub salvage: bool,
 }
 
@@ -147,20 +150,14 @@ async fn all_running(
 /// # Errors
 /// As [`back_up_cluster`].
 pub fn back_up_node(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
-    let mut all = from_directory(dir, path, options).map_err(|error| match error {
+    from_directory(dir, path, options).map_err(|error| match error {
         ShardsError::Take(TakeError::Directory(DirectoryError::Recover { dir, error }))
             if is_damage(&dir, &error) =>
         {
             ShardsError::Damaged { dir, error, can_salvage: !options.salvage }
         }
         error => error,
-    })?;
-    if superseded::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
-        let text = "a restore has replaced this node's cluster, so the backup lacks all later changes"
-            .hint("back up the restored cluster instead");
-        all.warnings.push(text);
-    }
-    Ok(all)
+    })
 }
 
 fn from_directory(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
@@ -245,7 +242,9 @@ fn from_node(
     options: OfflineOptions,
 ) -> Result<TakenShards, TakeError> {
     let target = Target::of(path);
-    let (mut draft, mut all, mut extents) = (Draft::begin(&target)?, TakenShards::default(), Vec::new());
+    let mut all =
+        TakenShards { warnings: check_marks(node, shards, options.salvage)?, ..TakenShards::default() };
+    let (mut draft, mut extents) = (Draft::begin(&target)?, Vec::new());
     for of in shards {
         let _shard = (of.dir != node).then(|| directory::lock(&of.dir)).transpose()?;
         let stopped = Stopped::read(of, options.salvage)?;

@@ -128,11 +128,16 @@ fn a_node_that_is_behind_or_a_refused_copy_does_not_cost_the_newer_backup() {
     cluster.prints(
         "palisade --timeout 1m set late value; palisade backup saved; cp saved good; touch node-3/REFUSED",
     );
-    let said = cluster.prints("palisade backup --offline node-3 --force saved 2>&1; cmp good saved.kept-1");
+    for target in ["--force saved", "- >stream"] {
+        cluster.ends(&format!("palisade backup --offline node-3 {target}"), 78, "add --salvage");
+    }
+    cluster.prints("cmp good saved && test ! -s stream");
+    let said = cluster
+        .prints("palisade backup --offline node-3 --salvage --force saved 2>&1; cmp good saved.kept-1");
     has(&said, "because it has data that the new backup lacks");
     cluster.ends("palisade backup --force node-3", 71, "it is a directory");
     has(&said, "node-3: the cluster has refused this directory as an old copy");
-    let taken = cluster.object("backup --offline node-3 --force good");
+    let taken = cluster.object("backup --offline node-3 --salvage --force good");
     assert!(taken["earlier_renamed_to"] == "good.kept-1" && taken["warnings"][0].is_string(), "{taken}");
 }
 

@@ -196,7 +196,7 @@ fn a_refused_copy_stays_out_after_all_nodes_restart_and_its_original_can_return(
         let check = finish(palisade().args(["serve", "--check"]).arg(&dir));
         assert!(check.code == Some(78) && check.stderr.contains("old copy"), "{}", check.stderr);
         let verified = finish(palisade().args(["log", "verify"]).arg(&dir));
-        assert!(verified.stderr.contains("old copy"), "{}", verified.stderr);
+        assert!(verified.code == Some(78) && verified.stdout.contains("old copy"), "{}", verified.stdout);
 
         // Files that are copied over the refused directory leave the mark there.
         cluster

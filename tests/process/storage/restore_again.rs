@@ -181,7 +181,13 @@ fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() 
         cluster.ends("palisade serve --check node-2", 78, "palisade log reinstate");
         cluster.ends("palisade log vouch node-2 >&2; palisade serve node-2", 78, "at an earlier start");
 
-        has(&cluster.prints("palisade backup --offline node-2 stale 2>&1"), "a restore has replaced");
+        for line in ["backup --offline node-2 stale", "log verify node-2 >&2", "log inspect node-2 >&2"] {
+            cluster.ends(&format!("palisade {line}"), 78, "a restore has replaced");
+        }
+        has(
+            &cluster.prints("palisade backup --offline node-2 --salvage stale 2>&1"),
+            "a restore has replaced",
+        );
 
         has(&cluster.prints("palisade log reinstate node-1"), "has not met");
         for node in [2, 3] {
@@ -316,6 +322,9 @@ fn a_copy_that_one_peer_recognizes_in_one_shard_stays_out_of_all_and_its_origina
     let mut cluster = Cluster::format_sharded(4, "suspect_after_ms = 2000");
     // Release 0.1.4 marks only the shard that was refused.
     cluster.ends("touch node-2/3/REFUSED; palisade serve node-2", 78, "old copy");
+    for line in ["backup --offline node-2 stale", "backup --offline node-2 -", "log verify node-2 >&2"] {
+        cluster.ends(&format!("palisade {line}"), 78, "old copy");
+    }
     cluster.prints("rm node-2/3/REFUSED");
     cluster.start_all();
     for key in keys(4) {

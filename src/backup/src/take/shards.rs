@@ -13,7 +13,7 @@ use palisade_wal::{BackupError, RecoverError};
 use super::earlier::{self, Extent, SetAside};
 use super::running::{Attempts, Shards};
 use super::staging::Staging;
-use super::stopped::{cluster_identity, is_damage};
+use super::stopped::{check_marks, cluster_identity, is_damage};
 use super::{Draft, OfflineOptions, Overwrite, Stopped, TakeError, Taken, Target, running};
 use crate::files::{file_of, shards_in};
 
@@ -159,11 +159,13 @@ pub(super) fn merge(dir: &Path, backup: &Path, options: OfflineOptions) -> Resul
     let _node = directory::lock(dir)?;
     let (identity, shards) = (directory::peek_identity(dir)?, shard_dirs(dir)?);
     let backup = directory_named(backup, identity.shards)?;
+    let warnings = check_marks(dir, &shards, options.salvage)?;
     // Also with `force`, which is how one merges: it must not cost a backup that a slip of the name has met.
     let earlier = extents_in(&backup, &shards[0])?;
     let staging = earlier.is_empty().then(|| Staging::begin(&backup, options.force)).transpose()?;
     let into = staging.as_ref().map_or(&backup, |staging| &staging.dir);
-    let (mut all, mut extents) = (TakenShards { is_directory: true, ..TakenShards::default() }, Vec::new());
+    let (mut all, mut extents) =
+        (TakenShards { is_directory: true, warnings, ..TakenShards::default() }, Vec::new());
     let mut failure = TakeError::Empty(dir.to_owned());
     for of @ ShardDir { shard, .. } in &shards {
         let _shard = (of.dir != dir).then(|| directory::lock(&of.dir)).transpose()?;

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use palisade_datadir::config::inherit::Inherited;
 use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
-use palisade_datadir::refused;
 use palisade_datadir::shards::ShardDir;
+use palisade_datadir::{refused, superseded};
 use palisade_os::clock;
 use palisade_types::{ClusterIdentity, Diagnostic, Explain};
 use palisade_wal::{
@@ -61,12 +61,6 @@ impl Stopped<'_> {
             }
             Err(error) => return Err(unusable(error).into()),
         };
-        if refused::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
-            warnings.push(
-                "the cluster has refused this directory as an old copy, so the backup lacks later changes"
-                    .hint("back up the original directory or another node"),
-            );
-        }
         let end = intact.end().ok_or_else(|| TakeError::Empty(dir.clone()))?;
         let header = BackupHeader {
             cluster: identity.cluster,
@@ -111,6 +105,29 @@ impl Stopped<'_> {
             to_stdout: draft.is_stdout(),
             notes: self.notes.clone(),
         })
+    }
+}
+
+/// Fails if the node is marked as outdated, because its backup would look current. A salvage gets warnings instead.
+pub(super) fn check_marks(
+    node: &Path,
+    shards: &[ShardDir],
+    salvage: bool,
+) -> Result<Vec<Diagnostic>, TakeError> {
+    let is_marked =
+        |verdict: Result<Option<Diagnostic>, DirectoryError>| verdict.is_ok_and(|it| it.is_some());
+    let old = shards.iter().any(|of| is_marked(refused::verdict(&of.dir))).then(|| {
+        "the cluster has refused this directory as an old copy, so its backup lacks later changes"
+            .hint("back up the original directory or another node")
+    });
+    let replaced = is_marked(superseded::verdict(node)).then(|| {
+        "a restore has replaced this node's cluster, so its backup lacks all later changes"
+            .hint("back up the restored cluster instead")
+    });
+    let mut reasons = old.into_iter().chain(replaced).map(|why| why.context(node.display()));
+    match salvage {
+        true => Ok(reasons.collect()),
+        false => reasons.next().map_or(Ok(Vec::new()), |why| Err(TakeError::Outdated(why))),
     }
 }
 

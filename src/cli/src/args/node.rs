@@ -176,8 +176,8 @@ pub(crate) struct BackupArgs {
     pub(crate) offline: Option<PathBuf>,
     /// Back up what one node still has, instead of failing.
     ///
-    /// With --offline, that is the data before any damage. Otherwise it is the data of the running node that --endpoints
-    /// names, even if the cluster has no leader.
+    /// With --offline, that is the data before any damage, even in a directory that is marked as outdated. Otherwise it
+    /// is the data of the running node that --endpoints names, even if the cluster has no leader.
     ///
     /// The backup can then lack changes that the cluster has acknowledged. Use this option only if no intact node is left.
     #[arg(long, conflicts_with = "verify")]

@@ -141,7 +141,7 @@ fn failure(error: &TakeError) -> Failure {
         TakeError::Exists(_) | TakeError::Busy(_) | TakeError::Empty(_) => exit::REFUSED,
         TakeError::Unverified { .. }
         | TakeError::Directory(DirectoryError::Io { .. } | DirectoryError::Forbidden { .. }) => exit::OS,
-        TakeError::Directory(_) => exit::CONFIG,
+        TakeError::Directory(_) | TakeError::Outdated(_) => exit::CONFIG,
     };
     Failure::new(code, error)
 }

@@ -56,19 +56,26 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     } else {
         dirs.push(at.dir.clone());
     }
-    let mut views = Vec::new();
+    let (mut views, mut verdict) = (Vec::new(), None);
     for dir in &dirs {
         views.push(inspect(dir).map_err(refused)?);
-        if let Some(text) = palisade_datadir::refused::verdict(dir).map_err(refused)? {
-            remark(text.context("warning"));
-        }
+        verdict = verdict.or(palisade_datadir::refused::verdict(dir).map_err(refused)?);
     }
-    if let Some(text) = palisade_datadir::superseded::verdict(&at.dir).map_err(refused)? {
-        remark(text.context("warning"));
-    }
+    let verdict = verdict.or(palisade_datadir::superseded::verdict(&at.dir).map_err(refused)?);
     let (mut out, mut code) = (Output::new(global.json), 0);
     for view in &views {
         code = code.max(if verifies { verify(&mut out, view)? } else { show(&mut out, view)? });
+    }
+    if let Some(why) = verdict {
+        if !verifies {
+            out.flush()?;
+            return Err(Failure::new(exit::CONFIG, why.context("a start is refused")));
+        }
+        let (what, todo) = (why.message(), &why.hints().join(". "));
+        out.line(record("wrong", Record::Wrong { refused: true, what, r#do: todo }), || {
+            format!("{what}\n  {todo}")
+        })?;
+        code = exit::CONFIG;
     }
     if code == 0 && verifies {
         out.line(Record::Kind { record: "ok" }, || "everything was read and is intact".to_owned())?;

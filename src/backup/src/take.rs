@@ -45,6 +45,8 @@ pub enum TakeError {
     Outrun(u32),
     /// The same, where what has come of it is gone into a pipe or a device.
     CutShort,
+    /// The leaders of the shards never held their writes at the same time.
+    Apart,
     /// Nobody reads a backup on a screen.
     Terminal,
     /// One file, or a stream, cannot hold several shards.
@@ -74,6 +76,10 @@ explain!(TakeError {
         "the nodes compacted their logs before the download finished, so the output is incomplete and is \
          not a valid backup"
         .hint("run the backup again, or write it to a file, which allows automatic retries"),
+    Self::Apart =>
+        "cannot back up all shards at the same moment, because their leaders did not all answer within a second"
+        .hint("run `palisade backup` on or near a node. If that fails too, add --salvage to save the shards of one \
+         node at different moments"),
     Self::Terminal => "cannot write a backup to a terminal".hint("give a file name, or redirect stdout"),
     Self::Shards(shards) =>
         format!("the cluster has {shards} shards, so its backup is a directory with one file for each shard")
@@ -114,7 +120,7 @@ pub struct OfflineOptions {
 /// Backs up everything that a running cluster has acknowledged before this call.
 ///
 /// `path` becomes a file if the cluster has one shard, and otherwise a directory. A pipe, a device or `-` for stdout
-/// gets all shards in one stream. All shards show the same moment, unless there is a warning. `force` is as in [`OfflineOptions`].
+/// gets all shards in one stream. All shards show the same moment. `force` is as in [`OfflineOptions`].
 ///
 /// # Errors
 /// [`ShardsError`]; then an earlier backup is intact.
@@ -228,8 +234,7 @@ async fn from_cluster(
             all.files.push((path.to_owned(), taken));
             extents.push(extent);
         }
-        (all.set_aside, all.warnings) =
-            (draft.finish(&extents, Overwrite::asked(force))?, attempts.warnings());
+        all.set_aside = draft.finish(&extents, Overwrite::asked(force))?;
         return Ok((all, extents));
     }
 }

@@ -311,7 +311,7 @@ fn a_backup_has_all_that_was_acknowledged_before_any_write_in_it_whichever_shard
             keys[3]
         )));
         is_done.store(true, Ordering::Relaxed);
-        assert!(taken.code == Some(0) && !taken.stderr.contains("same moment"), "{}", taken.stderr);
+        assert!(taken.code == Some(0) && !taken.stderr.contains("cannot back up"), "{}", taken.stderr);
     });
     for file in 1..=4 {
         cluster.kill_all();

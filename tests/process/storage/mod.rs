@@ -3,6 +3,7 @@
 mod archives;
 pub(crate) mod backup;
 mod backup_checks;
+mod backup_moment;
 mod backup_places;
 mod identity;
 mod lost_files;

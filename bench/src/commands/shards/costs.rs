@@ -56,7 +56,6 @@ pub(super) const BACKUP: &[Row] = &[
     ("without.max_us", "without backups, the longest request in us", 0),
     ("during.max_us", "during backups", 0),
     ("during.backups", "backups in a round", 0),
-    ("during.apart", "backups whose shards show different moments", 0),
 ];
 /// The pause between two backups.
 const BACKUP_EVERY: Duration = Duration::from_secs(1);
@@ -114,16 +113,16 @@ impl Clusters<'_> {
             backup.args(["backup", "--force"]).arg(four.dir().join("backup"));
             thread::scope(|scope| {
                 let backups = scope.spawn(move || {
-                    let (mut count, mut apart) = (0_u32, 0);
+                    let mut count = 0_u32;
                     while nth == 1 && is_done.recv_timeout(BACKUP_EVERY) == Err(RecvTimeoutError::Timeout) {
                         let end = backup.output().map_err(|error| BenchError::Cluster(error.to_string()))?;
                         let said = String::from_utf8_lossy(&end.stderr);
                         if !end.status.success() {
                             return Err(BenchError::Cluster(format!("a backup has failed: {said}")));
                         }
-                        (count, apart) = (count + 1, apart + u32::from(said.contains("same moment")));
+                        count += 1;
                     }
-                    Ok(report! { "backups": count, "apart": apart })
+                    Ok(report! { "backups": count })
                 });
                 let load = self.options.at_rate(four);
                 drop(done);

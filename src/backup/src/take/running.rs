@@ -2,8 +2,8 @@
 
 use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
 use palisade_os::clock;
+use palisade_types::ClusterIdentity;
 use palisade_types::shards::all_shards;
-use palisade_types::{ClusterIdentity, Diagnostic, Explain};
 use palisade_wal::{BackupHeader, BackupWriter};
 
 use super::earlier::Extent;
@@ -11,6 +11,8 @@ use super::{Draft, TakeError, Taken};
 
 /// How often a backup is begun anew because no node has the rest of it any more.
 const ATTEMPTS: u32 = 10;
+/// How often the client is asked for one moment of all shards. It tries for several seconds each time.
+const ROUNDS: u32 = 5;
 
 /// Which shards to back up.
 #[derive(Clone, Copy)]
@@ -28,12 +30,11 @@ pub(super) struct Attempts {
     made: u32,
     /// The cluster of the last attempt.
     pub(super) identity: Option<ClusterIdentity>,
-    is_one_moment: bool,
 }
 
 impl Attempts {
     pub(super) fn new(shards: Shards) -> Attempts {
-        Attempts { shards, made: 0, identity: None, is_one_moment: true }
+        Attempts { shards, made: 0, identity: None }
     }
 
     /// Starts the backups of the next attempt.
@@ -55,11 +56,7 @@ impl Attempts {
         };
         match self.shards {
             Shards::One => Ok(vec![client.backup().await?]),
-            Shards::All => {
-                let all = client.backup_shards().await?;
-                self.is_one_moment = all.is_one_moment;
-                Ok(all.shards)
-            }
+            Shards::All => at_one_moment(client).await,
             Shards::Salvaged => {
                 let mut all = Vec::new();
                 for shard in all_shards(client.shards().await?) {
@@ -69,15 +66,17 @@ impl Attempts {
             }
         }
     }
+}
 
-    /// What the operator should know about the last attempt.
-    pub(super) fn warnings(&self) -> Vec<Diagnostic> {
-        let text = "the shards do not show the same moment, so the backup can lack a key that a \
-                    program moved between shards";
-        Vec::from_iter(
-            (!self.is_one_moment).then(|| text.hint("upgrade all nodes, and run the backup close to them")),
-        )
+/// Shards of different moments can all lack a key that a program has moved between them.
+async fn at_one_moment(client: &Client) -> Result<Vec<Backup>, TakeError> {
+    for _ in 0..ROUNDS {
+        let all = client.backup_shards().await?;
+        if all.is_one_moment {
+            return Ok(all.shards);
+        }
     }
+    Err(TakeError::Apart)
 }
 
 /// Whether another attempt may succeed.

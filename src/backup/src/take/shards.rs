@@ -132,7 +132,6 @@ pub(super) async fn into_directory(
             all.files.push((file_of(&backup, shard), taken));
             extents.push(extent);
         }
-        all.warnings = attempts.warnings();
         of_one_cluster(&extents, &backup)?;
         return staging.publish(&extents, &mut all).map(|()| all);
     }

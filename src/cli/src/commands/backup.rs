@@ -136,7 +136,7 @@ fn failure(error: &TakeError) -> Failure {
         TakeError::Directory(DirectoryError::Io { error, .. }) if error.kind() == ErrorKind::BrokenPipe => {
             return Failure::silent(exit::of_signal(libc::SIGPIPE));
         }
-        TakeError::Outrun(_) | TakeError::CutShort => exit::UNAVAILABLE,
+        TakeError::Outrun(_) | TakeError::CutShort | TakeError::Apart => exit::UNAVAILABLE,
         TakeError::Terminal | TakeError::Shards(_) => exit::USAGE,
         TakeError::Exists(_) | TakeError::Busy(_) | TakeError::Empty(_) => exit::REFUSED,
         TakeError::Unverified { .. }

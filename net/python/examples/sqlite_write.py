@@ -1,7 +1,7 @@
 """A fenced write to SQLite.
 
 `shop.db` needs a table `account (id, balance)`. Protect it first:
-`palisade sql sqlite --table account --key books | sqlite3 shop.db`.
+`palisade sql sqlite --table account --key books | sqlite3 -bail shop.db`.
 """
 
 import sqlite3

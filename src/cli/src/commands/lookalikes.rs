@@ -10,13 +10,14 @@ use palisade_types::{Diagnostic, Explain};
 
 use super::reads::{ask, before};
 use crate::args::{Global, How, variable};
-use crate::exec::terminal;
+use crate::exec::{nesting, terminal};
 use crate::output::stored::{Role, Stored};
 use crate::output::{last_argument, remark, word};
 
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
 /// A list of locks can begin with a few keys that come before the prefix.
 const LOCKS_READ: u32 = 16;
+const FREE_LOCK: &str = "a free lock";
 
 /// What the user tried to do with a value.
 #[derive(Clone, Copy, PartialEq)]
@@ -42,34 +43,46 @@ impl<'a> Lookalikes<'a> {
 
     /// What a key is, after `get` has found no value.
     pub(super) async fn of_value(&self, key: &str) -> Option<Diagnostic> {
-        self.briefly(self.lock_or_prefix(key, Attempt::Get)).await
+        self.briefly(self.lock_or_prefix(key, Attempt::Get)).await.map(|(_, text)| text)
     }
 
     /// Warnings for a write that is about to delete these keys. Its reply does not say which keys existed.
-    pub(super) async fn of_deleted(&self, keys: impl Iterator<Item = &str>) -> Vec<Diagnostic> {
+    ///
+    /// # Errors
+    /// When a key has no value, and names something that the write would leave in place.
+    pub(super) async fn of_deleted(
+        &self,
+        keys: impl Iterator<Item = &str>,
+    ) -> Result<Vec<Diagnostic>, Diagnostic> {
         let mut warnings = Vec::new();
         let reading = async {
             for key in keys {
-                if self.client.get(key).await.ok()?.value.is_none() {
+                if self.client.get(key).await.ok()?.value.is_some() {
+                    continue;
+                }
+                match self.lock_or_prefix(key, Attempt::Delete).await {
+                    // A value may have the name of its lock, and deleting that value twice is not an error.
+                    Some((FREE_LOCK, text)) => warnings.push(text),
+                    Some((_, text)) => return Some(text.append(", so nothing was changed")),
                     // Scripts delete keys that may not exist, and cron mails whatever they print.
-                    let absent =
-                        || terminal::shows_stderr().then(|| format!("{} did not exist", word(key)).into());
-                    warnings.extend(self.lock_or_prefix(key, Attempt::Delete).await.or_else(absent));
+                    None if terminal::shows_stderr() => {
+                        warnings.push(format!("{} did not exist", word(key)).into())
+                    }
+                    None => {}
                 }
             }
-            Some(())
+            None
         };
-        self.briefly(reading).await;
-        warnings
+        self.briefly(reading).await.map_or(Ok(warnings), Err)
     }
 
-    async fn lock_or_prefix(&self, key: &str, attempt: Attempt) -> Option<Diagnostic> {
+    /// The kind of thing that has this key, and what to say of it.
+    async fn lock_or_prefix(&self, key: &str, attempt: Attempt) -> Option<(&'static str, Diagnostic)> {
         let (kind, steps) = match self.as_lock(key, attempt).await {
             Some(lock) => lock,
             None => self.as_prefix(key, attempt).await?,
         };
-        let result = if attempt == Attempt::Delete { ", and was not deleted" } else { "" };
-        Some(format!("{} is {kind}, not a key with a value{result}", word(key)).with_hints(steps))
+        Some((kind, format!("{} is {kind}, not a key with a value", word(key)).with_hints(steps)))
     }
 
     /// The kind of lock that has this key, and the commands for it.
@@ -79,13 +92,16 @@ impl<'a> Lookalikes<'a> {
             return None;
         }
         let lock = ask!(self.how, self.client, describe(key)).ok()?.value;
+        if lock.holders.iter().any(|holder| nesting::runs_us(holder.session)) {
+            return None;
+        }
         let (class, role) = (lock.class?, Stored::read(self.client, self.how, &lock, 1).await.ok()?.role());
         let kind = match role {
             Role::Job => "a job",
             Role::Pool => "a pool",
             Role::Lock if class == Class::Election => "an election",
             Role::Lock if lock.holding > 0 => "a held lock",
-            Role::Lock => "a free lock",
+            Role::Lock => FREE_LOCK,
         };
         // The place of a pool cannot be retired alone.
         let (can_retire, key) = (place_of(key).is_none(), last_argument(key));
@@ -117,16 +133,19 @@ impl<'a> Lookalikes<'a> {
     }
 
     async fn as_prefix(&self, key: &str, attempt: Attempt) -> Option<(&'static str, Vec<String>)> {
-        // A list asks every shard, so a script does not pay for one whenever an ordinary key is missing.
-        let prefix = match key.ends_with(['/', ':', '.', '*']) {
-            true => key.trim_end_matches('*').to_owned(),
-            false => terminal::shows_stderr().then(|| format!("{key}/"))?,
-        };
+        let is_explicit = key.ends_with(['/', ':', '.', '*']);
+        // A list asks every shard, so a script does not pay for one whenever `get` misses an ordinary key.
+        if !is_explicit && attempt == Attempt::Get && !terminal::shows_stderr() {
+            return None;
+        }
+        let prefix = if is_explicit { key.trim_end_matches('*').to_owned() } else { format!("{key}/") };
         let step = match self.values_under(&prefix).await {
             Some(list) if attempt == Attempt::Delete => {
                 format!("{list}, and pass their full names to `delete`")
             }
             Some(list) => list,
+            // `delete order/1` is not a mistake just because there is a lock `order/1/payment`.
+            None if !is_explicit && attempt == Attempt::Delete => return None,
             None => self.locks_under(&prefix).await?,
         };
         Some(("a key prefix", vec![step]))

@@ -102,6 +102,9 @@ pub(crate) struct Global {
     /// What looks like a mistake in the arguments and variables.
     #[arg(skip)]
     pub(crate) warnings: Vec<Diagnostic>,
+    /// A misspelled variable that the command must not run without.
+    #[arg(skip)]
+    pub(crate) misspelled: Option<Diagnostic>,
     /// Set the level of the log on stderr: error, warn, info or debug.
     ///
     /// You can also give a filter, such as palisade_client=debug. The default level is error, except that `proxy` and
@@ -386,7 +389,13 @@ pub(crate) fn read() -> Result<Cli, clap::Error> {
     let is_typed = |name| source(name) == Some(ValueSource::CommandLine);
     cli.global.timeout_without_wait = is_typed("timeout") && !is_typed("wait");
     cli.global.could_read_stale = source("stale") == Some(ValueSource::DefaultValue);
-    cli.global.warnings = slips::misspelled_variables(&cli.verb, variables);
+    let has_option = |name: &str| source(name).is_some_and(|it| it != ValueSource::DefaultValue);
+    for slip in slips::misspelled_variables(&cli.verb, variables) {
+        match cli.global.misspelled.is_none() && slip.is_unsafe(&cli.verb, has_option) {
+            true => cli.global.misspelled = Some(slip.error()),
+            false => cli.global.warnings.push(slip.warning()),
+        }
+    }
     cli.global.warnings.extend(slips::odd_prefix(&cli.verb));
     cli.global.credentials.prefer_options(&matches);
     Ok(cli)

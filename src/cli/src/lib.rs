@@ -84,6 +84,9 @@ fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -
 fn run(cli: Cli) -> Result<u8, Failure> {
     let mut global = cli.global;
     global.warnings.iter().for_each(|warning| output::warn(&global, warning));
+    if let Some(why) = &global.misspelled {
+        return Err(Failure::new(exit::CONFIG, why));
+    }
     match cli.verb {
         // The server brings its own threads and its own log set-up.
         Verb::Serve(args) => node::serve(&global, &args),

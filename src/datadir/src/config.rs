@@ -37,6 +37,8 @@ use self::settings::Settings;
 pub use self::settings::key_names;
 pub(crate) use self::shards::check_ports;
 pub(crate) use self::sources::FORMED_FILE;
+#[doc(hidden)]
+pub use self::sources::files_have;
 use self::sources::{Sources, Variables};
 pub use self::template::template;
 pub(crate) use self::template::write;

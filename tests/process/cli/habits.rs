@@ -132,8 +132,7 @@ fn a_check_warns_of_misspelled_variables_and_of_a_cpu_that_cannot_be_used() {
         assert_eq!(end.code, Some(0), "{}", end.stderr);
         end.stderr
     };
-    for (typed, meant) in [("HISTORY_DAY", "HISTORY_DAYS"), ("ENDPOINT", "ENDPOINTS"), ("REPALCE", "REPLACE")]
-    {
+    for (typed, meant) in [("ENDPOINT", "ENDPOINTS"), ("LOG_LEVEL", "LOG"), ("NODES", "NODE"), ("ID", "IO")] {
         has(&said(&[(typed, "1")]), &format!("did you mean PALISADE_{meant}?"));
     }
     let logged: Value = serde_json::from_str(&said(&[("PEER", "1"), ("LOG_FORMAT", "json")])).expect("JSON");
@@ -144,6 +143,44 @@ fn a_check_warns_of_misspelled_variables_and_of_a_cpu_that_cannot_be_used() {
     let usable = palisade_tuning::Topology::of_host().unwrap().cores[0];
     assert_eq!(said(&[("CORES", &usable.to_string())]), "");
     has(&said(&[("CORES", &format!("{usable},99999"))]), "lists CPU 99999");
+}
+
+#[test]
+fn a_misspelled_variable_stops_a_command_that_would_run_without_its_setting() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    cluster.prints("sed -i '1i lease_reads = true' node-1/palisade.toml");
+    for (line, meant) in [
+        ("PALISADE_TSL=require palisade serve --check node-1", "TLS"),
+        ("PALISADE_LEASE_READ=no palisade serve --check node-1", "LEASE_READS"),
+        ("PALISADE_REPALCE=1 palisade serve node-1", "REPLACE"),
+        ("PALISADE_SHARD=4 palisade format --cluster c --node 1 --peers 1=127.0.0.1:1 new", "SHARDS"),
+        ("PALISADE_CLUSTERID=00000000deadbeef palisade set k v", "CLUSTER_ID"),
+        ("PALISADE_AUTHORITES=ca.crt palisade set k v", "AUTHORITIES"),
+        ("PALISADE_CREDENTIAL=ops palisade set k v", "CREDENTIALS"),
+        ("PALISADE_TOKENFILE=token palisade set k v", "TOKEN_FILE"),
+        (
+            "PALISADE_GATE_CLIENT_AUTHORITES=ca.crt palisade gate --dir gate --new-ledger",
+            "GATE_CLIENT_AUTHORITIES",
+        ),
+    ] {
+        cluster.ends(line, 78, &format!("did you mean PALISADE_{meant}?"));
+    }
+    cluster.ends("test ! -e new && palisade get k", 1, "");
+    let of_kubernetes =
+        "PALISADE_PORT=tcp://127.0.0.1:1 PALISADE_SERVICE_HOST=h PALISADE_HTTP_PORT=1 PALISADE_CLUSTER_IP=h";
+    for line in [
+        "PALISADE_LEASE_READ=yes palisade serve --check node-1",
+        "PALISADE_SHARD=4 palisade format --cluster c --node 1 --peers 1=127.0.0.1:1 --shards 2 new",
+        "e=$PALISADE_ENDPOINTS; PALISADE_ENDPOINT=$e PALISADE_ENDPOINTS= palisade --endpoints $e set k v",
+        "PALISADE_TIMEOUTS=1 palisade set k v",
+        "PALISADE_CLUSTERID=1 palisade sql sqlite",
+        &format!(
+            "{of_kubernetes} PALISADE_MODE=test palisade lock --advisory k -- palisade serve --check node-1"
+        ),
+    ] {
+        cluster.prints(line);
+    }
 }
 
 #[test]

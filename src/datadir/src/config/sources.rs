@@ -153,6 +153,12 @@ impl Sources {
     }
 }
 
+/// Whether the files of a directory give a key the value that this text would give it in a variable.
+pub fn files_have(dir: &Path, key: &str, text: &str) -> bool {
+    let value = declared(key).and_then(|key| key.read(text).ok());
+    value.is_some() && Sources::of_directory(dir).is_ok_and(|files| files.table.get(key) == value.as_ref())
+}
+
 /// Checks the types in the text of one file, so that an error can show its line.
 fn check_types(text: &str) -> Result<(), toml::de::Error> {
     let mut table = DeTable::parse(text)?;

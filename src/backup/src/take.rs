@@ -13,14 +13,13 @@ use std::path::{Path, PathBuf};
 use palisade_client::{CallError, Client};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_datadir::superseded;
-use palisade_types::{Explain, LogIndex, NodeId, ShardId, explain};
+use palisade_types::{Diagnostic, LogIndex, NodeId, ShardId, explain};
 use palisade_wal::{BackupError, BackupHeader, Note};
 
 use draft::{Draft, Overwrite, Target};
 use earlier::Extent;
 use running::{Attempts, Shards};
-use stopped::{Stopped, is_damage};
+use stopped::{Stopped, check_marks, is_damage};
 
 pub use earlier::SetAside;
 pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_shards};
@@ -37,6 +36,8 @@ pub enum TakeError {
     Busy(PathBuf),
     /// The node has nothing.
     Empty(PathBuf),
+    /// The directory is marked as an old copy, or as one of a cluster that a restore has replaced.
+    Outdated(Diagnostic),
     /// The running cluster does not answer, or refuses.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -44,6 +45,8 @@ pub enum TakeError {
     Outrun(u32),
     /// The same, where what has come of it is gone into a pipe or a device.
     CutShort,
+    /// The leaders of the shards never held their writes at the same time.
+    Apart,
     /// Nobody reads a backup on a screen.
     Terminal,
     /// One file, or a stream, cannot hold several shards.
@@ -63,6 +66,7 @@ explain!(TakeError {
         .hint("choose another name, or use --force to overwrite it"),
     Self::Busy(path) => format!("another `palisade backup` is already writing {}", path.display()),
     Self::Empty(path) => format!("cannot back up {}: the node's log is empty", path.display()),
+    Self::Outdated(why) => why.hint("to back up this directory anyway, add --salvage"),
     Self::Call(error) => error,
     Self::Outrun(attempts) =>
         format!("the backup failed {attempts} times, because the nodes compacted their logs before the download \
@@ -72,6 +76,10 @@ explain!(TakeError {
         "the nodes compacted their logs before the download finished, so the output is incomplete and is \
          not a valid backup"
         .hint("run the backup again, or write it to a file, which allows automatic retries"),
+    Self::Apart =>
+        "cannot back up all shards at the same moment, because their leaders did not all answer within a second"
+        .hint("run `palisade backup` on or near a node. If that fails too, add --salvage to save the shards of one \
+         node at different moments"),
     Self::Terminal => "cannot write a backup to a terminal".hint("give a file name, or redirect stdout"),
     Self::Shards(shards) =>
         format!("the cluster has {shards} shards, so its backup is a directory with one file for each shard")
@@ -104,14 +112,15 @@ pub struct Taken {
 pub struct OfflineOptions {
     /// Replace an existing backup. One that has other data than the new backup is renamed: see [`SetAside`].
     pub force: bool,
-    /// If the node is damaged, back up everything before the damage instead of failing.
+    /// If the node is damaged, back up everything before the damage instead of failing. Also accept a directory that is
+    /// marked as outdated.
     pub salvage: bool,
 }
 
 /// Backs up everything that a running cluster has acknowledged before this call.
 ///
 /// `path` becomes a file if the cluster has one shard, and otherwise a directory. A pipe, a device or `-` for stdout
-/// gets all shards in one stream. All shards show the same moment, unless there is a warning. `force` is as in [`OfflineOptions`].
+/// gets all shards in one stream. All shards show the same moment. `force` is as in [`OfflineOptions`].
 ///
 /// # Errors
 /// [`ShardsError`]; then an earlier backup is intact.
@@ -147,20 +156,14 @@ async fn all_running(
 /// # Errors
 /// As [`back_up_cluster`].
 pub fn back_up_node(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
-    let mut all = from_directory(dir, path, options).map_err(|error| match error {
+    from_directory(dir, path, options).map_err(|error| match error {
         ShardsError::Take(TakeError::Directory(DirectoryError::Recover { dir, error }))
             if is_damage(&dir, &error) =>
         {
             ShardsError::Damaged { dir, error, can_salvage: !options.salvage }
         }
         error => error,
-    })?;
-    if superseded::verdict(dir).is_ok_and(|verdict| verdict.is_some()) {
-        let text = "a restore has replaced this node's cluster, so the backup lacks all later changes"
-            .hint("back up the restored cluster instead");
-        all.warnings.push(text);
-    }
-    Ok(all)
+    })
 }
 
 fn from_directory(dir: &Path, path: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
@@ -231,8 +234,7 @@ async fn from_cluster(
             all.files.push((path.to_owned(), taken));
             extents.push(extent);
         }
-        (all.set_aside, all.warnings) =
-            (draft.finish(&extents, Overwrite::asked(force))?, attempts.warnings());
+        all.set_aside = draft.finish(&extents, Overwrite::asked(force))?;
         return Ok((all, extents));
     }
 }
@@ -245,7 +247,9 @@ fn from_node(
     options: OfflineOptions,
 ) -> Result<TakenShards, TakeError> {
     let target = Target::of(path);
-    let (mut draft, mut all, mut extents) = (Draft::begin(&target)?, TakenShards::default(), Vec::new());
+    let mut all =
+        TakenShards { warnings: check_marks(node, shards, options.salvage)?, ..TakenShards::default() };
+    let (mut draft, mut extents) = (Draft::begin(&target)?, Vec::new());
     for of in shards {
         let _shard = (of.dir != node).then(|| directory::lock(&of.dir)).transpose()?;
         let stopped = Stopped::read(of, options.salvage)?;

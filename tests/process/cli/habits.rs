@@ -26,11 +26,15 @@ fn a_command_for_the_wrong_kind_of_key_names_the_right_command_on_stderr() {
         palisade elect app/chief --value v -- true; palisade set cfg/a 1",
     );
     for (line, status, words) in [
-        ("delete stuck", 0, "stuck is a held lock"),
-        ("--json delete nightly", 0, "`palisade job pause --reason TEXT nightly`"),
-        ("delete gpus", 0, "`palisade retire gpus`"),
-        ("delete cfg/", 0, "`palisade ls cfg/`"),
-        ("delete 'app/*'", 0, "`palisade locks app/`"),
+        ("delete stuck", 1, "stuck is a held lock"),
+        ("--json delete nightly", 1, "`palisade job pause --reason TEXT nightly`"),
+        ("delete gpus", 1, "`palisade retire gpus`"),
+        ("delete cfg/", 1, "`palisade ls cfg/`"),
+        ("delete 'app/*'", 1, "`palisade locks app/`"),
+        ("delete cfg", 1, "`palisade ls cfg/`"),
+        ("delete cfg/a stuck", 1, "nothing was changed"),
+        ("set cfg/b 1 --delete stuck", 1, "nothing was changed"),
+        ("lock --advisory free -- true; palisade delete free", 0, "`palisade retire free`"),
         ("get stuck", 1, "`palisade describe stuck`"),
         ("get app/chief", 1, "is an election"),
         ("get gpus", 1, "is a pool"),
@@ -60,11 +64,15 @@ fn a_command_for_the_wrong_kind_of_key_names_the_right_command_on_stderr() {
         "describe stuck",
         "delete stuck",
         "delete absent",
+        "delete app",
+        "delete --if-revision 0 stuck",
         "lock --advisory own -- palisade delete own",
+        "lock --advisory own -- palisade lock --advisory inner -- palisade delete own",
     ] {
         assert_eq!(run(&cluster, meant, 0).stderr, "", "{meant}");
     }
     assert_eq!(cluster.object("describe stuck")["holding"], 1);
+    cluster.ends("palisade get cfg/a >/dev/null || exit 2; palisade get cfg/b", 1, "");
 }
 
 #[test]
@@ -74,8 +82,8 @@ fn the_commands_in_a_hint_can_be_pasted() {
     let cluster = newest_cluster();
     let mut holder = cluster.spawn(&format!("palisade lock --advisory --ttl 5m --hold --key={KEY}"));
     holder.line();
-    let end = run(&cluster, &format!("delete -- {KEY}"), 0);
-    end.stdout.parse::<u64>().expect("only a revision");
+    let end = run(&cluster, &format!("delete -- {KEY}"), 1);
+    assert_eq!(end.stdout, "");
     end.stderr.split('`').skip(1).step_by(2).for_each(|command| drop(cluster.prints(command)));
     assert_eq!(holder.wait().code(), Some(84));
 }
@@ -124,8 +132,7 @@ fn a_check_warns_of_misspelled_variables_and_of_a_cpu_that_cannot_be_used() {
         assert_eq!(end.code, Some(0), "{}", end.stderr);
         end.stderr
     };
-    for (typed, meant) in [("HISTORY_DAY", "HISTORY_DAYS"), ("ENDPOINT", "ENDPOINTS"), ("REPALCE", "REPLACE")]
-    {
+    for (typed, meant) in [("ENDPOINT", "ENDPOINTS"), ("LOG_LEVEL", "LOG"), ("NODES", "NODE"), ("ID", "IO")] {
         has(&said(&[(typed, "1")]), &format!("did you mean PALISADE_{meant}?"));
     }
     let logged: Value = serde_json::from_str(&said(&[("PEER", "1"), ("LOG_FORMAT", "json")])).expect("JSON");
@@ -136,6 +143,44 @@ fn a_check_warns_of_misspelled_variables_and_of_a_cpu_that_cannot_be_used() {
     let usable = palisade_tuning::Topology::of_host().unwrap().cores[0];
     assert_eq!(said(&[("CORES", &usable.to_string())]), "");
     has(&said(&[("CORES", &format!("{usable},99999"))]), "lists CPU 99999");
+}
+
+#[test]
+fn a_misspelled_variable_stops_a_command_that_would_run_without_its_setting() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    cluster.prints("sed -i '1i lease_reads = true' node-1/palisade.toml");
+    for (line, meant) in [
+        ("PALISADE_TSL=require palisade serve --check node-1", "TLS"),
+        ("PALISADE_LEASE_READ=no palisade serve --check node-1", "LEASE_READS"),
+        ("PALISADE_REPALCE=1 palisade serve node-1", "REPLACE"),
+        ("PALISADE_SHARD=4 palisade format --cluster c --node 1 --peers 1=127.0.0.1:1 new", "SHARDS"),
+        ("PALISADE_CLUSTERID=00000000deadbeef palisade set k v", "CLUSTER_ID"),
+        ("PALISADE_AUTHORITES=ca.crt palisade set k v", "AUTHORITIES"),
+        ("PALISADE_CREDENTIAL=ops palisade set k v", "CREDENTIALS"),
+        ("PALISADE_TOKENFILE=token palisade set k v", "TOKEN_FILE"),
+        (
+            "PALISADE_GATE_CLIENT_AUTHORITES=ca.crt palisade gate --dir gate --new-ledger",
+            "GATE_CLIENT_AUTHORITIES",
+        ),
+    ] {
+        cluster.ends(line, 78, &format!("did you mean PALISADE_{meant}?"));
+    }
+    cluster.ends("test ! -e new && palisade get k", 1, "");
+    let of_kubernetes =
+        "PALISADE_PORT=tcp://127.0.0.1:1 PALISADE_SERVICE_HOST=h PALISADE_HTTP_PORT=1 PALISADE_CLUSTER_IP=h";
+    for line in [
+        "PALISADE_LEASE_READ=yes palisade serve --check node-1",
+        "PALISADE_SHARD=4 palisade format --cluster c --node 1 --peers 1=127.0.0.1:1 --shards 2 new",
+        "e=$PALISADE_ENDPOINTS; PALISADE_ENDPOINT=$e PALISADE_ENDPOINTS= palisade --endpoints $e set k v",
+        "PALISADE_TIMEOUTS=1 palisade set k v",
+        "PALISADE_CLUSTERID=1 palisade sql sqlite",
+        &format!(
+            "{of_kubernetes} PALISADE_MODE=test palisade lock --advisory k -- palisade serve --check node-1"
+        ),
+    ] {
+        cluster.prints(line);
+    }
 }
 
 #[test]

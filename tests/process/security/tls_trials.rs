@@ -107,8 +107,7 @@ fn a_certificate_that_others_would_refuse_replaces_none_that_works_with_or_witho
 #[test]
 fn a_move_to_tls_stops_at_its_first_bad_certificate_and_status_shows_the_links() {
     let _one = one_cluster();
-    let mut cluster = Cluster::start_with(FILES);
-    until_logged(&cluster, 1, "TLS files are configured, but TLS is off");
+    let mut cluster = Cluster::start_with(&format!("tls = \"off\"\n{FILES}"));
     if !issue(&cluster, FLAWS[0].0) {
         return;
     }
@@ -143,11 +142,14 @@ fn with_members_limited_to_their_own_authority_that_of_the_clients_makes_none() 
     let _one = one_cluster();
     let peers = "tls_peer_authorities = \"../middle/tls.crt\"";
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{peers}\n{FILES}"));
-    let script = "leaf node-2/tls ca /CN=2 subjectAltName=IP:127.0.0.1,URI:palisade:node:2
-        sed -i '1i tls_peer_authorities_only = true' node-[13]/palisade.toml";
+    let script = "leaf node-2/tls ca /CN=2 subjectAltName=IP:127.0.0.1,URI:palisade:node:2";
     if !issue(&cluster, script) {
         return;
     }
+    for start in ["palisade serve --check node-2", "palisade serve node-2"] {
+        cluster.ends(start, 78, "`tls_peer_authorities_only = false`");
+    }
+    cluster.prints("sed -i '1i tls_peer_authorities_only = false' node-2/palisade.toml");
     cluster.start_all();
     until_logged(&cluster, 1, "linked to a peer peer=3");
     until_logged(
@@ -156,6 +158,24 @@ fn with_members_limited_to_their_own_authority_that_of_the_clients_makes_none() 
         "the peer refused this node: the certificate is not from a CA in `tls_peer_authorities`",
     );
     assert!(!cluster.log_of(1).contains("linked to a peer peer=2"));
+}
+
+#[test]
+fn a_member_loses_its_links_when_its_ca_leaves_the_file_for_nodes() {
+    let _one = one_cluster();
+    let mut cluster =
+        Cluster::format(&format!("tls = \"require\"\ntls_peer_authorities = \"../peers.crt\"\n{FILES}"));
+    cluster.prints(
+        "for ca in kept gone; do palisade certs init $ca; done; cat kept/ca.crt gone/ca.crt > peers.crt
+        for n in 1 2; do palisade certs node --ca kept --id $n --host 127.0.0.1 node-$n/tls; done
+        palisade certs node --ca gone --id 3 --host 127.0.0.1 node-3/tls
+        for n in 1 2 3; do cp peers.crt node-$n/tls/ca.crt; done",
+    );
+    cluster.start_all();
+    until_logged(&cluster, 1, "linked to a peer peer=3");
+    cluster.prints("cp kept/ca.crt next; mv next peers.crt");
+    until_logged(&cluster, 1, "the link to a peer is lost peer=3");
+    until_logged(&cluster, 3, "the peer refused this node: the certificate is not from a CA in");
 }
 
 #[test]

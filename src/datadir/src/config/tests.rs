@@ -305,11 +305,25 @@ fn a_hold_below_the_lowest_served_version_is_refused_with_the_step() {
 }
 
 #[test]
-fn files_for_tls_without_the_key_tls_are_warned_of() {
-    let warnings = |line: &str| {
-        NodeConfig::parse(Path::new(FILE), &format!("{line}\n{FILES}{GOOD}"), &|_| None).unwrap().warnings
+fn a_file_for_tls_needs_the_key_tls() {
+    let parse = |lines: &str| NodeConfig::parse(Path::new(FILE), &format!("{lines}\n{GOOD}"), &|_| None);
+    for line in FILES.lines().chain([FILES, "tls_peer_authorities = \"p\""]) {
+        let error = parse(line).unwrap_err().to_string();
+        assert!(error.contains("is required when TLS files are configured"), "{error}");
+        assert_eq!(parse(&format!("tls = \"off\"\n{line}")).unwrap().security.files, None);
+    }
+}
+
+#[test]
+fn a_ca_for_the_nodes_is_their_only_one_unless_that_is_switched_off() {
+    let is_only = |lines: &str| {
+        let text = format!("tls = \"require\"\n{lines}\n{FILES}{GOOD}");
+        Some(NodeConfig::parse(Path::new(FILE), &text, &|_| None).ok()?.security.files?.peer_authorities_only)
     };
-    assert_eq!(["", "tls = \"off\"", "tls = \"accept\""].map(|line| warnings(line).len()), [1, 0, 0]);
+    assert_eq!(is_only(""), Some(false));
+    assert_eq!(is_only("tls_peer_authorities = \"p\""), Some(true));
+    assert_eq!(is_only("tls_peer_authorities = \"p\"\ntls_peer_authorities_only = false"), Some(false));
+    assert_eq!(is_only("tls_peer_authorities_only = true"), None);
 }
 
 fn founder() -> FormatSpec {

@@ -15,14 +15,20 @@ import (
 
 const pipeTime = 10 * time.Second // How long the writer of a pipe may take.
 
+var errExposed = errors.New("other users can access the file; " +
+	"hint: run `chmod 600` on the file, and replace the token if others may have read it. " +
+	"In Kubernetes, set `defaultMode: 0440` and `fsGroup`. To accept the file, set PALISADE_OPEN_SECRETS=yes")
+
 // A credential is a fixed value, or the last good content of a file.
 type credential[T any] struct {
 	file  string
 	parse func(text string) (T, error)
+	warn  func(error) // Is told why a changed file is not used. May be nil.
 
-	mu    sync.Mutex
-	text  string
-	value T
+	mu        sync.Mutex
+	text      string
+	value     T
+	isFailing bool
 }
 
 // authorities are nil, which stands for the CAs of the system, if there is no file.
@@ -42,7 +48,13 @@ func parseAuthorities(text string) (*x509.CertPool, error) {
 }
 
 func newToken(config Config) (c *credential[string], err error) {
-	c = &credential[string]{parse: parseToken}
+	c = &credential[string]{}
+	c.parse = func(text string) (string, error) {
+		if isLeftOpen(c.file) {
+			return "", errExposed
+		}
+		return parseToken(text)
+	}
 	text := config.Token
 	if text == "" {
 		c.file = cmp.Or(config.TokenFile, config.getenv("PALISADE_TOKEN_FILE"))
@@ -94,11 +106,17 @@ func (c *credential[T]) get() T {
 	if info, err := os.Stat(c.file); err != nil || !info.Mode().IsRegular() {
 		return c.value
 	}
-	if text, err := readText(c.file); err == nil && text != c.text {
-		if value, err := c.parse(text); err == nil {
+	text, err := readText(c.file)
+	if err == nil && text != c.text {
+		var value T
+		if value, err = c.parse(text); err == nil {
 			c.text, c.value = text, value
 		}
 	}
+	if err != nil && !c.isFailing && c.warn != nil {
+		c.warn(err)
+	}
+	c.isFailing = err != nil
 	return c.value
 }
 

@@ -1,8 +1,10 @@
 package palisade
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -18,13 +20,34 @@ func TestAPipeIsReadOnceForAllClients(t *testing.T) {
 	}
 }
 
-func TestATokenFileThatIsOpenToOthersIsAWarning(t *testing.T) {
+func TestATokenFileThatOtherUsersCanAccessIsRefused(t *testing.T) {
 	clearEnvironment(t)
 	file := writeFile(t, "hush")
-	for mode, warnings := range map[os.FileMode]int{0o600: 0, 0o444: 0, 0o644: 1, 0o466: 1} {
+	for mode, want := range map[os.FileMode]error{
+		0o600: nil, 0o400: nil, 0o444: nil, 0o644: errExposed, 0o604: errExposed, 0o620: errExposed, 0o466: errExposed,
+	} {
 		check(t, os.Chmod(file, mode))
-		log, logger := newJournal()
-		connect(t, Config{TokenFile: file, Logger: logger})
-		equal(t, len(log), warnings)
+		if _, err := newToken(Config{TokenFile: file}); !errors.Is(err, want) {
+			t.Errorf("%o: %v", mode, err)
+		}
 	}
+	check(t, os.Chmod(file, 0o644))
+	t.Setenv("PALISADE_OPEN_SECRETS", "yes")
+	connect(t, Config{TokenFile: file})
+}
+
+func TestARunningClientKeepsItsTokenWhileTheNewFileIsExposed(t *testing.T) {
+	clearEnvironment(t)
+	file := writeFile(t, "first")
+	log, logger := newJournal()
+	ps, err := newProxies(Config{TokenFile: file, Logger: logger})
+	check(t, err)
+	check(t, os.Chmod(file, 0o644))
+	check(t, os.WriteFile(file, []byte("second"), 0))
+	equal(t, ps.token.get()+ps.token.get(), "firstfirst")
+	check(t, os.Chmod(file, 0o600))
+	equal(t, ps.token.get(), "second")
+	equal(t, strings.Contains(<-log, "chmod 600"), true)
+	ps.close()
+	equal(t, len(log), 0)
 }

@@ -35,6 +35,7 @@ import java.util.regex.Pattern;
  * <li>Only the first address of a host name is used.
  * <li>No SNI is sent for a host name without a dot.
  * <li>The {@code Retry-After} header is ignored, and nothing is logged.
+ * <li>The mode of the token file is not checked.
  * <li>The CAs come from {@code -Djavax.net.ssl.trustStore}, and are not reloaded.
  * <li>If the session ends during a wait, or the cluster is restored from a backup, you must create a new object.
  * <li>{@code PALISADE_CLUSTER_ID} has no effect with a proxy that does not send the {@code Palisade-Cluster} header.

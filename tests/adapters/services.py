@@ -98,6 +98,7 @@ class ToozOnPalisade(Tooz):
     def __init__(self, stack, folder):
         super().__init__(stack, Palisade(folder, 3))
         self.token_file = folder / "agent.token"
+        self.token_file.touch(0o600)
         self.token_file.write_text(self.store.add_token("agent"))
 
     def backend(self):
@@ -107,6 +108,7 @@ class ToozOnPalisade(Tooz):
     def change_credentials(self):
         """The new token has the same name. A session belongs to a name, so revoking the name would end its locks."""
         old, new = self.token_file.read_text(), self.token_file.with_suffix(".new")
+        new.touch(0o600)
         new.write_text(self.store.add_token("agent"))
         new.replace(self.token_file)
         self.store.revoke_token(old)

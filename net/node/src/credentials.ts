@@ -27,10 +27,15 @@ export function fixedToken(text: string, source: string): Credential<string> {
 
 export function tokenIn(path: string, log: Log): Credential<string> {
   const name = `the token file ${unhinted(path)}`;
-  const file = new CredentialFile(path, name, (text) => cleanToken(text, name), log);
-  const hint = "run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes";
-  if (isLeftOpen(path)) log.warn(`other users can access ${name}; hint: ${hint}`);
-  return file;
+  const parse = (text: string): string => {
+    if (!isLeftOpen(path)) return cleanToken(text, name);
+    throw misconfigured(
+      `cannot use ${name}: other users can access the file; ` +
+        "hint: run `chmod 600` on the file, and replace the token if others may have read it. " +
+        "In Kubernetes, set `defaultMode: 0440` and `fsGroup`. To accept the file, set PALISADE_OPEN_SECRETS=yes",
+    );
+  };
+  return new CredentialFile(path, name, parse, log);
 }
 
 export function authoritiesIn(path: string, log: Log): Credential<SecureContext> {
@@ -67,12 +72,18 @@ function isLeftOpen(path: string): boolean {
   const [file, user] = [fs.statSync(path, { throwIfNoEntry: false }), process.geteuid?.()];
   if (user === undefined || !file?.isFile() || (file.mode & (file.uid === 0 ? 0o037 : 0o077)) === 0) return false;
   if (/^(yes|true|on|1)$/.test(process.env.PALISADE_OPEN_SECRETS?.trim() ?? "")) return false;
+  const isGiven = (file.mode & 0o200) === 0 || (file.uid !== user && user !== 0);
+  return ((file.mode & 0o022) !== 0 || !isGiven) && !isOnReadOnlyMount(path);
+}
+
+/** Node has no `statvfs`, and `access` reports a lack of permission first. This `chown` keeps the owner and group. */
+function isOnReadOnlyMount(path: string): boolean {
   try {
-    fs.accessSync(path, fs.constants.W_OK);
+    fs.chownSync(path, -1, -1);
+    return false;
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EROFS") return false;
+    return (error as NodeJS.ErrnoException).code === "EROFS";
   }
-  return (file.mode & 0o022) !== 0 || ((file.mode & 0o200) !== 0 && (file.uid === user || user === 0));
 }
 
 /** A pipe can be read only once, so all clients of the process share what it has given. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import process from "node:process";
 import { test } from "node:test";
 import { rootCertificates } from "node:tls";
 
@@ -57,7 +58,7 @@ test("the token's file is read as editors save it, and again when it changes", a
   const [proxy, tokenFile] = [await mock(t), join(folder(t), "token")];
   assert.throws(() => new Client({ url: proxy.url, tokenFile }), /cannot read the token file .*token: ENOENT/);
   assert.throws(() => new Client({ authorities: folder(t) }), /the CA file .*palisade-.* not a regular file/);
-  writeFileSync(tokenFile, "first");
+  writeFileSync(tokenFile, "first", { mode: 0o600 });
   const client = clientOf(t, { url: proxy.url, tokenFile, logger: recorder() });
   for (const [saved, sent] of [
     ["\ufeffone\r\n", "one"],
@@ -103,20 +104,33 @@ test("a pipe is read once, and gives its token to every client", async (t) => {
   );
 });
 
-test("a token file that is open to others works, with a warning", (t) => {
+test("a token file that other users can access is refused", (t) => {
   const tokenFile = join(folder(t), "token");
   writeFileSync(tokenFile, "hush");
-  for (const [mode, warnings] of [
-    [0o600, 0],
-    [0o444, 0],
-    [0o644, 1],
-    [0o466, 1],
-  ]) {
-    const logger = recorder();
+  for (const mode of [0o600, 0o400, 0o444]) {
     chmodSync(tokenFile, mode);
-    new Client({ tokenFile, logger });
-    assert.equal(logger.lines.warn.length, warnings, mode.toString(8));
+    assert.equal(resolveSettings({ tokenFile }).token.read(), "hush");
   }
+  for (const mode of [0o644, 0o604, 0o620, 0o466]) {
+    chmodSync(tokenFile, mode);
+    assert.throws(() => new Client({ tokenFile }), { code: "misconfigured", message: /other users can.*chmod 600/ });
+  }
+  t.after(() => delete process.env.PALISADE_OPEN_SECRETS);
+  process.env.PALISADE_OPEN_SECRETS = "yes";
+  assert.equal(resolveSettings({ tokenFile }).token.read(), "hush");
+});
+
+test("a running client keeps its token while the new file is exposed", (t) => {
+  const [tokenFile, logger] = [join(folder(t), "token"), recorder()];
+  writeFileSync(tokenFile, "first", { mode: 0o600 });
+  const { token } = resolveSettings({ tokenFile, logger });
+  chmodSync(tokenFile, 0o644);
+  writeFileSync(tokenFile, "second");
+  assert.deepEqual([token.read(), token.read()], ["first", "first"]);
+  assert.equal(logger.lines.warn.length, 1);
+  assert.match(logger.lines.warn[0], /chmod 600/);
+  chmodSync(tokenFile, 0o600);
+  assert.equal(token.read(), "second");
 });
 
 test("a cluster ID has one of three forms", () => {

@@ -21,6 +21,10 @@ Path = Union[str, os.PathLike[str]]
 FILE_MAX = 4 * 1024 * 1024
 # OpenSSL's flag to trust an intermediate CA. Python 3.9 lacks the name `ssl.VERIFY_X509_PARTIAL_CHAIN`.
 PARTIAL_CHAIN = 0x80000
+EXPOSED = (
+    "other users can access the file; hint: run `chmod 600` on the file, and replace the token if others may have read "
+    "it. In Kubernetes, set `defaultMode: 0440` and `fsGroup`. To accept the file, set PALISADE_OPEN_SECRETS=yes"
+)
 
 
 def authorization(token: str, source: str) -> str:
@@ -68,7 +72,8 @@ def _is_left_open(path: str, status: os.stat_result) -> bool:
         # On Windows, the mode does not show who can access a file.
         return False
     mode, user = status.st_mode, os.geteuid()
-    if not mode & (0o037 if status.st_uid == 0 else 0o077) or os.statvfs(path).f_flag & os.ST_RDONLY:
+    is_exposed = stat.S_ISREG(mode) and mode & (0o037 if status.st_uid == 0 else 0o077)
+    if not is_exposed or os.statvfs(path).f_flag & os.ST_RDONLY:
         return False
     is_given = not mode & 0o200 or user not in (status.st_uid, 0)
     is_wanted = os.environ.get("PALISADE_OPEN_SECRETS", "").strip() in ("yes", "true", "on", "1")
@@ -91,15 +96,13 @@ class Reloading(Generic[T]):
     def __init__(self, path: Path, kind: str, parse: Callable[[str, str], T], is_secret: bool) -> None:
         self._path = os.path.abspath(os.path.expanduser(path))
         self._name = unhinted(f"the {kind} {self._path}")
-        self._parse = parse
+        self._parse, self._is_secret = parse, is_secret
         self._version: object = None
+        self._is_failing = False
         try:
             status = os.stat(self._path)
             if _is_pipe(status):
                 self._content = parse(_text_of_pipe(self._path, status.st_ino), self._name)
-            elif is_secret and stat.S_ISREG(status.st_mode) and _is_left_open(self._path, status):
-                advice = "run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes"
-                log(WARNING, "other users can access %s; hint: %s", self._name, advice)
             self._load()
         except OSError as error:
             raise_if_foreign(error)
@@ -109,13 +112,21 @@ class Reloading(Generic[T]):
         status = os.stat(self._path)
         version = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
         if version != self._version and not _is_pipe(status):
+            if self._is_secret and _is_left_open(self._path, status):
+                raise ValueError(f"cannot use {self._name}: {EXPOSED}")
             self._content = self._parse(_text(self._path), self._name)
             self._version = version
 
     def get(self) -> T:
         try:
             self._load()
-        except (OSError, ValueError) as error:
-            # A file that is being replaced may be absent or empty for a moment.
+            self._is_failing = False
+        except OSError as error:
+            # A file that is being replaced may be absent for a moment.
             raise_if_foreign(error)
+        except ValueError as error:
+            raise_if_foreign(error)
+            was_failing, self._is_failing = self._is_failing, True
+            if not was_failing:
+                log(WARNING, "keeping the previous credentials: %s", str(error))
         return self._content

@@ -19,6 +19,12 @@ import palisade
 from .support import HOUR, PATIENCE, Programs, Server, events, granting, in_thread, problem, put, response, skip, until
 
 
+def save_secret(file: Path, content: bytes, mode: int = 0o600) -> None:
+    file.unlink(missing_ok=True)
+    file.write_bytes(content)
+    file.chmod(mode)
+
+
 class Transport(Programs, unittest.TestCase):
     def folder(self):
         folder = tempfile.TemporaryDirectory()
@@ -186,9 +192,9 @@ class Transport(Programs, unittest.TestCase):
 
     def test_a_token_file_is_read_again_and_may_vanish_for_a_moment(self):
         server, file = Server(self, granting), self.folder() / "token"
-        file.write_bytes(b"\xef\xbb\xbffirst\r\n")
+        save_secret(file, b"\xef\xbb\xbffirst\r\n")
         client = palisade.Client(server.url, token_file=file)
-        for change in (lambda: None, file.unlink, lambda: file.write_text("second\n")):
+        for change in (lambda: None, file.unlink, lambda: save_secret(file, b"second\n")):
             change()
             client.get("k")
         self.assertEqual([head["Authorization"] for head in server.heads], ["Bearer first"] * 2 + ["Bearer second"])
@@ -200,22 +206,40 @@ class Transport(Programs, unittest.TestCase):
         self.assertEqual([palisade.Client(server.url, token_file=pipe).get(key) for key in "ab"], ["a", "b"])
         self.assertEqual([head["Authorization"] for head in server.heads], ["Bearer piped"] * 2)
 
-    def test_an_open_token_file_and_a_plain_url_beside_a_ca_are_warned_of(self):
-        (file := self.folder() / "token").write_text("secret")
-        file.chmod(0o644)
-        with self.assertLogs("palisade") as logged:
+    def test_a_token_file_that_other_users_can_access_is_refused(self):
+        file = self.folder() / "token"
+        for mode in (0o600, 0o400, 0o444):
+            save_secret(file, b"secret", mode)
             palisade.Client("localhost:1", token_file=file)
-            file.chmod(0o600)
-            palisade.Client("localhost:1", token_file=file, authorities=file)
-            palisade.Client("proxy.invalid:1", authorities=file)
-        self.assertRegex(
-            "|".join(logged.output), "^[^|]*other users can access[^|]*.[^|]*proxy.invalid:1 is not encrypted[^|]*$"
-        )
+        for mode in (0o644, 0o604, 0o620, 0o466):
+            save_secret(file, b"secret", mode)
+            with self.assertRaisesRegex(ValueError, "other users can access.*chmod 600"):
+                palisade.Client("localhost:1", token_file=file)
+            with mock.patch.dict(os.environ, PALISADE_OPEN_SECRETS="yes"):
+                palisade.Client("localhost:1", token_file=file)
+
+    def test_a_running_client_keeps_its_token_while_the_new_file_is_exposed(self):
+        server, file = Server(self, granting), self.folder() / "token"
+        save_secret(file, b"first")
+        client = palisade.Client(server.url, token_file=file)
+        save_secret(file, b"second", 0o644)
+        with self.assertLogs("palisade") as logged:
+            for change in (lambda: None, lambda: None, lambda: file.chmod(0o600)):
+                change()
+                client.get("k")
+        self.assertEqual([head["Authorization"] for head in server.heads], ["Bearer first"] * 2 + ["Bearer second"])
+        self.assertEqual(["chmod 600" in line for line in logged.output], [True])
+
+    def test_a_plain_url_beside_a_ca_is_warned_of(self):
+        with self.assertLogs("palisade") as logged:
+            palisade.Client("localhost:1", authorities=__file__)
+            palisade.Client("proxy.invalid:1", authorities=__file__)
+        self.assertRegex("|".join(logged.output), "^[^|]*proxy.invalid:1 is not encrypted[^|]*$")
 
     def test_a_token_file_is_read_as_editors_save_it(self):
         server, file = Server(self, granting), self.folder() / "token"
         for text, encoding in [("t", "utf-8"), ("\ufeff\n\ufefft\n", "utf-8"), ("\ufefft\r\n", "utf-16-le")]:
-            file.write_bytes(text.encode(encoding))
+            save_secret(file, text.encode(encoding))
             palisade.Client(server.url, token_file=file).get("k")
             self.assertEqual(server.heads[-1]["Authorization"], "Bearer t")
 

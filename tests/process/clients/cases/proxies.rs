@@ -51,8 +51,7 @@ fn every_request_has_the_path_prefix_of_its_url(scene: &Scene) {
 }
 
 fn a_token_gives_its_rights_and_no_others(scene: &Scene) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("token");
+    let file = tempfile::NamedTempFile::new().expect("a private file").into_temp_path();
     std::fs::write(&file, "a-token-that-nobody-has-issued\n").expect("a file");
     let client = scene.start(scene.driver().env("PALISADE_TOKEN_FILE", &file), HOUR);
     let allowed = format!("narrow/{}", scene.key("k"));

@@ -703,12 +703,13 @@ public final class Client extends Reads implements AutoCloseable {
          */
         public Client build() {
             var hub = new Hub(logger);
+            Consumer<String> warn = message -> hub.log(System.Logger.Level.WARNING, message);
             var caFile = file(authorities, "PALISADE_AUTHORITIES");
             var trusted = sslContext != null ? new Credential<>(sslContext.getSocketFactory())
                     : caFile == null ? new Credential<SSLSocketFactory>(null)
-                    : new Credential<>(caFile, Credential::authorities);
+                    : new Credential<>(caFile, Credential::authorities, warn);
             var proxies = new Proxies(hub, setting(url, "PALISADE_URL"), setting(clusterId, "PALISADE_CLUSTER_ID"),
-                    token(hub), trusted);
+                    token(warn), trusted);
             boolean tied = Boolean.TRUE.equals(isTied);
             if (tied && proxies.sockets().isEmpty()) {
                 throw new IllegalArgumentException(
@@ -730,19 +731,14 @@ public final class Client extends Reads implements AutoCloseable {
             return given != null || setting(null, variable).isEmpty() ? given : Path.of(environment.get(variable));
         }
 
-        private Credential<String> token(Hub hub) {
+        private Credential<String> token(Consumer<String> warn) {
             var file = token != null ? null : file(tokenFile, "PALISADE_TOKEN_FILE");
             if (file == null) {
                 String text = token != null ? token : setting(null, "PALISADE_TOKEN");
                 return new Credential<>(token == null && text.isEmpty() ? null : Credential.token(text));
             }
-            if (!List.of("yes", "true", "on", "1").contains(setting(null, "PALISADE_OPEN_SECRETS"))
-                    && Credential.isLeftOpen(file)) {
-                hub.logger().log(System.Logger.Level.WARNING, "other users can access the token file "
-                        + Failure.quoted(file)
-                        + "; hint: run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes");
-            }
-            return new Credential<>(file, Credential::token);
+            boolean mayBeOpen = List.of("yes", "true", "on", "1").contains(setting(null, "PALISADE_OPEN_SECRETS"));
+            return Credential.tokenIn(file, mayBeOpen, warn);
         }
 
         /** The JDK's way asks DNS, which may take seconds. */

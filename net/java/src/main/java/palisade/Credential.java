@@ -3,6 +3,7 @@ package palisade;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.FileSystemException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.attribute.BasicFileAttributes;
@@ -13,6 +14,7 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Consumer;
 import java.util.function.Function;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLSocketFactory;
@@ -25,18 +27,22 @@ final class Credential<T> {
 
     private final Path file;
     private final Function<String, T> parse;
+    private final Consumer<String> warn;
     private String text;
     private T value;
+    private boolean isFailing;
 
     Credential(T fixed) {
         file = null;
         parse = null;
+        warn = null;
         value = fixed;
     }
 
-    Credential(Path file, Function<String, T> parse) {
+    Credential(Path file, Function<String, T> parse, Consumer<String> warn) {
         this.file = file;
         this.parse = parse;
+        this.warn = warn;
         try {
             var there = Files.readAttributes(file, BasicFileAttributes.class);
             text = there.isOther() ? readPipe(Arrays.asList(file, there.fileKey())) : read();
@@ -57,10 +63,15 @@ final class Credential<T> {
                 value = parse.apply(present);
                 text = present;
             }
-            return value;
+            isFailing = false;
         } catch (IOException | IllegalArgumentException e) {
-            return value;
+            if (!isFailing) {
+                warn.accept("cannot reload " + Failure.quoted(file) + ", using its previous content: "
+                        + (e instanceof IOException ? Failure.unhinted(e.toString()) : e.getMessage()));
+            }
+            isFailing = true;
         }
+        return value;
     }
 
     private String readPipe(List<Object> identity) throws IOException {
@@ -92,6 +103,17 @@ final class Credential<T> {
         return token;
     }
 
+    static Credential<String> tokenIn(Path file, boolean mayBeOpen, Consumer<String> warn) {
+        return new Credential<>(file, text -> {
+            if (!mayBeOpen && isLeftOpen(file)) {
+                throw new IllegalArgumentException("other users can access the file; hint: run `chmod 600` on the "
+                        + "file, and replace the token if others may have read it. In Kubernetes, set "
+                        + "`defaultMode: 0440` and `fsGroup`. To accept the file, set PALISADE_OPEN_SECRETS=yes");
+            }
+            return token(text);
+        }, warn);
+    }
+
     static SSLSocketFactory authorities(String text) {
         String advice = "the file has no valid certificate; hint: use a PEM file such as the cluster's ca.crt";
         try {
@@ -118,16 +140,29 @@ final class Credential<T> {
      * Whether the command line would refuse a secret for its mode. Platforms mount secrets readable for all where only
      * one program can see them, so a file that this user cannot change is accepted.
      */
-    static boolean isLeftOpen(Path file) {
+    private static boolean isLeftOpen(Path file) {
         try {
             int mode = (Integer) Files.getAttribute(file, "unix:mode");
             boolean isRoots = Files.getAttribute(file, "unix:uid").equals(0);
             boolean isExposed = (mode & 0037) != 0 || ((mode & 0040) != 0 && !isRoots);
             boolean isGiven = (mode & 0200) == 0 || !Files.isWritable(file);
             return isExposed && ((mode & 0022) != 0 || !isGiven) && Files.isRegularFile(file)
-                    && !Files.getFileStore(file).isReadOnly();
+                    && !isOnReadOnlyMount(file);
         } catch (IOException | UnsupportedOperationException | IllegalArgumentException e) {
             return false;
+        }
+    }
+
+    /** The JDK misses a bind mount within one device, which this {@code chown} reveals. The owner stays the same. */
+    private static boolean isOnReadOnlyMount(Path file) throws IOException {
+        try {
+            if (Files.getFileStore(file).isReadOnly()) {
+                return true;
+            }
+            Files.setAttribute(file, "unix:uid", -1);
+            return false;
+        } catch (FileSystemException e) {
+            return "Read-only file system".equals(e.getReason());
         }
     }
 }

@@ -12,6 +12,7 @@ import java.nio.file.Path;
 import java.nio.file.attribute.PosixFilePermissions;
 import java.time.Duration;
 import java.time.ZonedDateTime;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 
@@ -48,17 +49,35 @@ final class SettingsTests {
 
     void aTokenFileIsReadAgainAndItsLastGoodContentIsKept() throws Exception {
         Path file = Files.writeString(Files.createTempFile("token", ""), "first\n");
-        var token = new Credential<>(file, Credential::token);
+        var warnings = new ArrayList<String>();
+        var token = Credential.tokenIn(file, false, warnings::add);
         equal(token.get(), "first");
-        check(!Credential.isLeftOpen(file), "only its owner can read it");
         Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("rw-r--r--"));
-        check(Credential.isLeftOpen(file), "all can read it");
         Files.writeString(file, "\ufeffsecond\r\n", StandardCharsets.UTF_16LE);
+        equal(token.get() + token.get(), "firstfirst");
+        equal(warnings.size(), 1);
+        has(warnings.get(0), "chmod 600");
+        Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("rw-------"));
         equal(token.get(), "second");
         Files.writeString(file, "");
         equal(token.get(), "second");
         Files.delete(file);
         equal(token.get(), "second");
+    }
+
+    void aTokenFileThatOtherUsersCanAccessIsRefused() throws Exception {
+        Path file = Files.writeString(Files.createTempFile("token", ""), "hush");
+        var environment = Map.of("PALISADE_TOKEN_FILE", file.toString());
+        for (String mode : List.of("rw-------", "r--------", "r--r--r--")) {
+            Files.setPosixFilePermissions(file, PosixFilePermissions.fromString(mode));
+            new Client.Builder(environment).build().close();
+        }
+        for (String mode : List.of("rw-r--r--", "rw----r--", "rw--w----", "r--rw-rw-")) {
+            Files.setPosixFilePermissions(file, PosixFilePermissions.fromString(mode));
+            has(refusal(environment), "other users can access the file; hint: run `chmod 600`");
+            new Client.Builder(Map.of("PALISADE_OPEN_SECRETS", "yes")).tokenFile(file).build().close();
+        }
+        Files.delete(file);
     }
 
     void theClockCountsASleepButNeverGoesBack() {

@@ -57,6 +57,21 @@ func TestAWrongConfigurationIsRefusedBeforeAnythingIsSent(t *testing.T) {
 	check(t, err)
 }
 
+func TestRemoteEndpointsWithoutAURLAreRefused(t *testing.T) {
+	clearEnvironment(t)
+	t.Setenv("PALISADE_ENDPOINTS", "127.0.0.1:7401, localhost:7402,[::1]:7403,")
+	_, err := newProxies(Config{})
+	check(t, err)
+	for _, nodes := range strings.Fields("a.invalid:7400 127.0.0.1:1,192.0.2.1:1 [2001:db8::1]:1 https://a.invalid ?") {
+		t.Setenv("PALISADE_ENDPOINTS", nodes)
+		if _, err := New(Config{}); err == nil || !strings.Contains(err.Error(), "set PALISADE_URL") {
+			t.Errorf("%s: %v", nodes, err)
+		}
+		_, err = newProxies(Config{URL: "localhost:1"})
+		check(t, err)
+	}
+}
+
 func TestTheTokenFollowsItsFile(t *testing.T) {
 	file := writeFile(t, "\ufefffirst\r\n")
 	token, err := newToken(Config{TokenFile: file})

@@ -62,7 +62,7 @@ func writeFile(t *testing.T, text string) string {
 }
 
 func clearEnvironment(t *testing.T) {
-	for _, name := range strings.Fields("URL TOKEN_FILE TOKEN AUTHORITIES CLUSTER_ID OPEN_SECRETS") {
+	for _, name := range strings.Fields("URL ENDPOINTS TOKEN_FILE TOKEN AUTHORITIES CLUSTER_ID OPEN_SECRETS") {
 		t.Setenv("PALISADE_"+name, "")
 	}
 }

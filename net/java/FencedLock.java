@@ -121,6 +121,7 @@ public final class FencedLock {
     private static final String RENEW = "/v1/sessions/renew";
     private static final String EMPTY = "\\s*\\{\\s*}\\s*";
     private static final int ATTEMPTS_MAX = 8;
+    private static final String LOOPBACK = "localhost|127(\\.[0-9]+){3}|\\[::1]";
 
     private final List<String> urls = new ArrayList<>();
     private final AtomicInteger turn = new AtomicInteger();
@@ -142,6 +143,10 @@ public final class FencedLock {
     /** Opens a session in the key's shard, and starts a daemon thread that renews the session. */
     public FencedLock(String key, Duration ttl) throws IOException, InterruptedException {
         var given = System.getenv().getOrDefault("PALISADE_URL", "");
+        var nodes = System.getenv().getOrDefault("PALISADE_ENDPOINTS", "");
+        if (given.isBlank() && !nodes.matches("([\\s,]|(" + LOOPBACK + "):[0-9]+)*")) {
+            throw new IOException("PALISADE_ENDPOINTS names a remote cluster; hint: set PALISADE_URL to its HTTP API");
+        }
         for (var url : (given.isBlank() ? "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703" : given).split(",")) {
             if (!url.isBlank()) {
                 urls.add(parse(url.strip()));
@@ -457,7 +462,7 @@ public final class FencedLock {
         if (url.startsWith("unix:") || !base.matches("(?i)https?://[^?#]+") || uri.getHost() == null) {
             throw new IOException(advice);
         }
-        var isLoopback = uri.getHost().matches("localhost|127(\\.[0-9]+){3}|\\[::1]");
+        var isLoopback = uri.getHost().matches(LOOPBACK);
         if (!tokenFile.isEmpty() && !isLoopback && !uri.getScheme().equalsIgnoreCase("https")) {
             throw new IOException("cannot send the token unencrypted to " + uri + "; hint: use https://");
         }

@@ -73,7 +73,7 @@ export function resolveSettings(options: ClientOptions): Settings {
     throw new TypeError(`closeGraceMs must be at least 0 milliseconds, not ${closeGraceMs}`);
   }
   const [log, url] = [new Log(options.logger), options.url ?? variable(options, "PALISADE_URL")];
-  const endpoints = parseUrls(url ?? DEV_URLS);
+  const endpoints = parseUrls(url ?? defaultUrl(variable(options, "PALISADE_ENDPOINTS") ?? ""));
   if (tied && !endpoints.some(isUnix)) {
     throw misconfigured("a tied client needs a proxy on this host; hint: add the proxy's unix:/PATH URL");
   }
@@ -88,6 +88,16 @@ export function resolveSettings(options: ClientOptions): Settings {
   const holding = (variable(options, "PALISADE_HOLDING") ?? "").split("\n").filter(isFence).reverse();
   const credentials = credentialsOf(options, endpoints, log);
   return { endpoints, ttlMs, closeGraceMs, owner, tied, trackCallers, pin, holding, log, advice, ...credentials };
+}
+
+/** A program that is meant for a remote cluster must not take its locks from a local `palisade dev`. */
+function defaultUrl(nodes: string): string {
+  const urls = nodes.match(/[^\s,]+/g)?.map((node) => `http://${node}`) ?? [];
+  if (urls.every((url) => URL.canParse(url) && isLoopback(hostOf(new URL(url))))) return DEV_URLS;
+  throw misconfigured(
+    "PALISADE_ENDPOINTS names a remote cluster, but this client has no URL; " +
+      "hint: set PALISADE_URL to the address of that cluster's HTTP API",
+  );
 }
 
 /** A line that is not a fence would make the cluster refuse the others too. */
@@ -154,7 +164,7 @@ function parseUrl(given: string): Endpoint {
   }
   const prefix = url.pathname.replace(/\/+$/, "");
   const tls = url.protocol === "https:";
-  const address = { host: url.hostname.replace(/^\[|\]$/g, ""), port: Number(url.port || (tls ? 443 : 80)) };
+  const address = { host: hostOf(url), port: Number(url.port || (tls ? 443 : 80)) };
   return { url: url.origin + prefix, tls, address, prefix };
 }
 
@@ -163,7 +173,13 @@ export function isUnix(endpoint: Endpoint): boolean {
 }
 
 function isPrivate({ tls, address }: Endpoint): boolean {
-  if (tls || "socketPath" in address) return true;
-  const { host } = address;
+  return tls || "socketPath" in address || isLoopback(address.host);
+}
+
+function hostOf(url: URL): string {
+  return url.hostname.replace(/^\[|\]$/g, "");
+}
+
+function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
 }

@@ -6,6 +6,7 @@ import os
 import re
 import socket
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -75,6 +76,17 @@ def _endpoint(url: str) -> Endpoint:
     raise ValueError(f"invalid URL {quoted(url)}; hint: {advice}")
 
 
+def _default_url(nodes: str) -> str:
+    """A program that is meant for a remote cluster must not take its locks from a local `palisade dev`."""
+    with suppress(ValueError):
+        if all(_endpoint(f"http://{node}").is_private for node in nodes.replace(",", " ").split()):
+            return DEFAULT_URL
+    raise ValueError(
+        "PALISADE_ENDPOINTS names a remote cluster, but this client has no URL; "
+        "hint: set PALISADE_URL to the address of that cluster's HTTP API"
+    )
+
+
 def seconds(name: str, value: float) -> float:
     try:
         if value >= 0:
@@ -123,7 +135,9 @@ class Settings:
             return (os.environ if environment is None else environment).get(name, "").strip() or None
 
         self.has_url = url is not None or bool(variable("PALISADE_URL"))
-        self.endpoints = endpoints((variable("PALISADE_URL") or DEFAULT_URL) if url is None else url)
+        if url is None:
+            url = variable("PALISADE_URL") or _default_url(variable("PALISADE_ENDPOINTS") or "")
+        self.endpoints = endpoints(url)
         self.ttl, self.owner, self.tied, self.patience = ttl, owner, tied, seconds("patience", patience)
         self.close_grace = seconds("close_grace", close_grace)
         self.pin = _pin(cluster_id, variable("PALISADE_CLUSTER_ID"))

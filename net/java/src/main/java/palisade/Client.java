@@ -702,6 +702,9 @@ public final class Client extends Reads implements AutoCloseable {
          * @throws IllegalArgumentException if a setting is invalid
          */
         public Client build() {
+            if (setting(url, "PALISADE_URL").isEmpty()) {
+                Address.checkDefault(setting(null, "PALISADE_ENDPOINTS"));
+            }
             var hub = new Hub(logger);
             Consumer<String> warn = message -> hub.log(System.Logger.Level.WARNING, message);
             var caFile = file(authorities, "PALISADE_AUTHORITIES");

@@ -47,6 +47,14 @@ final class SettingsTests {
         has(fails(IllegalArgumentException.class, () -> Client.builder().closeGrace(Duration.ofMillis(-1))), "grace");
     }
 
+    void remoteEndpointsWithoutAUrlAreRefused() {
+        new Client.Builder(Map.of("PALISADE_ENDPOINTS", "127.0.0.1:7401, localhost:7402,[::1]:7403,")).build().close();
+        for (String nodes : "a.invalid:7400 127.0.0.1:1,192.0.2.1:1 [2001:db8::1]:1 https://a.invalid ?".split(" ")) {
+            has(refusal(Map.of("PALISADE_ENDPOINTS", nodes)), "set PALISADE_URL");
+            new Client.Builder(Map.of("PALISADE_ENDPOINTS", nodes)).url("localhost:1").build().close();
+        }
+    }
+
     void aTokenFileIsReadAgainAndItsLastGoodContentIsKept() throws Exception {
         Path file = Files.writeString(Files.createTempFile("token", ""), "first\n");
         var warnings = new ArrayList<String>();

@@ -83,6 +83,8 @@ final class LockTable {
         private final Owner owner;
         /** Whether each open call has a TTL, innermost first. A call without a TTL suspends the expiry. */
         private final List<Boolean> levels = new LinkedList<>();
+        /** How many of the last levels have been unlocked, but still keep the grant until {@link #finish}. */
+        private int unlocked;
         /** The latest TTL, and the deadline. Both are null if no call had a TTL. */
         private Duration ttl;
         private Timer.Task expiry;
@@ -99,6 +101,10 @@ final class LockTable {
             if (wanted != null && wanted.compareTo(remaining()) > 0) {
                 restart(wanted);
             }
+        }
+
+        private int openCalls() {
+            return levels.size() - unlocked;
         }
 
         private Duration remaining() {
@@ -210,19 +216,38 @@ final class LockTable {
         });
     }
 
-    /** Ends this thread's innermost call. Returns the hold if the caller must now release it, and otherwise null. */
+    /** Ends this thread's innermost call. Returns the hold if the caller must {@link #finish} it, or else null. */
     Hold exit(String key) {
         return mutex.get(() -> {
             var hold = heldByThisThread(key);
-            hold.levels.remove(0);
-            if (!hold.levels.isEmpty()) {
+            if (hold.openCalls() > 1) {
+                hold.levels.remove(0);
                 return null;
             } else if (expired.remove(hold.owner, hold)) {
+                hold.levels.remove(0);
+                throw new ConcurrentModificationException(expiryOf(hold));
+            }
+            hold.unlocked++;
+            return hold;
+        });
+    }
+
+    /**
+     * Completes an {@link #exit}, and returns whether the caller must now release the grant. The thread may have locked
+     * the key again since the exit.
+     */
+    boolean finish(Hold hold) {
+        return mutex.get(() -> {
+            hold.levels.remove(hold.openCalls());
+            hold.unlocked--;
+            if (!hold.levels.isEmpty()) {
+                return false;
+            } else if (hold.entry.hold != hold) {
                 throw new ConcurrentModificationException(expiryOf(hold));
             }
             hold.cancelExpiry();
             hold.entry.hold = null;
-            return hold;
+            return true;
         });
     }
 
@@ -252,7 +277,7 @@ final class LockTable {
                 return null;
             }
             hold.entry.hold = null;
-            if (hold.owner.thread.isAlive()) {
+            if (hold.owner.thread.isAlive() && hold.openCalls() > 0) {
                 expired.remove(hold.owner);
                 expired.put(hold.owner, hold);
             }
@@ -291,7 +316,8 @@ final class LockTable {
     Hold heldByThisThread(String key) {
         return mutex.get(() -> {
             var current = current(key);
-            var hold = current != null ? current : expired.get(new Owner(Thread.currentThread(), key));
+            var hold = current != null && current.openCalls() > 0 ? current
+                    : expired.get(new Owner(Thread.currentThread(), key));
             if (hold == null) {
                 throw new IllegalMonitorStateException("this thread does not hold `" + key + "`");
             }

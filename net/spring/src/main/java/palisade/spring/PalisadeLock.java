@@ -8,6 +8,8 @@ import palisade.Grant;
 /**
  * A re-entrant lock from a {@link PalisadeLockRegistry}. All objects for one name stand for the same lock.
  *
+ * <p>After an {@code unlock} inside a transaction that may write, the lock stays held until the transaction has ended.
+ *
  * <p>The exceptions are those of the JDBC registry. Locking throws {@code CannotAcquireLockException} if the cluster is
  * unavailable or rejects the request, or if the thread re-enters a lock that it has lost. The last {@code unlock} of a
  * lost lock throws {@link java.util.ConcurrentModificationException}.

@@ -32,7 +32,8 @@ import palisade.UnavailableException;
  * in a database. The deadlines use the cluster's clock, and count from the moment of locking.
  *
  * <p>Locking throws {@link LockException} if the cluster is unavailable. Extending first retries until the lock's
- * deadline. A failed unlock is logged, and retried in the background.
+ * deadline. A failed unlock is logged, and retried in the background. An unlock inside a transaction that may write
+ * takes effect when the transaction has ended.
  */
 public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoCloseable {
     private static final Log LOG = LogFactory.getLog(PalisadeLockProvider.class);
@@ -47,8 +48,6 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     /** The keys that an unlock leaves in the cluster for the next run. */
     private final Set<String> kept = new ConcurrentSkipListSet<>();
     private final FailureLog failures = new FailureLog(PalisadeLockProvider.class);
-    private final TransactionWarning transactions = new TransactionWarning(
-            "lock outside the transaction, for example with @EnableSchedulerLock(order = 0)");
     /** The locks that may still need a release. A skip list has no monitors, which {@link Mutex} warns of. */
     private final Set<Holder> holders = new ConcurrentSkipListSet<>(Comparator.comparing(holder -> holder.token));
     /** The two halves of a token. A random UUID for each lock would enter the monitors of the JDK's generator. */
@@ -136,6 +135,16 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         sweeps.stop();
     }
 
+    /** A lock whose release only waits for this thread's transaction counts as unlocked in that transaction. */
+    private static Instant heldUntil(JobStore.Row row) {
+        for (var release : Transactions.deferred()) {
+            if (release instanceof Handle handle && handle.holder.token.equals(row.token())) {
+                return handle.endOfMinimum();
+            }
+        }
+        return row.until();
+    }
+
     private interface Operation<T> {
         T run() throws InterruptedException;
     }
@@ -190,7 +199,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             for (boolean hasWritten = false;; began = ClockProvider.now(), start = store.now()) {
                 var row = store.read(key, start);
                 boolean isOwn = row.token().equals(token);
-                boolean isHeld = row.until().isAfter(called);
+                boolean isHeld = heldUntil(row).isAfter(called);
                 boolean mayWrite = hasWritten ? isOwn : isNew ? !isHeld : isOwn && isHeld;
                 if (!mayWrite) {
                     break;
@@ -265,7 +274,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         }
     }
 
-    private final class Handle extends AbstractSimpleLock {
+    private final class Handle extends AbstractSimpleLock implements Transactions.Release {
         private final Holder holder;
         private final JobStore.Reading start;
 
@@ -275,12 +284,23 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             this.start = start;
         }
 
+        Instant endOfMinimum() {
+            var minimum = lockConfiguration.getLockAtLeastFor();
+            return minimum.isZero() ? Instant.MIN : start.cluster().plus(minimum);
+        }
+
         @Override
         protected void doUnlock() {
-            transactions.onRelease(holder.key);
+            if (!Transactions.defer(holder.key, this)) {
+                release();
+            }
+        }
+
+        @Override
+        public void release() {
             var minimum = lockConfiguration.getLockAtLeastFor();
             UnaryOperator<Instant> freeAt = minimum.isZero() && !holder.hasStalled && !kept.contains(holder.key) ? null
-                    : now -> later(now, start.cluster().plus(minimum));
+                    : now -> later(now, endOfMinimum());
             try {
                 holder.release(freeAt);
             } catch (LockException e) {

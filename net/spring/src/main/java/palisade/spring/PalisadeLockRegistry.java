@@ -24,8 +24,6 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
 
     final LockTable table;
     private final Keys keys;
-    private final TransactionWarning transactions = new TransactionWarning(
-            "take the lock outside the @Transactional method");
     private final AtomicBoolean hasWarnedOfCase = new AtomicBoolean();
     private volatile Duration defaultTtl;
 
@@ -82,7 +80,7 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
             LogFactory.getLog(PalisadeLockRegistry.class).warn("unlike on JDBC, `" + text + "` and the same UUID in "
                     + "lower case are different locks; hint: spell each UUID the same way in all callers");
         }
-        return new RegistryLock(keys.of(name), table, transactions, ttl, fenceAt);
+        return new RegistryLock(keys.of(name), table, ttl, fenceAt);
     }
 
     // Integration 7 sees this class implement raw interfaces, which erases the types of inherited methods.

@@ -22,8 +22,7 @@ import palisade.UnavailableException;
  * @param defaultTtl the TTL for calls that pass none, or null if their locks do not expire
  * @param fenceAt where a grant takes over, or null
  */
-record RegistryLock(String key, LockTable table, TransactionWarning transactions, Duration defaultTtl, FenceAt fenceAt)
-        implements PalisadeLock {
+record RegistryLock(String key, LockTable table, Duration defaultTtl, FenceAt fenceAt) implements PalisadeLock {
     private static final LockOptions OPTIONS = LockOptions.resourceOf(key -> key).reentrant().confined();
     private static final long RETRY_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
 
@@ -186,16 +185,29 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
             return;
         }
         try {
+            if (Transactions.defer(key, () -> release(hold))) {
+                // A loss that is already known can still roll the transaction back.
+                hold.grant.check();
+            } else {
+                release(hold);
+            }
+        } catch (LostException e) {
+            throw new ConcurrentModificationException(e.getMessage(), e);
+        }
+    }
+
+    private void release(LockTable.Hold hold) {
+        if (!table.finish(hold)) {
+            return;
+        }
+        try {
             Threads.despiteInterrupt(() -> {
                 hold.grant.close();
                 return null;
             });
-        } catch (LostException e) {
-            throw new ConcurrentModificationException(e.getMessage(), e);
         } finally {
             table.leave(hold.entry, true);
         }
-        transactions.onRelease(key);
     }
 
     @Override

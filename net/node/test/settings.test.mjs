@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import process from "node:process";
 import { test } from "node:test";
 import { rootCertificates } from "node:tls";
 
@@ -57,7 +58,7 @@ test("the token's file is read as editors save it, and again when it changes", a
   const [proxy, tokenFile] = [await mock(t), join(folder(t), "token")];
   assert.throws(() => new Client({ url: proxy.url, tokenFile }), /cannot read the token file .*token: ENOENT/);
   assert.throws(() => new Client({ authorities: folder(t) }), /the CA file .*palisade-.* not a regular file/);
-  writeFileSync(tokenFile, "first");
+  writeFileSync(tokenFile, "first", { mode: 0o600 });
   const client = clientOf(t, { url: proxy.url, tokenFile, logger: recorder() });
   for (const [saved, sent] of [
     ["\ufeffone\r\n", "one"],
@@ -103,19 +104,46 @@ test("a pipe is read once, and gives its token to every client", async (t) => {
   );
 });
 
-test("a token file that is open to others works, with a warning", (t) => {
+test("a token file that other users can access is refused", (t) => {
   const tokenFile = join(folder(t), "token");
   writeFileSync(tokenFile, "hush");
-  for (const [mode, warnings] of [
-    [0o600, 0],
-    [0o444, 0],
-    [0o644, 1],
-    [0o466, 1],
-  ]) {
-    const logger = recorder();
+  for (const mode of [0o600, 0o400, 0o444]) {
     chmodSync(tokenFile, mode);
-    new Client({ tokenFile, logger });
-    assert.equal(logger.lines.warn.length, warnings, mode.toString(8));
+    assert.equal(resolveSettings({ tokenFile }).token.read(), "hush");
+  }
+  for (const mode of [0o644, 0o604, 0o620, 0o466]) {
+    chmodSync(tokenFile, mode);
+    assert.throws(() => new Client({ tokenFile }), { code: "misconfigured", message: /other users can.*chmod 600/ });
+  }
+  t.after(() => delete process.env.PALISADE_OPEN_SECRETS);
+  process.env.PALISADE_OPEN_SECRETS = "yes";
+  assert.equal(resolveSettings({ tokenFile }).token.read(), "hush");
+});
+
+test("a running client keeps its token while the new file is exposed", (t) => {
+  const [tokenFile, logger] = [join(folder(t), "token"), recorder()];
+  writeFileSync(tokenFile, "first", { mode: 0o600 });
+  const { token } = resolveSettings({ tokenFile, logger });
+  chmodSync(tokenFile, 0o644);
+  writeFileSync(tokenFile, "second");
+  assert.deepEqual([token.read(), token.read()], ["first", "first"]);
+  assert.equal(logger.lines.warn.length, 1);
+  assert.match(logger.lines.warn[0], /chmod 600/);
+  chmodSync(tokenFile, 0o600);
+  assert.equal(token.read(), "second");
+});
+
+test("remote PALISADE_ENDPOINTS without a URL are refused", (t) => {
+  const { env } = process;
+  t.after(() => (process.env = env));
+  for (const nodes of ["", "127.0.0.1:7401, localhost:7402,[::1]:7403,"]) {
+    process.env = { PALISADE_ENDPOINTS: nodes };
+    assert.equal(resolveSettings({}).endpoints[0].url, "http://127.0.0.1:7701");
+  }
+  for (const nodes of ["a.invalid:7400", "127.0.0.1:1,192.0.2.1:1", "[2001:db8::1]:1", "https://a.invalid", "?"]) {
+    process.env = { PALISADE_ENDPOINTS: nodes };
+    assert.throws(() => new Client(), { code: "misconfigured", message: /set PALISADE_URL/ });
+    assert.equal(resolveSettings({ url: "a.invalid:1" }).endpoints[0].url, "http://a.invalid:1");
   }
 });
 

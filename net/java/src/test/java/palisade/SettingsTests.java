@@ -12,6 +12,7 @@ import java.nio.file.Path;
 import java.nio.file.attribute.PosixFilePermissions;
 import java.time.Duration;
 import java.time.ZonedDateTime;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 
@@ -46,19 +47,45 @@ final class SettingsTests {
         has(fails(IllegalArgumentException.class, () -> Client.builder().closeGrace(Duration.ofMillis(-1))), "grace");
     }
 
+    void remoteEndpointsWithoutAUrlAreRefused() {
+        new Client.Builder(Map.of("PALISADE_ENDPOINTS", "127.0.0.1:7401, localhost:7402,[::1]:7403,")).build().close();
+        for (String nodes : "a.invalid:7400 127.0.0.1:1,192.0.2.1:1 [2001:db8::1]:1 https://a.invalid ?".split(" ")) {
+            has(refusal(Map.of("PALISADE_ENDPOINTS", nodes)), "set PALISADE_URL");
+            new Client.Builder(Map.of("PALISADE_ENDPOINTS", nodes)).url("localhost:1").build().close();
+        }
+    }
+
     void aTokenFileIsReadAgainAndItsLastGoodContentIsKept() throws Exception {
         Path file = Files.writeString(Files.createTempFile("token", ""), "first\n");
-        var token = new Credential<>(file, Credential::token);
+        var warnings = new ArrayList<String>();
+        var token = Credential.tokenIn(file, false, warnings::add);
         equal(token.get(), "first");
-        check(!Credential.isLeftOpen(file), "only its owner can read it");
         Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("rw-r--r--"));
-        check(Credential.isLeftOpen(file), "all can read it");
         Files.writeString(file, "\ufeffsecond\r\n", StandardCharsets.UTF_16LE);
+        equal(token.get() + token.get(), "firstfirst");
+        equal(warnings.size(), 1);
+        has(warnings.get(0), "chmod 600");
+        Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("rw-------"));
         equal(token.get(), "second");
         Files.writeString(file, "");
         equal(token.get(), "second");
         Files.delete(file);
         equal(token.get(), "second");
+    }
+
+    void aTokenFileThatOtherUsersCanAccessIsRefused() throws Exception {
+        Path file = Files.writeString(Files.createTempFile("token", ""), "hush");
+        var environment = Map.of("PALISADE_TOKEN_FILE", file.toString());
+        for (String mode : List.of("rw-------", "r--------", "r--r--r--")) {
+            Files.setPosixFilePermissions(file, PosixFilePermissions.fromString(mode));
+            new Client.Builder(environment).build().close();
+        }
+        for (String mode : List.of("rw-r--r--", "rw----r--", "rw--w----", "r--rw-rw-")) {
+            Files.setPosixFilePermissions(file, PosixFilePermissions.fromString(mode));
+            has(refusal(environment), "other users can access the file; hint: run `chmod 600`");
+            new Client.Builder(Map.of("PALISADE_OPEN_SECRETS", "yes")).tokenFile(file).build().close();
+        }
+        Files.delete(file);
     }
 
     void theClockCountsASleepButNeverGoesBack() {

@@ -357,7 +357,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} rejected its new {{ $labels.files }}, and is still using the old ones."
+          summary: "{{ $labels.instance }} cannot use its new {{ $labels.files }}."
           runbook: docs/on-call.md#a-certificate-ends-or-is-refused
 
       # A new process may have lost lines before its first scrape.

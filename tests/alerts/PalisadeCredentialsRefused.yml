@@ -14,21 +14,21 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, files: tokens, severity: warning}
             exp_annotations:
-              summary: n1 rejected its new tokens, and is still using the old ones.
+              summary: n1 cannot use its new tokens.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused
       - alertname: PalisadeCredentialsRefused
         eval_time: 30m
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, files: tokens, severity: warning}
             exp_annotations:
-              summary: n1 rejected its new tokens, and is still using the old ones.
+              summary: n1 cannot use its new tokens.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused
       - alertname: PalisadeCredentialsRefused
         eval_time: 60m
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, files: tokens, severity: warning}
             exp_annotations:
-              summary: n1 rejected its new tokens, and is still using the old ones.
+              summary: n1 cannot use its new tokens.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused
       - {alertname: PalisadeCredentialsRefused, eval_time: 61m, exp_alerts: []}
   - name: is silent while a certificate and its key are replaced one after the other

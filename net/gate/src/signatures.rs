@@ -62,11 +62,16 @@ impl Signatures {
 
     fn reload(&self) {
         let old = self.keys().clone();
-        if read_keys(&self.paths) == old {
+        // A lack of descriptors, or another fault of the system, says nothing about a file.
+        let read = || -> Keys {
+            let is_unknown = |key: &Result<_, FileError>| key.as_ref().is_err_and(|it| matches!(it.problem, Problem::Unreadable(_)));
+            read_keys(&self.paths).into_iter().zip(&old).map(|(new, old)| if is_unknown(&new) { old.clone() } else { new }).collect()
+        };
+        if read() == old {
             return;
         }
         std::thread::sleep(SETTLE);
-        let new = read_keys(&self.paths);
+        let new = read();
         if new != old {
             tracing::info!(keys = new.iter().flatten().count(), "new public keys are in use");
             *self.keys() = new;

@@ -18,6 +18,9 @@ const PATIENCE_MAX: Duration = Duration::from_secs(10);
 /// A list of locks can begin with a few keys that come before the prefix.
 const LOCKS_READ: u32 = 16;
 const FREE_LOCK: &str = "a free lock";
+const PREFIX: &str = "a key prefix";
+/// A key that ends with one of these was probably meant as a prefix.
+const PREFIX_ENDS: [char; 4] = ['/', ':', '.', '*'];
 
 /// What the user tried to do with a value.
 #[derive(Clone, Copy, PartialEq)]
@@ -61,8 +64,9 @@ impl<'a> Lookalikes<'a> {
                     continue;
                 }
                 match self.lock_or_prefix(key, Attempt::Delete).await {
-                    // A value may have the name of its lock, and deleting that value twice is not an error.
+                    // A value may have the name of its lock or of a folder, and deleting that value twice is not an error.
                     Some((FREE_LOCK, text)) => warnings.push(text),
+                    Some((PREFIX, text)) if !key.ends_with(PREFIX_ENDS) => warnings.push(text),
                     Some((_, text)) => return Some(text.append(", so nothing was changed")),
                     // Scripts delete keys that may not exist, and cron mails whatever they print.
                     None if terminal::shows_stderr() => {
@@ -133,22 +137,19 @@ impl<'a> Lookalikes<'a> {
     }
 
     async fn as_prefix(&self, key: &str, attempt: Attempt) -> Option<(&'static str, Vec<String>)> {
-        let is_explicit = key.ends_with(['/', ':', '.', '*']);
-        // A list asks every shard, so a script does not pay for one whenever `get` misses an ordinary key.
-        if !is_explicit && attempt == Attempt::Get && !terminal::shows_stderr() {
-            return None;
-        }
-        let prefix = if is_explicit { key.trim_end_matches('*').to_owned() } else { format!("{key}/") };
+        // A list asks every shard, so a script does not pay for one whenever an ordinary key is missing.
+        let prefix = match key.ends_with(PREFIX_ENDS) {
+            true => key.trim_end_matches('*').to_owned(),
+            false => terminal::shows_stderr().then(|| format!("{key}/"))?,
+        };
         let step = match self.values_under(&prefix).await {
             Some(list) if attempt == Attempt::Delete => {
                 format!("{list}, and pass their full names to `delete`")
             }
             Some(list) => list,
-            // `delete order/1` is not a mistake just because there is a lock `order/1/payment`.
-            None if !is_explicit && attempt == Attempt::Delete => return None,
             None => self.locks_under(&prefix).await?,
         };
-        Some(("a key prefix", vec![step]))
+        Some((PREFIX, vec![step]))
     }
 
     /// How to list the values with a prefix, if there are any.

@@ -85,6 +85,9 @@ func (answer *reply) isRefused(codes ...string) bool {
 
 // send makes one attempt, and fails unless it gets a real answer.
 func (ps *proxies) send(ctx context.Context, a *attempt) (reply, error) {
+	if err := ps.awaitCheck(ctx, a); err != nil {
+		return reply{}, err
+	}
 	response, err := ps.post(ctx, a)
 	if err != nil {
 		return reply{}, err

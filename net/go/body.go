@@ -38,8 +38,11 @@ func (answer *reply) readBody(r *request, status int, body []byte) bool {
 		err := json.Unmarshal(body, &wire)
 		answer.result = wire.Revision
 		return err == nil && hasMembers(body, "revision")
-	case "/v1/cluster/id":
-		return hasMembers(body, "cluster")
+	case clusterIDPath:
+		var wire struct{ Cluster string }
+		err := json.Unmarshal(body, &wire)
+		answer.result = wire.Cluster
+		return err == nil && isHex(wire.Cluster, idDigits)
 	}
 	return json.Valid(body)
 }

@@ -28,6 +28,8 @@ type call struct {
 	answer reply       // Set before done is closed.
 	then   func(*call) // If set: runs before done is closed, and may change the error.
 
+	deadline time.Time // Of the caller's context, if it has one. Set before the call starts.
+
 	isEnded atomic.Bool
 	flight  atomic.Pointer[flight] // The latest that has carried it.
 	unheard atomic.Int32           // How many attempts may have taken effect without the client hearing of it.
@@ -81,6 +83,7 @@ func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, er
 	began := time.Now()
 	c.sleepers.RLock()
 	if ctx.Err() == nil && life.Err() == nil && !isClosed(c.closing) {
+		c.deadline, _ = ctx.Deadline()
 		ps.start(in, c)
 	}
 	select {

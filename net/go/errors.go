@@ -122,6 +122,8 @@ func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
 // A Problem is an error response from a proxy or the cluster. Use [errors.As] to get the Problem from an error. The
 // manual's HTTP API reference lists all codes.
+//
+// With the code "other_cluster", the client has sent no request, because its URLs lead to different clusters.
 type Problem struct {
 	// Status is the HTTP status of the response.
 	Status int `json:"status"`

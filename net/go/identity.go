@@ -2,7 +2,6 @@ package palisade
 
 import (
 	"cmp"
-	"context"
 	"encoding/hex"
 	"fmt"
 	"log/slog"
@@ -76,7 +75,7 @@ func (ps *proxies) grantingCluster() string {
 	return cmp.Or(ps.cluster.named, ps.cluster.id)
 }
 
-// recognize fails if a real answer is from another cluster. Without a pin, the first cluster that answers is the own.
+// recognize fails if a real answer is from another cluster. With one address, the first answer tells the ID.
 func (ps *proxies) recognize(r *route, answer reply) error {
 	hasMoved, err := ps.compare(r.endpoint, answer)
 	if hasMoved {
@@ -92,7 +91,6 @@ func (ps *proxies) compare(e *endpoint, answer reply) (hasMoved bool, err error)
 	isRefused := answer.refusal != nil && answer.refusal.Code == "other_cluster"
 	if own.pin == "" && own.id == "" && named != "" && !isRefused {
 		own.id = named
-		ps.survey(e)
 	}
 	switch {
 	case isRefused && own.pin == "" && named == own.id:
@@ -132,21 +130,4 @@ func (ps *proxies) followRestore(e *endpoint, named string) bool {
 		other.standing = standing{hasServed: other == e}
 	}
 	return true
-}
-
-// survey asks the other URLs for their cluster, so that a wrong one is logged before it is needed.
-func (ps *proxies) survey(known *endpoint) {
-	for _, e := range ps.endpoints {
-		if e == known {
-			continue
-		}
-		ps.routines.spawn(func() {
-			ctx, cancel := context.WithTimeout(ps.routines.ctx, lookupTime)
-			defer cancel()
-			r := &newCall(request{path: "/v1/cluster/id"}).request
-			for _, route := range ps.routesOf(ctx, e) {
-				_, _ = ps.exchange(ctx, &attempt{route: route, request: r, isLast: true})
-			}
-		})
-	}
 }

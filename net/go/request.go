@@ -14,17 +14,18 @@ const answerTime = 5 * time.Second
 
 // The paths whose answers or connections are treated specially.
 const (
-	openPath     = "/v1/sessions/open"
-	renewPath    = "/v1/sessions/renew"
-	tiePath      = "/v1/sessions/tie"
-	releasePath  = "/v1/release"
-	campaignPath = "/v1/elections/campaign"
-	oncePath     = "/v1/jobs/once"
-	finishPath   = "/v1/jobs/finish"
-	writePath    = "/v1/keys/write"
-	batchPath    = "/v1/batch"
-	waitPath     = "/v1/wait"
-	watchPath    = "/v1/watch"
+	openPath      = "/v1/sessions/open"
+	renewPath     = "/v1/sessions/renew"
+	tiePath       = "/v1/sessions/tie"
+	releasePath   = "/v1/release"
+	campaignPath  = "/v1/elections/campaign"
+	oncePath      = "/v1/jobs/once"
+	finishPath    = "/v1/jobs/finish"
+	writePath     = "/v1/keys/write"
+	clusterIDPath = "/v1/cluster/id"
+	batchPath     = "/v1/batch"
+	waitPath      = "/v1/wait"
+	watchPath     = "/v1/watch"
 )
 
 // The most bytes that an answer can have.
@@ -157,6 +158,7 @@ func (r *request) limit(pause time.Duration) time.Duration {
 
 // isSettledBy tells whether the outcome of an attempt is the answer to the request, and not a failure of the route.
 func (r *request) isSettledBy(err error) bool {
-	return err == nil || (r.isOptional && isTurnedAway(err)) ||
+	_, isMixture := err.(mixture)
+	return err == nil || isMixture || (r.isOptional && isTurnedAway(err)) ||
 		(isFinal(err) && (!r.insists || hasStatus(err, http.StatusGone)))
 }

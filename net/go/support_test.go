@@ -132,7 +132,7 @@ func usual(w http.ResponseWriter, r *http.Request) {
 	read := object{"consistency": "linearizable", "revision": "1"}
 	answer, has := map[string]object{
 		"/v1/keys/shard": {"shard": 0, "shards": 1},
-		"/v1/cluster/id": {"cluster": w.Header().Get("Palisade-Cluster")},
+		clusterIDPath:    {"cluster": cmp.Or(w.Header().Get("Palisade-Cluster"), ours)},
 		openPath:         {"session": "0-1." + fmt.Sprint(asked["secret"]), "session_id": "0-1", "ttl_ms": asked["ttl_ms"]},
 		renewPath:        {"lost_tickets": []int{}},
 		"/v1/release":    {"outcome": "released"},

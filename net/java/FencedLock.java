@@ -16,6 +16,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentSkipListMap;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
@@ -118,12 +119,15 @@ public final class FencedLock {
     }
 
     private static final String RENEW = "/v1/sessions/renew";
+    private static final String CLUSTER_ID = "/v1/cluster/id";
     private static final String EMPTY = "\\s*\\{\\s*}\\s*";
     private static final int ATTEMPTS_MAX = 8;
 
     private final List<String> urls = new ArrayList<>();
     private final AtomicInteger turn = new AtomicInteger();
     private final Map<String, String> troubles = new ConcurrentSkipListMap<>();
+    /** The cluster that each URL has named. */
+    private final Map<String, String> clusters = new ConcurrentSkipListMap<>();
     private final String tokenFile = System.getenv().getOrDefault("PALISADE_TOKEN_FILE", "");
     private final String pin = System.getenv().getOrDefault("PALISADE_CLUSTER_ID", "").strip().toLowerCase(Locale.ROOT);
     private final String key;
@@ -163,9 +167,12 @@ public final class FencedLock {
         var secret = HexFormat.of().formatHex(random);
         var open = "{\"secret\":\"" + secret + "\",\"ttl_ms\":" + ttlMs
                 + ",\"key\":" + quote(key) + ",\"owner\":" + quote("java:" + ProcessHandle.current().pid()) + "}";
-        // A repeated open renews nothing, so the lease counts from the first attempt.
-        renewed = Moment.now();
         try {
+            if (pin.isEmpty() && urls.size() > 1) {
+                checkUrls();
+            }
+            // A repeated open renews nothing, so the lease counts from the first attempt.
+            renewed = Moment.now();
             session = post("/v1/sessions/open", open, 0, it -> it.status() == 200
                     && it.text("session").endsWith(secret) && it.has("ttl_ms", "[0-9]+")).text("session");
         } catch (LostException e) {
@@ -173,6 +180,26 @@ public final class FencedLock {
         }
         renewer.setDaemon(true);
         renewer.start();
+    }
+
+    /** With URLs of two clusters, a lock could have two holders. Once one URL has answered, the others get 1 s. */
+    private void checkUrls() throws IOException, InterruptedException {
+        Predicate<Answer> isId = it -> it.status() == 200 && it.has("cluster", "\"[0-9a-f]{16}\"");
+        renewed = Moment.now();
+        post(CLUSTER_ID, "{}", 0, isId);
+        var answers = new CountDownLatch(urls.size());
+        for (int url = 0; url < urls.size(); url++) {
+            var attempt = prepare(url, CLUSTER_ID, 0);
+            inBackground(() -> {
+                exchange(attempt, CLUSTER_ID, "{}", isId);
+                answers.countDown();
+            });
+        }
+        answers.await(1, TimeUnit.SECONDS);
+        if (new HashSet<>(clusters.values()).size() > 1) {
+            throw new IOException("the URLs lead to different clusters: " + clusters
+                    + "; hint: correct the URLs, or set PALISADE_CLUSTER_ID");
+        }
     }
 
     /** Waits in the key's queue until the lock is granted, and returns the fencing token. Call this only once. */
@@ -401,6 +428,9 @@ public final class FencedLock {
             if (!fits || !nonce.equals(echo)) {
                 return failure(attempt, mayPass ? Kind.FAILURE : Kind.WRONG_URL, "the response (status " + status
                         + ") is not from Palisade's HTTP API");
+            }
+            if (!named.isEmpty()) {
+                clusters.put(urls.get(attempt.url()), named);
             }
             if (answer.text("code").equals("other_cluster") || !isOwnCluster(named)) {
                 return failure(attempt, Kind.WRONG_URL,

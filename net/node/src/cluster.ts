@@ -18,7 +18,6 @@ export class Cluster {
   id?: string;
   /** The ID in the latest answer that was admitted, also under a pin of 32 digits. */
   named?: string;
-  onLearned: (at: Site) => void = ignore;
   onMoved: () => void = ignore;
 
   readonly #served = new Set<Site>();
@@ -48,9 +47,7 @@ export class Cluster {
     this.named = named;
     this.#served.add(site);
     this.#naming.clear();
-    if (this.wanted !== undefined) return;
-    this.id = named;
-    this.onLearned(site);
+    if (this.wanted === undefined) this.id = named;
   }
 
   #reject(site: Site, named?: string): Miss {

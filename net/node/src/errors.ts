@@ -291,6 +291,14 @@ export function misconfigured(message: string): PalisadeError {
   return new PalisadeError("misconfigured", message);
 }
 
+/** @internal Unlike a URL that serves nothing yet, this is no outage that a candidate could outlast. */
+export class MixedClustersError extends PalisadeError {
+  constructor(found: string[]) {
+    const hint = "correct the URLs, or set `clusterId` or PALISADE_CLUSTER_ID";
+    super("misconfigured", `the URLs lead to different clusters (${found.join(", ")})${HINT}${hint}`);
+  }
+}
+
 /** @internal An attempt has no answer that counts. Another route may give one, or this one later. */
 export class Miss extends Error {
   constructor(

@@ -5,7 +5,7 @@ import { isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
 
 import { now } from "./clock.js";
-import { HINT, type Miss, UnavailableError, unhinted, withFailures } from "./errors.js";
+import { HINT, Miss, UnavailableError, unhinted, withFailures } from "./errors.js";
 import { Pool } from "./http.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { ignore } from "./waiting.js";
@@ -87,6 +87,15 @@ export class Site {
     const ms = this.pausedUntil[lane] - now();
     if (ms <= 0) this.pausedUntil[lane] = 0;
     return Math.max(ms, 0);
+  }
+
+  /** Waits for the addresses of a name that has none yet. */
+  async resolve(): Promise<void> {
+    const { address } = this.endpoint;
+    if (!("host" in address) || isIP(address.host) || this.routes[0]!.address !== undefined) return;
+    await this.lookUp(address.host).catch((error: Error) => {
+      throw new Miss(unhinted(`cannot resolve the host name: ${error.message}`));
+    });
   }
 
   /** The last addresses stay while DNS is down. */

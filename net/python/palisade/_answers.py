@@ -25,6 +25,7 @@ RELEASE = "/v1/release"
 BATCH = "/v1/batch"
 WAIT = "/v1/wait"
 CLOSE = "/v1/sessions/close"
+CLUSTER_ID = "/v1/cluster/id"
 FORCE_RELEASE = "/v1/locks/force-release"
 FREES = (RELEASE, CLOSE, "/v1/keys/delete", "/v1/jobs/finish")
 
@@ -101,7 +102,7 @@ _SHAPES = {
     WRITE: Shape({"revision": _DIGITS}),
     "/v1/keys/shard": Shape({"shard": int, "shards": int}),
     "/v1/jobs/slot": Shape({"slot": str, "zone?": str, "next_in_ms?": int, "notice?": str}),
-    "/v1/cluster/id": Shape({"cluster": str}),
+    CLUSTER_ID: Shape({"cluster": re.compile(r"[0-9a-f]{16}")}),
 }
 
 _decode = json.JSONDecoder().decode

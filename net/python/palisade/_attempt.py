@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from ._answers import (
     BATCH,
     BLOCKED,
+    CLUSTER_ID,
     FREES,
     OPEN,
     READS,
@@ -29,7 +31,7 @@ from ._connection import Connection
 from ._errors import Failure, Malformed, Unanswered, refusal
 from ._io import now
 from ._records import Json
-from ._routes import Route, Url
+from ._routes import Route
 from ._settings import Settings
 
 if TYPE_CHECKING:
@@ -48,7 +50,8 @@ class Sender(Protocol):
     cluster: Cluster
     new_exchange: type[Exchange]
 
-    def on_identified(self, url: Url) -> None: ...
+    def join_check(self, route: Route) -> Callable[[Route], bool] | None:
+        """If the addresses need a check first, returns what says whether an attempt may be sent yet."""
 
 
 class Attempt:
@@ -68,6 +71,7 @@ class Attempt:
         self._sender = sender
         self._path = path = request.path
         self._id = ""
+        self._may_send: Callable[[Route], bool] | None = None
         self.is_reused = may_reuse and path not in (WATCH, TIE)
         if route.address is None:
             route.url.look_up()
@@ -99,6 +103,12 @@ class Attempt:
     def _send(self) -> None:
         if self.route.address is None:
             self.route = self.route.url.first_route() or self.route
+        if not self._may_send and self._path != CLUSTER_ID:
+            self._may_send = self._sender.join_check(self.route)
+        if self._may_send:
+            self.is_reused = False
+            if not self._may_send(self.route):
+                return
         if (address := self.route.address) is None:
             return
         settings, endpoint = self._sender.settings, self.route.url.endpoint
@@ -147,15 +157,18 @@ class Attempt:
         self.cluster = re.sub("[^!-~]", "", response.header("Palisade-Cluster")[:64]) or None
         if response.status == 421 and self.answer["code"] == "other_cluster":
             raise self._sender.cluster.reject(self.route.url, self.cluster)
-        if self._sender.cluster.admit(self.route.url, self.cluster):
-            self._sender.on_identified(self.route.url)
+        if self._path != CLUSTER_ID:
+            self._sender.cluster.admit(self.route.url, self.cluster)
+        elif response.status >= 400:
+            # Only the end of the check decides on the cluster.
+            self._sender.cluster.admit(self.route.url, None)
         error = error_of(self.answer, self.request) if response.status >= 400 else None
         if isinstance(error, Failure):
             error.pause = pause_of(response.header("Retry-After"), self.answer)
             error.pauses_frees = any(part.path in FREES for part in (self.request, *self.request.parts))
         elif self._path != TIE and (error or self._path != WATCH) and self.connection:
             kept, self.connection = self.connection, None
-            if response.reusable:
+            if response.reusable and self._path != CLUSTER_ID:
                 self.route.keep(kept, self._path in (OPEN, RENEW))
         if response.status == 401:
             self._sender.settings.on_unauthenticated()

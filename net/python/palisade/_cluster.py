@@ -43,10 +43,9 @@ class Cluster:
         served = {url.endpoint for url in other._served.copy()}
         self._served = {url for url in self._urls if url.endpoint in served}
 
-    def admit(self, url: Url, named: str | None) -> bool:
-        """Takes note of a real answer, unless it is of another cluster. Says whether it has told the cluster ID."""
+    def admit(self, url: Url, named: str | None) -> None:
+        """Takes note of a real answer, unless it is of another cluster."""
         with self._mutex:
-            is_news = self.id is None and named is not None
             self.id = self.id or named
             if named in (None, self.id):
                 self.is_reached = True
@@ -54,7 +53,7 @@ class Cluster:
                     self.is_confirmed = True
                     self._served.add(url)
                     self._served_at = now()
-                return is_news
+                return
         raise self.reject(url, named)
 
     def reject(self, url: Url, named: str | None) -> OtherCluster:

@@ -93,6 +93,8 @@ class Closed(Error):
 class Refused(Error):
     """The cluster or a proxy rejected the request.
 
+    With the code `other_cluster`, the client has sent no request, because its URLs lead to different clusters.
+
     Attributes:
         code: The error code of the HTTP API, such as `limit_reached`. Codes never change.
         cause: Which cause of the code applies, such as `keys_per_session`. Empty if the response names none.

@@ -376,6 +376,9 @@ class _Flight(Race):
         request = self.request
         if isinstance(request, Call):
             request.settle(refusal)
+        elif refusal.code == "other_cluster":
+            for call in self._calls + self._gathered():
+                call.settle(copy.copy(refusal))
         elif is_blocked(refusal.problem):
             self._proxies.fall_back()
         elif refusal.code == "too_large":

@@ -34,6 +34,8 @@ class Listing:
                     return items
                 refusal: Exception | None = next(filter(_is_refusal, race.failures.values()), None)
             except Refused as error:
+                if error.code == "other_cluster":
+                    raise
                 refusal = None if error.code == "cluster_reset" else error
             self._core.check_open()
             if refusal:

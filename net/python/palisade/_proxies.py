@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
 from ._answers import FREES, OPEN, RENEW, WHICH_PORT, Request
 from ._attempt import Attempt
+from ._check import Check
 from ._cluster import Cluster
 from ._errors import HINT, Error, Failure, NotHttp, OtherCluster, Refused, Unanswered, Unavailable, Unusable
-from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
+from ._io import GLANCE, NEVER, Io, Signal, jitter, now
 from ._outage import Outage
-from ._routes import Route, Routes, Url
-from ._runtime import INFO, WARNING, log, spawn
+from ._routes import Route, Routes
+from ._runtime import INFO, WARNING, log
 from ._settings import Settings
 
 # How long an attempt may take beyond the wait that it has asked for, before the next one starts beside it.
@@ -59,6 +59,7 @@ class Proxies:
         self._warned: dict[None, object] = {}
         self._failing_since = NEVER
         self._plain_until = 0.0
+        self._check = Check(self.routes)
 
     @property
     def is_plain(self) -> bool:
@@ -97,16 +98,16 @@ class Proxies:
         if has_tried_all and not has_answer and self._warned.setdefault(None, mark) is mark:
             log(WARNING, "cannot reach the cluster %s", self._causes(failures))
 
-    def on_identified(self, url: Url) -> None:
-        """Asks the other URLs for their cluster, so that a wrong one is in the log before it is needed."""
-        if not self.cluster.pin:
-            for other in self.routes.urls:
-                if other is not url:
-                    spawn("probe", partial(self._probe, other))
-
-    def _probe(self, url: Url) -> None:
-        with suppress(Error):
-            run(Race(self, Request("/v1/cluster/id", {}), Terms(Signal(), now()), only=url).finish(BLOCKING))
+    def join_check(self, route: Route) -> Callable[[Route], bool] | None:
+        # A check sets the ID before it is over.
+        check = self._check
+        is_over = check.is_over
+        if self.cluster.pin or self.cluster.id or len(self.routes.in_order()) == 1:
+            return None
+        if is_over:
+            check = self._check = Check(self.routes)
+        check.join(route)
+        return partial(check.lets_pass, self)
 
     def describe(self, failures: Iterable[tuple[object, Failure]]) -> tuple[str, str]:
         """Returns the list of failures without their hints, and the first of those hints."""
@@ -144,9 +145,7 @@ class Race:
     The limit of an open or a renewal is the end of the lease, which also sets its pace.
     """
 
-    def __init__(
-        self, proxies: Proxies, request: Request, terms: Terms, shard: int | None = None, only: Url | None = None
-    ) -> None:
+    def __init__(self, proxies: Proxies, request: Request, terms: Terms, shard: int | None = None) -> None:
         # In a batch it differs between attempts, and is that of the latest one to be answered.
         self.request = request
         self.terms = terms
@@ -156,7 +155,6 @@ class Race:
         self._proxies = proxies
         self._path = path = request.path
         self._shard = shard
-        self._only = only
         self._is_lease = path in (OPEN, RENEW)
         self._open: list[Attempt] = []
         # The attempt that was started last, until it fails or is overdue, and when the next one is due.
@@ -248,7 +246,7 @@ class Race:
         return self._path in FREES
 
     def _routes(self) -> list[Route]:
-        return self._only.routes if self._only else self._proxies.routes.in_order()
+        return self._proxies.routes.in_order()
 
     def _free_at(self, route: Route) -> float:
         since, until = route.url.pause
@@ -331,8 +329,6 @@ class Race:
         while (earlier := self._open.pop(0)) is not attempt:
             earlier.close()
         self.request = attempt.request
-        if self._only:
-            return
         proxies = self._proxies
         proxies.on_reached()
         if self._failed:
@@ -360,11 +356,10 @@ class Race:
         self._round.add(route)
         self.failures[route] = failure
         self._failed += 1
-        if not self._only:
-            proxies.on_failed(self.failures)
+        proxies.on_failed(self.failures)
         is_outage = self._failed > 1 and proxies.cluster.is_reached and self.has_failed_everywhere
         level = WARNING if proxies.candidates or self.is_urgent() else INFO
-        if is_outage and not self._only and level > proxies.outages.get(self._shard, 0):
+        if is_outage and level > proxies.outages.get(self._shard, 0):
             proxies.outages[self._shard] = level
             doing = "renew the session" if self._path == RENEW else f"complete the request {self._path}"
             log(level, "cannot %s, retrying: %s", doing, proxies.unavailable(self.failures))
@@ -380,8 +375,8 @@ class Race:
             raise self._error()
 
     def _note_given_up(self, path: str) -> None:
-        """Probes, renewals and releases fail no call of the application."""
-        if not self._only and path not in (RENEW, *FREES):
+        """Renewals and releases fail no call of the application."""
+        if path not in (RENEW, *FREES):
             self._proxies.warn_if_unreachable(self.failures)
 
     def _goes_on(self, has_patience: bool, has_limit: bool, is_wait: bool) -> bool:

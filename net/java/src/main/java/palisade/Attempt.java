@@ -90,8 +90,14 @@ final class Attempt {
 
     /** Returns the failure that a real answer stands for, or null. */
     private Failure accept(Reply reply) {
+        if (request.path.equals(Request.CLUSTER_ID)) {
+            // Only the end of the check decides on the cluster.
+            proxies.isReached |= reply.refusal != null;
+            return reply.refusal;
+        }
         try {
-            proxies.identity.recognize(route.endpoint, reply);
+            boolean isRefused = reply.refusal != null && reply.refusal.is("other_cluster");
+            proxies.identity.recognize(route.endpoint, reply.cluster, isRefused);
         } catch (Failure otherCluster) {
             return otherCluster;
         }
@@ -127,6 +133,9 @@ final class Attempt {
 
     /** Fails unless it gets a real answer. It runs without the lock, as do the methods below. */
     private Reply send(Connection idle) throws IOException {
+        if (proxies.identity.name().isEmpty() && !request.path.equals(Request.CLUSTER_ID)) {
+            hub.run(this::awaitCheck);
+        }
         var response = post(idle);
         boolean isEchoed = response.has("palisade-answer");
         var reply = new Reply();
@@ -236,6 +245,14 @@ final class Attempt {
     private static Failure badTrustStore(String why) {
         return new Failure(Failure.Kind.TLS_SETTINGS, "cannot use the JVM's trust store or key store (" + why
                 + "); hint: check javax.net.ssl.trustStore and trustStorePassword, or set PALISADE_AUTHORITIES");
+    }
+
+    private void awaitCheck() {
+        try {
+            Check.await(proxies, route, new Limit(proxies, over));
+        } catch (InterruptedException e) {
+            throw Failure.CANCELLED;
+        }
     }
 
     private SocketAddress locate() {

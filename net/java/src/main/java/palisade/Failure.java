@@ -32,6 +32,8 @@ final class Failure extends RuntimeException {
         /** Waiting does not fix it, but another URL may: a wrong port, a foreign certificate. */
         MISFIT,
         OTHER_CLUSTER,
+        /** The client's addresses lead to different clusters. */
+        MIXTURE,
         /** The JVM cannot use its trust store. */
         TLS_SETTINGS,
         LOST,
@@ -148,7 +150,7 @@ final class Failure extends RuntimeException {
 
     /** Whether asking again, here or at another proxy, would get the same answer. */
     boolean isFinal() {
-        return kind == Kind.REFUSED && !isPassing(status) && !isDoubtful();
+        return kind == Kind.MIXTURE || (kind == Kind.REFUSED && !isPassing(status) && !isDoubtful());
     }
 
     /** Whether a proxy or a gateway is working, but does not take the request now. */
@@ -196,6 +198,8 @@ final class Failure extends RuntimeException {
             return new IllegalStateException(message);
         } else if (kind == Kind.UNAVAILABLE) {
             return new UnavailableException(message);
+        } else if (kind == Kind.MIXTURE) {
+            return new RefusedException("other_cluster", "", message);
         } else if (kind != Kind.REFUSED) {
             return new PalisadeException(message);
         } else if (is("unauthenticated")) {

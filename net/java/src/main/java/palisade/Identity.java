@@ -8,7 +8,6 @@ import java.util.Locale;
 final class Identity {
     /** How long a URL must have named a new cluster before the client takes that for a restore. */
     private static final long RESTORE_TIME = 2 * Clock.SECOND;
-    private static final long SURVEY_TIME = 30 * Clock.SECOND;
 
     /** As it was given. It may be an ID of 32 digits, which only proxies can check. */
     final String pin;
@@ -45,13 +44,10 @@ final class Identity {
         return pin.isEmpty() ? id : pin;
     }
 
-    /** Fails if a real answer is from another cluster. Without a pin, the first cluster that answers is the own. */
-    void recognize(Endpoint from, Reply reply) {
-        String named = reply.cluster;
-        boolean isRefused = reply.refusal != null && reply.refusal.is("other_cluster");
+    /** Fails if a real answer is from another cluster. The first ID comes from the check, or the only address. */
+    void recognize(Endpoint from, String named, boolean isRefused) {
         if (name().isEmpty() && !named.isEmpty() && !isRefused) {
             id = named;
-            proxies.endpoints.stream().filter(other -> other != from).forEach(this::survey);
         }
         if (isRefused && pin.isEmpty() && named.equals(id)) {
             return; // The attempt was sent before the client moved.
@@ -98,20 +94,5 @@ final class Identity {
             other.stranger = "";
         }
         onMove.run();
-    }
-
-    /** Asks a URL for its cluster, so that a wrong URL is logged before it is needed. */
-    private void survey(Endpoint endpoint) {
-        proxies.hub.task(() -> {
-            endpoint.locate(endpoint.routes.get(0), proxies.limit().until(Clock.now() + SURVEY_TIME));
-            for (var route : endpoint.routes) {
-                var attempt = new Attempt(proxies, route, new Request(Request.CLUSTER_ID, ""), proxies.stopped);
-                var timer = proxies.hub.after(SURVEY_TIME, attempt::cancel);
-                attempt.start((reply, failure) -> {
-                    timer.cancel();
-                    attempt.cancel();
-                });
-            }
-        });
     }
 }

@@ -30,6 +30,8 @@ final class Proxies {
     boolean isInOutage;
     /** Run when an outage begins. */
     final Set<Runnable> outageListeners = new HashSet<>();
+    /** The latest check of the addresses, or null. */
+    Check check;
     /** The route that has answered last, or null. */
     Route last;
     /** How much of a call's patience is for each route. */

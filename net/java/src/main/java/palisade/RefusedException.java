@@ -3,6 +3,8 @@ package palisade;
 /**
  * Thrown when a proxy or the cluster rejects a request. {@link #code()} identifies the error. The manual's page on the
  * HTTP API lists all codes.
+ *
+ * <p>With the code {@code other_cluster}, the client has sent no request, because its URLs lead to different clusters.
  */
 public final class RefusedException extends PalisadeException {
     private static final long serialVersionUID = 1;

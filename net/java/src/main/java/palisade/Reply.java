@@ -36,7 +36,10 @@ final class Reply {
             case Request.BATCH -> readBatch(request, body.get("answers").list());
             case Request.WAIT -> result = readWait(request, body);
             case Request.RELEASE -> result = body.get("outcome").text();
-            case Request.CLUSTER_ID -> result = body.get("cluster").text();
+            case Request.CLUSTER_ID -> {
+                result = body.get("cluster").text();
+                Json.require(Identity.isId(body.get("cluster").text()));
+            }
             case Request.WRITE -> result = body.get("revision").digits();
             default -> result = request.decode == null ? null : request.decode.apply(body);
         }

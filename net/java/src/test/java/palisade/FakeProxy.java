@@ -74,6 +74,8 @@ final class FakeProxy implements AutoCloseable {
         String answer = script != null ? script.size() > 1 ? script.remove() : script.element()
                 : path.equals(Request.OPEN)
                 ? "200 {'session':'0-1." + body.get("secret").text() + "','session_id':'0-1','ttl_ms':30000}"
+                : path.equals(Request.CLUSTER_ID)
+                ? "200 {'cluster':'" + (cluster != null ? cluster : "0123456789abcdef") + "'}"
                 : "404 <html>";
         exchange.getResponseHeaders().add("Content-Type", path.equals(Request.WATCH) ? "text/event-stream" : "any/any");
         exchange.getResponseHeaders().add("Palisade-Answer", exchange.getRequestHeaders().getFirst("Palisade-Request"));

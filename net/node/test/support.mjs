@@ -104,6 +104,7 @@ export const NOT_FOUND = [
 ];
 
 const WILLING = {
+  "cluster/id": (_, response) => ({ cluster: response.getHeader("palisade-cluster") ?? "0123456789abcdef" }),
   "keys/shard": () => ({ shard: 0, shards: 1 }),
   "keys/get": () => READ,
   "keys/write": () => ({ revision: "9" }),

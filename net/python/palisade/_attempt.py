@@ -29,7 +29,7 @@ from ._answers import (
 from ._cluster import Cluster
 from ._connection import Connection
 from ._errors import Failure, Malformed, Unanswered, refusal
-from ._io import now
+from ._io import NEVER, now
 from ._records import Json
 from ._routes import Route
 from ._settings import Settings
@@ -50,14 +50,14 @@ class Sender(Protocol):
     cluster: Cluster
     new_exchange: type[Exchange]
 
-    def join_check(self, route: Route) -> Callable[[Route], bool] | None:
+    def join_check(self, route: Route, limit: float) -> Callable[[Route], bool] | None:
         """If the addresses need a check first, returns what says whether an attempt may be sent yet."""
 
 
 class Attempt:
     """It never waits. Call `advance` once to send the request, and then whenever the connection may have news."""
 
-    def __init__(self, sender: Sender, route: Route, request: Request, may_reuse: bool) -> None:
+    def __init__(self, sender: Sender, route: Route, request: Request, may_reuse: bool, limit: float = NEVER) -> None:
         self.route = route
         self.request = request
         self.sent = now()
@@ -71,6 +71,7 @@ class Attempt:
         self._sender = sender
         self._path = path = request.path
         self._id = ""
+        self._limit = limit
         self._may_send: Callable[[Route], bool] | None = None
         self.is_reused = may_reuse and path not in (WATCH, TIE)
         if route.address is None:
@@ -104,7 +105,7 @@ class Attempt:
         if self.route.address is None:
             self.route = self.route.url.first_route() or self.route
         if not self._may_send and self._path != CLUSTER_ID:
-            self._may_send = self._sender.join_check(self.route)
+            self._may_send = self._sender.join_check(self.route, self._limit)
         if self._may_send:
             self.is_reused = False
             if not self._may_send(self.route):

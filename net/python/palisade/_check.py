@@ -14,6 +14,7 @@ from ._runtime import original, spawn
 
 # How long the other addresses have after the first answer, and how long a failure counts as news.
 CHECK_TIME = 1.0
+CHECK_TIME_MIN = 0.25
 # How long a silent address keeps its connection while no other answers.
 PROBE_TIME = 30.0
 TICK = 0.005
@@ -32,10 +33,13 @@ class Check:
         # The URLs that the thread is to ask.
         self._due: set[Url] = set()
         self._asked_at = self._wanted_at = -NEVER
+        self._time = CHECK_TIME
         self._busy = original("_thread", "allocate_lock")()
 
-    def join(self, route: Route) -> None:
+    def join(self, route: Route, limit: float) -> None:
         """Has the addresses asked again if the last round has no news for an attempt on this route."""
+        # A call with a strict limit keeps half of its time, so that a hung address does not fail the call.
+        self._time = min(self._time, max((limit - now()) / 2, CHECK_TIME_MIN))
         if not self._ids and (route in self._reported or now() >= self._asked_at + CHECK_TIME):
             self._due.update(url for url in self._routes.urls if url is route.url or url.pause[1] <= now())
             self._failures, self._reported, self._asked_at = {}, set(), now()
@@ -82,7 +86,7 @@ class Check:
     def _ask(self, sender: Sender, probes: list[Attempt]) -> None:
         """Returns when the check is over, or when nothing has answered and no attempt waits any longer."""
         resolving: set[Url] = set()
-        end = NEVER
+        answered_at = NEVER
         while True:
             while self._due:
                 resolving.add(url := self._due.pop())
@@ -96,10 +100,11 @@ class Check:
             time = now()
             probes[:] = [probe for probe in probes if not self._has_ended(probe)]
             if self._ids:
-                end = min(end, now() + CHECK_TIME)
-                if time >= end or not (probes or resolving or self._due):
+                answered_at = min(answered_at, now())
+                if time >= answered_at + self._time or not (probes or resolving or self._due):
                     return self._conclude(sender)
             elif time >= self._wanted_at + CHECK_TIME:
+                self._time = CHECK_TIME
                 self._due.update(resolving, (probe.route.url for probe in probes))
                 return None
             sockets = [probe.connection.interest for probe in probes if probe.connection]

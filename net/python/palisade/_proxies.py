@@ -98,7 +98,7 @@ class Proxies:
         if has_tried_all and not has_answer and self._warned.setdefault(None, mark) is mark:
             log(WARNING, "cannot reach the cluster %s", self._causes(failures))
 
-    def join_check(self, route: Route) -> Callable[[Route], bool] | None:
+    def join_check(self, route: Route, limit: float) -> Callable[[Route], bool] | None:
         # A check sets the ID before it is over.
         check = self._check
         is_over = check.is_over
@@ -106,7 +106,7 @@ class Proxies:
             return None
         if is_over:
             check = self._check = Check(self.routes)
-        check.join(route)
+        check.join(route, limit)
         return partial(check.lets_pass, self)
 
     def describe(self, failures: Iterable[tuple[object, Failure]]) -> tuple[str, str]:
@@ -284,7 +284,8 @@ class Race:
         if len(self._open) == ATTEMPTS_MAX:
             self._open.pop(ATTEMPTS_MAX // 2).close()
         self._round.add(route)
-        self._latest = attempt = Attempt(self._proxies, route, request, self._may_reuse and not self._failed)
+        may_reuse = self._may_reuse and not self._failed
+        self._latest = attempt = Attempt(self._proxies, route, request, may_reuse, self.terms.limit)
         left = self.terms.limit - attempt.sent
         if self._is_lease:
             self._due = attempt.sent + min(max(left / 6, 0.05), 3.0)

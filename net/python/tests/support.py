@@ -174,6 +174,7 @@ def granting(path, body, **headers):
     """Answers as a proxy of a cluster in which every key is free."""
     key = body.get("key")
     answers = {
+        "/v1/cluster/id": {"cluster": headers.get("Palisade_Cluster", "0123456789abcdef")},
         "/v1/keys/shard": {"shard": 0, "shards": 1},
         "/v1/sessions/open": {"session": f"0-1.{body.get('secret')}", "ttl_ms": body.get("ttl_ms")},
         "/v1/sessions/renew": {"lost_tickets": []},

@@ -41,6 +41,7 @@ fn the_example_keeps_the_rules_of_a_client() {
     let example = Example { classes, scene: Scene::new(None, shards()) };
     it_queues_holds_and_notices_a_forced_release(&example);
     it_keeps_its_pin_and_its_path_prefix(&example);
+    it_refuses_urls_of_two_clusters(&example);
     no_foreign_or_replayed_answer_completes_a_request(&example);
     no_foreign_or_replayed_answer_renews_its_lease(&example);
     it_leaves_a_route_that_refuses_and_uses_late_answers(&example);
@@ -84,6 +85,17 @@ fn it_keeps_its_pin_and_its_path_prefix(example: &Example) {
     assert_eq!(end.code, Some(69), "{}", end.stderr);
     has(&end.stderr, &its_id);
     assert_eq!(post(&stranger, "/v1/locks/describe", json!({ "key": key }))["epoch"], "0");
+}
+
+fn it_refuses_urls_of_two_clusters(example: &Example) {
+    let scene = &example.scene;
+    let ((stranger, its_id), key) = (scene.stage.stranger(), scene.key("mixed"));
+    let urls = format!("{},{stranger}", scene.meddler.url(0));
+    let end = finish(example.hold(&key, 3_600_000, 0).env("PALISADE_URL", urls));
+    assert_eq!(end.code, Some(69), "{}", end.stderr);
+    has(&end.stderr, &its_id);
+    has(&end.stderr, &scene.cluster_id());
+    assert_eq!(scene.describe(&key)["epoch"], "0");
 }
 
 fn no_foreign_or_replayed_answer_completes_a_request(example: &Example) {

@@ -65,7 +65,7 @@ pub(super) fn opens(call: &Call) -> bool {
     call.request.opens()
 }
 
-/// All but the question that a client asks in the background, at a time of its own choice.
+/// All but the question that a new client asks each of its addresses.
 pub(super) fn all(call: &Call) -> bool {
     call.request.path != CLUSTER_ID
 }

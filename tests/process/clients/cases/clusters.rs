@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::clients::http::Answer;
-use crate::clients::meddler::{ACQUIRE, Call, RENEW};
+use crate::clients::meddler::{ACQUIRE, CLUSTER_ID, Call, Meddler, RENEW};
 use crate::clients::scene::{HOUR, SHORT, Scene};
 use crate::clients::stage::post;
 use crate::support::shell::has;
@@ -17,12 +17,61 @@ for_each_client!(
     a_ttl_above_the_limit_of_a_new_cluster_fails_a_wait_without_a_timeout,
 );
 
+for_each_client!(
+    uncrowded;
+    urls_of_two_clusters_fail_every_call_until_they_agree,
+    a_hung_url_fails_no_call_that_does_not_wait,
+    a_client_with_a_pin_or_one_address_makes_no_check,
+);
+
 /// Longer than a client waits before it follows a restore.
 const OUTAGE: Duration = Duration::from_secs(3);
 
 #[track_caller]
 fn was_never_granted(stranger: &str, key: &str) {
     assert_eq!(post(stranger, "/v1/locks/describe", json!({ "key": key }))["epoch"], "0");
+}
+
+fn paths(meddler: &Meddler) -> Vec<String> {
+    meddler.exchanges().into_iter().map(|seen| seen.request.path).collect()
+}
+
+fn urls_of_two_clusters_fail_every_call_until_they_agree(scene: &Scene) {
+    let ((stranger, its_id), our_id, key) = (scene.stage.stranger(), scene.cluster_id(), scene.key("k"));
+    let elsewhere = Meddler::start("elsewhere", vec![stranger], 0);
+    let (ours, theirs) = (scene.meddler.url(0), elsewhere.url(0));
+    let client = scene.client_at(&format!("{ours},{theirs}"), HOUR);
+    let calls = [
+        client.wait_for(&key),
+        client.ask_lock(&key, false, Some(0)),
+        client.ask("get", json!({ "key": key })),
+        client.ask("put", json!({ "key": key, "value": "v" })),
+        client.ask("elect", json!({ "key": key, "value": "v" })),
+    ];
+    for call in calls {
+        let message = call.fails("other");
+        for part in [our_id.as_str(), &its_id, &ours, &theirs, "PALISADE_CLUSTER_ID"] {
+            has(&message, part);
+        }
+    }
+    let sent = [paths(&scene.meddler), paths(&elsewhere)].concat();
+    assert!(sent.iter().all(|path| path == CLUSTER_ID), "{sent:?}");
+
+    elsewhere.use_proxies(scene.stage.proxies.clone());
+    client.lock(&key).release();
+}
+
+fn a_hung_url_fails_no_call_that_does_not_wait(scene: &Scene) {
+    let _silence = scene.meddler.trap(|call: &Call| call.door == 1);
+    scene.client(HOUR).ask_lock(&scene.key("k"), false, Some(0)).done().release();
+}
+
+fn a_client_with_a_pin_or_one_address_makes_no_check(scene: &Scene) {
+    let pinned = scene.start(scene.driver().env("PALISADE_CLUSTER_ID", scene.cluster_id()), HOUR);
+    for client in [pinned, scene.client_at(&scene.meddler.url(0), HOUR)] {
+        client.lock(&scene.key("k")).release();
+    }
+    assert!(paths(&scene.meddler).iter().all(|path| path != CLUSTER_ID));
 }
 
 fn a_pinned_client_passes_over_another_cluster_and_says_so(scene: &Scene) {
@@ -50,14 +99,17 @@ fn a_pinned_client_passes_over_another_cluster_and_says_so(scene: &Scene) {
 
 fn a_client_without_a_pin_stays_with_its_first_cluster_while_that_is_down(scene: &Scene) {
     let ((stranger, its_id), key) = (scene.stage.stranger(), scene.key("k"));
-    let client = scene.client_at(&format!("{},{stranger}", scene.meddler.url(0)), HOUR);
+    // The wrong URL is down while the client checks its addresses.
+    let elsewhere = Meddler::start("elsewhere", vec![stranger.clone()], 0);
+    let down = elsewhere.rule(|_: &Call| true, drop);
+    let client = scene.client_at(&format!("{},{}", scene.meddler.url(0), elsewhere.url(0)), HOUR);
     let first = client.lock(&scene.key_beside_k("first"));
-    // It finds the wrong URL before it needs it.
-    client.until_logged(&its_id);
+    drop(down);
 
     let (attempts, began) = (scene.meddler.trap(|_: &Call| true), Instant::now());
     let waiter = client.wait_for(&key);
     while attempts.expect("a further attempt at its own cluster").arrived < began + OUTAGE {}
+    client.until_logged(&its_id);
     drop(attempts);
     assert!(waiter.done().is_valid() && first.is_valid());
     assert_eq!(scene.describe(&key)["holders"][0]["owner"], client.owner);

@@ -52,8 +52,12 @@ final class FakeProxy implements AutoCloseable {
         return status + " {'status':" + status + ",'code':'" + code + "'" + members + "}";
     }
 
+    String url() {
+        return "localhost:" + server.getAddress().getPort();
+    }
+
     Client.Builder builder() {
-        return new Client.Builder(Map.of()).url("localhost:" + server.getAddress().getPort());
+        return new Client.Builder(Map.of()).url(url());
     }
 
     /** One member of each request to the path. */

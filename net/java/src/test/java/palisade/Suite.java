@@ -56,7 +56,7 @@ public final class Suite {
         int failed = 0;
         for (var tests : List.of(ParserTests.class, SettingsTests.class, FaultTests.class, LockTests.class,
                 ReentryTests.class, WorkTests.class, RuntimeTests.class, KeyTests.class, TlsTests.class,
-                RecordTests.class, ClosingTests.class, ClosingSceneTests.class, FixtureTests.class,
+                RecordTests.class, ClosingTests.class, ClosingSceneTests.class, FixtureTests.class, CheckTests.class,
                 JobTests.class, TakeoverTests.class, GateTests.class, ViewTests.class, ManualTests.class)) {
             var methods = tests.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));

@@ -165,7 +165,7 @@ test("a proxy without batches gets plain requests for a minute, and has not fail
     assert.equal(sizes(old).length, 1);
     suspend(60);
     await cycles();
-    assert.deepEqual([sizes(old).length, other.seen.length], [2, 0]);
-    assert.ok(old.seen.every(({ socket }) => !socket.destroyed));
+    assert.deepEqual([sizes(old).length, other.seen.map(({ path }) => path)], [2, ["cluster/id"]]);
+    assert.ok(old.seen.every(({ path, socket }) => path === "cluster/id" || !socket.destroyed));
   }
 });

@@ -200,11 +200,11 @@ test("of many silent attempts eight stay open, among them the oldest and the new
 });
 
 test("a kept connection that the proxy has closed is no failure of its route", async (t) => {
-  const get = (_, response) => (first.seen.length === 2 ? void response.destroy() : READ);
+  const get = (_, response) => (first.bodies("keys/get").length === 2 ? void response.destroy() : READ);
   const [first, second] = [await mock(t, { "keys/get": get }), await mock(t)];
   const client = clientOf(t, [first.url, second.url]);
   for (let n = 0; n < 3; n++) await client.get("k");
-  assert.deepEqual([first.seen.length, second.seen.length], [4, 0]);
+  assert.deepEqual([first.bodies("keys/get").length, second.bodies("keys/get").length], [4, 0]);
 });
 
 test("an endless answer or event is cut off, and the next URL is asked", async (t) => {

@@ -112,7 +112,9 @@ class Transport(Programs, unittest.TestCase):
             problem(400, "bad_request"),
         ]:
             liar = Server(self, lambda *_, false=false: false)
-            self.assertEqual(palisade.Client([liar.url, healthy.url], patience=0).get("k"), "k")
+            # Without a pin, the liar is asked only for its cluster.
+            for pin in (None, "a" * 16):
+                self.assertEqual(palisade.Client([liar.url, healthy.url], cluster_id=pin, patience=0).get("k"), "k")
 
     def test_a_url_that_asks_for_a_pause_gets_no_request_from_any_call(self):
         for pause in ["30", "Fri, 01 Jan 2100 00:00:00 GMT"]:

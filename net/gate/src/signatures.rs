@@ -64,8 +64,14 @@ impl Signatures {
         let old = self.keys().clone();
         // A lack of descriptors, or another fault of the system, says nothing about a file.
         let read = || -> Keys {
-            let is_unknown = |key: &Result<_, FileError>| key.as_ref().is_err_and(|it| matches!(it.problem, Problem::Unreadable(_)));
-            read_keys(&self.paths).into_iter().zip(&old).map(|(new, old)| if is_unknown(&new) { old.clone() } else { new }).collect()
+            let is_unknown = |key: &Result<_, FileError>| {
+                key.as_ref().is_err_and(|it| matches!(it.problem, Problem::Unreadable(_)))
+            };
+            read_keys(&self.paths)
+                .into_iter()
+                .zip(&old)
+                .map(|(new, old)| if is_unknown(&new) { old.clone() } else { new })
+                .collect()
         };
         if read() == old {
             return;

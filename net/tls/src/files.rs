@@ -189,7 +189,7 @@ impl Files {
     }
 
     /// Leaves out a part of a list of credentials, because keeping the old list would keep whatever was deleted from it.
-    /// [`crate::Reloading`] reports the cause, and refuses it at the start.
+    /// [`crate::Reloading`] reports the cause.
     ///
     /// # Errors
     /// Returns the error if it may be the system's fault, such as a lack of descriptors. The old list is then right.
@@ -197,7 +197,7 @@ impl Files {
         if matches!(error.problem, Problem::Unreadable(_)) {
             return Err(error);
         }
-        self.ignored.get_or_insert(error);
+        self.ignored.get_or_insert(Problem::Ignored(Box::new(error.problem)).of(&error.file));
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::{FileError, Files, Problem};
+use crate::{FileError, Files};
 
 /// How often files are compared.
 pub const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -28,15 +28,15 @@ impl<T> Reloading<T> {
     /// Loads the value. The files that `load` reads through its argument are the set.
     ///
     /// # Errors
-    /// Those of `load`, and those that it [ignores](Files::ignore).
+    /// Those of `load`.
     pub fn new(
         load: impl Fn(&mut Files) -> Result<T, FileError> + Send + Sync + 'static,
     ) -> Result<Reloading<T>, FileError> {
         let mut files = Files::default();
         let current = Mutex::new(Arc::new(load(&mut files)?));
-        files.ignored.take().map_or(Ok(()), Err)?;
+        let refusal = Mutex::new(files.ignored.clone());
         let source = Mutex::new(files);
-        Ok(Reloading { load: Box::new(load), current, source, refusal: Mutex::default() })
+        Ok(Reloading { load: Box::new(load), current, source, refusal })
     }
 
     /// The value in use. This reads no file.
@@ -64,8 +64,8 @@ impl<T> Reloading<T> {
     pub fn reload_checked(&self, check: impl FnOnce(&T) -> Result<(), FileError>) -> Result<bool, FileError> {
         let mut source = lock(&self.source);
         let result = self.replace(&mut source, check);
-        let ignored = source.ignored.clone().map(|it| Problem::Ignored(Box::new(it.problem)).of(&it.file));
-        let before = std::mem::replace(&mut *lock(&self.refusal), result.clone().err().or(ignored));
+        let before =
+            std::mem::replace(&mut *lock(&self.refusal), result.clone().err().or(source.ignored.clone()));
         result.or_else(|error| if before.as_ref() == Some(&error) { Ok(false) } else { Err(error) })
     }
 

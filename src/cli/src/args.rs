@@ -214,7 +214,7 @@ pub(crate) enum Verb {
     /// The write is atomic: either all keys are deleted, or none. Deleting a key that does not exist is not an error.
     ///
     /// `delete` does not affect locks. Use `force-release` to free a lock, or `retire` to delete an unused lock. If a
-    /// key has no value, but is a held lock, an election, a job, a pool or a key prefix, the exit status is 1.
+    /// key has no value, but is a key prefix such as `cfg/`, the exit status is 1.
     Delete(DeleteArgs),
     /// Print the value of a lasting or ephemeral key.
     Get(GetArgs),

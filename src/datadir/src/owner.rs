@@ -50,6 +50,31 @@ fn switch(user: Uid, group: Gid) -> io::Result<()> {
     Ok(set_parent_process_death_signal(signal)?)
 }
 
+/// Fails if root is looking at a node whose own user cannot read one of its files. `identity` belongs to that user.
+///
+/// # Errors
+/// Names the first such file.
+pub fn check_readable(dir: &Path, identity: &Path) -> Result<(), Diagnostic> {
+    let Some(node) = identity.metadata().ok().filter(|it| geteuid().is_root() && it.uid() != 0) else {
+        return Ok(());
+    };
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let Some(there) = entry.metadata().ok().filter(|_| entry.file_name() != "lost+found") else {
+            continue;
+        };
+        // Any group but root's may be one of the user's.
+        let bits = if there.gid() == 0 && node.gid() != 0 { 0o004 } else { 0o044 };
+        if there.uid() != node.uid() && there.mode() & bits == 0 {
+            let (path, user) = (entry.path(), node.uid());
+            return Err(format!("the node's user {} cannot read {}", named(user), path.display())
+                .hint(format!("change the owner with `chown -R {user} '{}'`", path.display())));
+        } else if there.is_dir() {
+            check_readable(&entry.path(), identity)?;
+        }
+    }
+    Ok(())
+}
+
 /// Adds the owner and the remedy to a "Permission denied" for `path`, and returns any other error as it is. `own` is
 /// the file or directory that this user should own. The remedy changes the owner of nothing else.
 pub fn explained(error: io::Error, path: &Path, own: Option<&Path>) -> io::Error {

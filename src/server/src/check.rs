@@ -8,6 +8,7 @@ use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::passed::{self, Passed};
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_datadir::{refused, superseded};
+use palisade_tls::FileError;
 use palisade_types::{Diagnostic, Explain, NodeId};
 use palisade_wal::Identity;
 
@@ -45,6 +46,9 @@ pub fn check(dir: &Path) -> Result<Vec<Diagnostic>, ServeError> {
 pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Diagnostic>, ServeError> {
     all.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
     let guard = Guard::new(dir, &all.security)?;
+    if let Some(FileError { file, problem }) = guard.token_fault() {
+        return Err(palisade_datadir::config::ConfigError::Syntax { file, message: problem.explain() }.into());
+    }
     let trials = guard.trials(&place(&all.base, node));
     refuse_setbacks(dir, &guard, &trials, &Passed::read(dir))?;
     let flaw = trials.into_iter().filter(|trial| trial.matters).find_map(|trial| trial.flaw);

@@ -26,13 +26,13 @@ fn a_command_for_the_wrong_kind_of_key_names_the_right_command_on_stderr() {
         palisade elect app/chief --value v -- true; palisade set cfg/a 1",
     );
     for (line, status, words) in [
-        ("delete stuck", 1, "stuck is a held lock"),
-        ("--json delete nightly", 1, "`palisade job pause --reason TEXT nightly`"),
-        ("delete gpus", 1, "`palisade retire gpus`"),
+        ("delete stuck", 0, "stuck is a held lock"),
+        ("--json delete nightly", 0, "`palisade job pause --reason TEXT nightly`"),
+        ("delete gpus", 0, "`palisade retire gpus`"),
         ("delete cfg/", 1, "`palisade ls cfg/`"),
         ("delete 'app/*'", 1, "`palisade locks app/`"),
-        ("delete cfg/a stuck", 1, "nothing was changed"),
-        ("set cfg/b 1 --delete stuck", 1, "nothing was changed"),
+        ("delete cfg/a cfg/", 1, "nothing was changed"),
+        ("set cfg/b 1 --delete cfg/", 1, "nothing was changed"),
         ("lock --advisory free -- true; palisade delete free", 0, "`palisade retire free`"),
         ("get stuck", 1, "`palisade describe stuck`"),
         ("get app/chief", 1, "is an election"),
@@ -65,9 +65,7 @@ fn a_command_for_the_wrong_kind_of_key_names_the_right_command_on_stderr() {
         "delete absent",
         "delete app",
         "delete cfg",
-        "delete --if-revision 0 stuck",
         "lock --advisory own -- palisade delete own",
-        "lock --advisory own -- palisade lock --advisory inner -- palisade delete own",
     ] {
         assert_eq!(run(&cluster, meant, 0).stderr, "", "{meant}");
     }
@@ -82,8 +80,8 @@ fn the_commands_in_a_hint_can_be_pasted() {
     let cluster = newest_cluster();
     let mut holder = cluster.spawn(&format!("palisade lock --advisory --ttl 5m --hold --key={KEY}"));
     holder.line();
-    let end = run(&cluster, &format!("delete -- {KEY}"), 1);
-    assert_eq!(end.stdout, "");
+    let end = run(&cluster, &format!("delete -- {KEY}"), 0);
+    end.stdout.parse::<u64>().expect("only a revision");
     end.stderr.split('`').skip(1).step_by(2).for_each(|command| drop(cluster.prints(command)));
     assert_eq!(holder.wait().code(), Some(84));
 }

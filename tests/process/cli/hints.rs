@@ -58,10 +58,9 @@ fn in_an_owner_a_key_and_a_resource(cluster: &Cluster, proxy: &Proxy) {
     has(&said(cluster, TEXT, r#"lock -n --resource "$T" "$T" -- true"#, 1), TEXT);
     has(&said(cluster, TEXT, r#"lock -w 1ms --resource "$T" "$T" -- true"#, 1), TEXT);
     has(&said(cluster, TEXT, r#"get "$T""#, 1), "\nhint: run `palisade describe");
-    has(&said(cluster, TEXT, r#"delete "$T""#, 1), TEXT);
     has(&said(cluster, TEXT, r#"retire "$T""#, 1), "\nhint: ");
     said(cluster, TEXT, r#"lock --resource "$T" other -- true"#, 0);
-    for read in [r#"describe "$T""#, r#"why "$T""#, "locks", "sessions", "resources"] {
+    for read in [r#"describe "$T""#, r#"why "$T""#, r#"delete "$T""#, "locks", "sessions", "resources"] {
         has(&said(cluster, TEXT, read, 0), TEXT);
     }
     let parts = detail(proxy, "/v1/locks/acquire", claim, 409);

@@ -107,11 +107,11 @@ fn refused_files_show_in_status_and_metrics_until_they_are_fixed() {
     all_say(1);
     let said = status();
     has(&said, "the new certificates are refused");
-    has(&said, "the new tokens are refused");
+    has(&said, "not all tokens are in use");
     has(&proxy.get("/status").text, "the new upstream credentials are refused");
     cluster.prints("cp good/tokens good/token .; cp good/ca.crt node-1/tls");
     all_say(0);
-    assert!(!status().contains("are refused"));
+    assert!(!status().contains("are refused") && !status().contains("not all tokens"));
 }
 
 /// A cluster of one node with certificates and tokens, beside the three. Returns its administration port.

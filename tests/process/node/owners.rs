@@ -38,6 +38,10 @@ fn what_root_writes_into_the_directory_of_a_service_belongs_to_the_service() {
     until("the node has a log", || (!log().is_empty()).then_some(()));
     drop(node);
     assert_eq!(cluster.prints("find own ! -user 65534 -o ! -group 65534; find saved again ca ! -user 0"), "");
+    cluster.prints(
+        "palisade serve --check own/formatted && cp -r ca own/formatted/tls && chmod 755 own/formatted/tls",
+    );
+    cluster.ends("palisade serve --check own/formatted", 78, "cannot read own/formatted/tls/");
 }
 
 #[test]

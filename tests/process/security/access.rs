@@ -150,7 +150,7 @@ fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
         "does not give anonymous the `access` permission",
     );
     cluster.ends("./as root access apply access.toml --if-revision 0", 1, "not 0");
-    cluster.ends("./as root access apply access.toml", 1, "anonymous changed the access policy");
+    cluster.ends("./as root access apply access.toml", 1, "anonymous changed the rules");
     let seen = &cluster.object("--credentials root access whoami")["revision"];
     let applied =
         cluster.object(&format!("--credentials root access apply access.toml --if-revision {seen} 2>&1"));

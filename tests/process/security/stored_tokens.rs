@@ -123,6 +123,8 @@ fn careless_token_commands_name_the_cause_and_leave_nothing_behind() {
         ("./ops access token add bravo a1 --existing", 1, "already stored for token:alpha"),
         ("./ops access token add bravo new --existing", 78, "new"),
         ("./ops access token rotate alpah new", 1, "has no token of token:alpah"),
+        ("./ops access token rotate alpha a1", 1, "is not new, and stays valid"),
+        ("./ops access token revoke filed --old", 1, "no token of token:filed to keep"),
         ("./ops access token revoke alpah", 1, "has no token of token:alpah"),
         ("./with own access token revoke ops", 1, "the token that this command uses"),
         ("./with own access token rotate ops new", 1, "the token that this command uses"),
@@ -136,15 +138,16 @@ fn careless_token_commands_name_the_cause_and_leave_nothing_behind() {
     cluster.ends("./ops access token add alpha a1", 1, "unless that token was revoked");
 
     cluster.prints("for n in 1 2 3 4; do ./ops access token add team t$n & done; wait");
+    cluster.ends("./ops access token rotate team t1", 1, "never overwritten");
     has(&cluster.prints("./ops access token list"), "token:team: 4 in the policy");
 }
 
-/// A cluster with a policy, and a token of each name in every node's file.
+/// A cluster with a policy, and a token of each name in every node's file. `NAME=FILE` names the client's file.
 fn with_file_tokens(shards: u32, names: &str) -> Cluster {
     let cluster = secured(shards, "tokens = \"tokens\"");
     add_alpha(&cluster);
     cluster.prints(&format!(
-        "for name in {names}; do palisade certs token $name $name; done > more
+        "for name in {names}; do palisade certs token ${{name%=*}} ${{name#*=}}; done > more
         for n in 1 2 3; do cat node-$n/tokens more > next; mv next node-$n/tokens; done"
     ));
     (1..=3).for_each(|node| until_logged(&cluster, node, "new tokens are in use"));
@@ -189,8 +192,8 @@ keys = 1000' >> old.toml; ./ops access apply old.toml",
 #[test]
 fn revocations_make_room_for_each_other_but_never_bring_a_listed_token_back() {
     let _half = half_the_host();
-    let cluster = with_file_tokens(1, "ops renamed");
-    cluster.ends("./with ops access token revoke ops", 1, "the token that this command uses");
+    let cluster = with_file_tokens(1, "ops=boss renamed");
+    cluster.ends("./with boss access token revoke ops", 1, "the token that this command uses");
     cluster.prints(&format!(
         "set -e; ./ops access token revoke filed
         ./ops access token add bravo renamed --existing; ./ops access token revoke bravo
@@ -205,7 +208,15 @@ fn revocations_make_room_for_each_other_but_never_bring_a_listed_token_back() {
 #[test]
 fn a_damaged_token_file_keeps_no_deleted_token_alive() {
     let _half = half_the_host();
-    let cluster = with_file_tokens(1, "one two three");
+    let mut cluster = with_file_tokens(1, "one two three");
+    cluster.kill_node(2);
+    cluster.prints("echo junk >> node-2/tokens");
+    cluster.ends("palisade serve --check node-2", 78, "line 5 does not have the form");
+    cluster.start_node(2);
+    cluster.until_listening(2);
+    until("the start", || greet(&cluster, cluster.port(2), "one").ok());
+    cluster.ends("./ops access token revoke junk", 1, "cannot check the token file of node 2");
+    cluster.prints("cp more node-2/tokens");
     let knows = |file| greet(&cluster, cluster.port(1), file).is_ok();
     for (damage, gone, stays, said) in [
         ("grep -v '^one' more; echo 'new sha256:12'", "one", "two", "line 3 does not have the form"),
@@ -229,11 +240,11 @@ fn a_damaged_token_file_keeps_no_deleted_token_alive() {
 #[test]
 fn a_policy_cannot_undo_a_change_that_its_author_has_not_seen() {
     let _half = half_the_host();
-    let cluster = with_file_tokens(2, "ops");
+    let cluster = with_file_tokens(2, "ops=boss");
     // Both names may change the policy. `edit FILE N` gives a file a limit that no other file has.
     let run = |script: &str| {
         format!(
-            "set -e; exec >/dev/null; ann() {{ ./ops access \"$@\"; }}; bob() {{ ./with ops access \"$@\"; }}
+            "set -e; exec >/dev/null; ann() {{ ./ops access \"$@\"; }}; bob() {{ ./with boss access \"$@\"; }}
             edit() {{ printf '\\n[[limit]]\\nprefix = \"%s\"\\nkeys = 1\\n' $2 >> $1; }}; {script}"
         )
     };
@@ -255,9 +266,11 @@ fn a_policy_cannot_undo_a_change_that_its_author_has_not_seen() {
         is_refused("edit stale e; ann apply stale");
         has(&cluster.prints("./ops access show"), &format!("\"{colleague}\""));
     }
+    succeeds("mkdir a b; ann show | tee a/same > b/same; edit a/same a/; ann apply a/same");
+    is_refused("edit b/same b/; ann apply b/same");
     // A file that changes nothing shows that its author has seen the rules.
     succeeds("ann show > copy; tail -n +2 copy > same; bob apply same");
-    succeeds("edit same f; bob apply same");
+    succeeds("ann show > idle; ann apply idle; edit same f; bob apply same");
     is_refused("edit copy g; ann apply copy");
     let revision = &cluster.object("--credentials o access show")["revision"];
     succeeds(&format!("ann apply copy --if-revision {revision}"));

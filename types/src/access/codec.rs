@@ -7,8 +7,8 @@
 //! section   1: for each rule, except: list of text. Then for each limit, except: list of text, bytes: optional u64,
 //!              watches and connections: optional u32
 //!           2: tokens: list of token
-//!           3, only after 2: overruled names: list of text, imported tokens: list of u64, both ascending
-//!           4: the last change: optional revision u64 and text, the file: optional u64
+//!           3, only after 2: overruled names: list of text, fingerprints: list of u64, both ascending
+//!           4: the last change: optional revision u64 and text, then the reader and the file: optional u64
 //! token     name: text, SHA-256 hash: 32 bytes
 //! list      count u16, the items        optional  0, or 1 and the item        text  length u16, UTF-8
 //! ```
@@ -82,16 +82,16 @@ fn only_if<T>(is_canonical: bool, section: u8, value: T) -> Result<T, DecodeErro
 }
 
 fn take_overruled(r: &mut Reader<'_>) -> Result<Overruled, DecodeError> {
-    let (names, imported) = (list(r, |r| r.name())?, list(r, |r| r.u64())?);
-    let ascends = names.is_sorted_by(|a, b| a < b) && imported.is_sorted_by(|a, b| a < b);
+    let (names, fingerprints) = (list(r, |r| r.name())?, list(r, |r| r.u64())?);
+    let ascends = names.is_sorted_by(|a, b| a < b) && fingerprints.is_sorted_by(|a, b| a < b);
     let overruled =
-        Overruled { names: names.into_iter().collect(), imported: imported.into_iter().collect() };
+        Overruled { names: names.into_iter().collect(), fingerprints: fingerprints.into_iter().collect() };
     only_if(ascends && !overruled.is_empty(), OVERRULED, overruled)
 }
 
 fn take_origin(r: &mut Reader<'_>) -> Result<Origin, DecodeError> {
     let last_change = r.optional(|r| Ok((Revision(r.u64()?), r.name()?)))?;
-    let origin = Origin { last_change, file: r.optional(Reader::u64)? };
+    let origin = Origin { last_change, reader: r.optional(Reader::u64)?, file: r.optional(Reader::u64)? };
     only_if(origin != Origin::default(), ORIGIN, origin)
 }
 
@@ -159,10 +159,10 @@ impl Document {
     pub fn encode(&self, w: &mut Writer<'_>) {
         let mut bytes = self.counted_bytes();
         let more = &mut Writer(&mut bytes);
-        if let Some(Overruled { names, imported }) = self.overruled() {
+        if let Some(Overruled { names, fingerprints }) = self.overruled() {
             more.u8(OVERRULED);
             put_list(more, &Vec::from_iter(names), |w, name| w.name(name));
-            put_list(more, &Vec::from_iter(imported), |w, fingerprint| w.u64(**fingerprint));
+            put_list(more, &Vec::from_iter(fingerprints), |w, fingerprint| w.u64(**fingerprint));
         }
         if self.origin != Origin::default() {
             more.u8(ORIGIN);
@@ -170,6 +170,7 @@ impl Document {
                 w.u64(revision.0);
                 w.name(author);
             });
+            more.optional(self.origin.reader, Writer::u64);
             more.optional(self.origin.file, Writer::u64);
         }
         w.bytes(&bytes);

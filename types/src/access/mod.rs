@@ -230,7 +230,7 @@ explain!(DocumentError {
          {DOCUMENT_BYTES_MAX}")
         .hint("revoke unused tokens, shorten the policy, or use certificates or token files, which do not count"),
     Self::TooMuchOverruled => "the access policy has no room to overrule another line of the token files"
-        .hint("start all nodes, delete the lines of revoked and imported tokens from their `tokens` files, and retry"),
+        .hint("start all nodes, delete the lines of revoked tokens from their `tokens` files, and retry"),
 });
 
 /// A validated access policy, made of rules and limits. A request is refused unless a rule allows it.

@@ -9,6 +9,8 @@ use crate::base::name::Name;
 pub struct Origin {
     /// The revision at which they last changed, and their author. `None` if those are the policy's own.
     pub last_change: Option<(Revision, Name)>,
+    /// Identifies the last other name that has applied them unchanged, and so has seen them.
+    pub reader: Option<u64>,
     /// Identifies the file that they were applied from.
     pub file: Option<u64>,
 }

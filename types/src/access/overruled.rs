@@ -12,9 +12,9 @@ pub const OVERRULED_BYTES_MAX: usize = 3 * 1024;
 pub struct Overruled {
     /// The names whose tokens were revoked.
     pub names: BTreeSet<Name>,
-    /// The tokens that were imported into the policy, each as its [`Overruled::fingerprint`]. A file may list such a token
-    /// under another name, which would bring the token back after its revocation.
-    pub imported: BTreeSet<u64>,
+    /// The [fingerprints](Overruled::fingerprint) of the stored tokens that were revoked. A file may list such a token
+    /// under another name.
+    pub fingerprints: BTreeSet<u64>,
 }
 
 impl Overruled {
@@ -25,16 +25,16 @@ impl Overruled {
 
     /// Whether the line with this name and hash is ignored.
     pub fn covers(&self, name: &Name, hash: &[u8; 32]) -> bool {
-        self.names.contains(name) || self.imported.contains(&Overruled::fingerprint(hash))
+        self.names.contains(name) || self.fingerprints.contains(&Overruled::fingerprint(hash))
     }
 
     pub fn is_empty(&self) -> bool {
-        self.names.is_empty() && self.imported.is_empty()
+        self.names.is_empty() && self.fingerprints.is_empty()
     }
 
     /// Whether a policy has room for this.
     pub fn fits(&self) -> bool {
-        self.names.iter().map(|name| 2 + name.len()).sum::<usize>() + 8 * self.imported.len()
+        self.names.iter().map(|name| 2 + name.len()).sum::<usize>() + 8 * self.fingerprints.len()
             <= OVERRULED_BYTES_MAX
     }
 }

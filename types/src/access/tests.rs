@@ -294,9 +294,9 @@ fn tokens_have_a_token_name_a_hash_of_their_own_and_count_towards_the_size() {
     assert!(matches!(Arc::new(larger).replacing(Some(&full)), Err(DocumentError::TooLargeWithTokens(_, 37))));
 }
 
-fn overruling(names: &[&str], imported: &[u64]) -> Overruled {
+fn overruling(names: &[&str], fingerprints: &[u64]) -> Overruled {
     let names = names.iter().map(|name| Name::new(name).unwrap()).collect();
-    Overruled { names, imported: imported.iter().copied().collect() }
+    Overruled { names, fingerprints: fingerprints.iter().copied().collect() }
 }
 
 #[test]
@@ -322,7 +322,11 @@ fn the_largest_policy_has_room_for_revocations_and_an_origin() {
     let full = Document::new(vec![Rule::new(&["cn:{t}".to_string()], &[Verb::Lock], &keys)], vec![]).unwrap();
     let most = |more| overruling(&[], &Vec::from_iter(0..OVERRULED_BYTES_MAX as u64 / 8 + more));
     assert_eq!(full.with_tokens_overruling(vec![], most(1)), Err(DocumentError::TooMuchOverruled));
-    let origin = Origin { last_change: Some((Revision(1), Name::new(&name).unwrap())), file: Some(2) };
+    let origin = Origin {
+        last_change: Some((Revision(1), Name::new(&name).unwrap())),
+        reader: Some(3),
+        file: Some(2),
+    };
     let largest = full.with_tokens_overruling(vec![], most(0)).unwrap().with_origin(origin);
     assert_eq!(largest.counted_bytes().len(), DOCUMENT_BYTES_MAX);
     let mut bytes = vec![];

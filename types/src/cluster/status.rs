@@ -87,10 +87,10 @@ pub struct HostStatus {
     pub settings: Option<String>,
     /// The state of the node's history. `None` if the history is off.
     pub history: Option<HistoryStatus>,
-    /// The names in the node's token file, and whether the file has more than are listed. `None` if the node has no
+    /// The names in the node's token file, and whether the file may have more than are listed. `None` if the node has no
     /// such file. Only a caller with the `access` permission receives the names.
     pub file_tokens: Option<(Vec<crate::Name>, bool)>,
-    /// Whether that file lists a token that the access policy has imported under another name.
+    /// Whether that file lists a token that the access policy has revoked under another name.
     pub has_renamed_token: bool,
 }
 

@@ -35,10 +35,10 @@ impl Place {
         shared: &Shared,
         key: Name,
     ) -> Result<T, AcquireError> {
-        let mut uncompared = Some(self);
-        // A stale read needs no quorum, so its answer comes before that of the claim.
+        let (asked, mut uncompared) = (self.size, Some(self));
+        // A stale read needs no quorum, so its answer comes before that of the claim. A larger pool may refuse the claim.
         let compare = async {
-            if let Some(has) = size_of_pool(shared, &key).await
+            if let Some(has) = size_of_pool(shared, &key).await.filter(|has| *has <= asked)
                 && let Some(place) = uncompared.take()
             {
                 place.compare(&key, has);
@@ -50,7 +50,7 @@ impl Place {
             never = compare => never,
             claimed = claim => claimed,
         };
-        // There was no pool. Another caller may have created it just before this claim arrived.
+        // If there was no pool, another caller may have created it just before this claim arrived.
         if let (Some(place), Ok(_) | Err(AcquireError::Held { .. } | AcquireError::TimedOut)) =
             (uncompared, &claimed)
             && let Some(Some(has)) = shared.runtime.timeout(SIZE_WAIT, size_of_pool(shared, &key)).await

@@ -23,8 +23,10 @@ fn policy(is_new: bool) -> Document {
     if !is_new {
         return rules.with_tokens(tokens).unwrap();
     }
-    let overruled = Overruled { names: [name("token:c"), name("token:d")].into(), imported: [1, 2].into() };
-    let origin = Origin { last_change: Some((Revision(9), name("cn:ops"))), file: Some(0x0c0d) };
+    let overruled =
+        Overruled { names: [name("token:c"), name("token:d")].into(), fingerprints: [1, 2].into() };
+    let origin =
+        Origin { last_change: Some((Revision(9), name("cn:ops"))), reader: Some(5), file: Some(0x0c0d) };
     rules.with_tokens_overruling(tokens, overruled).unwrap().with_origin(origin)
 }
 

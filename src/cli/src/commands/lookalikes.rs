@@ -10,15 +10,13 @@ use palisade_types::{Diagnostic, Explain};
 
 use super::reads::{ask, before};
 use crate::args::{Global, How, variable};
-use crate::exec::{nesting, terminal};
+use crate::exec::terminal;
 use crate::output::stored::{Role, Stored};
 use crate::output::{last_argument, remark, word};
 
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
 /// A list of locks can begin with a few keys that come before the prefix.
 const LOCKS_READ: u32 = 16;
-const FREE_LOCK: &str = "a free lock";
-const PREFIX: &str = "a key prefix";
 /// A key that ends with one of these was probably meant as a prefix.
 const PREFIX_ENDS: [char; 4] = ['/', ':', '.', '*'];
 
@@ -46,13 +44,13 @@ impl<'a> Lookalikes<'a> {
 
     /// What a key is, after `get` has found no value.
     pub(super) async fn of_value(&self, key: &str) -> Option<Diagnostic> {
-        self.briefly(self.lock_or_prefix(key, Attempt::Get)).await.map(|(_, text)| text)
+        self.briefly(self.lock_or_prefix(key, Attempt::Get)).await
     }
 
     /// Warnings for a write that is about to delete these keys. Its reply does not say which keys existed.
     ///
     /// # Errors
-    /// When a key has no value, and names something that the write would leave in place.
+    /// When a key was meant as a prefix. A lock may share its name with a value, whose second deletion is no mistake.
     pub(super) async fn of_deleted(
         &self,
         keys: impl Iterator<Item = &str>,
@@ -60,33 +58,29 @@ impl<'a> Lookalikes<'a> {
         let mut warnings = Vec::new();
         let reading = async {
             for key in keys {
-                if self.client.get(key).await.ok()?.value.is_some() {
-                    continue;
-                }
-                match self.lock_or_prefix(key, Attempt::Delete).await {
-                    // A value may have the name of its lock or of a folder, and deleting that value twice is not an error.
-                    Some((FREE_LOCK, text)) => warnings.push(text),
-                    Some((PREFIX, text)) if !key.ends_with(PREFIX_ENDS) => warnings.push(text),
-                    Some((_, text)) => return Some(text.append(", so nothing was changed")),
-                    // Scripts delete keys that may not exist, and cron mails whatever they print.
-                    None if terminal::shows_stderr() => {
-                        warnings.push(format!("{} did not exist", word(key)).into())
+                if self.client.get(key).await.ok()?.value.is_none() {
+                    let found = self.lock_or_prefix(key, Attempt::Delete).await;
+                    if found.is_some() && key.ends_with(PREFIX_ENDS) {
+                        return found;
                     }
-                    None => {}
+                    // Scripts delete keys that may not exist, and cron mails whatever they print.
+                    let absent =
+                        || terminal::shows_stderr().then(|| format!("{} did not exist", word(key)).into());
+                    warnings.extend(found.or_else(absent));
                 }
             }
             None
         };
-        self.briefly(reading).await.map_or(Ok(warnings), Err)
+        self.briefly(reading).await.map_or(Ok(warnings), |why| Err(why.context("nothing was changed")))
     }
 
-    /// The kind of thing that has this key, and what to say of it.
-    async fn lock_or_prefix(&self, key: &str, attempt: Attempt) -> Option<(&'static str, Diagnostic)> {
+    async fn lock_or_prefix(&self, key: &str, attempt: Attempt) -> Option<Diagnostic> {
         let (kind, steps) = match self.as_lock(key, attempt).await {
             Some(lock) => lock,
             None => self.as_prefix(key, attempt).await?,
         };
-        Some((kind, format!("{} is {kind}, not a key with a value", word(key)).with_hints(steps)))
+        let result = if attempt == Attempt::Delete { ", and was not deleted" } else { "" };
+        Some(format!("{} is {kind}, not a key with a value{result}", word(key)).with_hints(steps))
     }
 
     /// The kind of lock that has this key, and the commands for it.
@@ -96,16 +90,13 @@ impl<'a> Lookalikes<'a> {
             return None;
         }
         let lock = ask!(self.how, self.client, describe(key)).ok()?.value;
-        if lock.holders.iter().any(|holder| nesting::runs_us(holder.session)) {
-            return None;
-        }
         let (class, role) = (lock.class?, Stored::read(self.client, self.how, &lock, 1).await.ok()?.role());
         let kind = match role {
             Role::Job => "a job",
             Role::Pool => "a pool",
             Role::Lock if class == Class::Election => "an election",
             Role::Lock if lock.holding > 0 => "a held lock",
-            Role::Lock => FREE_LOCK,
+            Role::Lock => "a free lock",
         };
         // The place of a pool cannot be retired alone.
         let (can_retire, key) = (place_of(key).is_none(), last_argument(key));
@@ -149,7 +140,7 @@ impl<'a> Lookalikes<'a> {
             Some(list) => list,
             None => self.locks_under(&prefix).await?,
         };
-        Some((PREFIX, vec![step]))
+        Some(("a key prefix", vec![step]))
     }
 
     /// How to list the values with a prefix, if there are any.

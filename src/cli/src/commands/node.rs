@@ -122,6 +122,7 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
         None => palisade_server::check(dir),
     };
     let warnings = checked.map_err(serve_failure)?;
+    owner::check_readable(dir, &dir.join(IDENTITY_FILE)).map_err(|why| Failure::new(exit::CONFIG, why))?;
     warnings.iter().for_each(|warning| remark(warning.context("warning")));
     let warnings = global.warnings.iter().chain(&warnings).map(Diagnostic::to_string).collect();
     let text = format!("{}: the node can start with this configuration and these credentials", dir.display());

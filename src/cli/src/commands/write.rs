@@ -58,12 +58,6 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
     let opening = under_own_name_with(client.session().near(&changes[0].0), prefix)?;
     let lookalikes = Lookalikes::new(global, &client, How::default());
     let deleted = changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str());
-    // Whoever names a key in a guard knows which kind of key it is.
-    let is_guard = |key: &str| {
-        revisions.iter().any(|(guard, _)| guard == key)
-            || fence.as_ref().is_some_and(|it| it.key().as_str() == key)
-    };
-    let deleted = deleted.filter(|key| !is_guard(key));
     // The reads run while the session waits for the disks.
     let (session, warnings) = tokio::join!(opening.open(), lookalikes.of_deleted(deleted));
     let session = session?;

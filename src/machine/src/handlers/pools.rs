@@ -35,7 +35,7 @@ pub(crate) enum Misfit<'a> {
     /// The pool has always had more places than the claim allows.
     TooLarge {
         key: &'a str,
-        has: u16,
+        least: u16,
         asked: u16,
     },
     /// This key stands where the places of a new pool would.
@@ -53,10 +53,12 @@ impl Misfit<'_> {
                 BadRequestKind::IsNotPool.refusal("".hint("use another key, or retire the key"))
             }
             Misfit::TooLong => Refusal::bad_request("the key of a pool can be at most 507 bytes"),
-            Misfit::TooLarge { key, has, asked } => BadRequestKind::PoolTooLarge.refusal(
-                format!("{key} has {has} places, not {asked}").hint(format!(
-                    "request {has} places, or shrink the pool to {asked} with `palisade pool resize`"
-                )),
+            Misfit::TooLarge { key, least, asked } => BadRequestKind::PoolTooLarge.refusal(
+                format!("{key} has always had at least {least} places, and the request allows {asked}").hint(
+                    format!(
+                        "request {least} places, or shrink the pool to {asked} with `palisade pool resize`"
+                    ),
+                ),
             ),
             Misfit::InTheWay(key) => BadRequestKind::PlaceNameTaken.refusal(
                 format!("{key} has the name of a place in this pool")
@@ -114,12 +116,8 @@ impl Machine {
                 (true, false) => Misfit::IsPool,
                 (false, true) => Misfit::IsNoPool,
                 (true, true) => {
-                    let (Size { now, least }, asked) = (self.pools.sizes[key], wish.pool?);
-                    (asked < least?).then_some(Misfit::TooLarge {
-                        key,
-                        has: now.get(),
-                        asked: asked.get(),
-                    })?
+                    let (least, asked) = (self.pools.sizes[key].least?.get(), wish.pool?.get());
+                    (asked < least).then_some(Misfit::TooLarge { key, least, asked })?
                 }
                 (false, false) => return None,
             },

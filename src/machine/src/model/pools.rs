@@ -57,10 +57,11 @@ impl Model {
             _ if self.pool_of(key).is_some() => Misfit::IsPlace,
             (Some(Some(_)), None) => Misfit::IsPool,
             (Some(None), Some(_)) => Misfit::IsNoPool,
-            (Some(Some(has)), Some(asked))
-                if self.locks[key].sizes.iter().min().is_some_and(|it| asked < *it) =>
+            (Some(_), Some(asked))
+                if let Some(&least) = self.locks[key].sizes.iter().min()
+                    && asked < least =>
             {
-                Misfit::TooLarge { key, has, asked }
+                Misfit::TooLarge { key, least, asked }
             }
             (Some(_), _) | (None, None) => return None,
             _ if key.len() > 507 => Misfit::TooLong,

@@ -21,6 +21,7 @@ mod records;
 mod restore;
 mod roll;
 mod semantics;
+mod taker;
 pub(crate) mod v1;
 mod v2;
 pub(crate) mod v3;

@@ -10,11 +10,11 @@ use palisade_types::{
     OperatorAct, Revision, SessionId, SessionToken, ShardId, Term, Ticket, Value,
 };
 use rkyv::option::ArchivedOption;
-use rkyv::rancor;
 use rkyv::string::ArchivedString;
 use rkyv::util::AlignedVec;
 use rkyv::vec::ArchivedVec;
 
+use super::taker::{FIELD, Taker, records};
 use super::{
     SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6, v7, v8, v9,
 };
@@ -70,8 +70,6 @@ pub(super) struct Seen {
     /// The number of the last claim to a resource.
     pub(super) resources_last: u64,
 }
-
-const FIELD: &str = "a field is out of range";
 
 impl Restore {
     /// For a machine with these limits, see [`Machine::new`].
@@ -439,70 +437,6 @@ fn take_uncounted(
         }
         _ => to.all("lost claims do not match their session", v4::lost, |lost| m.restore_lost(lost)),
     }
-}
-
-/// Takes the records out of a chunk.
-struct Taker<'a> {
-    chunk: u32,
-    archive: &'a [u8],
-    wrong: &'a mut Option<&'static str>,
-}
-
-impl<'c> Taker<'c> {
-    /// Checks each record by itself with `of`, and puts it into the machine with `put`, which says whether it fits to
-    /// what is there: if not, this is what is wrong. How many there were.
-    fn all<A, T>(
-        &mut self,
-        what: &'static str,
-        of: impl Fn(&A) -> Option<T>,
-        mut put: impl FnMut(T) -> bool,
-    ) -> Result<usize, SnapshotFault>
-    where
-        A: rkyv::Portable
-            + for<'a> rkyv::bytecheck::CheckBytes<rkyv::api::high::HighValidator<'a, rancor::Error>>,
-    {
-        let records = records::<A>(self.chunk, self.archive)?;
-        for record in records.iter() {
-            let record = of(record).ok_or(SnapshotFault::Damaged { chunk: self.chunk, what: FIELD })?;
-            if self.wrong.is_none() && !put(record) {
-                *self.wrong = Some(what);
-            }
-        }
-        Ok(records.len())
-    }
-
-    /// The same, but `put` gets all records in one call, so that their lookups can overlap.
-    fn together<A, T>(
-        &mut self,
-        what: &'static str,
-        of: impl Fn(&'c A) -> Option<T>,
-        put: impl FnOnce(Vec<T>) -> bool,
-    ) -> Result<usize, SnapshotFault>
-    where
-        A: 'c
-            + rkyv::Portable
-            + for<'a> rkyv::bytecheck::CheckBytes<rkyv::api::high::HighValidator<'a, rancor::Error>>,
-    {
-        let records = records::<A>(self.chunk, self.archive)?;
-        let mut taken = Vec::with_capacity(records.len());
-        for record in records.iter() {
-            taken.push(of(record).ok_or(SnapshotFault::Damaged { chunk: self.chunk, what: FIELD })?);
-        }
-        if self.wrong.is_none() && !put(taken) {
-            *self.wrong = Some(what);
-        }
-        Ok(records.len())
-    }
-}
-
-/// The records of a chunk, in place.
-fn records<T>(chunk: u32, archive: &[u8]) -> Result<&ArchivedVec<T>, SnapshotFault>
-where
-    T: rkyv::Portable
-        + for<'a> rkyv::bytecheck::CheckBytes<rkyv::api::high::HighValidator<'a, rancor::Error>>,
-{
-    rkyv::access::<ArchivedVec<T>, rancor::Error>(archive)
-        .map_err(|_| SnapshotFault::Damaged { chunk, what: "its contents are invalid for its section" })
 }
 
 pub(super) fn name(text: &ArchivedString) -> Option<Name> {

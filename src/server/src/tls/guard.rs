@@ -14,7 +14,7 @@ use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
 use palisade_tls::{Certificate, FileError, POLICY_TOKEN_PREFIX, Reloading, TokenHash, Tokens, unix_now};
-use palisade_types::access::{Document, Need, Overruled, StoredTokens, Verb};
+use palisade_types::access::{Document, Need, StoredTokens, Verb};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Diagnostic, Explain, Name, Refusal, ShardId, Time};
@@ -144,6 +144,12 @@ impl Guard {
             let read = Reloading::new(move |files| files.tokens(&file));
             guard.tokens = Some(read.map_err(|error| refuse("tokens", error))?);
         }
+        // One bad line must not keep a node down after a reboot.
+        if let Some(error) =
+            guard.token_fault().filter(|_| guard.tokens().is_some_and(|it| *it == Tokens::default()))
+        {
+            return Err(refuse("tokens", error));
+        }
         Ok(guard)
     }
 
@@ -166,6 +172,11 @@ impl Guard {
         self.tokens.as_ref().map(Reloading::current)
     }
 
+    /// Why a part of the token file is not in use.
+    pub(crate) fn token_fault(&self) -> Option<FileError> {
+        self.tokens.as_ref()?.refusal()
+    }
+
     fn stored_tokens(&self) -> Option<Arc<StoredTokens>> {
         lock(&self.policy_tokens).tokens.clone()
     }
@@ -175,20 +186,21 @@ impl Guard {
         self.has_files() || self.stored_tokens().is_some()
     }
 
-    /// The names in the token file, and whether there are more, if there is a file and the caller may know.
+    /// The names in the token file, and whether there may be more, if there is a file and the caller may know.
     pub(crate) fn file_tokens(&self, caller: &Caller) -> Option<(Vec<Name>, bool)> {
         let tokens = self.tokens().filter(|_| self.allows(caller, Need::All(Verb::Access)).is_ok())?;
         let mut names = tokens.entries().map(|(_, name)| name.clone());
-        Some((names.by_ref().take(palisade_wire::FILE_TOKENS_MAX).collect(), names.next().is_some()))
+        let listed = names.by_ref().take(palisade_wire::FILE_TOKENS_MAX).collect();
+        Some((listed, names.next().is_some() || self.token_fault().is_some()))
     }
 
-    /// Whether the token file gives another name to a token that the policy has imported.
+    /// Whether the token file lists a token that the policy has revoked under another name.
     pub(crate) fn has_renamed_token(&self) -> bool {
         let Some((tokens, stored)) = self.tokens().zip(self.stored_tokens()) else { return false };
-        tokens.entries().map(|(hash, name)| (hash.to_bytes(), name)).any(|(hash, name)| {
-            stored.overruled().imported.contains(&Overruled::fingerprint(&hash))
-                && stored.name_of(&hash) != Some(name)
-        })
+        let overruled = stored.overruled();
+        tokens
+            .entries()
+            .any(|(hash, name)| overruled.covers(name, &hash.to_bytes()) && !overruled.names.contains(name))
     }
 
     /// How the set in use would fare in a place. There are none without TLS.
@@ -235,11 +247,11 @@ impl Guard {
         flaw.into_iter().chain(due).map(|why| Reason::Certificate.because(why))
     }
 
-    /// The files that were changed and cannot be used. The node would not start with them.
+    /// The files that were changed and cannot be used. The node may not start with them.
     pub(crate) fn rejected_files(&self) -> impl Iterator<Item = Trouble> + use<> {
         let all = [
             (Reason::Certificate, "certificates", self.certificates.as_ref().and_then(Reloading::refusal)),
-            (Reason::Tokens, "tokens", self.tokens.as_ref().and_then(Reloading::refusal)),
+            (Reason::Tokens, "tokens", self.token_fault()),
         ];
         all.into_iter()
             .filter_map(|(reason, files, error)| Some(reason.because(refused_files(files, &error?))))
@@ -265,6 +277,9 @@ impl Guard {
 
     /// Logs the set with which the node starts.
     pub(crate) fn announce(&self) {
+        if let Some(error) = self.token_fault() {
+            tracing::warn!(%error, "not all tokens are in use");
+        }
         let Some(set) = self.certificates() else { return };
         let own = set.identity.certificate();
         tracing::info!(tls = self.mode().as_str(), name = own.label(), serial = own.serial(), "TLS is on");

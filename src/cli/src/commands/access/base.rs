@@ -5,8 +5,9 @@ use std::path::Path;
 use palisade_client::{AccessReport, Document, Revision};
 use palisade_types::access::Origin;
 use palisade_types::hash::hash128;
-use palisade_types::{Diagnostic, Explain};
+use palisade_types::{Diagnostic, Explain, Name};
 
+use crate::args::variable;
 use crate::output::word;
 
 /// Says whether an access policy is in force. Scripts may match these words, so they still call it a document.
@@ -32,40 +33,53 @@ impl Base {
             let revision = Revision(head.rsplit(' ').next()?.parse().unwrap_or(0));
             (head == in_force(revision)).then_some(revision)
         });
-        // A pipeline checks its file out to a new folder each time.
-        let name = path.file_name().unwrap_or_default().display();
-        Base { copied, file: hash128(format!("{} {name}", copied.unwrap_or_default()).as_bytes()) as u64 }
+        let (path, user) =
+            (std::path::absolute(path).unwrap_or_default(), variable("USER").unwrap_or_default());
+        Base { copied, file: hash(&format!("{} {user} {}", copied.unwrap_or_default(), path.display())) }
     }
 
     /// Why `new` could undo a change that the caller has not seen.
     pub(super) fn conflict(&self, present: &AccessReport, new: &Document) -> Option<Diagnostic> {
         let (old, _) = present.document.as_ref().filter(|(old, _)| !old.has_rules_of(new))?;
         let (since, author) = present.last_change()?;
-        let is_author = present.caller.holds(&author);
+        let is_author = has_applied(present, old, &author);
         let file = match self.copied {
             None if is_author => return None,
-            None => "the file is not a copy of that policy".to_owned(),
+            None => "the file is not a copy of them".to_owned(),
             Some(copied) if (since..=present.revision).contains(&copied) => return None,
             Some(_) if is_author && old.origin().file.is_none_or(|file| file == self.file) => return None,
             Some(copied) => format!("the file is a copy of revision {copied}"),
         };
-        Some(format!("{} changed the access policy at revision {since}, and {file}", word(&author)).hint(format!(
+        Some(format!("{} changed the rules at revision {since}, and {file}", word(&author)).hint(format!(
             "edit a new copy from `palisade access show`, or add `--if-revision {}` to make the changes that are listed",
             present.revision
         )))
     }
 
-    /// The origin that `new` gets. Whoever applies the present rules has seen them, but does not change them.
+    /// The origin that `new` gets. Whoever applies the present rules does not change them, but has seen them.
     pub(super) fn origin(&self, present: &AccessReport, new: &Document) -> Origin {
         let same = present.document.as_ref().filter(|(old, _)| old.has_rules_of(new));
-        match same.zip(present.last_change()) {
-            Some(((old, _), (_, author))) if present.caller.holds(&author) => old.origin().clone(),
-            same => Origin {
-                last_change: same.map(|(_, (since, _))| (since, present.caller.name().clone())),
-                file: Some(self.file),
-            },
+        let Some(((old, _), last_change)) = same.zip(present.last_change()) else {
+            return Origin { file: Some(self.file), ..Origin::default() };
+        };
+        let mut origin = old.origin().clone();
+        if !has_applied(present, old, &last_change.1) {
+            origin.last_change = Some(last_change);
+            // A copy proves by itself what its author has seen, and must not displace a pipeline.
+            origin.reader =
+                origin.reader.filter(|_| self.copied.is_some()).or(Some(hash(present.caller.name())));
         }
+        origin
     }
+}
+
+fn hash(text: &str) -> u64 {
+    hash128(text.as_bytes()) as u64
+}
+
+/// Whether the caller has applied the present rules.
+fn has_applied(present: &AccessReport, old: &Document, author: &Name) -> bool {
+    present.caller.holds(author) || old.origin().reader == Some(hash(present.caller.name()))
 }
 
 #[cfg(test)]

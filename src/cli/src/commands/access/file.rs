@@ -325,7 +325,11 @@ mod tests {
     fn a_list_in_one_name_is_refused_and_a_padded_prefix_is_remarked_upon() {
         for list in ["cn:a, cn:b", "cn:a token:b"] {
             let limit = format!("{RULE}[[limit]]\nwho = [{list:?}]\nkeys = 1");
-            for text in [RULE.replace("cn:zoë", list), format!("{RULE}except = [{list:?}]"), limit] {
+            for text in [
+                RULE.replace("cn:zoë", list),
+                format!("{}except = [{list:?}]", RULE.replace("zoë", "*")),
+                limit,
+            ] {
                 assert!(parse(&text).is_err_and(|why| why.to_string().contains("a single name")), "{text}");
             }
         }

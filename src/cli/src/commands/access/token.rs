@@ -56,7 +56,7 @@ rows! {
 
 fn report(global: &Global, edit: &Edit<'_>, change: &Change, files: &TokenFiles) -> Result<u8, Failure> {
     let name = edit.name;
-    let is_overruled = change.policy.overrules(name);
+    let is_overruled = edit.revokes.is_some() && change.overrules;
     if let Some(why) = files.listing(name).filter(|_| edit.revokes.is_some() && !is_overruled) {
         return Err(refused(why.context(format!("revoked only the tokens of {} in the policy", word(name))).hint(
             "delete the name's lines from the `tokens` file of every node. The policy overrules those files only when \
@@ -64,7 +64,7 @@ fn report(global: &Global, edit: &Edit<'_>, change: &Change, files: &TokenFiles)
         )));
     }
     let in_files = match is_overruled && files.nodes.contains_key(name) {
-        true => "; its tokens in token files are revoked",
+        true => "; the name's lines in token files no longer count",
         false => "",
     };
     let text = format!(
@@ -89,16 +89,19 @@ fn token_of(args: &NewTokenArgs, name: &Name, policy: &Policy) -> Result<(Stored
     match create_policy_token(&args.file) {
         Ok(token) => Ok((stored(token), true)),
         // Only a repetition uses the file unasked. Any other token in it may have been revoked for a reason.
-        Err(IssueError::Exists(_)) => {
-            read().ok().filter(|it| policy.tokens().contains(it)).map(|it| (it, false)).ok_or_else(|| {
-                refused(format!("{} already exists and is never overwritten", args.file.display()).hint(
-                    "choose another path, or add --existing to store the token in that file, unless \
-                     that token was revoked",
-                ))
-            })
-        }
+        Err(IssueError::Exists(_)) => read()
+            .ok()
+            .filter(|it| policy.tokens().contains(it))
+            .map(|it| (it, false))
+            .ok_or_else(|| exists(args)),
         Err(error) => Err(error.into()),
     }
+}
+
+fn exists(args: &NewTokenArgs) -> Failure {
+    refused(format!("{} already exists and is never overwritten", args.file.display()).hint(
+        "choose another path, or add --existing to store the token in that file, unless that token was revoked",
+    ))
 }
 
 async fn add(global: &Global, args: &NewTokenArgs, replaces: bool) -> Result<u8, Failure> {
@@ -114,8 +117,12 @@ async fn add(global: &Global, args: &NewTokenArgs, replaces: bool) -> Result<u8,
     }
     let (token, is_created) = token_of(args, &name, &policy)?;
     let is_repeated = policy.tokens().contains(&token);
+    let repeats_rotation = replaces && is_repeated && !args.existing;
+    if repeats_rotation && policy.count(&name) > 1 {
+        return Err(exists(args));
+    }
     let revokes = replaces.then_some(Revokes::Others);
-    let edit = Edit { name: &name, adds: Some(token), imports: args.existing, revokes };
+    let edit = Edit { name: &name, adds: Some(token), revokes };
     let change = change(&client, policy, &edit).await.map_err(|Unfinished { failure, may_be_applied }| {
         if is_created && !may_be_applied {
             // The file would only stand in the way of the next attempt.
@@ -123,6 +130,12 @@ async fn add(global: &Global, args: &NewTokenArgs, replaces: bool) -> Result<u8,
         }
         failure
     })?;
+    if repeats_rotation {
+        let why = format!("the token in {} is not new, and stays valid", args.file.display());
+        return Err(refused(
+            why.hint("choose a new path. If you are repeating an interrupted rotation, it is complete"),
+        ));
+    }
     let files = TokenFiles::ask(&client).await?;
     if is_repeated && !replaces {
         remark("the file already contains a valid token of this name, so no token was created");
@@ -192,15 +205,21 @@ async fn revoke(global: &Global, name: &Name, keeps_newest: bool) -> Result<u8, 
         ))
     })?;
     let revokes = Some(if keeps_newest { Revokes::AllButNewest } else { Revokes::Others });
-    let edit = Edit { name, adds: None, imports: false, revokes };
+    let edit = Edit { name, adds: None, revokes };
     let unconfirmed = lacking(&client, name).await?;
     if let Some(files) = unconfirmed.as_ref().filter(|files| files.doubt.is_none()) {
         return Err(refused(unknown(name, files)));
     }
+    if keeps_newest && policy.count(name) == 0 {
+        let why = format!("the access policy has no token of {} to keep", word(name));
+        return Err(refused(
+            why.hint("first run `palisade access token add`, or omit --old to revoke all tokens"),
+        ));
+    }
     let change = change(&client, policy, &edit).await.map_err(|unfinished| unfinished.failure)?;
     match unconfirmed {
         // The name is revoked in case a silent node lists it, but it may just as well be misspelled.
-        Some(files) if change.policy.overrules(name) => Err(refused(
+        Some(files) if change.overrules => Err(refused(
             unknown(name, &files).append(". Any token that such a file lists for the name is revoked"),
         )),
         _ => report(global, &edit, &change, &TokenFiles::ask(&client).await?),

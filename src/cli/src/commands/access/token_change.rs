@@ -38,11 +38,6 @@ impl Policy {
         self.document.tokens().map_or(&[], |tokens| tokens.all())
     }
 
-    /// Whether the nodes ignore the name's lines in their token files.
-    pub(super) fn overrules(&self, name: &Name) -> bool {
-        self.document.overruled().is_some_and(|it| it.names.contains(name))
-    }
-
     pub(super) fn count(&self, name: &Name) -> usize {
         self.tokens().iter().filter(|it| it.name == *name).count()
     }
@@ -60,8 +55,6 @@ pub(super) enum Revokes {
 pub(super) struct Edit<'a> {
     pub(super) name: &'a Name,
     pub(super) adds: Option<StoredToken>,
-    /// The added token existed before, so a token file may list it.
-    pub(super) imports: bool,
     pub(super) revokes: Option<Revokes>,
 }
 
@@ -76,11 +69,12 @@ impl Edit<'_> {
         tokens
     }
 
-    fn overrule(&self, mut overruled: Overruled) -> Overruled {
+    /// Adds what the edit revokes in this policy.
+    fn overrule(&self, policy: &Policy, mut overruled: Overruled) -> Overruled {
+        let tokens = self.tokens(policy);
+        let gone = policy.tokens().iter().filter(|it| !tokens.contains(it));
         overruled.names.extend(self.revokes.map(|_| self.name.clone()));
-        overruled
-            .imported
-            .extend(self.adds.iter().filter(|_| self.imports).map(|it| Overruled::fingerprint(&it.hash)));
+        overruled.fingerprints.extend(gone.map(|it| Overruled::fingerprint(&it.hash)));
         overruled
     }
 
@@ -93,14 +87,11 @@ impl Edit<'_> {
             return Ok(plain);
         }
         let before = plain.overruled().cloned().unwrap_or_default();
-        let mut overruled = self.overrule(before.clone());
+        let mut overruled = self.overrule(policy, before.clone());
         if !overruled.fits() {
-            overruled = self.overrule(TokenFiles::ask(client).await?.still_needed(before));
+            overruled = self.overrule(policy, TokenFiles::ask(client).await?.still_needed(before));
         }
-        let document = match plain.with_tokens_overruling(tokens, overruled) {
-            Err(_) if self.revokes.is_some() && !self.imports => plain,
-            result => result.map_err(refused)?,
-        };
+        let document = plain.with_tokens_overruling(tokens, overruled).unwrap_or(plain);
         Ok(document.with_origin(policy.origin.clone()))
     }
 }
@@ -117,6 +108,8 @@ pub(super) struct Change {
     pub(super) policy: Policy,
     pub(super) added: usize,
     pub(super) revoked: usize,
+    /// Whether the nodes now ignore the revoked tokens in their token files.
+    pub(super) overrules: bool,
 }
 
 /// An edit that changes nothing is applied too, which finishes an interrupted command.
@@ -144,8 +137,10 @@ pub(super) async fn change(
         let document = edit.document(client, &policy).await.map_err(stop)?;
         let error = match client.apply_access_with_tokens(document.clone(), policy.revision).await {
             Ok(revision) => {
+                let overrules =
+                    document.overruled().is_some_and(|it| edit.overrule(&policy, it.clone()) == *it);
                 let policy = Policy { revision, document: document.into(), ..policy };
-                return Ok(Change { policy, added, revoked });
+                return Ok(Change { policy, added, revoked, overrules });
             }
             Err(error) => error,
         };

@@ -54,8 +54,11 @@ impl TokenFiles {
             }
         }
         files.doubt = (!unknown.is_empty()).then(|| {
-            format!("cannot check the token file of {} (no answer, or too many tokens)", named(unknown))
-                .into()
+            format!(
+                "cannot check the token file of {} (no answer, a faulty file, or too many tokens)",
+                named(unknown)
+            )
+            .into()
         });
         Ok(files)
     }
@@ -68,7 +71,7 @@ impl TokenFiles {
     pub(super) fn still_needed(&self, mut overruled: Overruled) -> Overruled {
         if self.doubt.is_none() {
             overruled.names.retain(|name| self.nodes.contains_key(name));
-            overruled.imported.retain(|_| self.has_renamed_token);
+            overruled.fingerprints.retain(|_| self.has_renamed_token);
         }
         overruled
     }

@@ -274,7 +274,7 @@ fn a_policy_cannot_undo_a_change_that_its_author_has_not_seen() {
     is_refused("edit copy g; ann apply copy");
     let revision = &cluster.object("--credentials o access show")["revision"];
     succeeds(&format!("ann apply copy --if-revision {revision}"));
-    assert!(!cluster.prints("./ops status").contains("differs"));
+    assert_eq!(cluster.prints("./ops access show 2>&1 >/dev/null"), "", "the shards have the same policy");
 }
 
 #[test]

@@ -71,6 +71,8 @@ pub(super) struct Seen {
     pub(super) resources_last: u64,
 }
 
+const POOL: &str = "a pool does not match its key";
+
 impl Restore {
     /// For a machine with these limits, see [`Machine::new`].
     pub fn new(limits: ClusterLimits, shard: ShardId, hash_seed: u64, mutants: Mutants) -> Restore {
@@ -370,11 +372,8 @@ fn take_uncounted(
             missing[usize::from(section::LOST)..=usize::from(section::POOLS)].copy_from_slice(&said.counts);
             m.restore_limits(said)
         }),
-        section::POOLS => {
-            let (what, format) = ("a pool does not match its key", format_at(m.version));
-            let put = |pool| m.restore_pool(pool);
-            if format >= 9 { to.all(what, v9::pool, put) } else { to.all(what, v4::pool, put) }
-        }
+        section::POOLS if format_at(m.version) >= 9 => to.all(POOL, v9::pool, |pool| m.restore_pool(pool)),
+        section::POOLS => to.all(POOL, v4::pool, |pool| m.restore_pool(pool)),
         section::LONGEST_TTL => to.all(FIELD, v5::longest_ttl, |ms| {
             m.seen_ttl_ms = ms;
             true

@@ -21,7 +21,7 @@ pub mod format {
 
 /// Runs a node.
 pub mod server {
-    pub use palisade_server::{CoreError, Pending, ServeError, ServeOptions, Startup, echo, serve};
+    pub use palisade_server::{CoreError, Pending, ServeError, ServeOptions, Startup, serve};
 
     /// The lock that prevents two processes from using the same data directory.
     pub mod directory {

@@ -8,12 +8,11 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::error::{BenchError, Result};
 use crate::sys;
 
-const POLL: Duration = Duration::from_millis(2);
 /// How much of a log an error shows.
 const LOG_LINES: usize = 12;
 
@@ -61,15 +60,6 @@ impl Process {
     pub(crate) fn write_line(&mut self, line: &str) -> Result<()> {
         let stdin = self.child.stdin.as_mut().expect("only piped processes are written to");
         writeln!(stdin, "{line}").map_err(|e| BenchError::io("a child process", e))
-    }
-
-    /// Sends SIGTERM, and says whether that ended it in time.
-    pub(crate) fn terminate(mut self, timeout: Duration) -> bool {
-        // Until it is reaped, its number cannot be another's.
-        if self.status().is_none() {
-            let _ = rustix::process::kill_process(Pid::from_child(&self.child), Signal::TERM);
-        }
-        poll(timeout, POLL, || self.status()).is_some()
     }
 }
 

@@ -63,13 +63,6 @@ impl Report {
         Report::new(medians(&rounds.iter().map(|round| &round.0).collect::<Vec<_>>()))
     }
 
-    /// The round in which one figure is nearest to its median, so that all figures are of one run.
-    pub(crate) fn median_round(rounds: &[Report], by: &str) -> Report {
-        let median = Spread::over(rounds, by).map_or(0.0, |spread| spread.median);
-        let distance = |round: &Report| round.number(by).map_or(f64::INFINITY, |n| (n - median).abs());
-        rounds.iter().min_by(|a, b| distance(a).total_cmp(&distance(b))).cloned().unwrap_or_default()
-    }
-
     /// Puts the figures into a layout, in place of `{name}` or `{name:format}`. The format is a width, digits behind
     /// the point or both, as in `6.2`; or it is `ms`, for milliseconds with their unit.
     pub(crate) fn text(&self, layout: &str) -> String {
@@ -190,11 +183,10 @@ mod tests {
     }
 
     #[test]
-    fn medians_are_of_each_figure_and_the_median_round_is_one_of_the_rounds() {
+    fn medians_are_of_each_figure() {
         let round = |(rate, p50)| report! { "rate": rate, "us": { "p50": p50 }, "cpu": null };
         let rounds = [(3, 7), (1, 8), (2, 9)].map(round);
         assert_eq!(Report::medians(&rounds), report! { "rate": 2.0, "us": { "p50": 8.0 }, "cpu": null });
-        assert_eq!(Report::median_round(&rounds, "rate"), rounds[2]);
     }
 
     #[test]

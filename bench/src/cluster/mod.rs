@@ -29,7 +29,7 @@ use crate::wire::connect::find_leader;
 
 /// How long an election, or a node's start, may take.
 pub(crate) const READY_TIME: Duration = Duration::from_secs(60);
-const STOP_TIME: Duration = Duration::from_secs(15);
+const POLICY_TIME: Duration = Duration::from_secs(15);
 /// How long the nodes of the round before may take to give up their ports.
 const PORTS_TIME: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(2);
@@ -281,7 +281,7 @@ impl Cluster {
         let (mut command, mut why) = (self.command(), Vec::new());
         command.envs(tls::current().map(|settings| ("PALISADE_CREDENTIALS", settings.dir.clone())));
         command.args(["access", "apply"]).arg(file);
-        let applied = poll(STOP_TIME, RESTART_POLL, || {
+        let applied = poll(POLICY_TIME, RESTART_POLL, || {
             let output = command.output().ok()?;
             why = output.stderr;
             output.status.success().then_some(())
@@ -307,12 +307,6 @@ impl Cluster {
     /// Ends a node with SIGKILL, and waits for that.
     pub(crate) fn kill(&mut self, node: usize) {
         self.processes[node] = None;
-    }
-
-    /// Ends a node with SIGTERM, and waits for that.
-    pub(crate) fn stop(&mut self, node: usize) -> Result<()> {
-        let stopped = self.processes[node].take().is_none_or(|process| process.terminate(STOP_TIME));
-        stopped.then_some(()).ok_or_else(|| self.failure(node, "does not stop"))
     }
 
     pub(crate) fn pid(&self, node: usize) -> Result<u32> {

@@ -4,18 +4,14 @@
 //! shortest. A new kind of operation is a [`Mix`](crate::driver::Mix), and a new system to compare with is a
 //! module of `compare/peers`.
 
-mod catchup;
 mod compare;
 mod deaths;
-mod echo;
 mod fleet;
 mod http;
 mod idle;
 mod load;
 mod page;
-mod record;
 mod shards;
-mod startup;
 mod sustain;
 mod teams;
 mod watch;
@@ -39,8 +35,6 @@ pub(crate) enum Command {
     Sustain(sustain::Options),
     /// Measures all that the benchmarks page shows, and writes its tables and its chart.
     Page(page::Options),
-    /// Measures the standard workloads and appends the results to a file.
-    Record(record::Options),
     /// Measures what shards gain and cost: two on two CPUs, idle ones, one rate on 1, 2 and 4, backups, and a host's death.
     Shards(shards::Options),
     /// Lets one of ten teams have each kind of bug during a failover, and says how the others fare.
@@ -63,12 +57,6 @@ pub(crate) enum Command {
     },
     /// Measures the HTTP API: cycles, Python, a million sessions, renewals, watchers, tied sessions.
     Http(http::Options),
-    /// Kills a follower, starts it again under load, and says how clients fare while it catches up.
-    Catchup(catchup::Options),
-    /// Starts a node that has a snapshot and a long log, and says how much CPU time that takes.
-    Startup(startup::Options),
-    /// Puts a server under load that does nothing but answer.
-    Echo(echo::Options),
 }
 
 impl Command {
@@ -79,7 +67,6 @@ impl Command {
             Command::Curve(options) => compare::curve::run(options),
             Command::Sustain(options) => sustain::run(options),
             Command::Page(options) => page::run(options),
-            Command::Record(options) => record::run(options),
             Command::Shards(options) => shards::run(options),
             Command::Teams(options) => teams::run(options),
             Command::Watch(options) => watch::run(options),
@@ -88,9 +75,6 @@ impl Command {
             Command::Fleet(options) => fleet::run(options),
             Command::FleetPart { job, credentials } => fleet::run_child(job, credentials.as_deref()),
             Command::Http(options) => http::run(options),
-            Command::Catchup(options) => catchup::run(options),
-            Command::Startup(options) => startup::run(options),
-            Command::Echo(options) => echo::run(options),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Fills a cluster's records of free keys, so that every further new key pushes an old record out.
 
-use super::{Driver, Scenario};
+use super::{Cohort, Driver, Scenario};
 use crate::error::Result;
 use crate::measure::metrics;
 use crate::wire::Part;
@@ -15,7 +15,7 @@ pub(crate) fn fill_caches(endpoints: &[String], key_bytes: usize) -> Result<()> 
     let leader = await_leader(endpoints)?;
     let records = || metrics::require(&leader.address, "palisade_keys");
     for part in Part::all(leader.part.shards) {
-        let cycles = Scenario::cycles_beside_locks(WORKERS, WORKERS, 0, 0, 4)?;
+        let cycles = Scenario { workers: Cohort::new(WORKERS, 0..4), keys: WORKERS, ..Scenario::default() };
         let scenario = Scenario { new_keys: true, fenced: true, key_bytes, part, ..cycles };
         let mut driver = Driver::start(scenario, &part.endpoints(endpoints))?;
         loop {

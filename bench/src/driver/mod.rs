@@ -20,7 +20,7 @@ use std::time::Duration;
 use palisade_wire::Frame;
 
 pub(crate) use fill::fill_caches;
-pub(crate) use pace::{LATE_MAX, Pace, Pacer};
+pub(crate) use pace::{LATE_MAX, Pace};
 pub(crate) use scenario::{Cohort, Mix, RenewalPlan, Scenario, WRITTEN_VALUE};
 pub(crate) use sessions::Totals;
 pub(crate) use team::{Generator, Team};
@@ -107,12 +107,6 @@ impl Driver {
         self.next_window();
         self.set_pace(Pace::Closed);
         self.drive(NEVER, |sessions| sessions.meter.operations() >= operations)
-    }
-
-    /// Pauses the workers, and runs until nothing of theirs is under way.
-    pub(crate) fn drain(&mut self) -> Result<()> {
-        self.set_pace(Pace::Paused);
-        self.drive(NEVER, |sessions| sessions.are_workers_idle())
     }
 
     /// Watches so many of the kept locks, on the connections in turn, and waits until all watches are confirmed.

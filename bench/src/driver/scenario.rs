@@ -6,7 +6,6 @@ use std::time::Duration;
 use palisade_types::limits::TTL_MAX_DEFAULT;
 use palisade_wire::RENEW_SESSIONS_MAX;
 
-use crate::error::{BenchError, Result};
 use crate::wire::Part;
 
 /// The operation that workers repeat.
@@ -82,21 +81,6 @@ impl Default for Scenario {
 }
 
 impl Scenario {
-    /// Workers that cycle through keys of their own, beside holders of locks, all on the same connections.
-    pub(crate) fn cycles_beside_locks(
-        workers: u32,
-        keys: u32,
-        holders: u32,
-        locks: u32,
-        connections: u32,
-    ) -> Result<Scenario> {
-        if keys < workers {
-            return Err(BenchError::Usage("every worker needs a key of its own: raise --keys".to_owned()));
-        }
-        let [workers, holders] = [workers, holders].map(|sessions| Cohort::new(sessions, 0..connections));
-        Ok(Scenario { workers, keys, holders, locks, ..Scenario::default() })
-    }
-
     pub(super) fn connections(&self) -> u32 {
         self.workers.connections.end.max(self.holders.connections.end)
     }

@@ -199,10 +199,6 @@ impl Sessions {
         self.all.len() as u32 - self.next_to_be_ready
     }
 
-    pub(super) fn are_workers_idle(&self) -> bool {
-        self.workers().all(|n| self.state(n) == State::Idle)
-    }
-
     pub(super) fn are_all_ended(&self) -> bool {
         self.counted.ended as usize == self.all.len()
     }

@@ -398,9 +398,8 @@ fn a_paused_worker_finishes_its_operation_and_begins_no_other() {
     let asked = world.acquire();
     world.sessions.set_pace(Pace::Paused, world.now, &mut world.out);
     world.grant(&asked, 1).unwrap();
-    assert!(!world.sessions.are_workers_idle());
     world.release(&asked);
-    assert!(world.sessions.are_workers_idle() && world.next().is_none());
+    assert!(world.next().is_none());
 }
 
 #[test]

@@ -200,8 +200,6 @@ impl Machine {
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Stat {
     parent: u32,
-    /// User time of all its threads.
-    user: u64,
     /// User and system time of all its threads, those of io_uring among them.
     ticks: u64,
 }
@@ -214,7 +212,7 @@ impl Stat {
         let parent = fields.nth(1)?.parse().ok()?;
         let user: u64 = fields.nth(9)?.parse().ok()?;
         let system: u64 = fields.next()?.parse().ok()?;
-        Some(Stat { parent, user, ticks: user + system })
+        Some(Stat { parent, ticks: user + system })
     }
 }
 
@@ -250,17 +248,9 @@ pub(crate) fn exact_seconds(pids: &[u32]) -> f64 {
     pids.iter().flat_map(|&pid| threads(pid)).map(|(_, _, ns)| ns as f64 / 1e9).sum()
 }
 
-/// CPU time a process has used since it began, in seconds: in user mode and in the kernel. `None` when it
-/// is gone.
-pub(crate) fn seconds(pid: u32) -> Option<(f64, f64)> {
-    let process = process(pid)?;
-    let seconds = |ticks: u64| ticks as f64 / TICKS_PER_SECOND;
-    Some((seconds(process.user), seconds(process.ticks - process.user)))
-}
-
-/// The same of several processes, and both modes together.
+/// CPU time that these processes have used since they began. One that is gone counts as nothing.
 pub(crate) fn total_seconds(pids: &[u32]) -> f64 {
-    pids.iter().filter_map(|&pid| seconds(pid)).map(|(user, system)| user + system).sum()
+    pids.iter().filter_map(|&pid| process(pid)).map(|stat| stat.ticks as f64 / TICKS_PER_SECOND).sum()
 }
 
 fn kernel_threads() -> BTreeMap<u32, u64> {
@@ -293,7 +283,7 @@ mod tests {
     #[test]
     fn the_fields_of_a_process_are_found_behind_any_name() {
         let stat = "4242 (a) b (c d)) S 17 4242 4242 0 -1 4194304 1500 0 3 0 250 125 7 9 20 0 11 0 100 1 2";
-        assert_eq!(Stat::parse(stat), Some(Stat { parent: 17, user: 250, ticks: 375 }));
+        assert_eq!(Stat::parse(stat), Some(Stat { parent: 17, ticks: 375 }));
         assert_eq!(Stat::parse("4242 (short) S 17 1"), None);
         assert_eq!(Stat::parse(""), None);
     }

@@ -2,13 +2,12 @@
 //! of fixed width, and the checksum is made again.
 
 use palisade_types::{Class, Key, Mode, OnDeath, RequestId, SessionId, Ticket};
-use palisade_wire::{HEADER_BYTES, Kind, Request, Wait};
+use palisade_wire::{HEADER_BYTES, Request, Wait};
 
 use super::{Part, key_prefix};
 use crate::error::{BenchError, Result};
 
 /// Of a frame's header (net/PROTOCOL.md, section 1).
-const ID_AT: usize = 8;
 const CRC_AT: usize = 16;
 /// Behind the session of a claim.
 const TICKET_AT: usize = HEADER_BYTES + 12;
@@ -25,20 +24,6 @@ fn seal(frame: &mut [u8]) {
     crc.update(&frame[..CRC_AT]);
     crc.update(&frame[HEADER_BYTES..]);
     frame[CRC_AT..HEADER_BYTES].copy_from_slice(&crc.finalize().to_le_bytes());
-}
-
-/// Writes the id of a request.
-pub(crate) fn fill_id(frame: &mut [u8], id: u64) {
-    frame[ID_AT..ID_AT + 8].copy_from_slice(&id.to_le_bytes());
-    seal(frame);
-}
-
-/// A frame of this kind and length whose body is zeros; [`fill_id`] has to follow.
-pub(crate) fn blank(kind: Kind, length: usize) -> Vec<u8> {
-    let mut frame = vec![0; length];
-    frame[..4].copy_from_slice(&(length as u32).to_le_bytes());
-    frame[4..6].copy_from_slice(&kind.number().to_le_bytes());
-    frame
 }
 
 /// How the keys of a run are called: `bench-` or the tag of a shard, the run, the key's number, and padding.
@@ -151,12 +136,5 @@ mod tests {
         let mut frame = encode(RequestId(7), &Request::Release { session: SESSION, ticket: Ticket(0) });
         fill_release(&mut frame, 99);
         assert_eq!(decode(&frame), (7, Request::Release { session: SESSION, ticket: Ticket(99) }));
-    }
-
-    #[test]
-    fn an_id_can_be_written_anew() {
-        let mut frame = encode(RequestId(7), &Request::CloseSession { session: SESSION });
-        fill_id(&mut frame, 1 << 40);
-        assert_eq!(decode(&frame), (1 << 40, Request::CloseSession { session: SESSION }));
     }
 }

@@ -11,7 +11,6 @@ mod check;
 mod clients;
 mod cluster;
 mod disk;
-pub mod echo;
 mod error;
 mod exit;
 mod fitness;

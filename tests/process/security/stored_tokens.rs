@@ -278,6 +278,21 @@ fn a_policy_cannot_undo_a_change_that_its_author_has_not_seen() {
 }
 
 #[test]
+fn a_colleague_who_applies_an_unchanged_copy_does_not_lock_out_a_pipeline() {
+    let _half = half_the_host();
+    let cluster = with_file_tokens(1, "ops=pipeline");
+    // The rules have an author, a pipeline that has applied them too, and a colleague who is neither.
+    cluster.prints(
+        r#"set -e; sed 's/"cn:ops", /&"token:alpha", /' access.toml > shared; ./ops access apply shared
+        ./with pipeline access apply shared
+        ./with a1 access show > copy; ./with a1 access apply copy
+        printf '\n[[limit]]\nprefix = "a"\nkeys = 1\n' >> shared"#,
+    );
+    cluster.ends("./with a1 access apply shared", 1, "the file is not a copy of them");
+    has(&cluster.prints("./with pipeline access apply shared"), "applied: ");
+}
+
+#[test]
 fn a_node_that_has_missed_changes_rejects_no_token_for_good_and_serves_no_revoked_one() {
     let _half = half_the_host();
     let mut cluster = secured(1, "");

@@ -212,7 +212,7 @@ fn every_command_is_in_the_table_of_commands() {
     let page = read("docs/reference/cli.md");
     let (_, rest) = page.split_once("\n## Commands").expect("the commands");
     let (table, _) = rest.split_once("\n## ").expect("what follows them");
-    let code = read("src/cli/src/args.rs");
+    let code = read("src/cli/src/commands/verbs.rs");
     let (_, verbs) = code.split_once("enum Verb {").expect("the verbs");
     let (verbs, _) = verbs.split_once("\n}").expect("their end");
     let (mut commands, mut is_hidden) = (0, false);

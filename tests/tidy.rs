@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use layers::{LAYERS, Layer};
+use layers::{CLI_FOLDERS, LAYERS, Layer};
 use palisade_types::Mutant;
 
 /// The most lines of a source file, tests included.
@@ -189,12 +189,44 @@ fn the_containers_and_records_of_the_state_machine_import_no_higher_layer() {
     }
 }
 
+#[test]
+fn a_folder_of_the_command_line_imports_only_folders_below_it() {
+    let files = modules_of("src/cli");
+    let wrong = Vec::from_iter(files.iter().filter(|(name, text)| leaves_order(name, text)).map(|it| &it.0));
+    assert!(wrong.is_empty(), "these files import from a folder above theirs in CLI_FOLDERS: {wrong:?}");
+
+    for (name, import, is_wrong) in [
+        ("args", "use crate::{exit::Failure,\n output::word};", true),
+        ("output/a", "super::super::connect::client()", true),
+        ("demo/mod", "use super::commands;", true),
+        ("exec/a", "use crate::*;", true),
+        ("connect/a", "mod tests {\n    use crate::commands::verbs::Cli;\n}", true),
+        ("demo/a", "mod tests {\n    use super::super::b;\n    use super::*;\n}", false),
+        ("output/a", "use super::b; use crate::{args::Global, output::c};", false),
+    ] {
+        assert_eq!(leaves_order(name, import), is_wrong, "{name}: {import}");
+    }
+}
+
+/// Whether a file of the command line, with its tests, names a folder above its own.
+fn leaves_order(name: &str, text: &str) -> bool {
+    let path = Vec::from_iter(name.trim_end_matches("/mod").split('/'));
+    let rank = CLI_FOLDERS.iter().position(|folder| *folder == path[0]);
+    let rank = rank.unwrap_or_else(|| panic!("{} is not in CLI_FOLDERS of tests/tidy/layers.rs", path[0]));
+    let is_wrong = |path: &[&str], text: &str| {
+        let code = Vec::from_iter(code_lines(text).map(|(_, line)| line)).join(" ");
+        imports_beyond(path, &code, &CLI_FOLDERS[rank..])
+    };
+    // Inline tests are one module deeper than their file.
+    let tests = text.split_once("mod tests {").map_or("", |(_, tests)| tests);
+    is_wrong(&path, text) || is_wrong(&[&path[..], &["tests"]].concat(), tests)
+}
+
 /// Whether a file of the state machine names something that its layer may not know. The root's re-exports are among
 /// those things, because they hide where an item comes from.
 fn imports_upward(name: &str, text: &str) -> bool {
     let path = Vec::from_iter(name.trim_end_matches("/mod").split('/'));
     let code = Vec::from_iter(code_lines(text).map(|(_, line)| line)).join(" ");
-    let code = code.replace(&"super::".repeat(path.len()), "crate::");
     let named_in = |parent| code.split(parent).skip(1).flat_map(first_segments);
     let allowed: &[&str] = match path[0] {
         "containers" if named_in("palisade_types::").any(|item| item != "Key") => return true,
@@ -202,9 +234,16 @@ fn imports_upward(name: &str, text: &str) -> bool {
         "records" => &["containers", "records"],
         _ => return false,
     };
+    imports_beyond(&path, &code, allowed)
+}
+
+/// Whether the code of the module at `path` names anything in the crate's root but these modules.
+fn imports_beyond(path: &[&str], code: &str, allowed: &[&str]) -> bool {
+    let code = code.replace(&"super::".repeat(path.len()), "crate::");
     let is_disguised = ["crate::*", "crate as ", "super as "].iter().any(|form| code.contains(form))
         || code.split(';').filter_map(|item| item.split_once("super::{")).any(|it| it.1.contains("super::"));
-    is_disguised || named_in("crate::").any(|module| !allowed.contains(&module))
+    is_disguised
+        || code.split("crate::").skip(1).flat_map(first_segments).any(|module| !allowed.contains(&module))
 }
 
 #[test]

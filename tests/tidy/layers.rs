@@ -156,3 +156,20 @@ pub(crate) const LAYERS: &[Layer] = &[
         imports: &["palisade-os", "palisade-datadir", "palisade-backup", "palisade-server", "palisade-cli"],
     },
 ];
+
+/// The top folders of the command line, from the top. Each may import only those after it. `NAME.rs` counts as `NAME/`.
+pub(crate) const CLI_FOLDERS: &[&str] = &[
+    "lib",
+    "commands",
+    "demo",
+    "dev",
+    "forming",
+    "exec",
+    "connect",
+    "output",
+    "args",
+    "container",
+    "process",
+    "sys",
+    "exit",
+];

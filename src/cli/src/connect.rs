@@ -18,8 +18,8 @@ use tracing_subscriber::EnvFilter;
 
 use crate::args::LogFormat;
 use crate::args::{Global, variable};
-use crate::exec::{nesting, terminal};
 use crate::exit::{self, Failure};
+use crate::process::{self, nesting};
 
 /// Holds the id of the only cluster that may be used. A command under a lock inherits it like any other variable.
 pub(super) const CLUSTER: &str = "PALISADE_CLUSTER_ID";
@@ -62,7 +62,7 @@ pub(super) fn client_for(global: &Global, named_by: &str) -> Result<Client, Fail
     config.call_timeout = global.timeout;
     config.parent_owners = nesting::parent_owners(&host());
     let client = start(config)?;
-    if terminal::shows_stderr() {
+    if process::shows_stderr() {
         tokio::spawn(say_what_is_tried(client.clone(), global.endpoints.join(", "), global.timeout));
     }
     Ok(client)

@@ -24,6 +24,7 @@ use crate::connect::{self, advice, credentials};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
 use crate::forming::shards_asked;
+use crate::process::shell;
 use crate::{container, output};
 
 /// How often a port that is taken is looked at again.
@@ -159,7 +160,7 @@ fn first_command(layout: &Layout, client: Option<&Path>) -> String {
         (DEFAULT_PORT, 1) => String::new(),
         _ => format!(" --endpoints {}", layout.endpoints().join(",")),
     };
-    let option = |dir| format!(" --credentials {}", credentials::quoted(&credentials::absolute(dir)));
+    let option = |dir| format!(" --credentials {}", shell::quoted(&shell::absolute(dir)));
     let credentials = client.map(option).unwrap_or_default();
     format!("{program}{endpoints}{credentials} lock --advisory demo -- echo mine")
 }

@@ -11,7 +11,6 @@ pub(crate) mod interrupt;
 pub(crate) mod launch;
 pub(crate) mod leftovers;
 mod loss;
-pub(crate) mod nesting;
 pub(crate) mod note_socket;
 pub(crate) mod run;
 mod senders;

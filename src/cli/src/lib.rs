@@ -1,4 +1,4 @@
-//! The command line (docs/reference/cli.md): `args` reads the arguments, `commands` has a module for each verb, and `exec`
+//! The command line (docs/reference/cli.md): `commands` reads the arguments and has a module for each verb, and `exec`
 //! runs a user's command for no longer than its lock is held.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
@@ -14,6 +14,7 @@ mod exec;
 mod exit;
 mod forming;
 mod output;
+mod process;
 mod sys;
 
 use std::error::Error;
@@ -24,7 +25,7 @@ use clap::error::ErrorKind;
 use palisade_os::stdio;
 use palisade_types::{Diagnostic, Explain};
 
-use args::{Cli, Verb};
+use commands::verbs::{self, Cli, Verb};
 use commands::{
     access, audit, backup, certs, check, doctor, elect, gate, generate, limits, lock, log, member, node,
     note, observe, once, operator, pool, proxy, put, reads, status, watch, write,
@@ -39,14 +40,14 @@ pub fn main(version: &'static str) -> ExitCode {
     if let Some(code) = supervisor::run(std::env::args_os().skip(1)) {
         return ExitCode::from(code);
     }
-    let code = match args::read() {
+    let code = match verbs::read() {
         Ok(cli) => run(cli).unwrap_or_else(|failure| {
             if failure.has_message() {
                 stdio::say(failure.context("palisade"));
             }
             failure.code
         }),
-        Err(e) => explain(&args::explained(e, std::env::args_os()), std::env::args_os()),
+        Err(e) => explain(&verbs::explained(e, std::env::args_os()), std::env::args_os()),
     };
     stdio::flush();
     interrupt::pass_on(code);

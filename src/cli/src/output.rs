@@ -5,6 +5,7 @@ pub(crate) mod jobs;
 pub(crate) mod names;
 pub(crate) mod progress;
 pub(crate) mod row;
+pub(crate) mod sql;
 pub(crate) mod stored;
 pub(crate) mod table;
 pub(crate) mod tenure;
@@ -28,9 +29,8 @@ use self::row::{Brief, rows};
 use self::stored::{Role, Stored, StoredJson, class_name};
 use self::time::TimeOfDay;
 use crate::args::{Global, LogFormat};
-use crate::connect::credentials::quoted;
-use crate::exec::terminal;
 use crate::exit::{self, Failure};
+use crate::process::{self, shell::quoted};
 
 /// Stdout, buffered, with the choice of form.
 pub(crate) struct Output {
@@ -95,7 +95,7 @@ pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
 /// why that may be.
 pub(crate) fn say_if_none(global: &Global, is_empty: bool, why: impl Explain) {
     match is_empty && !global.json {
-        true if terminal::shows_stderr() => stdio::say(why.context("none")),
+        true if process::shows_stderr() => stdio::say(why.context("none")),
         true => stdio::say("none"),
         false => (),
     }

@@ -1,13 +1,11 @@
 //! The arguments of the commands that create, run, check and back up nodes.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use palisade_types::SHARDS_MAX;
 
-use super::{DEFAULT_PORT, duration};
-use crate::commands::inherit::SettingsArg;
+use super::DEFAULT_PORT;
 
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
@@ -203,41 +201,4 @@ pub(crate) struct BackupArgs {
     /// The file is created so that only its owner can read it. With several shards, FILE is a directory that
     /// contains one file per shard. FILE can also be a pipe or a device, which gets all shards in one stream.
     pub(crate) file: PathBuf,
-}
-
-#[derive(Args, Debug)]
-#[command(
-    mut_arg("dir", |arg| arg.help("The data directory, which must be new unless you give --keep-old"))
-)]
-pub(crate) struct RestoreArgs {
-    /// Grant only epochs above this value.
-    ///
-    /// Use this option if a resource has seen a higher epoch than the restored cluster would grant. Use the same value
-    /// on all nodes.
-    #[arg(long, value_name = "EPOCH", default_value_t = 0)]
-    pub(crate) epoch_floor: u64,
-    /// Wait this long for the old cluster's leases to expire [default: the backup's limit `ttl-max`, or 1h if it has
-    /// none].
-    ///
-    /// Use this option if `ttl-max` was raised after the backup, or if you know that all clients use a shorter TTL.
-    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
-    pub(crate) wait: Option<Duration>,
-    /// Skip the wait for the old cluster's leases to expire.
-    ///
-    /// Use this option only if all clients are stopped, or if the old cluster has been down for the longest TTL that
-    /// they use. Otherwise, a lock can have two holders.
-    #[arg(long)]
-    pub(crate) no_wait: bool,
-    /// Restore into a directory that has a node's data, and keep that data in DIR/before-restore-N.
-    ///
-    /// The old data is moved only after the backup has been checked and written. If the command is interrupted, run it
-    /// again.
-    #[arg(long)]
-    pub(crate) keep_old: bool,
-    #[command(flatten)]
-    pub(crate) settings: SettingsArg,
-    /// The file or directory that `palisade backup` wrote, or `-` for stdin.
-    pub(crate) file: PathBuf,
-    #[command(flatten)]
-    pub(crate) node: FormatArgs,
 }

@@ -3,22 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use palisade_datadir::directory::failed;
-use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, IssueError, Subject, Validity, create_token};
+use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, Subject, Validity, create_token};
 use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Certificate, KEY_FILE, token_name, unix_now};
 use palisade_types::{Explain, NodeId};
 
 use crate::args::Global;
 use crate::commands::node::act_for;
-use crate::connect::credentials::{absolute, assignment, quoted};
+use crate::connect::credentials::assignment;
+use crate::dev::tls::{AUTHORITY_DAYS, CERTIFICATE_DAYS, node_settings};
 use crate::exit::{self, Failure};
-use crate::output::row::{self, Brief};
+use crate::output::row::Brief;
 use crate::output::{print, remark};
-
-/// How long an authority lasts by default.
-pub(crate) const AUTHORITY_DAYS: u32 = 3_650;
-/// How long a certificate does.
-pub(crate) const CERTIFICATE_DAYS: u32 = 365;
+use crate::process::shell::{absolute, quoted};
 
 #[derive(Args, Debug)]
 pub(crate) struct CertsArgs {
@@ -101,19 +97,6 @@ fn days(text: &str) -> Result<u32, String> {
     days.filter(|days| (1..=36_500).contains(days)).ok_or_else(|| "expected 1 to 36500 days".to_owned())
 }
 
-impl From<IssueError> for Failure {
-    fn from(error: IssueError) -> Failure {
-        let code = match error {
-            IssueError::Name(..) => exit::USAGE,
-            IssueError::Exists(_) => exit::REFUSED,
-            IssueError::Read(_) => exit::CONFIG,
-            IssueError::Write(path, cause) => return Failure::new(exit::OS, failed(&path, "write")(cause)),
-            _ => exit::OS,
-        };
-        Failure::new(code, error)
-    }
-}
-
 /// Makes the files, and says what to do with them.
 pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
     match args.verb {
@@ -155,14 +138,6 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
         CertsVerb::Token { name, file } => token(global, &name, &file)?,
     }
     Ok(0)
-}
-
-/// The lines of palisade.toml for a node with the credentials of this directory.
-pub(crate) fn node_settings(dir: &Path) -> String {
-    // A string of JSON is one of TOML too.
-    let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
-        .map(|name| row::json(dir.join(name).display().to_string()));
-    format!("tls = \"require\"\ntls_certificate = {own}\ntls_key = {key}\ntls_authorities = {trusted}")
 }
 
 impl Order {

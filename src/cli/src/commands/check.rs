@@ -9,14 +9,12 @@ use palisade_os::clock;
 use palisade_tls::diagnostic_of;
 use palisade_types::Explain;
 
+use crate::args::variables::CLUSTER;
 use crate::args::{CheckArgs, Global, variable};
 use crate::connect;
 use crate::exec::answers::{self, Told};
 use crate::exit::{self, Failure};
 use crate::output::{self, row::rows};
-
-/// Holds the id of the wrapper's cluster. It is not [`connect::CLUSTER`], because the command may use other clusters too.
-pub(crate) const CLUSTER: &str = "PALISADE_FENCE_CLUSTER";
 
 /// What the environment says that this process was given.
 struct Given {

@@ -10,8 +10,8 @@ use crate::args::{ElectArgs, Global};
 use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, farewell};
 use crate::exec::leftovers::Purpose;
 use crate::exec::signals::Signals;
-use crate::exec::terminal;
 use crate::exit::{self, Failure};
+use crate::process;
 
 /// Campaigns, leads, resigns.
 pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure> {
@@ -33,7 +33,7 @@ pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure>
         wait,
         command,
         fence_at: &args.fence.fence_at,
-        tells_wait: terminal::shows_stderr(),
+        tells_wait: process::shows_stderr(),
     };
     acquire_and_hold(global, wanted, get).await
 }

@@ -4,11 +4,11 @@ use palisade_client::{Client, Schedule, ScheduleError};
 use palisade_types::Explain;
 
 use super::service::{judged, say};
-use super::slot;
+use super::{jobs, slot};
 use crate::args::{ExpectArgs, Global, How};
 use crate::connect;
 use crate::exit::Failure;
-use crate::output::jobs::{self, Job};
+use crate::output::jobs::Job;
 use crate::output::row::Brief;
 use crate::output::span;
 use crate::output::time::TimeOfDay;

@@ -18,9 +18,9 @@ use tokio::net::TcpListener;
 
 use crate::args::{Global, duration};
 use crate::commands::node::act_for;
-use crate::connect::credentials::{absolute, quoted};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
+use crate::process::shell::{absolute, quoted};
 use crate::{connect, output};
 
 #[derive(Args, Debug)]

@@ -7,18 +7,19 @@ use clap::{Arg, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-use crate::args::{self, CompletionsArgs, ManPagesArgs};
+use super::verbs;
+use crate::args::{CompletionsArgs, ManPagesArgs};
 use crate::exit::{self, Failure};
 use crate::output;
 
 /// Prints the completion script of a shell.
 pub(crate) fn completions(args: &CompletionsArgs) -> Result<u8, Failure> {
     // The generator would offer hidden commands too.
-    let tree = args::tree();
+    let tree = verbs::tree();
     let mut visible = Command::new("palisade")
         .version(env!("CARGO_PKG_VERSION"))
         .args(tree.get_arguments())
-        .subcommands(args::visible(&tree));
+        .subcommands(verbs::visible(&tree));
     // It panics if a write fails, so it must not write to a pipe itself.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut visible, "palisade", &mut script);
@@ -28,7 +29,7 @@ pub(crate) fn completions(args: &CompletionsArgs) -> Result<u8, Failure> {
 
 /// Writes `palisade.1`, and a page for each visible command.
 pub(crate) fn man_pages(args: &ManPagesArgs) -> Result<u8, Failure> {
-    let mut tree = args::tree().disable_help_subcommand(true);
+    let mut tree = verbs::tree().disable_help_subcommand(true);
     tree.build();
     fs::create_dir_all(&args.dir).and_then(|()| write_pages(&tree, &args.dir)).map_err(|e| {
         Failure::new(exit::OS, format!("cannot write man pages to {}: {e}", args.dir.display()))
@@ -52,7 +53,7 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
     }
     closing_sections(command).to_writer(&mut page)?;
     fs::write(dir.join(man.get_filename()), page)?;
-    args::visible(command).try_for_each(|below| write_pages(below, dir))
+    verbs::visible(command).try_for_each(|below| write_pages(below, dir))
 }
 
 /// The generator leaves out the aliases of an option.

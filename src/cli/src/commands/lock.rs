@@ -8,8 +8,8 @@ use crate::args::{Global, LockArgs};
 use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
 use crate::exec::leftovers::Purpose;
 use crate::exec::signals::Signals;
-use crate::exec::terminal;
 use crate::exit::{self, Failure};
+use crate::process;
 
 /// Acquires, runs, releases.
 pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> {
@@ -24,7 +24,7 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
         wait,
         command,
         fence_at: &args.fence.fence_at,
-        tells_wait: terminal::shows_stderr(),
+        tells_wait: process::shows_stderr(),
     };
     acquire_and_hold(global, wanted, get).await
 }

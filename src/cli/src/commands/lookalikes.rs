@@ -10,9 +10,9 @@ use palisade_types::{Diagnostic, Explain};
 
 use super::reads::{ask, before};
 use crate::args::{Global, How, variable};
-use crate::exec::terminal;
 use crate::output::stored::{Role, Stored};
 use crate::output::{last_argument, remark, word};
+use crate::process;
 
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
 /// A list of locks can begin with a few keys that come before the prefix.
@@ -65,7 +65,7 @@ impl<'a> Lookalikes<'a> {
                     }
                     // Scripts delete keys that may not exist, and cron mails whatever they print.
                     let absent =
-                        || terminal::shows_stderr().then(|| format!("{} did not exist", word(key)).into());
+                        || process::shows_stderr().then(|| format!("{} did not exist", word(key)).into());
                     warnings.extend(found.or_else(absent));
                 }
             }
@@ -131,7 +131,7 @@ impl<'a> Lookalikes<'a> {
         // A list asks every shard, so a script does not pay for one whenever an ordinary key is missing.
         let prefix = match key.ends_with(PREFIX_ENDS) {
             true => key.trim_end_matches('*').to_owned(),
-            false => terminal::shows_stderr().then(|| format!("{key}/"))?,
+            false => process::shows_stderr().then(|| format!("{key}/"))?,
         };
         let step = match self.values_under(&prefix).await {
             Some(list) if attempt == Attempt::Delete => {

@@ -7,7 +7,6 @@ mod history;
 mod learner;
 mod precheck;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -295,10 +294,4 @@ fn remind_of_http_clients(global: &Global, node: NodeId) {
              you change another node"
         )));
     }
-}
-
-/// The addresses of the voters other than `but`, at which a newcomer finds the cluster.
-pub(crate) fn voters_but(report: &ClusterReport, but: Option<NodeId>) -> BTreeMap<NodeId, String> {
-    let voter = |row: &&MemberRow| row.member.suffrage != Suffrage::Learner && Some(row.member.node) != but;
-    report.members.iter().filter(voter).map(|r| (r.member.node, r.member.address.to_string())).collect()
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::format::FormatSpec;
 use palisade_datadir::owner;
-use palisade_server::{ServeError, ServeOptions, Startup};
+use palisade_server::{ServeOptions, Startup};
 use palisade_types::{Diagnostic, Explain, Name, NodeId};
 use palisade_wal::{IDENTITY_FILE, Identity};
 use rustix::fs::Mode;
@@ -15,9 +15,10 @@ use crate::args::{FormatArgs, Global, LogFormat, ServeArgs};
 use crate::connect::advice;
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
+use crate::forming;
+use crate::forming::serve_failure;
 use crate::output::row::{Brief, rows};
 use crate::output::{self, Output, remark};
-use crate::{container, forming};
 
 /// Lets root act as the owner of this path. A command calls it before it writes files for a service.
 pub(crate) fn act_for(path: &Path) -> Result<(), Failure> {
@@ -127,13 +128,4 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
     let warnings = global.warnings.iter().chain(&warnings).map(Diagnostic::to_string).collect();
     let text = format!("{}: the node can start with this configuration and these credentials", dir.display());
     output::conclude(global, Brief::Servable { dir: dir.display().to_string(), warnings }, text)
-}
-
-/// Why a node did not start, with its exit status.
-pub(crate) fn serve_failure(error: ServeError) -> Failure {
-    let text = match &error {
-        ServeError::Directory(error) => container::advised(error),
-        other => other.explain(),
-    };
-    Failure::new(error.exit_code(), text)
 }

@@ -18,10 +18,10 @@ use crate::args::{Global, OnceArgs, WaitArgs};
 use crate::connect;
 use crate::exec::hold::{Got, LastHolder, Wanted, holder_now, in_session, unless_ended};
 use crate::exec::signals::Signals;
-use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::span;
 use crate::output::stored::run_text;
+use crate::process;
 
 /// One call of the command.
 struct Call<'a> {
@@ -145,7 +145,7 @@ async fn follow_up(call: &Call<'_>, start: &Start, turn: &Turn<Run>) -> Result<(
     match turn {
         Turn::Run(_) => {
             // A trial by hand may have another zone or schedule than the crontab, whose line has no terminal.
-            let replaces = !terminal::shows_stderr() && !std::io::stdin().is_terminal();
+            let replaces = !process::shows_stderr() && !std::io::stdin().is_terminal();
             start.schedule.announcement(replaces).into_iter().for_each(|change| call.updates.send(change));
             if let Some(change) = start.change.as_ref().filter(|_| replaces) {
                 stdio::say(format_args!("palisade: {key}: {change}"));

@@ -20,12 +20,12 @@ use crate::args::{
 };
 use crate::connect;
 use crate::connect::{advice, shards};
-use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::row::{Brief, in_shard, rows};
 use crate::output::stored::{NoteJson, Stored};
 use crate::output::table::Table;
 use crate::output::{self, ActJson, Output, columns, remark};
+use crate::process;
 
 const PAGE_ROWS: u32 = 1_000;
 
@@ -402,7 +402,7 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
     if meant.len() > 1 {
         all.compact_sort_by_key(|(_, row)| Reverse(row.ago_ms));
     }
-    if !global.json && terminal::shows_stdout() {
+    if !global.json && process::shows_stdout() {
         let skipped = usize::from(shards == 1);
         let cells = all.iter().map(|(shard, row)| columns::act(*shard, row).split_off(skipped));
         out.lines(Table::fitted(&columns::ACTS[skipped..]).lines(cells.collect()))?;

@@ -7,7 +7,7 @@ use palisade_client::{Client, LostReason, Renewals, Session};
 use palisade_types::Explain;
 use palisade_types::limits::VALUE_BYTES_MAX;
 
-use crate::args::{Global, PutArgs};
+use crate::args::{Global, PutArgs, variables};
 use crate::connect;
 use crate::exec::hold::{Held, farewell, hold, unless_ended, with_cause};
 use crate::exec::launch::Launch;
@@ -94,6 +94,6 @@ async fn keep(
     };
     let mut environment = vec![("PALISADE_KEY", present.key.clone()), ("PALISADE_SESSION", session)];
     environment.extend(global.credentials.environment());
-    environment.push((super::check::CLUSTER, present.session.cluster().to_string()));
+    environment.push((variables::CLUSTER, present.session.cluster().to_string()));
     run_command(client, present, launch, &environment, signals).await
 }

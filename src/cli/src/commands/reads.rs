@@ -10,13 +10,14 @@ use palisade_os::stdio;
 use palisade_types::{Diagnostic, Explain};
 use serde::Serialize;
 
+use super::jobs::page;
 use super::lookalikes::Lookalikes;
+use super::stored::roles_among;
 use super::why::WaitJson;
 use crate::args::{
     DescribeArgs, GetArgs, Global, How, JobsArgs, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs,
 };
 use crate::connect::{self, shards};
-use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::jobs::Job;
 use crate::output::names::{self, ActorJson};
@@ -24,6 +25,7 @@ use crate::output::row::{Brief, in_shard, merged, rows};
 use crate::output::stored::{self, Stored};
 use crate::output::table::Table;
 use crate::output::{self, MarkJson, Output, SessionJson, ValueJson, columns, remark};
+use crate::process;
 
 /// How many slots of a job `describe` shows.
 const SLOTS_SHOWN: u32 = 10;
@@ -90,7 +92,7 @@ impl Listing {
     }
 
     fn is_table(global: &Global) -> bool {
-        !global.json && terminal::shows_stdout()
+        !global.json && process::shows_stdout()
     }
 
     /// Rows to ask for next; none when enough are shown.
@@ -134,7 +136,7 @@ impl Listing {
 
     /// Whether the list is empty, and the user probably expected some keys.
     fn wants_hint(&self, global: &Global, prefix: &str) -> bool {
-        self.shown == 0 && !global.json && (!prefix.is_empty() || terminal::shows_stderr())
+        self.shown == 0 && !global.json && (!prefix.is_empty() || process::shows_stderr())
     }
 
     /// All is shown: says so if that is nothing.
@@ -195,7 +197,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
             rows.truncate(most);
             after = rows.last().map(|row| row.key.to_string());
         }
-        let roles = stored::roles_among(&client, args.how, start, &rows).await?;
+        let roles = roles_among(&client, args.how, start, &rows).await?;
         let role = |row: &LockRow| roles.get(row.key.as_str()).copied().unwrap_or_default();
         if args.waiting {
             let rows = waited::add(&client, args, rows).await?;
@@ -311,7 +313,7 @@ pub(crate) async fn jobs(global: &Global, JobsArgs { list: args, .. }: &JobsArgs
         text: Job::text,
     };
     let read = async |client: &Client, after: Option<&str>, rows| {
-        output::jobs::page(client, args.how, &args.prefix, after, rows).await
+        page(client, args.how, &args.prefix, after, rows).await
     };
     kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }
@@ -368,7 +370,7 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
             |row| output::session_text(row) + &names::text(names.get(&row.session)),
             |row| columns::session(row, &names::text(names.get(&row.session))),
         )? {
-            if listing.shown > 0 && !global.json && terminal::shows_stderr() {
+            if listing.shown > 0 && !global.json && process::shows_stderr() {
                 remark(match shards::are_several(&client).await {
                     true => {
                         "a session has one row for each shard that it uses; run `palisade sessions SESSION` \
@@ -526,7 +528,7 @@ pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     if listing.show(&list.page, ValueJson::new, output::value_text, columns::value)? {
         return listing.say_next(list.page.rows.last().map(|row| row.key.to_string()));
     }
-    if terminal::shows_stderr() {
+    if process::shows_stderr() {
         listing.say_if_none(global, &client, ORIGIN).await?;
     }
     if args.after.is_none() && listing.wants_hint(global, &args.prefix) {

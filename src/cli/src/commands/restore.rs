@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use palisade_backup::replaced::Replaced;
 use palisade_backup::restore::{self, MakeError, Prepared, Start};
 use palisade_backup::tally::READ;
@@ -19,9 +20,9 @@ use palisade_wal::BackupError;
 
 use super::backup::BackupJson;
 use super::each_shard::named;
-use super::inherit::Source;
+use super::inherit::{SettingsArg, Source};
 use super::node;
-use crate::args::{Global, RestoreArgs};
+use crate::args::{FormatArgs, Global, duration};
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
 use crate::forming::shards_asked;
@@ -32,6 +33,43 @@ use crate::output::{Output, remark};
 
 /// Files that were taken further apart than so many milliseconds may be of different backups.
 const APART_MS: u64 = 3_600_000;
+
+#[derive(Args, Debug)]
+#[command(
+    mut_arg("dir", |arg| arg.help("The data directory, which must be new unless you give --keep-old"))
+)]
+pub(crate) struct RestoreArgs {
+    /// Grant only epochs above this value.
+    ///
+    /// Use this option if a resource has seen a higher epoch than the restored cluster would grant. Use the same value
+    /// on all nodes.
+    #[arg(long, value_name = "EPOCH", default_value_t = 0)]
+    pub(crate) epoch_floor: u64,
+    /// Wait this long for the old cluster's leases to expire [default: the backup's limit `ttl-max`, or 1h if it has
+    /// none].
+    ///
+    /// Use this option if `ttl-max` was raised after the backup, or if you know that all clients use a shorter TTL.
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
+    pub(crate) wait: Option<Duration>,
+    /// Skip the wait for the old cluster's leases to expire.
+    ///
+    /// Use this option only if all clients are stopped, or if the old cluster has been down for the longest TTL that
+    /// they use. Otherwise, a lock can have two holders.
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// Restore into a directory that has a node's data, and keep that data in DIR/before-restore-N.
+    ///
+    /// The old data is moved only after the backup has been checked and written. If the command is interrupted, run it
+    /// again.
+    #[arg(long)]
+    pub(crate) keep_old: bool,
+    #[command(flatten)]
+    pub(crate) settings: SettingsArg,
+    /// The file or directory that `palisade backup` wrote, or `-` for stdin.
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) node: FormatArgs,
+}
 
 pub(crate) fn verify(global: &Global, backup: &Path, shards: Option<u32>) -> Result<u8, Failure> {
     let progress = reading("verify", backup);

@@ -1,17 +1,13 @@
 //! `palisade sql`: prints the migration that makes a database check fences.
 
-mod mysql;
-mod postgres;
-mod protection;
-pub(crate) mod sqlite;
-
 use clap::{Args, ValueEnum};
 use palisade_fence::Key;
 use palisade_types::Explain;
 
-use self::protection::{Operation, Protection};
 use crate::exit::Failure;
 use crate::output;
+use crate::output::sql::protection::{Operation, Protection};
+use crate::output::sql::{mysql, postgres, sqlite};
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum Database {

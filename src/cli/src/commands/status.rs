@@ -20,9 +20,9 @@ use crate::args::{Global, ShardsArg, StatusArgs};
 use crate::connect::endpoint_status::{self, Survey, Surveyor};
 use crate::connect::shards::{self, grouped, told};
 use crate::connect::{self, outage};
-use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::remark;
+use crate::process;
 
 /// How long `status` waits for a node that says nothing, if `--timeout` is not shorter.
 const STATUS_TIME: Duration = Duration::from_secs(3);
@@ -91,7 +91,7 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     let deadlocks = why::deadlocks_in(&client, &led).await;
     deadlocks.iter().flatten().flat_map(|of_kind| why::reports(of_kind)).for_each(|text| remark(&text));
     let deadlocks = deadlocks.map(|kinds| kinds.map(|of_kind| of_kind.len()));
-    if global.json || !terminal::shows_stdout() {
+    if global.json || !process::shows_stdout() {
         surveys.iter().try_for_each(|survey| lines::print(global, shards, survey, deadlocks))?;
         // Stdout has a line for each endpoint, and these may be few.
         told(shards, surveys.iter().filter_map(degradation)).iter().for_each(remark);

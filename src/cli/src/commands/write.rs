@@ -9,13 +9,13 @@ use palisade_types::limits::CLEANUP_INCARNATION;
 use super::lookalikes::Lookalikes;
 use super::{check, value};
 use crate::args::{DeleteArgs, Global, GuardArgs, How, SetArgs, variable};
-use crate::connect::credentials::quoted;
 use crate::connect::{self, advice};
 use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name_with, unless_ended};
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
 use crate::output::row::Brief;
 use crate::output::{self, last_argument, remark};
+use crate::process::shell::quoted;
 
 const FENCE: &str = "PALISADE_FENCE";
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use clap::CommandFactory;
+use clap::{Args, Command};
 use palisade_types::error_text::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::all_shards;
 use palisade_types::{CompactSort, Diagnostic, Explain, ShardId};
 
 use super::endpoint_status::{self, Survey, Surveyor};
-use crate::args::{Cli, Global};
+use crate::args::Global;
 use crate::exit::{self, Failure};
 use crate::{connect, container};
 
@@ -45,7 +45,7 @@ fn may_reject_stale(survey: &Survey) -> bool {
 
 /// Whether nobody has said where the cluster is.
 fn is_default(global: &Global) -> bool {
-    let tree = Cli::command();
+    let tree = Global::augment_args(Command::new("palisade"));
     let endpoints = tree.get_arguments().find(|argument| argument.get_id() == "endpoints");
     let defaults = endpoints.map(clap::Arg::get_default_values).unwrap_or_default();
     defaults.iter().any(|list| list.to_str() == Some(&global.endpoints.join(",")))
@@ -118,14 +118,16 @@ fn explanation(survey: &Survey, last: &Diagnostic, next: Option<&str>) -> Diagno
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
+    use clap::FromArgMatches;
     use palisade_client::CallError;
 
     use super::*;
     use crate::connect::endpoint_status::EndpointStatus;
 
     fn nobody(endpoints: &str) -> (Global, Survey) {
-        let global = Cli::try_parse_from(["palisade", "--endpoints", endpoints, "status"]).unwrap().global;
+        let tree = Global::augment_args(Command::new("palisade"));
+        let matches = tree.get_matches_from(["palisade", "--endpoints", endpoints]);
+        let global = Global::from_arg_matches(&matches).unwrap();
         let refused = |endpoint: &String| {
             let last = "refused".context(endpoint);
             let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });

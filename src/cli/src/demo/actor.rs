@@ -13,8 +13,9 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::unix::pipe;
 
 use super::worker::{Order, Said};
-use crate::dev::nodes::{own_program, why_not_started};
+use crate::dev::nodes::own_program;
 use crate::exit::{self, Failure};
+use crate::process::why_not_started;
 use crate::sys;
 
 /// How long anything in the demo may take; nothing takes so long unless it is broken.

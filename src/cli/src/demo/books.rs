@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_fence::Fence;
 use rusqlite::{Connection, OptionalExtension, Result, TransactionBehavior, params};
 
-use crate::commands::sql::sqlite;
+use crate::output::sql::sqlite;
 
 /// What is in the account before anybody writes.
 pub(super) const START: i64 = 100;

@@ -9,7 +9,7 @@ use palisade_types::Explain;
 
 use super::layout::Layout;
 use super::tls::TOKEN_FILE;
-use crate::connect::credentials::{absolute, quoted};
+use crate::process::shell::{absolute, quoted};
 
 /// How far above its own port a node serves it.
 const PORT_OFFSET: u16 = 300;

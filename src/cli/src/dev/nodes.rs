@@ -3,7 +3,7 @@
 
 use std::net::SocketAddrV4;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use super::layout::Layout;
 use super::node_log::{Logs, NodeOutput};
 use crate::connect;
 use crate::exit::{self, Failure};
+use crate::process::why_not_started;
 use crate::sys;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -149,14 +150,6 @@ pub(crate) fn own_program() -> PathBuf {
     match std::env::current_exe() {
         Ok(path) if path.exists() => path,
         _ => PathBuf::from("/proc/self/exe"),
-    }
-}
-
-/// Why a process of this executable could not be started. That is found in /proc, which the error does not say.
-pub(crate) fn why_not_started(error: &std::io::Error) -> String {
-    match error.kind() == std::io::ErrorKind::NotFound && !Path::new("/proc/self/exe").exists() {
-        true => "/proc is not mounted, or belongs to another PID namespace".to_owned(),
-        false => error.to_string(),
     }
 }
 

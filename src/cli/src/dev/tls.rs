@@ -2,19 +2,26 @@
 
 use std::path::{Path, PathBuf};
 
-use palisade_tls::Files;
-use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, Subject, Validity, create_token};
+use palisade_datadir::directory::failed;
+use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, IssueError, Subject, Validity, create_token};
+use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Files, KEY_FILE};
 use palisade_types::NodeId;
 
 use super::layout::Layout;
-use crate::commands::certs::{AUTHORITY_DAYS, CERTIFICATE_DAYS, node_settings};
 use crate::exit::{self, Failure};
+use crate::output::row;
 
 /// Ends each line of palisade.toml that is written here. The other lines are the user's.
 const MARK: &str = " # set by `palisade dev --tls`\n";
 
 /// The token of callers by HTTP, in the client's directory. A certificate cannot be passed on by a proxy.
 pub(super) const TOKEN_FILE: &str = "token";
+
+/// How long an authority lasts by default.
+pub(crate) const AUTHORITY_DAYS: u32 = 3_650;
+
+/// How long a certificate does.
+pub(crate) const CERTIFICATE_DAYS: u32 = 365;
 
 /// Renews all certificates, and makes the nodes require them or the token. Returns the directory of the client's.
 pub(crate) fn turn_on(layout: &Layout) -> Result<PathBuf, Failure> {
@@ -68,4 +75,25 @@ fn configure(dir: &Path, settings: &str) -> Result<(), Failure> {
     let draft = file.with_added_extension("new");
     let written = std::fs::write(&draft, new).and_then(|()| std::fs::rename(&draft, &file));
     written.map_err(|e| Failure::new(exit::OS, format!("cannot write {}: {e}", file.display())))
+}
+
+impl From<IssueError> for Failure {
+    fn from(error: IssueError) -> Failure {
+        let code = match error {
+            IssueError::Name(..) => exit::USAGE,
+            IssueError::Exists(_) => exit::REFUSED,
+            IssueError::Read(_) => exit::CONFIG,
+            IssueError::Write(path, cause) => return Failure::new(exit::OS, failed(&path, "write")(cause)),
+            _ => exit::OS,
+        };
+        Failure::new(code, error)
+    }
+}
+
+/// The lines of palisade.toml for a node with the credentials of this directory.
+pub(crate) fn node_settings(dir: &Path) -> String {
+    // A string of JSON is one of TOML too.
+    let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
+        .map(|name| row::json(dir.join(name).display().to_string()));
+    format!("tls = \"require\"\ntls_certificate = {own}\ntls_key = {key}\ntls_authorities = {trusted}")
 }

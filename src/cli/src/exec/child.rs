@@ -19,8 +19,8 @@ use super::supervisor::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
 use super::supervisor::task::Start;
 use super::supervisor::tree::{self, Census};
 use super::terminal::{self, Terminal};
-use crate::dev::nodes::why_not_started;
 use crate::exit::{self, Failure};
+use crate::process::why_not_started;
 use crate::sys;
 
 /// How often what is being ended is looked at.

@@ -2,10 +2,9 @@
 
 use palisade_client::{FenceAt, Guard};
 
-use super::nesting;
-use crate::args::Global;
-use crate::commands::check;
+use crate::args::{Global, variables};
 use crate::exit::Failure;
+use crate::process::nesting;
 
 /// Takes over at each gate in turn.
 pub(super) async fn take_over(guard: &Guard, gates: &[FenceAt]) -> Result<(), Failure> {
@@ -25,7 +24,7 @@ pub(super) fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, 
         ("PALISADE_EPOCH", fence.epoch().to_string()),
         ("PALISADE_BARRIER", fence.barrier().to_string()),
         ("PALISADE_FENCE", fence.to_ascii()),
-        (check::CLUSTER, guard.cluster().to_string()),
+        (variables::CLUSTER, guard.cluster().to_string()),
         ("PALISADE_SESSION", guard.session().to_string()),
         (nesting::VARIABLE, nesting::and(guard.session())),
         nesting::holding(fence),

@@ -20,16 +20,15 @@ use super::grant::{environment, take_over};
 use super::launch::Launch;
 use super::leftovers::Purpose;
 use super::loss;
-use super::nesting;
 use super::note_socket::NoteSocket;
 use super::run::run_command;
 use super::signals::{Caught, SignalNumber, Signals};
-use super::terminal;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::row::{self, rows};
 use crate::output::{self, holder_text};
+use crate::process::{self, nesting};
 use crate::sys;
 
 /// How long release and close may take at the end; what they do not reach ends with the session.
@@ -552,7 +551,7 @@ pub(crate) async fn hold(
             return failure;
         }
         // A program that reads stdout knows what it has started.
-        if terminal::shows_stdout() && terminal::shows_stderr() {
+        if process::shows_stdout() && process::shows_stderr() {
             stdio::say(format_args!("palisade: {lasts} until this command ends (press Ctrl-C to end it)"));
         }
         output::reader_gone().await

@@ -14,6 +14,7 @@ use super::supervisor;
 use super::supervisor::task::Task;
 use super::supervisor::tripwire::Tripwire;
 use super::{answers, note_socket};
+use crate::args::variables;
 use crate::sys;
 
 /// The variables that say what a command was given.
@@ -26,7 +27,7 @@ const OF_A_GRANT: [&str; 9] = [
     "PALISADE_SESSION",
     answers::VARIABLE,
     note_socket::VARIABLE,
-    crate::commands::check::CLUSTER,
+    variables::CLUSTER,
 ];
 
 /// A command that may come to run. Dropping this waits for the end of its supervisor: do that after the release.

@@ -34,16 +34,6 @@ pub(crate) fn is_one_of_several() -> bool {
         && (is_ignored(libc::SIGINT) || tree::has_sibling_wrapper())
 }
 
-/// Whether somebody reads what is said on stderr as it comes, and not a log or a mail.
-pub(crate) fn shows_stderr() -> bool {
-    io::stderr().is_terminal()
-}
-
-/// The same of what is printed on stdout.
-pub(crate) fn shows_stdout() -> bool {
-    io::stdout().is_terminal()
-}
-
 /// The terminal, if this process has one.
 pub(crate) struct Terminal {
     tty: Option<File>,

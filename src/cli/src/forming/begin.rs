@@ -11,9 +11,9 @@ use palisade_wal::IDENTITY_FILE;
 
 use super::environment::{NAME, PEERS, REPLACE, SHARDS, Wanted};
 use super::{act_as_node, ask_peers, refusal, runtime};
-use crate::connect::credentials::{absolute, quoted};
 use crate::connect::endpoint_status::{EndpointStatus, Survey};
 use crate::exit::Failure;
+use crate::process::shell::{absolute, quoted};
 
 /// Succeeds if an empty node may format itself. Otherwise says what the node waits for.
 pub(super) fn invitation(dir: &Path, spec: &FormatSpec, survey: &Survey) -> Result<(), Diagnostic> {

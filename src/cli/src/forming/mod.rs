@@ -7,10 +7,11 @@ mod begin;
 mod environment;
 mod replace;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use palisade_client::{ClusterReport, CredentialFiles};
+use palisade_client::{ClusterReport, CredentialFiles, MemberRow, Suffrage};
 use palisade_datadir::config::{Config, NodeConfig, Security};
 use palisade_datadir::directory::{self, DirectoryError, peek_identity};
 use palisade_datadir::format::{FormatError, format};
@@ -24,9 +25,9 @@ pub(crate) use self::begin::refuse_if_begun;
 pub(crate) use self::environment::{INSECURE, LISTEN, PEERS, complete};
 use self::environment::{NAME, REPLACE, SHARDS, SUSPENDED, Wanted};
 use crate::args::Global;
-use crate::commands::node::serve_failure;
 use crate::connect::credentials;
 use crate::connect::endpoint_status::{self, Survey};
+use crate::container;
 use crate::exit::{self, Failure};
 use crate::output::remark;
 
@@ -305,4 +306,19 @@ fn unusable(error: impl Into<FormatError>) -> Failure {
         FormatError::Directory(error) => serve_failure(ServeError::Directory(error)),
         other => refusal(other),
     }
+}
+
+/// Why a node did not start, with its exit status.
+pub(crate) fn serve_failure(error: ServeError) -> Failure {
+    let text = match &error {
+        ServeError::Directory(error) => container::advised(error),
+        other => other.explain(),
+    };
+    Failure::new(error.exit_code(), text)
+}
+
+/// The addresses of the voters other than `but`, at which a newcomer finds the cluster.
+pub(crate) fn voters_but(report: &ClusterReport, but: Option<NodeId>) -> BTreeMap<NodeId, String> {
+    let voter = |row: &&MemberRow| row.member.suffrage != Suffrage::Learner && Some(row.member.node) != but;
+    report.members.iter().filter(voter).map(|r| (r.member.node, r.member.address.to_string())).collect()
 }

@@ -19,8 +19,7 @@ use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::{Charter, Explain, ShardId};
 
 use super::environment::{PEERS, Wanted};
-use super::{ANSWER_WITHIN, Halt, act_as_node, is_member, persist, refusal, runtime, unusable};
-use crate::commands::member;
+use super::{ANSWER_WITHIN, Halt, act_as_node, is_member, persist, refusal, runtime, unusable, voters_but};
 use crate::connect;
 use crate::connect::endpoint_status::Survey;
 use crate::exit::{self, Failure};
@@ -217,8 +216,7 @@ fn make_directory(
     let (address, spec) = (wanted.address().to_owned(), &wanted.spec);
     let newcomer = Newcomer { node, address, listen: spec.listen, insecure: spec.insecure };
     for (Seat { shard, report, .. }, old) in seats {
-        join_shard(dir, *shard, &report.charter, &member::voters_but(report, *old), &newcomer)
-            .map_err(unusable)?;
+        join_shard(dir, *shard, &report.charter, &voters_but(report, *old), &newcomer).map_err(unusable)?;
     }
     tracing::info!(%node, "formatted as a replacement");
     shard_dirs(dir).map_err(unusable)

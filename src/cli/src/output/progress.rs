@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use palisade_os::clock;
 
-use crate::exec::terminal;
+use crate::process;
 
 /// A task that ends sooner shows nothing.
 const TICK: Duration = Duration::from_millis(250);
@@ -31,7 +31,7 @@ impl Progress {
             }
             is_shown.then(|| write(""));
         };
-        let thread = terminal::shows_stderr().then(|| thread::Builder::new().spawn(tick).ok()).flatten();
+        let thread = process::shows_stderr().then(|| thread::Builder::new().spawn(tick).ok()).flatten();
         Progress(thread.map(|thread| (stop, thread)))
     }
 

@@ -13,10 +13,10 @@ use super::token_change::{Change, Edit, Policy, Revokes, Unfinished, change};
 use super::token_files::TokenFiles;
 use crate::args::{Global, NewTokenArgs, TokenVerb};
 use crate::connect;
-use crate::connect::credentials::quoted;
 use crate::exit::{self, Failure};
 use crate::output::row::rows;
 use crate::output::{conclude, print, remark, say_if_none, word};
+use crate::process::shell::quoted;
 
 pub(super) async fn run(global: &Global, verb: TokenVerb) -> Result<u8, Failure> {
     match verb {

@@ -9,7 +9,7 @@ use palisade_types::members::check_new_id;
 use palisade_types::{Diagnostic, Explain, ShardId};
 use palisade_wal::IDENTITY_FILE;
 
-use super::{MemberAddArgs, Place, find, first_port, is_voter, refused, voters_but};
+use super::{MemberAddArgs, Place, find, first_port, is_voter, refused};
 use crate::commands::each_shard::{Chosen, named};
 use crate::commands::inherit::Source;
 use crate::commands::node::{act_for_node, warn_unless_servable};
@@ -17,6 +17,7 @@ use crate::commands::operator::operator_of;
 use crate::connect;
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
+use crate::forming::voters_but;
 use crate::output::row::Brief;
 use crate::output::{self, remark};
 

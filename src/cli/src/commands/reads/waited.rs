@@ -8,9 +8,10 @@ use palisade_types::limits::PAGE_ROWS_MAX;
 
 use super::{Listing, ask};
 use crate::args::{Global, LocksArgs};
+use crate::commands::stored::roles_among;
 use crate::exit::Failure;
 use crate::output::row::{Brief, merged};
-use crate::output::stored::{self, Role};
+use crate::output::stored::Role;
 use crate::output::{self, columns, remark, span};
 
 /// The keys with the longest waits, longest first.
@@ -20,7 +21,7 @@ pub(super) async fn longest(global: &Global, client: &Client, args: &LocksArgs) 
     let page = ask!(args.how, client, longest_waits(&args.prefix, rows))?;
     let mut by_key: Vec<LockRow> = page.rows.iter().map(|row| row.lock.clone()).collect();
     by_key.sort_by(|a, b| a.key.cmp(&b.key));
-    show(&mut listing, &page, &stored::roles_among(client, args.how, None, &by_key).await?)?;
+    show(&mut listing, &page, &roles_among(client, args.how, None, &by_key).await?)?;
     if page.more {
         remark("more keys may have waiters".hint("to list them all, use --waiting without --longest"));
         return Ok(0);

@@ -9,10 +9,10 @@ use palisade_types::Explain;
 
 use crate::args::{Global, UsageArgs};
 use crate::connect;
-use crate::exec::terminal;
 use crate::exit::Failure;
 use crate::output::row::Brief;
 use crate::output::{self, Output, remark};
+use crate::process;
 
 pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure> {
     let (usage, warnings) = nodes::ask_all(global, &connect::client(global)?, global.timeout).await?;
@@ -22,7 +22,7 @@ pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure
     rows.truncate(if args.all { found } else { most });
 
     let mut out = Output::new(global.json);
-    if global.json || !terminal::shows_stdout() {
+    if global.json || !process::shows_stdout() {
         rows.iter().try_for_each(|row| out.line(AccountRow::new(row), || text::line(row)))?;
     } else {
         out.lines(text::table(&rows))?;

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use clap::{Args, Command};
 
-use super::{
+use crate::args::{
     CheckArgs, DeleteArgs, ElectArgs, GetArgs, Global, LockArgs, NoteArgs, OnceArgs, PutArgs, SetArgs,
 };
 

@@ -6,7 +6,8 @@ use clap::Command;
 use palisade_datadir::{config, directory, spelling};
 use palisade_types::{Diagnostic, Explain};
 
-use super::{PoolArgs, PoolVerb, Verb, variable};
+use super::Verb;
+use crate::args::{PoolArgs, PoolVerb, variable};
 use crate::output::{last_argument, word};
 
 const PREFIX: &str = "PALISADE_";

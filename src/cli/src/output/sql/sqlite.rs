@@ -13,7 +13,7 @@ pub(crate) fn protecting(table: &str, key: &str) -> String {
     statements(Some(&protection)).concat()
 }
 
-pub(super) fn statements(protection: Option<&Protection<'_>>) -> Vec<String> {
+pub(crate) fn statements(protection: Option<&Protection<'_>>) -> Vec<String> {
     // Unlike BEGIN, a savepoint also works inside the transaction of a migration tool.
     let mut statements = vec!["SAVEPOINT palisade;\n".to_owned()];
     // Only the last line of a statement ends with a semicolon, except inside a trigger.

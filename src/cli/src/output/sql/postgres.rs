@@ -5,7 +5,7 @@ use super::protection::Protection;
 /// The Python package installs the same file.
 const MIGRATION: &str = include_str!("../../../../../net/python/palisade/postgres.sql");
 
-pub(super) fn statements(protection: Option<&Protection<'_>>) -> Vec<String> {
+pub(crate) fn statements(protection: Option<&Protection<'_>>) -> Vec<String> {
     std::iter::once(MIGRATION.to_owned()).chain(protection.map(protect)).collect()
 }
 

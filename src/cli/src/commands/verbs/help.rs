@@ -4,7 +4,7 @@ use clap::{Arg, Command, CommandFactory};
 
 use super::Cli;
 use super::topics::{GROUPS, Topic};
-use crate::connect::credentials;
+use crate::args::credentials;
 
 /// The end of `palisade --help`. Its paths are those of the release archive and the Debian package.
 const FURTHER_HELP: &str = "\

@@ -9,7 +9,7 @@ const END: &str = " //\n";
 /// MySQL allows 64 characters in the name of a trigger, of which the prefix takes 11.
 const TABLE_CHARS_MAX: usize = 53;
 
-pub(super) fn statements(protection: Option<&Protection<'_>>) -> Result<Vec<String>, Failure> {
+pub(crate) fn statements(protection: Option<&Protection<'_>>) -> Result<Vec<String>, Failure> {
     let mut statements: Vec<String> = MIGRATION.split_terminator(END).map(str::to_owned).collect();
     let Some(protection) = protection else { return Ok(statements) };
     let Protection { table, column, operations, renamed_from, .. } = protection;
@@ -40,7 +40,7 @@ pub(super) fn statements(protection: Option<&Protection<'_>>) -> Result<Vec<Stri
 }
 
 /// The statements as input for the `mysql` client.
-pub(super) fn script(statements: &[String]) -> String {
+pub(crate) fn script(statements: &[String]) -> String {
     format!("DELIMITER //\n{}{END}DELIMITER ;\n", statements.join(END))
 }
 

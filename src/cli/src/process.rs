@@ -1,0 +1,25 @@
+//! Facts about this process.
+
+pub(crate) mod nesting;
+pub(crate) mod shell;
+
+use std::io::{self, IsTerminal};
+use std::path::Path;
+
+/// Whether somebody reads what is said on stderr as it comes, and not a log or a mail.
+pub(crate) fn shows_stderr() -> bool {
+    io::stderr().is_terminal()
+}
+
+/// The same of what is printed on stdout.
+pub(crate) fn shows_stdout() -> bool {
+    io::stdout().is_terminal()
+}
+
+/// Why a process of this executable could not be started. That is found in /proc, which the error does not say.
+pub(crate) fn why_not_started(error: &std::io::Error) -> String {
+    match error.kind() == std::io::ErrorKind::NotFound && !Path::new("/proc/self/exe").exists() {
+        true => "/proc is not mounted, or belongs to another PID namespace".to_owned(),
+        false => error.to_string(),
+    }
+}

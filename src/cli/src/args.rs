@@ -1,47 +1,31 @@
 //! What several verbs share: the global options, groups of flags, parsers of values, and names of variables.
 //! Every global flag has an environment variable.
 
-mod access;
 pub(crate) mod credentials;
-mod generate;
 mod hold;
 mod limits;
 mod node;
-mod once;
 mod operator;
 mod pool;
 mod reads;
 mod shards;
-mod status;
-mod usage;
 pub(crate) mod variables;
 mod when;
-mod writes;
 
 use std::time::Duration;
 
 use clap::Args;
 use palisade_types::Diagnostic;
 
-pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs, NewTokenArgs, TokenVerb};
-pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
-pub(crate) use hold::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
-pub(crate) use limits::{LimitsArgs, LimitsVerb, amount};
-pub(crate) use node::{BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, ServeArgs};
-pub(crate) use once::{ExpectArgs, JobArgs, JobVerb, NoteArgs, NoteVerb, OnceArgs};
-pub(crate) use operator::{
-    ActsArgs, By, EvictArgs, ForceReleaseArgs, ReportDeadArgs, RetireArgs, TransferArgs, Why,
-};
+pub(crate) use hold::{FenceArgs, KeyArg, SessionArgs, WaitArgs};
+pub(crate) use limits::{amount, change};
+pub(crate) use node::FormatArgs;
+pub(crate) use operator::{By, Why};
 pub(crate) use palisade_datadir::duration::duration;
-pub(crate) use pool::{PlaceArgs, PoolArgs, PoolVerb, ResizeArgs};
-pub(crate) use reads::{
-    CheckArgs, DescribeArgs, GetArgs, HistoryArgs, How, JobsArgs, LocksArgs, LsArgs, ObserveArgs, Paging,
-    ResourcesArgs, SessionsArgs, WatchArgs,
-};
+pub(crate) use pool::size;
+pub(crate) use reads::{DescribeArgs, How, LsArgs, Paging};
 pub(crate) use shards::ShardsArg;
-pub(crate) use status::StatusArgs;
-pub(crate) use usage::UsageArgs;
-pub(crate) use writes::{DeleteArgs, GuardArgs, SetArgs};
+pub(crate) use when::{When, when};
 
 /// The port below those of the nodes that clients ask by default.
 pub(crate) const DEFAULT_PORT: u16 = 7400;

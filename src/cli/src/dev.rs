@@ -9,17 +9,18 @@ pub(crate) mod tls;
 
 use std::fs::File;
 use std::net::{SocketAddrV4, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use palisade_client::CredentialFiles;
 use palisade_os::{clock, stdio};
-use palisade_types::{Diagnostic, Explain};
+use palisade_types::{Diagnostic, Explain, SHARDS_MAX};
 
 use self::layout::Layout;
 use self::node_log::Logs;
 use self::nodes::{Nodes, Settings};
-use crate::args::{DEFAULT_PORT, DevArgs, Global};
+use crate::args::{DEFAULT_PORT, Global};
 use crate::connect::{self, advice, credentials};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
@@ -31,6 +32,49 @@ use crate::{container, output};
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long ports may be taken by what is on its way out.
 const PORTS_PATIENCE: Duration = Duration::from_secs(3);
+
+#[derive(Args, Debug)]
+pub(crate) struct DevArgs {
+    /// Run this many nodes, from 1 to 9.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
+    pub(crate) nodes: u32,
+    /// Run this many shards, from 1 to 64 [default: PALISADE_SHARDS, or 1].
+    ///
+    /// Each node needs one port per shard, so with several shards the nodes' ports are further apart. The output shows
+    /// the ports.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
+    pub(crate) shards: Option<u32>,
+    /// Store the nodes' data in this directory [default: ~/.local/state/palisade/dev].
+    ///
+    /// If XDG_STATE_HOME is set, it replaces ~/.local/state in the default.
+    #[arg(long, visible_alias = "data-dir", value_name = "DIR")]
+    pub(crate) dir: Option<PathBuf>,
+    /// Set the base port. Node N listens on PORT + N, and serves the HTTP API on PORT + N + 300.
+    #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65400))]
+    pub(crate) port: u16,
+    /// Delete the nodes' data before starting.
+    ///
+    /// Only Palisade data directories are deleted.
+    #[arg(long)]
+    pub(crate) fresh: bool,
+    /// Require TLS and client certificates.
+    ///
+    /// The certificates are created in DIR/tls. The output shows which environment variables to export.
+    #[arg(long)]
+    pub(crate) tls: bool,
+    /// Listen on all IPv4 interfaces, so that a container can publish the ports.
+    ///
+    /// Without --tls, whoever reaches a port can take and release any lock.
+    #[arg(long)]
+    pub(crate) expose: bool,
+    /// Run a single node for tests, on free ports and in a temporary directory.
+    ///
+    /// When the node is ready, the command prints one line of JSON with the fields `url` and `endpoints`. When stdin is
+    /// closed or a signal arrives, the command stops the node and deletes its data. The node ignores all `PALISADE_*`
+    /// settings.
+    #[arg(long, conflicts_with_all = ["nodes", "dir", "port", "fresh", "tls", "expose"])]
+    pub(crate) temporary: bool,
+}
 
 /// Runs the cluster until a signal ends it.
 pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {

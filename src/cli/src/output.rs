@@ -402,19 +402,6 @@ pub(crate) fn lock_text(row: &LockRow, role: Role) -> String {
     )
 }
 
-rows! {
-    pub(crate) struct SessionJson(row: &SessionRow) {
-        session: String = row.session.to_string(),
-        owner: Option<String> = row.owner.as_deref().map(String::from),
-        incarnation: Option<String> = row.incarnation.as_deref().map(String::from),
-        ttl_ms: u32 = row.ttl_ms,
-        held: u32 = row.held,
-        waiting: u32 = row.waiting,
-        values: u32 = row.values,
-        quarantined: bool = row.quarantined,
-    }
-}
-
 /// A session of a listing for people.
 pub(crate) fn session_text(row: &SessionRow) -> String {
     let ttl = match row.quarantined {
@@ -430,15 +417,6 @@ pub(crate) fn session_text(row: &SessionRow) -> String {
         row.waiting,
         row.values
     )
-}
-
-rows! {
-    pub(crate) struct ResourceJson(row: &ResourceRow) {
-        resource: String = row.resource.to_string(),
-        count: u32 = row.count,
-        conflict: bool = row.count > 1,
-        keys: Vec<String> = row.keys.iter().map(ToString::to_string).collect(),
-    }
 }
 
 /// A resource of a listing for people.
@@ -499,23 +477,8 @@ pub(crate) fn value_text(row: &ValueRow) -> String {
     format!("{:<32} {value:<24} {owner}{life}", row.key.as_str())
 }
 
-rows! {
-    pub(crate) struct ActJson(row: &ActionRow) {
-        action: u64 = row.revision.0,
-        what: &'static str = row.action.verb(),
-        session: Option<String> = row.action.act().and_then(OperatorAct::ends).map(|id| id.to_string()),
-        key: Option<String> = row.action.key().map(ToString::to_string),
-        place: Option<u16> = row.action.place(),
-        by: String = row.by.to_string(),
-        reason: String = row.reason.to_string(),
-        ago_ms: u64 = row.ago_ms,
-        time: String = TimeOfDay::ago(row.ago_ms).utc(),
-        ..numbers: ActNumbers = row.action.act().map(act_numbers).unwrap_or_default(),
-    }
-}
-
 #[derive(Default, Serialize)]
-struct ActNumbers {
+pub(crate) struct ActNumbers {
     epoch: Option<u64>,
     term: Option<u64>,
     to: Option<u32>,
@@ -523,7 +486,7 @@ struct ActNumbers {
     go: Option<u32>,
 }
 
-fn act_numbers(act: &OperatorAct) -> ActNumbers {
+pub(crate) fn act_numbers(act: &OperatorAct) -> ActNumbers {
     let mut it = ActNumbers::default();
     match act {
         OperatorAct::ForceRelease { epoch, .. } | OperatorAct::Retire { epoch, .. } => {

@@ -1,6 +1,5 @@
-//! The arguments of the commands that hold a key while they run: `lock`, `elect`, `put`.
+//! The flags that the commands share that hold a key while they run: `lock`, `once`, `elect`, `put`.
 
-use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
 use clap::Args;
@@ -8,7 +7,6 @@ use palisade_client::FenceAt;
 
 use super::duration;
 
-const PURPOSE: &str = "Purpose (one is required)";
 const WAITING: &str = "Waiting (default: wait until the key is free)";
 
 /// The session that holds the key.
@@ -106,111 +104,5 @@ impl std::ops::Deref for KeyArg {
 
     fn deref(&self) -> &str {
         self.key_given.as_deref().or(self.key.as_deref()).unwrap_or_default()
-    }
-}
-
-#[derive(Args, Debug)]
-#[command(override_usage = "palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> -- <COMMAND>...
-       palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> --hold")]
-pub(crate) struct LockArgs {
-    /// Name the resource that the lock protects.
-    ///
-    /// The command must send the fencing token in PALISADE_FENCE with every write to this resource.
-    #[arg(long, value_name = "NAME", conflicts_with = "advisory", help_heading = PURPOSE)]
-    pub(crate) resource: Option<String>,
-    /// Take an advisory lock, whose fencing token no resource checks.
-    ///
-    /// Use an advisory lock if two overlapping runs would waste work but cause no damage.
-    #[arg(long, conflicts_with = "fence_at", help_heading = PURPOSE)]
-    pub(crate) advisory: bool,
-    /// Take an exclusive lock, which has one holder at a time. This is the default.
-    #[arg(short = 'x', short_alias = 'e', long, help_heading = "Lock type")]
-    pub(crate) exclusive: bool,
-    /// Take a shared lock, which conflicts only with exclusive locks.
-    #[arg(short = 's', long, conflicts_with = "exclusive", help_heading = "Lock type")]
-    pub(crate) shared: bool,
-    /// Use the key as a pool (semaphore) with N places, and take any free place.
-    ///
-    /// The command receives the number of its place in PALISADE_PLACE. Places are numbered from 0, and each place has
-    /// its own fencing token. N does not change the size of an existing pool. To change the size, use `palisade pool
-    /// resize`.
-    #[arg(long, visible_alias = "pool-size", value_name = "N", value_parser = super::pool::size)]
-    #[arg(conflicts_with = "shared", help_heading = "Lock type")]
-    pub(crate) of: Option<u16>,
-    /// Keep the key locked if this session expires, until an operator releases the key.
-    ///
-    /// An operator releases the key with `report-dead` or `force-release`.
-    #[arg(long, help_heading = "Lock type")]
-    pub(crate) quarantine: bool,
-    #[command(flatten)]
-    pub(crate) wait: WaitArgs,
-    #[command(flatten)]
-    pub(crate) session: SessionArgs,
-    #[command(flatten)]
-    pub(crate) fence: FenceArgs,
-    /// Hold the lock without running a command, until a signal arrives.
-    ///
-    /// The grant is printed as one line of JSON. The lock is also released when the reader of stdout closes the pipe.
-    #[arg(long)]
-    pub(crate) hold: bool,
-    #[command(flatten)]
-    pub(crate) key: KeyArg,
-    /// The command to run and its arguments. No shell is used.
-    #[arg(last = true, value_name = "COMMAND")]
-    pub(crate) command: Vec<OsString>,
-}
-
-#[derive(Args, Debug)]
-#[command(override_usage = "palisade elect [OPTIONS] --value <TEXT> <NAME> [-- <COMMAND>...]")]
-pub(crate) struct ElectArgs {
-    #[command(flatten)]
-    pub(crate) wait: WaitArgs,
-    #[command(flatten)]
-    pub(crate) session: SessionArgs,
-    #[command(flatten)]
-    pub(crate) fence: FenceArgs,
-    /// Publish this value to observers while this process leads (at most 16 KiB).
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) value: OsString,
-    /// The name of the election.
-    #[arg(required_unless_present = "name_given")]
-    name: Option<String>,
-    /// Give the name as an option. Write --name=NAME if the name can begin with a dash.
-    #[arg(long = "name", value_name = "NAME", conflicts_with = "name")]
-    name_given: Option<String>,
-    /// The command to run and its arguments. Without a command, `elect` leads until it receives a signal.
-    #[arg(last = true, value_name = "COMMAND")]
-    pub(crate) command: Vec<OsString>,
-}
-
-impl ElectArgs {
-    /// The election.
-    pub(crate) fn name(&self) -> &str {
-        self.name_given.as_deref().or(self.name.as_deref()).unwrap_or_default()
-    }
-}
-
-#[derive(Args, Debug)]
-#[command(override_usage = "palisade put [OPTIONS] <KEY> <VALUE> [-- <COMMAND>...]")]
-pub(crate) struct PutArgs {
-    #[command(flatten)]
-    pub(crate) session: SessionArgs,
-    #[command(flatten)]
-    pub(crate) key: KeyArg,
-    /// The value (at most 16 KiB).
-    #[arg(required_unless_present = "value_given")]
-    value: Option<OsString>,
-    /// Give the value as an option. Write --value=VALUE if the value can begin with a dash.
-    #[arg(long = "value", value_name = "VALUE", conflicts_with = "value")]
-    value_given: Option<OsString>,
-    /// The command to run and its arguments. Without a command, the key exists until `put` receives a signal.
-    #[arg(last = true, value_name = "COMMAND")]
-    pub(crate) command: Vec<OsString>,
-}
-
-impl PutArgs {
-    /// The value.
-    pub(crate) fn value(&self) -> &OsStr {
-        self.value_given.as_deref().or(self.value.as_deref()).unwrap_or_default()
     }
 }

@@ -1,33 +1,11 @@
-//! The arguments of `limits`.
+//! Parses amounts and the values of limits.
 
-use clap::{Args, Subcommand};
 use palisade_client::{ClusterLimit, LimitChanges};
 use palisade_datadir::duration::duration;
 use palisade_types::time::millis;
 use palisade_types::{Diagnostic, Explain};
 
-#[derive(Args, Debug)]
-pub(crate) struct LimitsArgs {
-    #[command(subcommand)]
-    pub(crate) verb: Option<LimitsVerb>,
-}
-
-#[derive(Subcommand, Debug)]
-pub(crate) enum LimitsVerb {
-    /// Change limits on a running cluster.
-    ///
-    /// Lowering a limit does not remove anything that already exists.
-    Set {
-        /// The name of a limit, as `palisade limits` prints it, and a value such as 1000000, 1M, 4GiB or 10m.
-        #[arg(value_name = "NAME=VALUE", required = true, value_parser = change)]
-        values: Vec<(ClusterLimit, u64)>,
-        /// Change the limits only if they have this revision [default: their current revision].
-        #[arg(long, value_name = "N")]
-        if_revision: Option<u64>,
-    },
-}
-
-fn change(text: &str) -> Result<(ClusterLimit, u64), Diagnostic> {
+pub(crate) fn change(text: &str) -> Result<(ClusterLimit, u64), Diagnostic> {
     let (name, value) =
         text.split_once('=').ok_or("expected NAME=VALUE without spaces, such as sessions=1000000")?;
     let word = name.trim().to_lowercase().replace('_', "-");

@@ -1,14 +1,25 @@
 //! `palisade audit`: prints who changed what, one JSON object a line.
 
+use clap::Args;
 use palisade_client::{Audit, AuditCursor, AuditError, AuditRow};
 use palisade_types::Explain;
 
-use crate::args::{AuditArgs, Global};
+use crate::args::Global;
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::Output;
 use crate::output::row::rows;
 use crate::output::time::TimeOfDay;
+
+#[derive(Args, Debug)]
+pub(crate) struct AuditArgs {
+    /// Resume after the entry with this cursor [default: start at the oldest available entry].
+    #[arg(long, value_name = "CURSOR")]
+    pub(crate) from: Option<AuditCursor>,
+    /// Keep printing new entries until you stop the command.
+    #[arg(long)]
+    pub(crate) follow: bool,
+}
 
 /// Prints up to the present, or until signalled.
 pub(crate) async fn run(global: &Global, args: &AuditArgs) -> Result<u8, Failure> {

@@ -1,8 +1,9 @@
 //! `backup`: of a running cluster, or of a stopped node.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::Args;
 use palisade_backup::take::{
     OfflineOptions, SetAside, ShardsError, TakeError, Taken, TakenShards, back_up_cluster, back_up_node,
     salvage_running,
@@ -10,11 +11,11 @@ use palisade_backup::take::{
 use palisade_backup::tally::{READ, WRITTEN};
 use palisade_datadir::directory::DirectoryError;
 use palisade_os::stdio;
-use palisade_types::{Diagnostic, Explain, LogIndex};
+use palisade_types::{Diagnostic, Explain, LogIndex, SHARDS_MAX};
 use palisade_wal::BackupHeader;
 
 use super::each_shard::named;
-use crate::args::{BackupArgs, Global};
+use crate::args::Global;
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::progress::Progress;
@@ -26,6 +27,48 @@ const NAMED: usize = 20;
 
 /// Describes what was written to a file.
 type Text = fn(&str, &Taken) -> String;
+
+#[derive(Args, Debug)]
+pub(crate) struct BackupArgs {
+    /// Back up the data directory of a stopped node, instead of a running cluster.
+    ///
+    /// The data directory is not changed. The output shows which changes may be missing from the backup.
+    ///
+    /// With several shards, FILE can be an earlier backup of the same cluster. The command then adds the shards that
+    /// are missing from that backup. With --force, the command also replaces each shard for which this node has newer
+    /// data.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) offline: Option<PathBuf>,
+    /// Back up what one node still has, instead of failing.
+    ///
+    /// With --offline, that is the data before any damage, even in a directory that is marked as outdated. Otherwise it
+    /// is the data of the running node that --endpoints names, even if the cluster has no leader.
+    ///
+    /// The backup can then lack changes that the cluster has acknowledged. Use this option only if no intact node is left.
+    #[arg(long, conflicts_with = "verify")]
+    pub(crate) salvage: bool,
+    /// Overwrite FILE if it exists.
+    ///
+    /// An earlier backup of another cluster, or with data that the new backup lacks, is not deleted. The command renames
+    /// that backup to FILE.kept-N, except when --offline adds to a directory.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Verify the backup in FILE, instead of creating a backup.
+    ///
+    /// The command reads and replays the whole backup, as a restore would. It does not need a cluster, and writes
+    /// nothing. The exit status is 78 if the backup cannot be restored.
+    #[arg(long, conflicts_with_all = ["offline", "force"])]
+    pub(crate) verify: bool,
+    /// With --verify, check a restore into this many shards, and list the writes that would then fail.
+    #[arg(long, value_name = "N", requires = "verify", conflicts_with_all = ["offline", "force"])]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
+    pub(crate) shards: Option<u32>,
+    /// The backup file, or `-` for stdout.
+    ///
+    /// The file is created so that only its owner can read it. With several shards, FILE is a directory that
+    /// contains one file per shard. FILE can also be a pipe or a device, which gets all shards in one stream.
+    pub(crate) file: PathBuf,
+}
 
 /// Writes what the cluster has acknowledged into a file; or what a stopped node has, and then says what may be
 /// missing.

@@ -4,17 +4,27 @@
 
 use std::time::Duration;
 
+use clap::Args;
 use palisade_client::{CallError, Client, Epoch, Revision, SessionId, Standing};
 use palisade_os::clock;
 use palisade_tls::diagnostic_of;
 use palisade_types::Explain;
 
 use crate::args::variables::CLUSTER;
-use crate::args::{CheckArgs, Global, variable};
+use crate::args::{Global, variable};
 use crate::connect;
 use crate::exec::answers::{self, Told};
 use crate::exit::{self, Failure};
 use crate::output::{self, row::rows};
+
+#[derive(Args, Debug)]
+pub(crate) struct CheckArgs {
+    /// Print the time left on the lease, such as `12.345s`.
+    ///
+    /// The lease lasts this long even if all further renewals fail.
+    #[arg(long)]
+    pub(crate) remaining: bool,
+}
 
 /// What the environment says that this process was given.
 struct Given {

@@ -1,19 +1,29 @@
 //! `doctor`: the host under a node, and who should run on which CPU of it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::Args;
 use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::shards::shard_dirs;
 use palisade_tuning::{Io, Options, Placement, Report, Topology};
 use serde_json::Value;
 
-use crate::args::{DoctorArgs, Global};
+use crate::args::Global;
 use crate::dev::layout;
 use crate::exit::Failure;
 use crate::output::{self, row::rows};
 
 /// The host should not carry a node as it is.
 const NOT_FIT: u8 = 1;
+
+#[derive(Args, Debug)]
+pub(crate) struct DoctorArgs {
+    /// The node's data directory, which need not exist yet [default: the directory of `dev`].
+    pub(crate) dir: Option<PathBuf>,
+    /// Skip the disk benchmark.
+    #[arg(long)]
+    pub(crate) quick: bool,
+}
 
 /// Examines the host and prints what it found.
 pub(crate) fn run(global: &Global, args: &DoctorArgs) -> Result<u8, Failure> {

@@ -1,17 +1,42 @@
 //! `palisade job expect`: declares when a job must run.
 
+use std::time::Duration;
+
+use clap::Args;
 use palisade_client::{Client, Schedule, ScheduleError};
 use palisade_types::Explain;
 
 use super::service::{judged, say};
 use super::{jobs, slot};
-use crate::args::{ExpectArgs, Global, How};
+use crate::args::{Global, How, duration};
 use crate::connect;
 use crate::exit::Failure;
 use crate::output::jobs::Job;
 use crate::output::row::Brief;
 use crate::output::span;
 use crate::output::time::TimeOfDay;
+
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("when").args(["schedule", "none", "auto"]).required(true))]
+pub(crate) struct ExpectArgs {
+    /// The key of the job.
+    pub(crate) key: String,
+    /// Expect a run at each time of this cron schedule, such as '0 4 * * *'.
+    #[arg(long, value_name = "CRON")]
+    pub(crate) schedule: Option<String>,
+    /// Read the schedule in this time zone, such as Europe/Berlin [default: this host's zone].
+    #[arg(long, value_name = "ZONE", conflicts_with_all = ["none", "auto"])]
+    pub(crate) zone: Option<String>,
+    /// Report a run that has not started this long after it was due [default: learned from recent starts].
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with_all = ["none", "auto"])]
+    pub(crate) grace: Option<Duration>,
+    /// Expect no runs, until the job next runs with --schedule.
+    #[arg(long)]
+    pub(crate) none: bool,
+    /// Learn the grace from the job's recent starts again.
+    #[arg(long)]
+    pub(crate) auto: bool,
+}
 
 pub(super) async fn run(global: &Global, client: &Client, args: &ExpectArgs) -> Result<u8, Failure> {
     let key = &*args.key;

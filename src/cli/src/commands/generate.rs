@@ -1,16 +1,27 @@
 //! `completions` and `man-pages`: both are generated from the argument tree.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use clap::{Arg, Command};
+use clap::{Arg, Args, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
 use super::verbs;
-use crate::args::{CompletionsArgs, ManPagesArgs};
 use crate::exit::{self, Failure};
 use crate::output;
+
+#[derive(Args, Debug)]
+pub(crate) struct CompletionsArgs {
+    /// The shell that will run the script.
+    pub(crate) shell: clap_complete::Shell,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ManPagesArgs {
+    /// The output directory, which is created if necessary. Existing pages are overwritten.
+    pub(crate) dir: PathBuf,
+}
 
 /// Prints the completion script of a shell.
 pub(crate) fn completions(args: &CompletionsArgs) -> Result<u8, Failure> {

@@ -1,17 +1,45 @@
 //! `palisade history`: who had a key, and when.
 
-use palisade_client::{GapCause, History, HistoryGap};
+use clap::Args;
+use palisade_client::{GapCause, History, HistoryGap, Quarantine, Tenure};
 use palisade_os::clock;
+use palisade_proxy::Outage;
 use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
-use crate::args::{Global, HistoryArgs};
+use crate::args::{Global, How, When, when};
 use crate::connect;
 use crate::exit::Failure;
-use crate::output::row::Brief;
-use crate::output::tenure::{TenureJson, tenure_text, time};
-use crate::output::{Output, remark, word};
+use crate::output::names::GranteeJson;
+use crate::output::row::{Brief, rows};
+use crate::output::stored::SlotJson;
+use crate::output::tenure::{tenure_text, time};
+use crate::output::{Output, cause_name, cause_of, remark, transition_name, word};
+
+#[derive(Args, Debug)]
+pub(crate) struct HistoryArgs {
+    /// The key. For a pool, the history covers all places.
+    pub(crate) key: String,
+    /// List the grants that were held at this time, such as 03:00.
+    ///
+    /// Give a local time (`03:00`, `yesterday 3am` or `2026-12-28 03:00`), an RFC 3339 timestamp, or an age (`8h`
+    /// means 8 hours ago). A time covers the whole day, minute or second that you give, so `03:00` means 03:00:00 to
+    /// 03:00:59. You can also paste a time from a log or from the web UI.
+    #[arg(long, value_name = "TIME", value_parser = when, allow_hyphen_values = true, conflicts_with_all = ["since", "until"])]
+    pub(crate) at: Option<When>,
+    /// List the grants that were held at this time or later.
+    #[arg(long, value_name = "TIME", value_parser = when, allow_hyphen_values = true)]
+    pub(crate) since: Option<When>,
+    /// List the grants that were held at this time or earlier.
+    #[arg(long, value_name = "TIME", value_parser = when, allow_hyphen_values = true)]
+    pub(crate) until: Option<When>,
+    /// Print at most this many grants.
+    #[arg(long, value_name = "ROWS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) limit: u64,
+    #[command(flatten)]
+    pub(crate) how: How,
+}
 
 pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failure> {
     let since = args.at.as_ref().or(args.since.as_ref());
@@ -95,5 +123,32 @@ fn gap_text(gap: &HistoryGap, node: &str) -> String {
         _ => format!(
             "grants that ended from {from} to {until} are missing: {node} was down, or its disk was full or too slow"
         ),
+    }
+}
+
+rows! {
+    struct TenureJson(tenure: &Tenure) {
+        key: String = tenure.key.to_string(),
+        session: String = tenure.session.to_string(),
+        epoch: u64 = tenure.epoch.0,
+        mode: String = tenure.mode.to_string(),
+        since: String = time(tenure.from_ms).utc(),
+        since_ms: u64 = tenure.from_ms,
+        until: Option<String> = tenure.end.map(|end| time(end.at_ms).utc()),
+        until_ms: Option<u64> = tenure.end.map(|end| end.at_ms),
+        held_ms: Option<u64> = tenure.held_until_ms().map(|until| until - tenure.from_ms),
+        ended: Option<&'static str> = tenure.end.map(|end| transition_name(end.how)),
+        cause: Option<&'static str> = tenure.end.and_then(|end| cause_of(end.how)).map(cause_name),
+        election: bool = tenure.details.is_election,
+        run: Option<SlotJson> = tenure.details.run.as_ref().map(|run| SlotJson::new(&run.slot, run.state)),
+        overheld: bool = tenure.details.is_overheld,
+        quarantine: Option<QuarantineJson> = tenure.details.quarantine.map(QuarantineJson::new),
+        outage: Option<Outage> = tenure.details.outage.map(|it| Outage { from_ms: it.from_ms, until_ms: it.until_ms }),
+        ..grantee: GranteeJson = GranteeJson::new(Some(tenure), tenure.taken_by.as_ref()),
+    }
+
+    struct QuarantineJson(quarantine: Quarantine) {
+        cause: &'static str = cause_name(quarantine.cause),
+        since_ms: Option<u64> = quarantine.since_ms,
     }
 }

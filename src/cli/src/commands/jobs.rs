@@ -1,12 +1,24 @@
-//! Reads jobs with their results, their schedules and their missed runs.
+//! `palisade jobs`: reads jobs with their results, their schedules and their missed runs.
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use palisade_client::{CallError, Client, Key, Page, shard_of};
 
-use super::reads::ask;
-use crate::args::How;
+use super::reads::{Kind, ask};
+use crate::args::{Global, How, LsArgs};
+use crate::exit::Failure;
+use crate::output;
 use crate::output::jobs::Job;
+
+#[derive(Args, Debug)]
+pub(crate) struct JobsArgs {
+    /// Also list the jobs that have a schedule but have never run. This is the default.
+    #[arg(long)]
+    pub(crate) expected: bool,
+    #[command(flatten)]
+    pub(crate) list: LsArgs,
+}
 
 /// A page of jobs.
 pub(crate) async fn page(
@@ -43,4 +55,20 @@ pub(crate) async fn find(client: &Client, how: How, key: &str) -> Result<Option<
     // A key is the first of those that begin with it. Other shards need not answer.
     let home = client.shard(shard_of(key, client.shards().await?));
     Ok(page(&home, how, key, None, 1).await?.rows.pop().filter(|job| job.key.as_str() == key))
+}
+
+/// The jobs, each with its newest run.
+pub(crate) async fn jobs(global: &Global, JobsArgs { list: args, .. }: &JobsArgs) -> Result<u8, Failure> {
+    let kind = Kind {
+        headings: output::jobs::HEADINGS,
+        cells: Job::cells,
+        origin: "a job is listed from its first `palisade once` until it is retired",
+        key: |job: &Job| &job.key,
+        json: output::jobs::JobJson::new,
+        text: Job::text,
+    };
+    let read = async |client: &Client, after: Option<&str>, rows| {
+        page(client, args.how, &args.prefix, after, rows).await
+    };
+    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }

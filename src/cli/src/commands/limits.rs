@@ -2,17 +2,39 @@
 
 use std::collections::BTreeMap;
 
+use clap::{Args, Subcommand};
 use palisade_client::{
     Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, Reason, Revision, ShardId,
 };
 use palisade_types::Explain;
 
 use super::usage;
-use crate::args::{Global, LimitsArgs, LimitsVerb};
+use crate::args::{Global, change};
 use crate::connect::{self, shards};
 use crate::exit::Failure;
 use crate::output::row::{Brief, rows};
 use crate::output::{self, remark};
+
+#[derive(Args, Debug)]
+pub(crate) struct LimitsArgs {
+    #[command(subcommand)]
+    pub(crate) verb: Option<LimitsVerb>,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum LimitsVerb {
+    /// Change limits on a running cluster.
+    ///
+    /// Lowering a limit does not remove anything that already exists.
+    Set {
+        /// The name of a limit, as `palisade limits` prints it, and a value such as 1000000, 1M, 4GiB or 10m.
+        #[arg(value_name = "NAME=VALUE", required = true, value_parser = change)]
+        values: Vec<(ClusterLimit, u64)>,
+        /// Change the limits only if they have this revision [default: their current revision].
+        #[arg(long, value_name = "N")]
+        if_revision: Option<u64>,
+    },
+}
 
 pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;

@@ -1,15 +1,71 @@
 //! `palisade lock`: holds a lock while a command runs, and ends the command if the lock is lost.
 
+use std::ffi::OsString;
+
+use clap::Args;
 use palisade_client::{AcquireError, Guard, LostReason, Session};
 use palisade_os::stdio;
 use palisade_types::Explain;
 
-use crate::args::{Global, LockArgs};
+use crate::args::{FenceArgs, Global, KeyArg, SessionArgs, WaitArgs, size};
 use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
 use crate::exec::leftovers::Purpose;
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
 use crate::process;
+
+const PURPOSE: &str = "Purpose (one is required)";
+
+#[derive(Args, Debug)]
+#[command(override_usage = "palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> -- <COMMAND>...
+       palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> --hold")]
+pub(crate) struct LockArgs {
+    /// Name the resource that the lock protects.
+    ///
+    /// The command must send the fencing token in PALISADE_FENCE with every write to this resource.
+    #[arg(long, value_name = "NAME", conflicts_with = "advisory", help_heading = PURPOSE)]
+    pub(crate) resource: Option<String>,
+    /// Take an advisory lock, whose fencing token no resource checks.
+    ///
+    /// Use an advisory lock if two overlapping runs would waste work but cause no damage.
+    #[arg(long, conflicts_with = "fence_at", help_heading = PURPOSE)]
+    pub(crate) advisory: bool,
+    /// Take an exclusive lock, which has one holder at a time. This is the default.
+    #[arg(short = 'x', short_alias = 'e', long, help_heading = "Lock type")]
+    pub(crate) exclusive: bool,
+    /// Take a shared lock, which conflicts only with exclusive locks.
+    #[arg(short = 's', long, conflicts_with = "exclusive", help_heading = "Lock type")]
+    pub(crate) shared: bool,
+    /// Use the key as a pool (semaphore) with N places, and take any free place.
+    ///
+    /// The command receives the number of its place in PALISADE_PLACE. Places are numbered from 0, and each place has
+    /// its own fencing token. N does not change the size of an existing pool. To change the size, use `palisade pool
+    /// resize`.
+    #[arg(long, visible_alias = "pool-size", value_name = "N", value_parser = size)]
+    #[arg(conflicts_with = "shared", help_heading = "Lock type")]
+    pub(crate) of: Option<u16>,
+    /// Keep the key locked if this session expires, until an operator releases the key.
+    ///
+    /// An operator releases the key with `report-dead` or `force-release`.
+    #[arg(long, help_heading = "Lock type")]
+    pub(crate) quarantine: bool,
+    #[command(flatten)]
+    pub(crate) wait: WaitArgs,
+    #[command(flatten)]
+    pub(crate) session: SessionArgs,
+    #[command(flatten)]
+    pub(crate) fence: FenceArgs,
+    /// Hold the lock without running a command, until a signal arrives.
+    ///
+    /// The grant is printed as one line of JSON. The lock is also released when the reader of stdout closes the pipe.
+    #[arg(long)]
+    pub(crate) hold: bool,
+    #[command(flatten)]
+    pub(crate) key: KeyArg,
+    /// The command to run and its arguments. No shell is used.
+    #[arg(last = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}
 
 /// Acquires, runs, releases.
 pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> {

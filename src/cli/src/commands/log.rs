@@ -2,6 +2,9 @@
 
 mod rescue;
 
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::inspect::{NodeView, inspect};
 use palisade_datadir::shards::{lacking, shard_dirs};
@@ -9,10 +12,71 @@ use palisade_types::{Diagnostic, Explain, ShardId, Term};
 use palisade_wal::{HardView, Note, RecoverError, SegmentView, ShardView, SnapshotView};
 use serde::Serialize;
 
-use crate::args::{Global, LogArgs, LogVerb};
+use crate::args::Global;
 use crate::exit::{self, Failure};
 use crate::output::row::{merged, rows};
 use crate::output::{Output, remark};
+
+#[derive(Args, Debug)]
+pub(crate) struct DirArgs {
+    /// The node's data directory.
+    pub(crate) dir: PathBuf,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LogArgs {
+    #[command(subcommand)]
+    pub(crate) verb: LogVerb,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum LogVerb {
+    /// List the node's files, and show what the next start would do with them.
+    ///
+    /// The exit status is 1 if the node would need a repair from the other nodes, and 78 if the node would refuse to
+    /// start.
+    Inspect(DirArgs),
+    /// Read every file and check it for damage.
+    ///
+    /// The exit status is 0 if nothing needs repair. The status is 1 if the next start would repair damage (locally or
+    /// from the other nodes), or if a file that is not currently needed is damaged. The status is 78 if the node would
+    /// refuse to start.
+    Verify(DirArgs),
+    /// Confirm that the directory is not an old copy, so that the other nodes admit it.
+    ///
+    /// Use this command if the other nodes report that this node "cannot prove" its start number. That happens after a
+    /// crash loop under release 0.1.2 or earlier. Also use it if the node's original directory was refused as an old
+    /// copy by mistake. The command does not change the log.
+    ///
+    /// Never vouch for a directory that came from a file backup or a disk snapshot. The cluster could lose writes.
+    Vouch(DirArgs),
+    /// Let a node start again that stopped because a restore has replaced its cluster.
+    ///
+    /// Use this command if the restore was only a drill or a mistake. Stop the restored cluster and its clients first,
+    /// because the node ignores that cluster from then on.
+    ///
+    /// If a resource has seen a fence of the restored cluster, the resource rejects all holders of this cluster. In that
+    /// case, restore this cluster's data instead.
+    Reinstate(DirArgs),
+    /// Give up an unreadable last write, so that the node stops waiting for a lost node.
+    ///
+    /// Use this command only if `palisade status` says that the cluster is waiting for a node, and that node or its
+    /// data is permanently lost. Stop each waiting node, run the command on it, and start it again. Then replace the
+    /// lost node.
+    ///
+    /// If a power cut interrupted the write, nothing is lost. If the disk damaged the write later, the cluster may lose
+    /// acknowledged changes, and may grant the locks and fences in that write a second time.
+    DropTail(DropTailArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DropTailArgs {
+    /// The node's data directory.
+    pub(crate) dir: PathBuf,
+    /// Give up the write. Without this option, the command only shows the write, and exits with status 1.
+    #[arg(long)]
+    pub(crate) force: bool,
+}
 
 /// The lines of `--json` that are only a few plain values.
 #[derive(Serialize)]

@@ -1,8 +1,9 @@
 //! `format` and `serve`: thin fronts of the server.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::Args;
 use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::format::FormatSpec;
 use palisade_datadir::owner;
@@ -11,7 +12,7 @@ use palisade_types::{Diagnostic, Explain, Name, NodeId};
 use palisade_wal::{IDENTITY_FILE, Identity};
 use rustix::fs::Mode;
 
-use crate::args::{FormatArgs, Global, LogFormat, ServeArgs};
+use crate::args::{FormatArgs, Global, LogFormat};
 use crate::connect::advice;
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
@@ -19,6 +20,18 @@ use crate::forming;
 use crate::forming::serve_failure;
 use crate::output::row::{Brief, rows};
 use crate::output::{self, Output, remark};
+
+#[derive(Args, Debug)]
+pub(crate) struct ServeArgs {
+    /// Validate the configuration and credentials without starting the node.
+    ///
+    /// The check changes nothing, so you can run it while the node is running. The exit status is 78 if the node could
+    /// not start with these settings.
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// The node's data directory.
+    pub(crate) dir: PathBuf,
+}
 
 /// Lets root act as the owner of this path. A command calls it before it writes files for a service.
 pub(crate) fn act_for(path: &Path) -> Result<(), Failure> {

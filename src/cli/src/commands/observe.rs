@@ -1,15 +1,25 @@
 //! `observe`: prints who leads an election and what the leader says, one line each, until it is signalled.
 
+use clap::Args;
 use palisade_client::{Client, Cursor, Leader, Listing, ObserveError, Observed, Observer};
 use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
 use super::watch;
-use crate::args::{Global, How, ObserveArgs};
+use crate::args::{Global, How};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::row::rows;
 use crate::output::{self, BytesJson, bytes_text};
+
+#[derive(Args, Debug)]
+pub(crate) struct ObserveArgs {
+    /// The name of the election.
+    pub(crate) name: String,
+    /// Resume after this cursor, without printing the current state first.
+    #[arg(long, value_name = "CURSOR")]
+    pub(crate) from: Option<String>,
+}
 
 /// Observes until signalled.
 pub(crate) async fn run(global: &Global, args: &ObserveArgs) -> Result<u8, Failure> {

@@ -1,9 +1,11 @@
 //! `palisade once`: runs a command unless a success of its slot is on record, and records how it ended.
 
 use std::cell::Cell;
+use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
 
+use clap::Args;
 use palisade_client::{
     AcquireError, CallError, Cause, Client, LostReason, Refusal, Run, RunState, Schedule, Session, SessionId,
     SlotRun, Start, Turn,
@@ -14,7 +16,7 @@ use palisade_types::{Explain, Moment};
 use super::patience::{Patience, REST};
 use super::running::{Running, Updates};
 use super::slot;
-use crate::args::{Global, OnceArgs, WaitArgs};
+use crate::args::{FenceArgs, Global, KeyArg, SessionArgs, WaitArgs, duration};
 use crate::connect;
 use crate::exec::hold::{Got, LastHolder, Wanted, holder_now, in_session, unless_ended};
 use crate::exec::signals::Signals;
@@ -22,6 +24,69 @@ use crate::exit::{self, Failure};
 use crate::output::span;
 use crate::output::stored::run_text;
 use crate::process;
+
+const WAITING: &str = "Waiting (if the job is running on another host)";
+
+#[derive(Args, Debug)]
+#[command(override_usage = "palisade once [OPTIONS] <KEY> --schedule <CRON> -- <COMMAND>...
+       palisade once [OPTIONS] <KEY> --slot <SLOT> -- <COMMAND>...")]
+#[command(group = clap::ArgGroup::new("which").args(["schedule", "slot"]).required(true))]
+#[command(mut_arg("with_stdin", |arg| arg.hide(true)))]
+pub(crate) struct OnceArgs {
+    /// Derive the slot from this cron schedule, such as '0 4 * * *'.
+    ///
+    /// The slot is the scheduled time that has passed last, in this host's time zone. `once` does not wait for the next
+    /// time, so start `once` from cron or a timer. The cluster stores the schedule, and reports missed runs.
+    #[arg(long, value_name = "CRON")]
+    pub(crate) schedule: Option<String>,
+    /// Take a scheduled slot at most this long before it is due [default: 5m].
+    ///
+    /// An earlier start gets the slot that has passed. Raise this if your scheduler starts the job early on purpose.
+    #[arg(long, env = "PALISADE_MAX_EARLY", value_name = "TIME", value_parser = duration)]
+    pub(crate) max_early: Option<Duration>,
+    /// Run once per `hour`, `day` or `week`, or once for a name such as a version.
+    ///
+    /// `hour`, `day` and `week` mean the current period, according to this host's clock and time zone. The command
+    /// receives the slot in PALISADE_SLOT.
+    #[arg(long, value_name = "SLOT")]
+    pub(crate) slot: Option<String>,
+    /// Allow at most N attempts per slot, counted across all hosts.
+    ///
+    /// To retry a slot that has used all its attempts, give a higher number.
+    #[arg(long, visible_alias = "attempts", value_name = "N", default_value_t = 2)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) tries: u16,
+    /// Wait at least this long after an attempt ends before starting the next attempt.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) retry_after: Option<Duration>,
+    /// Stop the command after this time. The attempt then fails with status 124.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) max_time: Option<Duration>,
+    /// Report on stderr whether the slot runs here, runs on another host, or is already done.
+    #[arg(short = 'v', long)]
+    pub(crate) verbose: bool,
+    /// Fail immediately. This host then does not take over if the other run fails.
+    #[arg(short = 'n', long, visible_alias = "nonblock", conflicts_with = "wait", help_heading = WAITING)]
+    pub(crate) no_wait: bool,
+    /// Wait at most this long. Unless you give --timeout, this also limits the wait for an unavailable cluster.
+    #[arg(short = 'w', long, value_name = "TIME", default_value = "1h", value_parser = duration, help_heading = WAITING)]
+    pub(crate) wait: Duration,
+    /// Print no message if the job is still running elsewhere, or if a late start finds its slot done. Other errors are still printed.
+    #[arg(short = 'q', long, help_heading = WAITING)]
+    pub(crate) quiet: bool,
+    /// Exit with this status if the job is still running elsewhere.
+    #[arg(short = 'E', long = "conflict-exit-code", value_name = "CODE", default_value_t = 1, help_heading = WAITING)]
+    pub(crate) conflict_code: u8,
+    #[command(flatten)]
+    pub(crate) session: SessionArgs,
+    #[command(flatten)]
+    pub(crate) fence: FenceArgs,
+    #[command(flatten)]
+    pub(crate) key: KeyArg,
+    /// The command to run and its arguments. No shell is used.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}
 
 /// One call of the command.
 struct Call<'a> {

@@ -1,13 +1,15 @@
 //! `palisade put`: an ephemeral key that is there while this process, or a command, runs.
 
+use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
+use clap::Args;
 use palisade_client::{Client, LostReason, Renewals, Session};
 use palisade_types::Explain;
 use palisade_types::limits::VALUE_BYTES_MAX;
 
-use crate::args::{Global, PutArgs, variables};
+use crate::args::{Global, KeyArg, SessionArgs, variables};
 use crate::connect;
 use crate::exec::hold::{Held, farewell, hold, unless_ended, with_cause};
 use crate::exec::launch::Launch;
@@ -16,6 +18,31 @@ use crate::exec::run::run_command;
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
 use crate::output::row::{self, Brief};
+
+#[derive(Args, Debug)]
+#[command(override_usage = "palisade put [OPTIONS] <KEY> <VALUE> [-- <COMMAND>...]")]
+pub(crate) struct PutArgs {
+    #[command(flatten)]
+    pub(crate) session: SessionArgs,
+    #[command(flatten)]
+    pub(crate) key: KeyArg,
+    /// The value (at most 16 KiB).
+    #[arg(required_unless_present = "value_given")]
+    value: Option<OsString>,
+    /// Give the value as an option. Write --value=VALUE if the value can begin with a dash.
+    #[arg(long = "value", value_name = "VALUE", conflicts_with = "value")]
+    value_given: Option<OsString>,
+    /// The command to run and its arguments. Without a command, the key exists until `put` receives a signal.
+    #[arg(last = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}
+
+impl PutArgs {
+    /// The value.
+    pub(crate) fn value(&self) -> &OsStr {
+        self.value_given.as_deref().or(self.value.as_deref()).unwrap_or_default()
+    }
+}
 
 /// A key that was put, with the session it lives with.
 struct Present {

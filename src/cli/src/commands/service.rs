@@ -1,17 +1,64 @@
 //! The verbs that take something out of service and return it: `pool drain`, `pool undrain`, `job pause` and `job resume`.
 
+use clap::{Args, Subcommand};
 use palisade_client::{CallError, HolderInfo, Refusal, Revision, Standing};
 use palisade_types::Explain;
 use palisade_types::pool::{PLACE_MARK, place_of};
 use serde::Serialize;
 
+use super::expect::ExpectArgs;
 use super::operator::operator_of;
-use crate::args::{By, Global, JobArgs, JobVerb, PlaceArgs, Why};
+use crate::args::{By, Global, Why};
 use crate::connect::{self, advice};
 use crate::exec::hold::holder_now;
 use crate::exit::{self, Failure};
 use crate::output::row::{Brief, merged, rows};
 use crate::output::{self, HolderJson, holder_text};
+
+#[derive(Args, Debug)]
+pub(crate) struct PlaceArgs {
+    /// The key of the pool, or the key of one place, such as 'gpus#0'.
+    pub(crate) key: String,
+    /// The number of the place, starting at 0.
+    pub(crate) place: Option<u16>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct JobArgs {
+    #[command(subcommand)]
+    pub(crate) verb: JobVerb,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum JobVerb {
+    /// Prevent new runs of a job.
+    ///
+    /// A run that has already started continues. Until you run `job resume`, `once` prints the reason and exits with 75
+    /// instead of running the job.
+    Pause {
+        /// The key of the job.
+        key: String,
+        /// Record this reason. `once`, `jobs` and the audit log show it.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+        #[command(flatten)]
+        by: By,
+    },
+    /// Allow a paused job to run again.
+    ///
+    /// This command does not start a run. To catch up on a missed slot, pass the slot's name to `once --slot`.
+    Resume {
+        /// The key of the job.
+        key: String,
+        #[command(flatten)]
+        why: Why,
+    },
+    /// Declare when a job must run, so that a missed run is reported.
+    ///
+    /// `once --schedule` stores its schedule automatically. Use this command for a job that has `--slot` or has never run,
+    /// or to set a grace. The next run with --schedule replaces everything except the grace.
+    Expect(ExpectArgs),
+}
 
 pub(crate) async fn drain(global: &Global, args: &PlaceArgs, reason: &str, by: &By) -> Result<u8, Failure> {
     let ((pool, place), client) = (pool_and_place(args)?, connect::client(global)?);

@@ -8,6 +8,7 @@ mod table;
 
 use std::time::Duration;
 
+use clap::Args;
 use palisade_client::{CallError, Client, HealthStatus, Overview, Reason, ShardId, Trouble};
 use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::time::Span;
@@ -16,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use super::each_shard::named;
 use super::{usage, why};
-use crate::args::{Global, ShardsArg, StatusArgs};
+use crate::args::{Global, ShardsArg};
 use crate::connect::endpoint_status::{self, Survey, Surveyor};
 use crate::connect::shards::{self, grouped, told};
 use crate::connect::{self, outage};
@@ -37,6 +38,18 @@ const NEIGHBOUR_TIME: Duration = Duration::from_millis(500);
 /// The question to a shard's leader, which runs beside the survey.
 type LeaderAsked = JoinHandle<Verdict>;
 type Verdict = Result<Option<Trouble>, CallError>;
+
+#[derive(Args, Debug, Clone)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    pub(crate) shards: ShardsArg,
+    /// Only check whether this node can be restarted now.
+    ///
+    /// Give the node's ID, or its address or host name as in `palisade member list`. The exit status is 0 if a restart
+    /// is safe, 1 if it is not safe, and 69 if that is unknown.
+    #[arg(long, value_name = "NODE", conflicts_with = "shard")]
+    pub(crate) may_restart: Option<String>,
+}
 
 /// Asks every endpoint for itself, and meanwhile each leader for its shard. Ends with 69 when there is a shard in which this
 /// client could take no lock.

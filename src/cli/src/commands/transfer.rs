@@ -7,11 +7,29 @@ use palisade_types::{Explain, ShardId};
 
 use super::each_shard::Chosen;
 use super::operator::operator_of;
-use crate::args::{Global, TransferArgs};
+use crate::args::{Global, ShardsArg, Why};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::row::Brief;
+use clap::Args;
 use spread::Seat;
+
+#[derive(Args, Debug)]
+pub(crate) struct TransferArgs {
+    /// Transfer leadership to the node with this ID [default: any node that can lead].
+    #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) to: Option<u32>,
+    /// Distribute the shard leaders evenly across the voters, using as few transfers as possible.
+    #[arg(long, visible_alias = "rebalance", conflicts_with = "to")]
+    pub(crate) spread: bool,
+    /// Continue even if the problems in `palisade status` show that this could interrupt the service.
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) shards: ShardsArg,
+    #[command(flatten)]
+    pub(crate) why: Why,
+}
 
 /// Hands leadership over and says who leads then.
 pub(crate) async fn run(global: &Global, args: &TransferArgs) -> Result<u8, Failure> {

@@ -16,14 +16,42 @@ use clap::parser::ValueSource;
 use clap::{FromArgMatches, Parser, Subcommand};
 use palisade_types::address;
 
+use super::access::AccessArgs;
+use super::acts::ActsArgs;
+use super::audit::AuditArgs;
+use super::backup::BackupArgs;
+use super::check::CheckArgs;
+use super::doctor::DoctorArgs;
+use super::elect::ElectArgs;
+use super::evict::EvictArgs;
+use super::force_release::ForceReleaseArgs;
+use super::generate::{CompletionsArgs, ManPagesArgs};
+use super::get::GetArgs;
+use super::history::HistoryArgs;
+use super::jobs::JobsArgs;
+use super::limits::LimitsArgs;
+use super::lock::LockArgs;
+use super::locks::LocksArgs;
+use super::log::LogArgs;
+use super::node::ServeArgs;
+use super::note::NoteArgs;
+use super::observe::ObserveArgs;
+use super::once::OnceArgs;
+use super::pool::PoolArgs;
+use super::put::PutArgs;
+use super::report_dead::ReportDeadArgs;
+use super::resources::ResourcesArgs;
 use super::restore::RestoreArgs;
-use crate::args::{
-    AccessArgs, ActsArgs, AuditArgs, BackupArgs, CheckArgs, CompletionsArgs, DeleteArgs, DescribeArgs,
-    DevArgs, DoctorArgs, ElectArgs, EvictArgs, ForceReleaseArgs, FormatArgs, GetArgs, Global, HistoryArgs,
-    JobArgs, JobsArgs, LimitsArgs, LockArgs, LocksArgs, LogArgs, LsArgs, ManPagesArgs, NoteArgs, ObserveArgs,
-    OnceArgs, PoolArgs, PutArgs, ReportDeadArgs, ResourcesArgs, RetireArgs, ServeArgs, SessionsArgs, SetArgs,
-    StatusArgs, TransferArgs, UsageArgs, WatchArgs,
-};
+use super::retire::RetireArgs;
+use super::service::JobArgs;
+use super::sessions::SessionsArgs;
+use super::status::StatusArgs;
+use super::transfer::TransferArgs;
+use super::usage::UsageArgs;
+use super::watch::WatchArgs;
+use super::write::{DeleteArgs, SetArgs};
+use crate::args::{DescribeArgs, FormatArgs, Global, LsArgs};
+use crate::dev::DevArgs;
 
 pub(crate) use help::{tree, visible};
 pub(crate) use usage_errors::explained;

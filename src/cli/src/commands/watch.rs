@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 
+use clap::Args;
 use palisade_client::{
     CallError, Client, Cursor, Event, Happened, Listing, NoteEvent, NoteItem, Refusal, Selector, SessionId,
     TransitionKind, Watch, WatchError, WatchItem, Watched,
@@ -11,13 +12,35 @@ use palisade_os::stdio;
 use palisade_types::Explain;
 use serde::Serialize;
 
-use crate::args::{Global, WatchArgs};
+use crate::args::Global;
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::names::{self, ActorJson};
 use crate::output::row::{merged, rows};
 use crate::output::stored::KeyNoteJson;
 use crate::output::{BytesJson, Output, action_behind, bytes_text, cause_name};
+
+#[derive(Args, Debug)]
+pub(crate) struct WatchArgs {
+    /// The key prefix [default: all keys].
+    #[arg(default_value = "", hide_default_value = true)]
+    pub(crate) prefix: String,
+    /// Treat PREFIX as an exact key, and watch only that key.
+    #[arg(long, conflicts_with = "sessions")]
+    pub(crate) key: bool,
+    /// Watch sessions instead of keys.
+    #[arg(long, conflicts_with = "prefix")]
+    pub(crate) sessions: bool,
+    /// Resume after this cursor, without printing the current state first.
+    #[arg(long, value_name = "CURSOR", conflicts_with = "now")]
+    pub(crate) from: Option<String>,
+    /// Print only changes, without printing the current state first.
+    #[arg(long, visible_alias = "watch-only")]
+    pub(crate) now: bool,
+    /// Print the current cursor periodically, even if nothing changes.
+    #[arg(long)]
+    pub(crate) progress: bool,
+}
 
 /// Watches until signalled.
 pub(crate) async fn run(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {

@@ -1,45 +1,15 @@
 //! A row of `palisade history`.
 
-use palisade_client::{Cause, Mode, Quarantine, RunState, Tenure, TenureRun, TransitionKind};
+use palisade_client::{Cause, Mode, RunState, Tenure, TenureRun, TransitionKind};
 use palisade_os::clock;
-use palisade_proxy::Outage;
 
-use super::names::{self, GranteeJson};
-use super::row::rows;
-use super::stored::SlotJson;
+use super::names;
 use super::time::TimeOfDay;
-use super::{cause_name, cause_of, span, transition_name, word};
+use super::{span, word};
 use crate::exit;
 
 pub(crate) fn time(ms: u64) -> TimeOfDay {
     TimeOfDay::of_seconds(ms / 1_000)
-}
-
-rows! {
-    pub(crate) struct TenureJson(tenure: &Tenure) {
-        key: String = tenure.key.to_string(),
-        session: String = tenure.session.to_string(),
-        epoch: u64 = tenure.epoch.0,
-        mode: String = tenure.mode.to_string(),
-        since: String = time(tenure.from_ms).utc(),
-        since_ms: u64 = tenure.from_ms,
-        until: Option<String> = tenure.end.map(|end| time(end.at_ms).utc()),
-        until_ms: Option<u64> = tenure.end.map(|end| end.at_ms),
-        held_ms: Option<u64> = tenure.held_until_ms().map(|until| until - tenure.from_ms),
-        ended: Option<&'static str> = tenure.end.map(|end| transition_name(end.how)),
-        cause: Option<&'static str> = tenure.end.and_then(|end| cause_of(end.how)).map(cause_name),
-        election: bool = tenure.details.is_election,
-        run: Option<SlotJson> = tenure.details.run.as_ref().map(|run| SlotJson::new(&run.slot, run.state)),
-        overheld: bool = tenure.details.is_overheld,
-        quarantine: Option<QuarantineJson> = tenure.details.quarantine.map(QuarantineJson::new),
-        outage: Option<Outage> = tenure.details.outage.map(|it| Outage { from_ms: it.from_ms, until_ms: it.until_ms }),
-        ..grantee: GranteeJson = GranteeJson::new(Some(tenure), tenure.taken_by.as_ref()),
-    }
-
-    struct QuarantineJson(quarantine: Quarantine) {
-        cause: &'static str = cause_name(quarantine.cause),
-        since_ms: Option<u64> = quarantine.since_ms,
-    }
 }
 
 /// Only the operator's reason is free text, and it ends the line.

@@ -12,13 +12,18 @@ mod token;
 mod token_change;
 mod token_files;
 
+use std::path::PathBuf;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
 use palisade_client::{AccessReport, Caller, Client, Document, Need, Revision, Rule, Verb};
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::shards::all_shards;
 use palisade_types::{Explain, Name};
 
 pub(crate) use self::base::in_force;
-use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
+use self::token::TokenVerb;
+use crate::args::Global;
 use crate::connect;
 use crate::connect::advice;
 use crate::connect::shards::{self, Access};
@@ -26,6 +31,69 @@ use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
 use crate::output::row::{Brief, rows};
 use crate::output::{conclude, print, remark, word};
+
+#[derive(Args, Debug)]
+pub(crate) struct AccessArgs {
+    #[command(subcommand)]
+    pub(crate) verb: AccessVerb,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum AccessVerb {
+    /// Print the access policy, in the format that `apply` reads.
+    Show,
+    /// Validate a policy file. You do not need a running cluster.
+    Check {
+        /// The policy file in TOML, or `-` for stdin.
+        file: PathBuf,
+    },
+    /// Replace the access policy.
+    ///
+    /// The cluster then rejects every request that the new policy does not allow. The command prints the added and
+    /// removed rules and limits to stderr, and warns of each live name that loses permissions. It refuses a file that
+    /// could undo a change that you have not seen.
+    Apply {
+        /// The policy file in TOML, or `-` for stdin.
+        file: PathBuf,
+        /// Replace the policy only if it has this revision, whoever changed it last.
+        ///
+        /// Use 0 to require that the cluster has no policy yet.
+        #[arg(long, value_name = "N")]
+        if_revision: Option<u64>,
+        /// Show what would change, and apply nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Show whether a client has a permission, and which rule decides.
+    ///
+    /// The command also prints the quotas of the client and of the key to stderr.
+    Test(AccessTestArgs),
+    /// Print the names that this client is authenticated as.
+    Whoami,
+    /// Add, rotate, revoke or list the tokens that are stored in the access policy.
+    #[command(subcommand)]
+    Token(TokenVerb),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AccessTestArgs {
+    /// Test the client with this name, such as cn:reports. Repeat the option if the client has several names.
+    #[arg(long = "as", value_name = "NAME", required = true)]
+    pub(crate) who: Vec<String>,
+    /// The permission to test.
+    #[arg(value_name = "PERMISSION", value_parser = verbs())]
+    pub(crate) verb: Verb,
+    /// The key [default: all keys].
+    pub(crate) key: Option<String>,
+    /// Test this policy file, without a cluster [default: the cluster's current policy].
+    #[arg(long, value_name = "FILE")]
+    pub(crate) file: Option<PathBuf>,
+}
+
+fn verbs() -> impl TypedValueParser<Value = Verb> {
+    let words = PossibleValuesParser::new(Verb::ALL.iter().map(|verb| verb.word()));
+    words.try_map(|word| Verb::parse(&word).ok_or("unknown permission"))
+}
 
 pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure> {
     match args.verb {

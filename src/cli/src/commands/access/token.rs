@@ -1,7 +1,9 @@
 //! `palisade access token`: changes and lists the tokens that are stored in the access policy.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use clap::{Args, Subcommand};
 use palisade_client::{Caller, Client, Need, StoredToken, Verb};
 use palisade_tls::issue::{IssueError, create_policy_token};
 use palisade_tls::{Files, token_name};
@@ -11,12 +13,44 @@ use palisade_types::{Diagnostic, Explain, Name};
 
 use super::token_change::{Change, Edit, Policy, Revokes, Unfinished, change};
 use super::token_files::TokenFiles;
-use crate::args::{Global, NewTokenArgs, TokenVerb};
+use crate::args::Global;
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::row::rows;
 use crate::output::{conclude, print, remark, say_if_none, word};
 use crate::process::shell::quoted;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum TokenVerb {
+    /// Create a token that all nodes accept.
+    ///
+    /// The name's other tokens stay valid. To rotate without a gap, add a token, give it to the clients, and run
+    /// `revoke --old`.
+    Add(NewTokenArgs),
+    /// Create a token, and immediately revoke the name's other tokens.
+    Rotate(NewTokenArgs),
+    /// Revoke the tokens of a name, also those in token files, and close their connections.
+    Revoke {
+        /// The client's name, with or without `token:`.
+        name: String,
+        /// Keep the name's newest token.
+        #[arg(long)]
+        old: bool,
+    },
+    /// List the names that have tokens, in the policy or in a node's token file.
+    List,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct NewTokenArgs {
+    /// The client's name, which becomes token:NAME.
+    pub(crate) name: String,
+    /// The file to write the token to. The file is never overwritten.
+    pub(crate) file: PathBuf,
+    /// Store the token that FILE already contains, instead of creating one.
+    #[arg(long)]
+    pub(crate) existing: bool,
+}
 
 pub(super) async fn run(global: &Global, verb: TokenVerb) -> Result<u8, Failure> {
     match verb {

@@ -5,9 +5,15 @@ use std::ffi::OsString;
 
 use clap::{Args, Command};
 
-use crate::args::{
-    CheckArgs, DeleteArgs, ElectArgs, GetArgs, Global, LockArgs, NoteArgs, OnceArgs, PutArgs, SetArgs,
-};
+use crate::args::Global;
+use crate::commands::check::CheckArgs;
+use crate::commands::elect::ElectArgs;
+use crate::commands::get::GetArgs;
+use crate::commands::lock::LockArgs;
+use crate::commands::note::NoteArgs;
+use crate::commands::once::OnceArgs;
+use crate::commands::put::PutArgs;
+use crate::commands::write::{DeleteArgs, SetArgs};
 
 type AddArguments = fn(Command) -> Command;
 

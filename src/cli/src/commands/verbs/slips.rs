@@ -7,7 +7,8 @@ use palisade_datadir::{config, directory, spelling};
 use palisade_types::{Diagnostic, Explain};
 
 use super::Verb;
-use crate::args::{PoolArgs, PoolVerb, variable};
+use crate::args::variable;
+use crate::commands::pool::{PoolArgs, PoolVerb};
 use crate::output::{last_argument, word};
 
 const PREFIX: &str = "PALISADE_";

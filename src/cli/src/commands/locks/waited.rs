@@ -6,8 +6,9 @@ use palisade_client::{Client, FoundLock, LockRow, Page};
 use palisade_types::Explain;
 use palisade_types::limits::PAGE_ROWS_MAX;
 
-use super::{Listing, ask};
-use crate::args::{Global, LocksArgs};
+use super::LocksArgs;
+use crate::args::Global;
+use crate::commands::reads::{Listing, ask};
 use crate::commands::stored::roles_among;
 use crate::exit::Failure;
 use crate::output::row::{Brief, merged};

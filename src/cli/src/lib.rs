@@ -1,4 +1,4 @@
-//! The command line (docs/reference/cli.md): `args` reads the arguments, `commands` has a module for each verb, and `exec`
+//! The command line (docs/reference/cli.md): `commands` reads the arguments and has a module for each verb, and `exec`
 //! runs a user's command for no longer than its lock is held.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
@@ -14,6 +14,7 @@ mod exec;
 mod exit;
 mod forming;
 mod output;
+mod process;
 mod sys;
 
 use std::error::Error;
@@ -24,10 +25,11 @@ use clap::error::ErrorKind;
 use palisade_os::stdio;
 use palisade_types::{Diagnostic, Explain};
 
-use args::{Cli, Verb};
+use commands::verbs::{self, Cli, Verb};
 use commands::{
-    access, audit, backup, certs, check, doctor, elect, gate, generate, limits, lock, log, member, node,
-    note, observe, once, operator, pool, proxy, put, reads, status, watch, write,
+    access, acts, audit, backup, certs, check, describe, doctor, elect, evict, force_release, gate, generate,
+    get, jobs, limits, lock, locks, log, ls, member, node, note, observe, once, pool, proxy, put,
+    report_dead, resources, retire, sessions, status, watch, write,
 };
 use connect::{credentials, outage};
 use exec::{interrupt, supervisor};
@@ -39,14 +41,14 @@ pub fn main(version: &'static str) -> ExitCode {
     if let Some(code) = supervisor::run(std::env::args_os().skip(1)) {
         return ExitCode::from(code);
     }
-    let code = match args::read() {
+    let code = match verbs::read() {
         Ok(cli) => run(cli).unwrap_or_else(|failure| {
             if failure.has_message() {
                 stdio::say(failure.context("palisade"));
             }
             failure.code
         }),
-        Err(e) => explain(&args::explained(e, std::env::args_os()), std::env::args_os()),
+        Err(e) => explain(&verbs::explained(e, std::env::args_os()), std::env::args_os()),
     };
     stdio::flush();
     interrupt::pass_on(code);
@@ -127,28 +129,28 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Put(args) => put::run(&global, args).await,
                     Verb::Set(args) => write::set(&global, args).await,
                     Verb::Delete(args) => write::delete(&global, args).await,
-                    Verb::Get(args) => reads::get(&global, &args).await,
-                    Verb::Ls(args) => reads::ls(&global, &args).await,
+                    Verb::Get(args) => get::get(&global, &args).await,
+                    Verb::Ls(args) => ls::ls(&global, &args).await,
                     Verb::Why(args) => commands::why::run(&global, &args).await,
-                    Verb::Describe(args) => reads::describe(&global, &args).await,
+                    Verb::Describe(args) => describe::describe(&global, &args).await,
                     Verb::History(args) => commands::history::run(&global, &args).await,
-                    Verb::Locks(args) => reads::locks(&global, &args).await,
-                    Verb::Jobs(args) => reads::jobs(&global, &args).await,
+                    Verb::Locks(args) => locks::locks(&global, &args).await,
+                    Verb::Jobs(args) => jobs::jobs(&global, &args).await,
                     Verb::Job(args) => commands::service::job(&global, &args).await,
                     Verb::Pool(args) => pool::run(&global, &args).await,
-                    Verb::Sessions(args) => reads::sessions(&global, &args).await,
+                    Verb::Sessions(args) => sessions::sessions(&global, &args).await,
                     Verb::Usage(args) => commands::usage::run(&global, &args).await,
-                    Verb::Resources(args) => reads::resources(&global, &args).await,
+                    Verb::Resources(args) => resources::resources(&global, &args).await,
                     Verb::Watch(args) => output::while_read(watch::run(&global, &args)).await,
                     Verb::Observe(args) => output::while_read(observe::run(&global, &args)).await,
                     Verb::Status(args) => status::run(&global, &args).await,
-                    Verb::ReportDead(args) => operator::report_dead(&global, &args).await,
-                    Verb::Evict(args) => operator::evict(&global, &args).await,
-                    Verb::ForceRelease(args) => operator::force_release(&global, &args).await,
-                    Verb::Retire(args) => operator::retire(&global, &args).await,
+                    Verb::ReportDead(args) => report_dead::report_dead(&global, &args).await,
+                    Verb::Evict(args) => evict::evict(&global, &args).await,
+                    Verb::ForceRelease(args) => force_release::force_release(&global, &args).await,
+                    Verb::Retire(args) => retire::retire(&global, &args).await,
                     Verb::Transfer(args) => commands::transfer::run(&global, &args).await,
                     Verb::Member(args) => member::run(&global, args).await,
-                    Verb::Acts(args) => operator::acts(&global, &args).await,
+                    Verb::Acts(args) => acts::acts(&global, &args).await,
                     Verb::Access(args) => access::run(&global, args).await,
                     Verb::Limits(args) => limits::run(&global, args).await,
                     Verb::Audit(args) => output::while_read(audit::run(&global, &args)).await,

@@ -6,7 +6,9 @@ use clap::Command;
 use palisade_datadir::{config, directory, spelling};
 use palisade_types::{Diagnostic, Explain};
 
-use super::{PoolArgs, PoolVerb, Verb, variable};
+use super::Verb;
+use crate::args::variable;
+use crate::commands::pool::{PoolArgs, PoolVerb};
 use crate::output::{last_argument, word};
 
 const PREFIX: &str = "PALISADE_";

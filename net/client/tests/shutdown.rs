@@ -104,6 +104,8 @@ async fn nothing_is_renewed_after_the_time_limit_and_nothing_released_while_the_
     let session = client.session().ttl(Duration::from_secs(2)).open().await.unwrap();
     let guard = session.advisory("k").acquire().await.unwrap();
     server.sees(|r| matches!(r, Request::Renew { .. })).await;
+    // An answer that arrived after the limit would extend the session beyond the guard's grace.
+    so_far(&mut server, &client).await;
     session.shut_down(Duration::ZERO).await.unwrap_err();
     // What was on its way before.
     so_far(&mut server, &client).await;

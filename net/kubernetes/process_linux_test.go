@@ -150,9 +150,9 @@ func socket(t testing.TB, cluster *palisadetest.Cluster) string {
 func TestACandidateSucceedsAKilledTiedLeader(t *testing.T) {
 	cluster := start(t)
 	url := socket(t, cluster)
-	a := spawnCandidate(t, "a", url, "1h", "30m", "100ms")
+	a := spawnCandidate(t, "a", url, "5m", "4m", "100ms")
 	a.says(t, "leads")
-	b := spawnCandidate(t, "b", url, "1h", "30m", "100ms")
+	b := spawnCandidate(t, "b", url, "5m", "4m", "100ms")
 	b.says(t, "follows a")
 	check(t, a.Process.Kill())
 	b.says(t, "leads")
@@ -165,7 +165,7 @@ func TestAPausedLeaderWakesWithAnEndedContextAndCannotWrite(t *testing.T) {
 	a.says(t, "leads")
 	a.writes(t, "ended: false write: <nil> by fence: <nil>")
 	check(t, a.Process.Signal(syscall.SIGSTOP))
-	b := spawnCandidate(t, "b", cluster.URL, "1h", "30m", "100ms")
+	b := spawnCandidate(t, "b", cluster.URL, "5m", "4m", "100ms")
 	b.says(t, "leads")
 	b.writes(t, "ended: false write: <nil> by fence: <nil>")
 
@@ -184,7 +184,7 @@ func TestADeadOrPausedStandbyDoesNotDelayTheNextLeader(t *testing.T) {
 	check(t, err)
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
 		// With this RetryPeriod, the standby has no request in flight at the signal.
-		standby := spawnCandidate(t, signal.String(), cluster.URL, "1h", "30m", "15m")
+		standby := spawnCandidate(t, signal.String(), cluster.URL, "5m", "4m", "2m")
 		standby.says(t, "follows first")
 		check(t, standby.Process.Signal(signal))
 	}

@@ -1,20 +1,12 @@
-//! The question who had a key, and its answer.
+//! A page of the history of a key.
 
-use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryQuery};
+use palisade_types::history::{GapCause, HistoryGap, HistoryPage};
 use palisade_types::layout::Field;
 use palisade_types::{DecodeError, Reader, Writer};
 
 use crate::parts::take;
 
-pub fn put_history_query(w: &mut Writer<'_>, query: &HistoryQuery) {
-    query.put(w);
-}
-
-pub fn history_query(r: &mut Reader<'_>) -> Result<HistoryQuery, DecodeError> {
-    take(r)
-}
-
-pub fn put_history_page(w: &mut Writer<'_>, page: &HistoryPage) {
+pub(crate) fn put_history_page(w: &mut Writer<'_>, page: &HistoryPage) {
     w.u64(page.cluster.0);
     w.u32(page.node.0);
     w.u32(page.tenures.len() as u32);
@@ -29,7 +21,7 @@ pub fn put_history_page(w: &mut Writer<'_>, page: &HistoryPage) {
     w.u32(page.unlisted);
 }
 
-pub fn history_page(r: &mut Reader<'_>) -> Result<HistoryPage, DecodeError> {
+pub(crate) fn history_page(r: &mut Reader<'_>) -> Result<HistoryPage, DecodeError> {
     Ok(HistoryPage {
         cluster: take(r)?,
         node: take(r)?,

@@ -32,7 +32,6 @@ pub use hello::{
     ClientHello, Errand, HelloRefused, LogPosition, MAGIC, Member, PeerExtras, PeerHello, ProtocolError,
     RefusedReason, ServerHello, VERSION, VERSION_MAX, VERSION_MIN, VERSION_OF_RELAY, negotiate,
 };
-pub use history::{history_page, history_query, put_history_page, put_history_query};
 pub use host::FILE_TOKENS_MAX;
 pub use kind::{Group, Kind};
 pub use properties::{Keys, Log, Permission, Shards};

@@ -57,7 +57,6 @@ impl Work {
 /// What the core and both threads use.
 struct Shared {
     settings: Settings,
-    node: NodeId,
     inbox: Arc<Inbox>,
     metrics: Arc<Metrics>,
     waiting_bytes: AtomicUsize,
@@ -91,7 +90,8 @@ impl Shared {
     }
 }
 
-/// The core's end. The threads end when this is dropped. If the history is off, they only pass searches on to the peers.
+/// The core's end. The threads end when this is dropped. If the history is off, they only tell peers that there is
+/// nothing to copy.
 pub(crate) struct Keeper {
     work: Sender<Work>,
     shared: Arc<Shared>,
@@ -100,12 +100,11 @@ pub(crate) struct Keeper {
 impl Keeper {
     /// # Errors
     /// When a thread cannot be started.
-    pub(crate) fn start(view: &CoreView, settings: Settings, seed: u64) -> io::Result<Keeper> {
+    pub(crate) fn start(view: &CoreView, settings: Settings) -> io::Result<Keeper> {
         let ((work, to_write), (reads, to_read)) = (channel(), channel());
         view.metrics.history_copying.set(settings.is_on().into());
         let shared = Arc::new(Shared {
             settings,
-            node: view.node.unwrap_or_default(),
             inbox: Arc::clone(&view.inbox),
             metrics: Arc::clone(&view.metrics),
             waiting_bytes: 0.into(),
@@ -118,7 +117,7 @@ impl Keeper {
         let thread = |job| std::thread::Builder::new().name(view.thread_name(job));
         let (writing, reading) = (Arc::clone(&shared), Arc::clone(&shared));
         thread("history").spawn(move || writer::run(&writing, &to_write, reads))?;
-        thread("history-read").spawn(move || reader::run(&reading, &to_read, seed))?;
+        thread("history-read").spawn(move || reader::run(&reading, to_read))?;
         Ok(Keeper { work, shared })
     }
 

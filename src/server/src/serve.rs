@@ -219,7 +219,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     let redial = Redial::start(view.clone())
         .map_err(|error| ServeError::Host { what: "cannot start the thread that probes the links", error })?;
     let history = start_history(&dir, all, &disk, view)?;
-    (shard.keeps_history, shard.searches_history) = (all.history.is_on(), true);
+    shard.keeps_history = all.history.is_on();
     let secure = secure(config, view)?;
     let sockets = open_sockets(listener, config, room, &disk, view).map_err(CoreError::Io)?.secured(secure);
     let socket_cores =
@@ -371,8 +371,8 @@ fn start_history(
     view: &CoreView,
 ) -> Result<Keeper, ServeError> {
     let settings = history::Settings::new(dir.to_owned(), view.shard, config, disk.traffic());
-    let keeper = Keeper::start(view, settings, random_u64()?);
-    keeper.map_err(|error| ServeError::Host { what: "cannot start the history thread", error })
+    Keeper::start(view, settings)
+        .map_err(|error| ServeError::Host { what: "cannot start the history thread", error })
 }
 
 fn start_scrub(

@@ -90,8 +90,6 @@ pub struct ShardConfig {
     pub watch: WatchConfig,
     /// The driver keeps a [history](crate::history) of the grants that end. Default false.
     pub keeps_history: bool,
-    /// The driver runs searches of the history, if only by asking other nodes. Default false.
-    pub searches_history: bool,
     /// How the cluster began. Without it its members can be neither told nor changed.
     pub founding: Option<Founding>,
     /// Clients prove their names here. Only then does a node that joins keep its status from them. Default false.
@@ -161,7 +159,6 @@ impl ShardConfig {
             compare_every: 4_096,
             watch: WatchConfig::default(),
             keeps_history: false,
-            searches_history: false,
             founding: None,
             authenticates: false,
             harm_at: None,

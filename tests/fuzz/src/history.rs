@@ -78,16 +78,12 @@ fn rows_survive(rows: &[u8]) -> bool {
     count > 0
 }
 
-fn question() -> Question {
+fn search(piece: &Piece) {
     let query =
         HistoryQuery { key: name("gpus"), since_ms: 0, until_ms: 9, below: HistoryPosition::START, rows: 5 };
-    Question { query, end: Revision(12), end_ms: 12 }
-}
-
-fn answer(question: &Question, piece: &Piece) -> HistoryPage {
+    let question = Question { query, end: Revision(12), end_ms: 12 };
     let ((header, file), mut page) = (file_of(piece), HistoryPage::empty(ClusterIdentity(7), NodeId(1)));
-    question.answer(&mut page, Some(&[header]), &mut |_| Some(file.clone()));
-    page
+    question.answer(&mut page, &[header], &mut |_| Some(file.clone()));
 }
 
 fn give(lacks: &[Lack], piece: &Piece) {
@@ -100,8 +96,6 @@ fn give(lacks: &[Lack], piece: &Piece) {
 
 pub(crate) fn messages() -> Vec<Vec<u8>> {
     let all = [
-        Message::Ask(1, question()),
-        Message::Page(1, answer(&question(), &piece_of(&rows()))),
         Message::Lacks { since_ms: 0, lacks: vec![LACK] },
         Message::Piece(Box::new(piece_of(&rows()))),
         Message::Nothing { upto: Revision(9) },
@@ -115,11 +109,9 @@ pub(crate) fn message(input: &[u8]) -> bool {
     let (Some(message), own) = (decode(input), piece_of(&rows())) else { return false };
     assert_eq!(decode(&message.encode(ShardId(0))).as_ref(), Some(&message));
     match message {
-        Message::Ask(_, question) => drop(answer(&question, &own)),
-        Message::Page(_, page) => answer(&question(), &own).merge(page, 5),
         Message::Lacks { lacks, .. } => give(&lacks, &own),
         Message::Piece(piece) => {
-            answer(&question(), &piece);
+            search(&piece);
             give(&[LACK], &piece);
             Sieve::new(Revision(0), 0).sift(piece.span, &piece.rows);
         }

@@ -2,7 +2,6 @@
 
 use palisade_client::{Client, ClientConfig};
 use palisade_types::ClusterVersion;
-use rustix::process::Signal;
 use serde_json::json;
 
 use crate::cluster::members::join;
@@ -103,7 +102,7 @@ fn last_night_outlasts_a_hundred_times_the_size_of_the_history() {
 }
 
 #[test]
-fn nodes_that_record_nothing_say_so_and_answer_from_their_peers() {
+fn nodes_that_record_nothing_say_so_and_report_a_gap_until_they_have_copied() {
     if !is_installed("curl") {
         return;
     }
@@ -121,23 +120,57 @@ fn nodes_that_record_nothing_say_so_and_answer_from_their_peers() {
             (cluster.metric(2, "palisade_history_stopped") == value).then_some(())
         });
     };
-    let page_at = |node| read_at(&cluster, node, "locks/history", json!({"key": "k"}));
     status_says("`history_days` differs: 0 on node 1; 30 on nodes 2, 3");
     status_says("  history ");
     cluster.prints("until rm -r node-2/history && echo > node-2/history; do :; done 2>/dev/null");
     until_stopped(1);
     status_says("node 2: this node records no history, because it cannot write");
-    for node in [1, 2] {
-        until("a whole answer", || {
-            let page = page_at(node);
-            (page["items"][0]["ended"] == "released" && page["gaps"] == json!([])).then_some(())
-        });
+    let ask =
+        |node| format!("palisade history k --limit 9999 --stale --endpoints {} 2>&1", cluster.endpoint(node));
+    for (node, gap) in [(1, "GAP: node 1 keeps no history"), (2, "GAP: grants that ended")] {
+        let said = cluster.prints(&ask(node));
+        has(&said, gap);
+        has(&said, "hint: to ask another node, add --stale");
     }
-    cluster.signal_node(3, Signal::STOP);
-    until("an answer without the node that hangs", || page_at(1)["gaps"].get(0).map(drop));
-    cluster.signal_node(3, Signal::CONT);
+    until_whole(&cluster, 3);
     cluster.prints("rm node-2/history");
     until_stopped(0);
+    until_whole(&cluster, 2);
+    cluster.stop_node(1);
+    cluster.prints("sed -i 1d node-1/palisade.toml");
+    cluster.start_node(1);
+    until_whole(&cluster, 1);
+}
+
+/// Waits until a node lists, without a gap, the same released grants of `k` as node 3.
+fn until_whole(cluster: &Cluster, node: u16) {
+    let page_at = |node| read_at(cluster, node, "locks/history", json!({"key": "k", "limit": 250}));
+    until("a whole answer", || {
+        let page = page_at(node);
+        let is_whole = page["items"][0]["ended"] == "released" && page["gaps"] == json!([]);
+        (is_whole && page["items"] == page_at(3)["items"]).then_some(())
+    });
+}
+
+#[test]
+fn damage_that_a_search_finds_is_a_gap_until_the_node_has_copied() {
+    if !is_installed("curl") {
+        return;
+    }
+    let _one = one_cluster();
+    let mut cluster = Cluster::format_sharded(1, "");
+    cluster.start_all();
+    cluster.prints("palisade --timeout 1m lock --advisory k -- true");
+    until_whole(&cluster, 1);
+    // Byte 360 is in a file's first chunk. A selection may be written only after the first attempt.
+    let damage = "for f in $(find node-1/history -type f -size +360c); do \
+                  printf damage | dd of=$f bs=1 seek=360 conv=notrunc status=none; done";
+    until("a gap", || {
+        cluster.prints(damage);
+        let page = read_at(&cluster, 1, "locks/history", json!({"key": "k"}));
+        page["gaps"].as_array()?.iter().any(|gap| gap["why"] == "damaged").then_some(())
+    });
+    until_whole(&cluster, 1);
 }
 
 #[test]

@@ -365,11 +365,6 @@ impl GapCause {
             GapCause::Thinned => "thinned",
         }
     }
-
-    /// Where the gaps of two nodes overlap, the cause with the higher rank says more.
-    fn rank(&self) -> u8 {
-        if *self == GapCause::Off { 0 } else { *self as u8 }
-    }
 }
 
 /// One node's answer to a [`HistoryQuery`].
@@ -402,25 +397,10 @@ impl HistoryPage {
         self.cut(rows);
     }
 
-    /// Adds another node's answer to the same query. The page then ends where the shorter of the two ends, and only
-    /// what both nodes lack is a gap.
-    pub fn merge(&mut self, other: HistoryPage, rows: usize) {
-        self.next = self.next.max(other.next);
-        self.add(other.tenures, rows);
-        let common = core::mem::take(&mut self.gaps).into_iter().flat_map(|own| {
-            other.gaps.iter().map(move |other| HistoryGap {
-                from_ms: own.from_ms.max(other.from_ms),
-                until_ms: own.until_ms.min(other.until_ms),
-                why: core::cmp::max_by_key(own.why, other.why, GapCause::rank),
-            })
-        });
-        self.set_gaps(common.filter(|gap| gap.from_ms <= gap.until_ms));
-    }
-
     /// Sets the gaps, oldest first. Overlapping gaps with the same cause become one, as do the oldest of very many.
     pub fn set_gaps(&mut self, gaps: impl IntoIterator<Item = HistoryGap>) {
         self.gaps = gaps.into_iter().collect();
-        self.gaps.sort_unstable_by_key(|gap| (gap.why.rank(), gap.from_ms));
+        self.gaps.sort_unstable_by_key(|gap| (gap.why as u8, gap.from_ms));
         self.gaps.dedup_by(|later, earlier| {
             let overlaps = later.why == earlier.why && later.from_ms <= earlier.until_ms;
             if overlaps {

@@ -1,24 +1,17 @@
 //! The past holders of a key, and the operators who revoked their grants.
 
 use std::ops::RangeInclusive;
-use std::time::Duration;
 
-use palisade_client_core::{CallRequest, Query, ReadFrom};
+use palisade_client_core::Query;
 use palisade_types::history::{
-    GapCause, HISTORY_ROWS_MAX, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TakenBy, Tenure,
+    HISTORY_ROWS_MAX, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TakenBy, Tenure,
 };
-use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{Fence, NodeId, Reply, SessionId, shard_of};
-use tokio::task::JoinSet;
+use palisade_types::reply::ReadMark;
+use palisade_types::{Fence, NodeId, Reply, SessionId};
 
 use crate::cluster::client::{Client, unexpected};
 use crate::errors::error::{CallError, name};
 use crate::queries::reads::Answer;
-
-/// Another node is asked for its history only if it completes the handshake within this time.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
-/// After the handshake, another node has so long to send all its pages.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// The current and past holders of a key. Returned by [`Client::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +21,7 @@ pub struct History {
     pub tenures: Vec<Tenure>,
     /// Whether older grants were omitted because the requested number was reached.
     pub more: bool,
-    /// The periods for which no reachable node has a complete record of the key, oldest first.
+    /// The periods for which the node has no complete record of the key, oldest first.
     pub gaps: Vec<HistoryGap>,
     /// The number of current holders that were omitted, because at most 10,000 are listed.
     pub unlisted: u32,
@@ -42,8 +35,8 @@ impl Client {
     /// The period is in milliseconds since the Unix epoch. For a pool, the result covers all its places. The client
     /// needs the `read` permission for the key.
     ///
-    /// Each node keeps its own record. If the first node's record has gaps, the result also has the grants that the
-    /// other reachable nodes have recorded.
+    /// Each node keeps its own record, and copies what it has missed from the other nodes. If the result has gaps,
+    /// another node may have the missing grants.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -66,10 +59,7 @@ impl Client {
         let (since_ms, until_ms) = during.into_inner();
         let (key, below) = (name("key", key)?, HistoryPosition::START);
         let query = HistoryQuery { key, since_ms, until_ms, below, rows: HISTORY_ROWS_MAX };
-        let (read, mut all) = self.collect_history(query.clone(), most).await?;
-        if all.gaps.iter().any(|gap| gap.why != GapCause::Thinned) {
-            self.add_other_nodes(&mut all, read, query, most).await?;
-        }
+        let (read, all) = self.collect_history(query, most).await?;
         let HistoryPage { node, tenures, next, mut gaps, unlisted, .. } = all;
         if next.is_some() {
             // What ended before the last of these would have been left out anyway.
@@ -77,44 +67,6 @@ impl Client {
             gaps.retain(|gap| gap.until_ms >= last_ms);
         }
         Ok(Answer { value: History { tenures, more: next.is_some(), gaps, unlisted, node }, read })
-    }
-
-    /// Nodes ask each other too, but not across a broken link.
-    async fn add_other_nodes(
-        &self,
-        all: &mut HistoryPage,
-        first: ReadMark,
-        query: HistoryQuery,
-        most: usize,
-    ) -> Result<(), CallError> {
-        // A grant that ended later is already listed as held.
-        let query = HistoryQuery { below: HistoryPosition::above(first.revision), ..query };
-        let read: fn(Query) -> CallRequest = match first.consistency {
-            Consistency::Stale => |query| CallRequest::ReadStale { query },
-            _ => |query| CallRequest::Read { query, from: ReadFrom::Any },
-        };
-        let (shard, mut asked) = (shard_of(&query.key, self.shards().await?), JoinSet::new());
-        for node in self.shard(shard).each_node(shard).await {
-            let (node, query) = (Client { read, ..node.clone() }, query.clone());
-            asked.spawn(async move {
-                node.shared.runtime.timeout(HANDSHAKE_MAX, node.shards()).await?.ok()?;
-                node.shared.runtime.timeout(ANSWER_MAX, node.collect_history(query, most)).await?.ok()
-            });
-        }
-        while !all.gaps.is_empty()
-            && let Some(answer) = asked.join_next().await
-        {
-            if let Ok(Some((read, mut other))) = answer
-                && other.cluster == all.cluster
-            {
-                // A node that is behind does not know all that it lacks.
-                if read.revision < first.revision {
-                    other.gaps.clone_from(&all.gaps);
-                }
-                all.merge(other, most);
-            }
-        }
-        Ok(())
     }
 
     /// Reads page after page from the node that this client uses, and returns them as one page.

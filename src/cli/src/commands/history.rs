@@ -81,6 +81,10 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
         out.line(row, || format!("GAP: {}", gap_text(gap, &format!("node {node}"))))?;
     }
     out.flush()?;
+    if !gaps.is_empty() && !global.json {
+        let hint = "to ask another node, add --stale and give only that node in --endpoints";
+        remark(format!("another node may have the grants that node {node} lacks").hint(hint));
+    }
     if tenures.is_empty() && !global.json {
         let period = match (since_ms, until_ms) {
             (0, u64::MAX) => String::new(),

@@ -6,9 +6,8 @@ use std::time::Duration;
 use palisade_datadir::damage;
 use palisade_datadir::directory::HISTORY_DIR;
 use palisade_os::clock;
-use palisade_shard::history::{Lack, Question, Stream};
-use palisade_types::history::{HistoryPosition, HistoryQuery};
-use palisade_types::{Key, Revision, ShardId};
+use palisade_shard::history::{Lack, Stream};
+use palisade_types::{Revision, ShardId};
 use tempfile::TempDir;
 
 use super::store::tests::slice;
@@ -21,7 +20,7 @@ const LACK: Lack = Lack { stream: Stream::ALL, after: Revision(0), upto: Revisio
 fn start(dir: &TempDir) -> Keeper {
     let (shard_dir, shard, log) = (dir.path().to_owned(), ShardId(0), Arc::default());
     let settings = Settings { shard_dir, shard, bytes_max: 1 << 20, age_max_ms: u64::MAX, free_min: 0, log };
-    let keeper = Keeper::start(&CoreView::new().unwrap(), settings, 1).unwrap();
+    let keeper = Keeper::start(&CoreView::new().unwrap(), settings).unwrap();
     keeper.take(Job::Append(slice(0, 5, 1)), &mut None);
     keeper
 }
@@ -42,12 +41,6 @@ fn ask(keeper: &Keeper, message: &Message) -> Message {
     next_message(keeper)
 }
 
-fn search(key: &str) -> Message {
-    let (key, below) = (Key::new(key).unwrap(), HistoryPosition::START);
-    let query = HistoryQuery { key, since_ms: 0, until_ms: u64::MAX, below, rows: 10 };
-    Message::Ask(1, Question { query, end: Revision(5), end_ms: 0 })
-}
-
 fn lacks(lacks: &[Lack]) -> Message {
     Message::Lacks { since_ms: 0, lacks: lacks.to_vec() }
 }
@@ -59,31 +52,40 @@ fn every_answer_makes_room_for_another_question_even_if_it_is_empty() {
     for _ in 0..=QUESTIONS_MAX {
         assert!(matches!(ask(&keeper, &lacks(&[])), Message::Nothing { .. }));
         assert!(matches!(ask(&keeper, &lacks(&[LACK])), Message::Piece(_)));
-        assert!(matches!(ask(&keeper, &search("other")), Message::Page(_, page) if page.tenures.is_empty()));
-        assert!(matches!(ask(&keeper, &search("k")), Message::Page(_, page) if page.tenures.len() == 5));
         assert_eq!(keeper.shared.questions.load(Ordering::Relaxed), 0);
     }
 }
 
 #[test]
-fn damage_that_a_search_or_a_copy_finds_is_reported_and_copied_again() {
-    for finder in [search("k"), lacks(&[LACK])] {
-        let dir = TempDir::new().unwrap();
-        let keeper = start(&dir);
-        let piece = ask(&keeper, &lacks(&[LACK]));
-        // This ends the copy, so the reader forgets the file's rows.
-        ask(&keeper, &lacks(&[]));
-        for path in fs::read_dir(dir.path().join(HISTORY_DIR)).unwrap().map(|it| it.unwrap().path()) {
-            let mut bytes = fs::read(&path).unwrap();
-            *bytes.last_mut().unwrap() ^= 1;
-            fs::write(path, bytes).unwrap();
-        }
-        ask(&keeper, &finder);
-        keeper.set_peers(vec![PEER]);
-        assert!(matches!(next_message(&keeper), Message::Lacks { lacks, .. } if lacks.contains(&LACK)));
-        assert!(damage::last_found(dir.path()).is_some());
-        keeper.set_peers(Vec::new());
-        keeper.hear(PEER, Message::within(&piece.encode(ShardId(0))).unwrap().1);
-        assert!(matches!(ask(&keeper, &search("k")), Message::Page(_, page) if page.tenures.len() == 5));
+fn damage_that_a_copy_finds_is_reported_and_copied_again() {
+    let dir = TempDir::new().unwrap();
+    let keeper = start(&dir);
+    let piece = ask(&keeper, &lacks(&[LACK]));
+    // This ends the copy, so the reader forgets the file's rows.
+    ask(&keeper, &lacks(&[]));
+    for path in fs::read_dir(dir.path().join(HISTORY_DIR)).unwrap().map(|it| it.unwrap().path()) {
+        let mut bytes = fs::read(&path).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        fs::write(path, bytes).unwrap();
     }
+    ask(&keeper, &lacks(&[LACK]));
+    keeper.set_peers(vec![PEER]);
+    assert!(matches!(next_message(&keeper), Message::Lacks { lacks, .. } if lacks.contains(&LACK)));
+    assert!(damage::last_found(dir.path()).is_some());
+    keeper.set_peers(Vec::new());
+    keeper.hear(PEER, Message::within(&piece.encode(ShardId(0))).unwrap().1);
+    assert!(
+        matches!((ask(&keeper, &lacks(&[LACK])), piece), (Message::Piece(now), Message::Piece(then)) if now.rows == then.rows)
+    );
+}
+
+#[test]
+fn the_search_of_an_older_peer_gets_no_answer_and_its_copy_goes_on() {
+    let dir = TempDir::new().unwrap();
+    let keeper = start(&dir);
+    let search = [[1].as_slice(), &[0; 8], &[1, 0, b'k'], &[0; 52]].concat();
+    assert!(Message::is_old_search(&search));
+    keeper.hear(PEER, &search);
+    assert!(matches!(ask(&keeper, &lacks(&[LACK])), Message::Piece(_)));
+    assert!(keeper.shared.inbox.take().is_empty());
 }

@@ -5,10 +5,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 use palisade_os::clock;
+use palisade_shard::history::file::Header;
 use palisade_shard::history::{Copier, Message, Stream};
 use palisade_types::{NodeId, Revision, Time};
 
-use super::reader::{Files, Read};
+use super::reader::Read;
 use super::store::Store;
 use super::{Shared, Work};
 use crate::disk::free_bytes;
@@ -21,17 +22,15 @@ pub(super) const QUESTIONS_MAX: usize = 32;
 
 struct Writer<'a> {
     shared: &'a Shared,
-    reads: Sender<(Time, Read)>,
+    reads: Sender<(Read, Vec<Header>)>,
     /// The first slice says which cluster this is. Until then nothing is written, so the directory still counts as unused.
     store: Option<Store>,
-    peers: Vec<NodeId>,
     copier: Copier,
     next_tidy: Time,
 }
 
-pub(super) fn run(shared: &Shared, waiting: &Receiver<Work>, reads: Sender<(Time, Read)>) {
-    let (peers, copier) = (Vec::new(), Copier::default());
-    let mut writer = Writer { shared, reads, store: None, peers, copier, next_tidy: Time::ZERO };
+pub(super) fn run(shared: &Shared, waiting: &Receiver<Work>, reads: Sender<(Read, Vec<Header>)>) {
+    let mut writer = Writer { shared, reads, store: None, copier: Copier::default(), next_tidy: Time::ZERO };
     loop {
         match waiting.recv_timeout(writer.look_after(clock::now()).since(clock::now())) {
             Ok(work) => {
@@ -53,32 +52,26 @@ impl Writer<'_> {
                 let open = || Store::open(self.shared.settings.clone(), slice.cluster);
                 self.store.get_or_insert_with(open).append(slice);
             }
-            Work::Search(search, visitor) => {
-                self.pass(Read::Search { search, visitor, files: self.files(), peers: self.peers.clone() });
-            }
+            Work::Search(search, visitor) => self.pass(Read::Search(search, visitor)),
+            Work::Hear(_, bytes) if Message::is_old_search(&bytes) => {}
             Work::Hear(from, bytes) => match Message::decode(&bytes) {
                 Ok(message) => self.hear(from, message),
                 Err(error) => {
                     tracing::error!(peer = %from, %error, "a peer sent a malformed history message")
                 }
             },
-            Work::Peers(peers) => {
-                self.copier.set_peers(&peers);
-                self.peers = peers;
-            }
+            Work::Peers(peers) => self.copier.set_peers(&peers),
         }
     }
 
     fn hear(&mut self, from: NodeId, message: Message) {
         match message {
-            Message::Ask(number, question) => {
-                self.pass_question(Read::Answer { to: from, number, question, files: self.files() });
-            }
-            Message::Page(number, page) => self.pass(Read::Merge { from, number, page }),
+            Message::Lacks { .. } if self.shared.questions.load(Ordering::Relaxed) >= QUESTIONS_MAX => {}
             Message::Lacks { since_ms, lacks } => {
                 let without_store = Revision(if self.shared.settings.is_on() { 0 } else { u64::MAX });
                 let upto = self.store.as_ref().map_or(without_store, Store::settled);
-                self.pass_question(Read::Give { to: from, lacks, since_ms, files: self.files(), upto });
+                self.shared.questions.fetch_add(1, Ordering::Relaxed);
+                self.pass(Read::Give { to: from, lacks, since_ms, upto });
             }
             Message::Piece(piece) => {
                 if self.store.as_mut().is_some_and(|store| store.fill(&piece)) {
@@ -94,21 +87,10 @@ impl Writer<'_> {
         }
     }
 
-    fn files(&self) -> Files {
-        let files = self.store.iter().flat_map(|store| store.catalog.files());
-        self.shared.settings.is_on().then(|| files.copied().collect())
-    }
-
     fn pass(&self, read: Read) {
+        let files = self.store.iter().flat_map(|store| store.catalog.files()).copied().collect();
         // The reader runs as long as this thread.
-        let _ = self.reads.send((clock::now(), read));
-    }
-
-    fn pass_question(&self, read: Read) {
-        if self.shared.questions.load(Ordering::Relaxed) < QUESTIONS_MAX {
-            self.shared.questions.fetch_add(1, Ordering::Relaxed);
-            self.pass(read);
-        }
+        let _ = self.reads.send((read, files));
     }
 
     /// Does what is due, and returns when to come again.

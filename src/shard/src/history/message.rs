@@ -3,21 +3,15 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use palisade_types::history::{HISTORY_ROWS_MAX, HistoryPage, HistoryQuery};
 use palisade_types::layout::{Custom, Field};
 use palisade_types::{DecodeError, Reader, Revision, ShardId, Writer, layout};
-use palisade_wire::{history_page, history_query, put_history_page, put_history_query};
 
 use super::catalog::Lack;
 use super::file::{Piece, STREAM};
-use super::search::Question;
 use crate::peer_codec::HISTORY;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// A search with its number. The sender has checked the caller's permission.
-    Ask(u64, Question),
-    Page(u64, HistoryPage),
     /// Asks for a piece of these stretches, unless it is older than `since_ms`.
     Lacks {
         since_ms: u64,
@@ -32,22 +26,12 @@ pub enum Message {
 
 layout! {
     enum Message: u8, "history message" {
-        1 => Ask(number, question),
-        2 => Page(number, page as PAGE),
         3 => Lacks { since_ms, lacks as LACKS },
         4 => Piece(piece),
         5 => Nothing { upto },
     }
-    struct Question { query as QUERY, end, end_ms }
     struct Lack { stream as STREAM, after, upto }
 }
-
-const PAGE: Custom<HistoryPage> = Custom(put_history_page, history_page);
-
-/// The receiver limits the number of rows.
-const QUERY: Custom<HistoryQuery> = Custom(put_history_query, |r| {
-    history_query(r).map(|query| HistoryQuery { rows: query.rows.min(HISTORY_ROWS_MAX), ..query })
-});
 
 /// The list has no count, and ends with the message.
 const LACKS: Custom<Vec<Lack>> = Custom(
@@ -61,6 +45,11 @@ impl Message {
     pub fn within(body: &[u8]) -> Option<(ShardId, &[u8])> {
         let (shard, rest) = body.split_first_chunk()?;
         Some((ShardId(u32::from_le_bytes(*shard)), rest.strip_prefix(&[HISTORY])?))
+    }
+
+    /// Whether these bytes are the search of an older release, which copes with getting no answer.
+    pub fn is_old_search(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&1)
     }
 
     /// The body of a peer frame.

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use palisade_types::history::{HISTORY_ROWS_MAX, HistoryPage, HistoryQuery, Tenure};
+use palisade_types::history::{GapCause, HISTORY_ROWS_MAX, HistoryGap, HistoryPage, HistoryQuery, Tenure};
 use palisade_types::reply::ReadMark;
 use palisade_types::{Epoch, Key, OperatorRow, SessionId};
 
@@ -27,11 +27,11 @@ impl Shard {
         let (tenures, unlisted) = self.replica.machine.held_tenures(&query, rows + 1, undated(&self.replica));
         let mut page = HistoryPage { unlisted, ..self.page_of(tenures) };
         let is_whole = page.cut(rows);
-        let wanted = Wanted::Ended(Question {
-            query,
-            end: self.replica.machine.revision(),
-            end_ms: today_ms(&self.replica),
-        });
+        let (end, end_ms) = (self.replica.machine.revision(), today_ms(&self.replica));
+        if self.collector.is_none() {
+            page.gaps.push(HistoryGap { from_ms: 0, until_ms: end_ms, why: GapCause::Off });
+        }
+        let wanted = Wanted::Ended(Question { query, end, end_ms });
         let search = Search { conn: read.conn, id: read.id, read: mark, page, wanted };
         self.finish_search(search, is_whole, out);
     }
@@ -69,11 +69,9 @@ impl Shard {
         HistoryPage { tenures, ..HistoryPage::empty(cluster, node) }
     }
 
-    fn finish_search(&mut self, mut search: Search, is_whole: bool, out: &mut Actions) {
-        if !self.replica.config.searches_history {
-            search.run(None, &mut |_| None);
-        } else if !is_whole {
-            self.collector.iter_mut().for_each(|collector| collector.hand_over(&self.replica, out));
+    fn finish_search(&mut self, search: Search, is_whole: bool, out: &mut Actions) {
+        if !is_whole && let Some(collector) = &mut self.collector {
+            collector.hand_over(&self.replica, out);
             return out.history.push(Job::Search(Box::new(search)));
         }
         out.replies.push((search.conn, search.id, search.reply()));

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, Tenure};
+use palisade_types::history::{HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, Tenure};
 use palisade_types::reply::ReadMark;
 use palisade_types::{CompactSort, ConnId, Key, Reader, Reply, RequestId, Revision};
 
@@ -38,21 +38,13 @@ pub(super) enum Wanted {
 }
 
 impl Search {
-    /// Searches the files, of which there is no list if the history is off.
-    pub fn run(&mut self, files: Option<&[Header]>, load: Load<'_>) {
+    /// Completes the answer from the files.
+    pub fn run(&mut self, files: &[Header], load: Load<'_>) {
         match &self.wanted {
             Wanted::Ended(question) => question.answer(&mut self.page, files, load),
             Wanted::Owners(key, lacking) => {
-                find_owners(&mut self.page.tenures, lacking.clone(), key, files.unwrap_or_default(), load);
+                find_owners(&mut self.page.tenures, lacking.clone(), key, files, load)
             }
-        }
-    }
-
-    /// What to ask other nodes, as long as the answer has gaps.
-    pub(super) fn open_question(&self) -> Option<&Question> {
-        match &self.wanted {
-            Wanted::Ended(question) if !self.page.gaps.is_empty() => Some(question),
-            _ => None,
         }
     }
 
@@ -89,21 +81,18 @@ fn find_owners(known: &mut [Tenure], mut lacking: Vec<usize>, key: &str, files: 
     }
 }
 
-/// A query for ended grants, as of a revision. Any node can answer it.
+/// A query for ended grants, as of a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
     pub query: HistoryQuery,
-    /// What the node that was asked first has applied. A node whose files end earlier reports a gap.
+    /// What the node has applied. If its files end earlier, the rest is a gap.
     pub end: Revision,
     pub end_ms: u64,
 }
 
 impl Question {
     /// Adds the ended grants to a page, and the gaps among the revisions that the page spans.
-    pub fn answer(&self, page: &mut HistoryPage, files: Option<&[Header]>, load: Load<'_>) {
-        let Some(files) = files else {
-            return page.gaps.push(HistoryGap { from_ms: 0, until_ms: self.end_ms, why: GapCause::Off });
-        };
+    pub fn answer(&self, page: &mut HistoryPage, files: &[Header], load: Load<'_>) {
         let covers = self.find(page, files, load);
         // A grant that was held at `since_ms` may have ended at any later time, so all later gaps count.
         let next = page.next;

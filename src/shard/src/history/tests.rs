@@ -76,7 +76,7 @@ fn query(key: &str, since_ms: u64, until_ms: u64) -> HistoryQuery {
 fn search(files: &[File], end: u64, query: HistoryQuery) -> HistoryPage {
     let (question, mut page) =
         (Question { query, end: Revision(end), end_ms: end }, HistoryPage::empty(CLUSTER, NodeId(1)));
-    question.answer(&mut page, Some(&headers(files)), &mut |header| load(files, header));
+    question.answer(&mut page, &headers(files), &mut |header| load(files, header));
     page
 }
 

@@ -1,13 +1,11 @@
-//! Several nodes: merged answers, and copies.
+//! Copies between nodes.
 
 use alloc::format;
 
-use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{ConnId, RequestId, Rng};
+use palisade_types::Rng;
 
 use super::streams::Node;
 use super::*;
-use crate::history::search::Wanted;
 
 const PEERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
@@ -24,7 +22,7 @@ fn copy(from: &[File], to: &mut Node) -> Option<Stream> {
 }
 
 #[test]
-fn each_grant_is_listed_once_or_lies_in_a_gap_whatever_was_missed_merged_and_copied() {
+fn each_grant_is_listed_once_or_lies_in_a_gap_whatever_was_missed_and_copied() {
     for seed in 0..4 {
         let (mut rng, mut nodes, mut truth) = (Rng::new(seed), [Node::new(), Node::new()], vec![]);
         for _ in 0..20 {
@@ -51,9 +49,7 @@ fn each_grant_is_listed_once_or_lies_in_a_gap_whatever_was_missed_merged_and_cop
         let (files, mut new) = (nodes.each_mut().map(Node::files), Node::new());
         new.now = nodes[0].now;
         for key in ["job/1", "lost/2", "k/3", "k/4"] {
-            let mut page = nodes[0].all(key);
-            page.merge(nodes[1].all(key), usize::MAX);
-            check(key, page);
+            check(key, nodes[0].all(key));
             (0..60).for_each(|_| _ = copy(&files[rng.below(2) as usize], &mut new));
             check(key, new.all(key));
         }
@@ -100,37 +96,15 @@ fn a_copy_rests_between_pieces_and_ends_although_a_peer_is_silent() {
 }
 
 #[test]
-fn a_search_merges_the_pages_of_peers_and_waits_for_a_silent_peer_only_once() {
-    let [early, late] = [[file(0, &[("k", 1, 20)])], [file(10, &[("k", 1, 20), ("k", 21, 30)])]];
-    let begin = |merges: &mut Merges<()>, ms| {
-        let (query, end) = (query("k", 0, 99), Revision(30));
-        let search = Search {
-            conn: ConnId(1),
-            id: RequestId(1),
-            read: ReadMark { consistency: Consistency::Stale, revision: end },
-            page: search(&late, 30, query.clone()),
-            wanted: Wanted::Ended(Question { query, end, end_ms: 30 }),
-        };
-        let Some(Message::Ask(number, _)) = merges.begin(at(ms), search, (), &PEERS) else {
-            panic!("no question")
-        };
-        number
-    };
-    let mut merges = Merges::new(u64::MAX);
-    for (ms, peer, waits, gaps) in [(0, &early, 0, 0), (0, &late, 1_000, 1), (1_000, &late, 0, 1)] {
-        let number = begin(&mut merges, ms);
-        assert!(merges.finished(at(ms)).is_empty());
-        merges.hear(PEERS[0], number, search(peer, 30, query("k", 0, 99)));
-        assert!(waits == 0 || merges.finished(at(ms + waits - 1)).is_empty());
-        let page = merges.finished(at(ms + waits)).remove(0).0.page;
-        assert_eq!((epochs(&page), page.gaps.len()), (vec![21, 1], gaps));
+fn a_node_reports_what_it_has_missed_until_it_has_copied_it() {
+    let (mut up, mut down) = (Node::new(), Node::new());
+    for n in 0..6 {
+        up.hold("k", 1_000);
+        if n == 3 { down.now += 1_000 } else { _ = down.hold("k", 1_000) }
     }
-}
-
-#[test]
-fn a_merged_page_ends_where_the_shorter_page_ends() {
-    let mut page = search(&[file(0, &[("k", 1, 2), ("k", 7, 8)])], 8, query("k", 0, 9));
-    let next = Some(HistoryPosition::above(Revision(5)));
-    page.merge(HistoryPage { next, ..HistoryPage::empty(CLUSTER, PEERS[0]) }, 100);
-    assert_eq!((epochs(&page), page.next), (vec![7], next));
+    let page = down.all("k");
+    assert_eq!((page.tenures.len(), causes(&page)), (5, vec![GapCause::Missed]));
+    let files = up.files();
+    while copy(&files, &mut down).is_some() {}
+    assert_eq!(down.all("k"), up.all("k"));
 }

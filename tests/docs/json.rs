@@ -83,7 +83,8 @@ fn members<'a>(lines: &[&'a str], indent: &str) -> Vec<(&'a str, String)> {
     members
 }
 
-/// Reads the types in `rows!` and those that derive `Serialize`. Types that are also deserialized are not output.
+/// Reads the types in `rows!` and those that derive `Serialize`. Types that are also deserialized are not output,
+/// except the events that the demo's workers send it.
 fn parse_file(file: &str, rows: &mut Vec<Row>) {
     let text = read(file);
     let lines: Vec<&str> = text.lines().collect();
@@ -93,7 +94,7 @@ fn parse_file(file: &str, rows: &mut Vec<Row>) {
             "}" => (indent, tag) = (None, None),
             "rows! {" => indent = Some("        "),
             _ if line.starts_with("#[derive") && line.contains("Serialize") => {
-                indent = (!line.contains("Deserialize")).then_some("    ");
+                indent = (!line.contains("Deserialize") || file.ends_with("demo/tell.rs")).then_some("    ");
             }
             _ => tag = tag.or(attribute(line, "#[serde(tag")),
         }

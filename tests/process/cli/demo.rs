@@ -61,8 +61,8 @@ fn the_late_write_is_refused_with_the_fence_and_taken_without_it() {
     for part in [
         "three nodes",
         "WITH THE FENCE",
-        "INSERT INTO palisade_take_over",
-        "INSERT INTO palisade_fence",
+        "file.read_fenced(fence)",
+        "file.write(fence, balance)",
         "A acquires the lock with fence accounts/7@#1/#1",
         "A reads the balance 100, and checks its lock: still valid.",
         "A is PAUSED",

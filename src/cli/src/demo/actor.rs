@@ -1,18 +1,15 @@
-//! A worker as the demo sees it: a process that takes orders, and that can be paused.
+//! A worker as the demo sees it: a process whose steps it tells.
 
-use std::io::Write;
+use std::fmt::Display;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use palisade_os::clock;
-use palisade_types::Time;
 use rustix::process::{Pid, Signal};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::net::unix::pipe;
+use tokio::process::{Child, ChildStdout};
 
-use super::worker::{Order, Said};
+use super::tell::{Entry, Event, Teller};
 use crate::dev::nodes::own_program;
 use crate::exit::{self, Failure};
 use crate::process::why_not_started;
@@ -20,113 +17,68 @@ use crate::sys;
 
 /// How long anything in the demo may take; nothing takes so long unless it is broken.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-/// How often a process that is being stopped is looked at.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
-/// A worker's process: killed when this is dropped.
+/// A worker's process, which is killed when this is dropped.
 pub(super) struct Actor {
-    pub(super) name: &'static str,
+    name: &'static str,
+    amount: i64,
     process: Child,
-    orders: Option<ChildStdin>,
-    said: Lines<BufReader<pipe::Receiver>>,
-}
-
-/// What a worker is started with.
-pub(super) struct Role<'a> {
-    pub(super) name: &'static str,
-    pub(super) amount: i64,
-    pub(super) fenced: bool,
-    pub(super) books: &'a Path,
-    pub(super) endpoints: &'a [String],
+    steps: Lines<BufReader<ChildStdout>>,
 }
 
 impl Actor {
-    /// Starts its process. To be called on the main thread.
-    pub(super) fn start(role: &Role<'_>) -> Result<Actor, Failure> {
+    /// Starts the process with these further options. To be called on the main thread.
+    pub(super) fn start(
+        name: &'static str,
+        amount: i64,
+        options: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Result<Actor, Failure> {
         let trouble = |e: std::io::Error| {
-            Failure::new(exit::OS, format!("cannot start worker {}: {}", role.name, why_not_started(&e)))
+            Failure::new(exit::OS, format!("cannot start worker {name}: {}", why_not_started(&e)))
         };
         let mut command = Command::new(own_program());
-        command.arg0("palisade").arg(super::WORKER).args(["--endpoints", &role.endpoints.join(",")]);
-        command.args(["--name", role.name, "--amount", &role.amount.to_string(), "--books"]).arg(role.books);
-        if role.fenced {
-            command.arg("--fenced");
-        }
-        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.arg0("palisade").args([super::WORKER, "--name", name, "--amount", &amount.to_string()]);
+        options(&mut command).process_group(0).stdin(Stdio::null()).stdout(Stdio::piped());
         sys::die_with_parent(&mut command);
-        let mut process = command.spawn().map_err(trouble)?;
-        let orders = process.stdin.take();
-        let said = process.stdout.take().ok_or_else(|| trouble(std::io::ErrorKind::BrokenPipe.into()))?;
-        let said = pipe::Receiver::from_owned_fd(said.into()).map_err(trouble)?;
-        Ok(Actor { name: role.name, process, orders, said: BufReader::new(said).lines() })
+        let mut process =
+            tokio::process::Command::from(command).kill_on_drop(true).spawn().map_err(trouble)?;
+        let stdout = process.stdout.take().expect("stdout is piped");
+        Ok(Actor { name, amount, process, steps: BufReader::new(stdout).lines() })
     }
 
-    /// Gives an order; a worker that is paused finds it when it wakes up.
-    pub(super) fn order(&mut self, order: Order) -> Result<(), Failure> {
-        let line = serde_json::to_string(&order).map_err(|e| self.broken(&e))?;
-        let given = self.orders.as_mut().map(|orders| writeln!(orders, "{line}"));
-        given.unwrap_or(Ok(())).map_err(|e| self.broken(&e))
-    }
-
-    /// The next thing it says.
-    pub(super) async fn says(&mut self) -> Result<Said, Failure> {
-        let line = tokio::time::timeout(PATIENCE, self.said.next_line()).await;
-        match line {
-            Ok(Ok(Some(line))) => serde_json::from_str(&line).map_err(|e| self.broken(&e)),
-            Ok(Ok(None)) => Err(self.broken(&"the process exited unexpectedly")),
-            Ok(Err(e)) => Err(self.broken(&e)),
-            Err(_) => Err(self.broken(&format!("no response within {} s", PATIENCE.as_secs()))),
-        }
-    }
-
-    /// Gives an order, and waits for what comes of it.
-    pub(super) async fn does(&mut self, order: Order) -> Result<Said, Failure> {
-        self.order(order)?;
-        self.says().await
-    }
-
-    /// Pauses it, and returns once the kernel shows it stopped.
-    pub(super) async fn pause(&self) -> Result<(), Failure> {
-        self.signal(Signal::STOP)?;
-        let stat = format!("/proc/{}/stat", self.process.id());
-        let until: Time = clock::now() + PATIENCE;
-        // Behind the name of the program, in parentheses, stands its state.
-        while !std::fs::read_to_string(&stat).map_err(|e| self.broken(&e))?.contains(") T ") {
-            if clock::now() > until {
-                return Err(self.broken(&"the process did not stop after SIGSTOP"));
+    /// Tells the worker's steps until it pauses or exits, and adds its accepted writes to `entries`.
+    pub(super) async fn follow(
+        &mut self,
+        teller: &mut Teller,
+        entries: &mut Vec<Entry>,
+    ) -> Result<(), Failure> {
+        loop {
+            let line = tokio::time::timeout(PATIENCE, self.steps.next_line()).await;
+            let line =
+                line.map_err(|_| self.broken(format!("no response within {} s", PATIENCE.as_secs())))?;
+            let Some(line) = line.map_err(|e| self.broken(e))? else { break };
+            let (event, text): (Event, String) = serde_json::from_str(&line).map_err(|e| self.broken(e))?;
+            if let Event::Written { epoch, .. } = event {
+                entries.push(Entry { worker: self.name.to_owned(), epoch, amount: self.amount });
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            let is_paused = matches!(event, Event::Paused);
+            teller.step(self.name, event, &text)?;
+            if is_paused {
+                return Ok(());
+            }
         }
-        Ok(())
+        let status = self.process.wait().await.map_err(|e| self.broken(e))?;
+        if status.success() { Ok(()) } else { Err(self.broken(status)) }
     }
 
-    /// Lets it go on.
+    /// Lets a paused worker go on.
     pub(super) fn resume(&self) -> Result<(), Failure> {
-        self.signal(Signal::CONT)
+        let pid = self.process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        let pid = pid.ok_or_else(|| self.broken("the process exited unexpectedly"))?;
+        rustix::process::kill_process(pid, Signal::CONT).map_err(|e| self.broken(e))
     }
 
-    fn signal(&self, signal: Signal) -> Result<(), Failure> {
-        rustix::process::kill_process(Pid::from_child(&self.process), signal).map_err(|e| self.broken(&e))
-    }
-
-    /// Has no more orders for it, and returns when it has given up its lock.
-    pub(super) async fn dismiss(mut self) -> Result<(), Failure> {
-        self.orders = None;
-        match tokio::time::timeout(PATIENCE, self.said.next_line()).await {
-            Ok(Ok(None)) => Ok(()),
-            _ => Err(self.broken(&"the process did not exit")),
-        }
-    }
-
-    /// It said something that has no place in the story.
-    pub(super) fn broken(&self, why: &dyn std::fmt::Display) -> Failure {
+    fn broken(&self, why: impl Display) -> Failure {
         Failure::new(exit::SOFTWARE, format!("the demo failed in worker {}: {why}", self.name))
-    }
-}
-
-impl Drop for Actor {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

@@ -1,10 +1,8 @@
 //! `palisade demo`: why a lock needs a fence, seen in ten seconds. A cluster as `dev` runs it, two worker
-//! processes, and a SQLite file in which a worker that was paused past its lease writes: refused with the
+//! processes, and a file to which a worker that was paused past its lease writes: refused with the
 //! fence, and data lost without it.
 
 mod actor;
-mod books;
-mod judge;
 mod story;
 mod tell;
 pub(crate) mod worker;
@@ -20,7 +18,6 @@ use crate::dev::nodes::{Nodes, Settings};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
 use actor::PATIENCE;
-use story::Part;
 use tell::{Event, Teller, Tone};
 
 /// The verb of a worker's process. Not for people.
@@ -55,11 +52,11 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
 fn begin(teller: &mut Teller, dir: &TempDir) -> Result<(), Failure> {
     let text = "A lock alone cannot make a write safe. The holder can be paused, lose the lock, and still write \
                 when it resumes. This demo shows the problem and how a fencing token (fence) solves it. The demo \
-                uses three nodes, two worker processes and a SQLite database, and takes about ten seconds.";
+                uses three nodes, two worker processes and a file, and takes about ten seconds.";
     teller.say(Tone::Plain, text)?;
     teller.say(Tone::Plain, "")?;
     let text = format!("Starting three nodes in {} ...", dir.path().display());
-    teller.step("", Event::Starting { dir: &dir.path().to_string_lossy() }, Tone::Plain, &text)
+    teller.step("", Event::Starting { dir: dir.path().display().to_string() }, &text)
 }
 
 async fn tell(teller: &mut Teller, dir: &TempDir, layout: &Layout, nodes: &mut Nodes) -> Result<u8, Failure> {
@@ -72,42 +69,28 @@ async fn tell(teller: &mut Teller, dir: &TempDir, layout: &Layout, nodes: &mut N
         }
     }
     let endpoints = layout.endpoints();
-    let event = Event::Ready { endpoints: &endpoints };
-    teller.step("", event, Tone::Plain, &format!("Ready: {}", endpoints.join(", ")))?;
+    let event = Event::Ready { endpoints: endpoints.clone() };
+    teller.step("", event, &format!("Ready: {}", endpoints.join(", ")))?;
     let told = async {
-        let fenced = story::tell(teller, Part::WithFence, dir.path(), &endpoints).await?;
-        let bare = story::tell(teller, Part::WithoutFence, dir.path(), &endpoints).await?;
-        Ok::<_, Failure>((fenced, bare))
+        story::tell(teller, true, dir.path(), &endpoints).await?;
+        story::tell(teller, false, dir.path(), &endpoints).await
     };
-    let (fenced, bare) = tokio::select! {
+    tokio::select! {
         told = told => told?,
         // Of nodes that end and are started again stderr tells.
         never = nodes.watch() => match never {},
-    };
-    let verdicts =
-        [(Part::WithFence, judge::with_fence(&fenced)), (Part::WithoutFence, judge::without_fence(&bare))];
-    verdict(&verdicts)?;
+    }
     finish(teller)?;
     Ok(0)
-}
-
-/// Fails with a sentence for each part that did not end as it should.
-fn verdict(verdicts: &[(Part, Result<(), String>)]) -> Result<(), Failure> {
-    let wrong = verdicts.iter().filter_map(|(part, verdict)| {
-        let why = verdict.as_ref().err()?;
-        Some(format!("unexpected result in the run {}: {why}", part.name()))
-    });
-    let wrong: Vec<String> = wrong.collect();
-    if wrong.is_empty() { Ok(()) } else { Err(Failure::new(exit::SOFTWARE, wrong.join("; "))) }
 }
 
 fn finish(teller: &mut Teller) -> Result<(), Failure> {
     teller.say(Tone::Plain, "")?;
     teller.say(Tone::Heading, "WHAT YOU SAW")?;
     for text in [
-        "With the fence, two SQL statements made the database refuse the late write of the paused worker. Without \
-         the fence, the database accepted that write, and an update was lost. Both runs used the same lock. No lock \
-         or timeout can stop a process that is paused between checking its lock and writing.",
+        "With the fence, the file refused the late write of the paused worker. Without the fence, the file accepted \
+         that write, and an update was lost. Both runs used the same lock. No lock or timeout can stop a process that \
+         is paused between checking its lock and writing.",
         "",
         "To check fences in PostgreSQL, SQLite, files or object stores, read docs/fencing/overview.md in the manual \
          (`palisade --help` shows where the manual is installed). To start your own cluster, run `palisade dev`.",
@@ -129,21 +112,4 @@ fn free_port() -> Result<u16, Failure> {
     };
     let found = ports.into_iter().find(free);
     found.ok_or_else(|| Failure::new(exit::OS, "cannot find free loopback ports for three nodes"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_part_that_did_not_end_as_it_should_fails_the_demo_and_is_named() {
-        let right = [(Part::WithFence, Ok(())), (Part::WithoutFence, Ok(()))];
-        assert!(verdict(&right).is_ok());
-        let broken = [(Part::WithFence, Err("it was taken".to_owned())), (Part::WithoutFence, Ok(()))];
-        let failure = verdict(&broken).unwrap_err();
-        assert_ne!(failure.code, 0);
-        assert_eq!(failure.to_string(), "unexpected result in the run with the fence: it was taken");
-        let both = broken.map(|(part, _)| (part, Err("x".to_owned())));
-        assert!(verdict(&both).unwrap_err().to_string().contains("without the fence"));
-    }
 }

@@ -7,9 +7,8 @@ use std::time::Duration;
 use palisade_os::clock;
 use palisade_os::stdio::Stdout;
 use palisade_types::Time;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::books::Entry;
 use crate::exit::Failure;
 use crate::output::{Output, write_failure};
 
@@ -40,25 +39,33 @@ impl Tone {
 }
 
 /// What happens, with its figures.
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
-pub(super) enum Event<'a> {
+pub(super) enum Event {
     Said,
     Statement,
-    Starting { dir: &'a str },
-    Ready { endpoints: &'a [String] },
-    Queued { holder: &'a str },
-    Granted { fence: &'a str, epoch: u64, barrier: u64 },
+    Starting { dir: String },
+    Ready { endpoints: Vec<String> },
+    Queued { holder: String },
+    Granted { fence: String, epoch: u64, barrier: u64 },
     Read { balance: i64, valid: bool },
     Paused,
     Continued,
     Written { balance: i64, fence: Option<String>, epoch: u64, floor: Option<u64> },
     Refused { balance: i64, fence: Option<String>, epoch: u64, floor: u64 },
-    Noted { note: &'a str },
-    NoteRefused { note: &'a str },
-    NoteFound { note: &'a str },
+    Noted { note: String },
+    NoteRefused { note: String },
+    NoteFound { note: String },
     Anew,
-    Found { balance: i64, should_be: i64, correct: bool, entries: &'a [Entry] },
+    Found { balance: i64, should_be: i64, correct: bool, entries: Vec<Entry> },
+}
+
+/// An accepted write: who, under which epoch, has changed the balance by how much.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) worker: String,
+    pub(super) epoch: u64,
+    pub(super) amount: i64,
 }
 
 #[derive(Serialize)]
@@ -69,7 +76,7 @@ struct EventJson<'a> {
     who: Option<&'a str>,
     text: &'a str,
     #[serde(flatten)]
-    event: Event<'a>,
+    event: Event,
 }
 
 /// Tells what happens, as it happens.
@@ -106,7 +113,7 @@ impl Teller {
         self.block(tone, "", text)
     }
 
-    /// A statement as it is given to the database.
+    /// Lines of code.
     pub(super) fn statement(&mut self, text: &str) -> Result<(), Failure> {
         if self.json {
             return self.object(None, Event::Statement, text);
@@ -118,21 +125,22 @@ impl Teller {
     }
 
     /// Something that has just happened: whose doing it is, and in JSON its name and its figures.
-    pub(super) fn step(
-        &mut self,
-        who: &str,
-        event: Event<'_>,
-        tone: Tone,
-        text: &str,
-    ) -> Result<(), Failure> {
+    pub(super) fn step(&mut self, who: &str, event: Event, text: &str) -> Result<(), Failure> {
         if self.json {
             return self.object(Some(who), event, text);
         }
+        let tone = match event {
+            Event::Refused { .. } | Event::NoteRefused { .. } | Event::Found { correct: true, .. } => {
+                Tone::Good
+            }
+            Event::Found { .. } => Tone::Bad,
+            _ => Tone::Plain,
+        };
         let head = format!("{:>6.1} s  {who:<2} ", self.at().as_secs_f64());
         self.block(tone, &head, text)
     }
 
-    fn object(&mut self, who: Option<&str>, event: Event<'_>, text: &str) -> Result<(), Failure> {
+    fn object(&mut self, who: Option<&str>, event: Event, text: &str) -> Result<(), Failure> {
         let at_ms = u64::try_from(self.at().as_millis()).unwrap_or(u64::MAX);
         self.out.line(EventJson { at_ms, part: self.part, who, text, event }, String::new)?;
         self.out.flush()

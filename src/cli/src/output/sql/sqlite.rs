@@ -5,14 +5,6 @@ use super::protection::{Operation, Protection};
 /// The Python package installs the same file.
 const MIGRATION: &str = include_str!("../../../../../net/python/palisade/sqlite.sql");
 
-/// The script that `--table` and `--key` print.
-pub(crate) fn protecting(table: &str, key: &str) -> String {
-    let operations = Operation::ALL.to_vec();
-    let protection =
-        Protection { table, key, column: None, operations, only_warns: false, renamed_from: None };
-    statements(Some(&protection)).concat()
-}
-
 pub(crate) fn statements(protection: Option<&Protection<'_>>) -> Vec<String> {
     // Unlike BEGIN, a savepoint also works inside the transaction of a migration tool.
     let mut statements = vec!["SAVEPOINT palisade;\n".to_owned()];

@@ -187,7 +187,7 @@ fn a_search_for_a_quiet_key_reads_one_selection() {
     let (files, mut read) = (node.files(), vec![]);
     let question =
         Question { query: query("backup", 0, u64::MAX), end: Revision(node.now), end_ms: node.now };
-    question.answer(&mut HistoryPage::empty(CLUSTER, NodeId(1)), Some(&headers(&files)), &mut |header| {
+    question.answer(&mut HistoryPage::empty(CLUSTER, NodeId(1)), &headers(&files), &mut |header| {
         read.push(header.stream);
         load(&files, header)
     });

@@ -3,14 +3,13 @@ package palisade
 import (
 	"cmp"
 	"crypto/x509"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf16"
+	"unicode/utf8"
 )
 
 const pipeTime = 10 * time.Second // How long the writer of a pipe may take.
@@ -90,7 +89,7 @@ func (c *credential[T]) load(what string) error {
 	if err != nil {
 		return fmt.Errorf("palisade: cannot read the %s: %w", what, unhintedError{err})
 	}
-	if c.value, err = c.parse(c.text); err != nil {
+	if c.value, err = c.decode(c.text); err != nil {
 		return fmt.Errorf("palisade: cannot use the %s %s: %w", what, unhinted(c.file), err)
 	}
 	return nil
@@ -109,7 +108,7 @@ func (c *credential[T]) get() T {
 	text, err := readText(c.file)
 	if err == nil && text != c.text {
 		var value T
-		if value, err = c.parse(text); err == nil {
+		if value, err = c.decode(text); err == nil {
 			c.text, c.value = text, value
 		}
 	}
@@ -158,17 +157,17 @@ func readPipe(file string, info os.FileInfo) (string, error) {
 	}
 }
 
-// readText reads a file as the command line does: PowerShell's > writes UTF-16, and cat leaves byte order marks in the
-// middle.
 func readText(file string) (string, error) {
 	saved, err := os.ReadFile(file)
-	text := string(saved)
-	if strings.HasPrefix(text, "\xff\xfe") {
-		units := make([]uint16, len(saved)/2)
-		for i := range units {
-			units[i] = binary.LittleEndian.Uint16(saved[2*i:])
-		}
-		text = string(utf16.Decode(units))
+	return string(saved), err
+}
+
+// decode parses the content of the file.
+func (c *credential[T]) decode(saved string) (value T, err error) {
+	// UTF-16 without a byte order mark is valid UTF-8 with many zeros.
+	if !utf8.ValidString(saved) || strings.Contains(saved, "\x00") {
+		return value, errors.New("the file is not UTF-8 text; hint: save the file as UTF-8")
 	}
-	return strings.ReplaceAll(text, "\ufeff", ""), err
+	// cat leaves byte order marks in the middle too.
+	return c.parse(strings.ReplaceAll(saved, "\ufeff", ""))
 }

@@ -207,7 +207,6 @@ func TestTLSTrustsTheGivenAuthoritiesAndCarriesTheToken(t *testing.T) {
 		func(text string) string { return text },
 		func(text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") },
 		func(text string) string { return "\ufeff\n\ufeff" + text },
-		func(text string) string { return "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00" },
 	} {
 		m.will("/v1/keys/get", func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintf(w, `{"consistency":"lease","revision":"1","item":{"value":%q}}`, r.Header.Get("Authorization"))

@@ -83,6 +83,17 @@ func TestTheTokenFollowsItsFile(t *testing.T) {
 	equal(t, token.get(), "second")
 }
 
+func TestAFileThatIsNotUTF8IsRefusedWithTheCause(t *testing.T) {
+	for _, saved := range []string{"\xff\xfet\x00", "\xfe\xff\x00t", "t\x00", "\xe9"} {
+		file := writeFile(t, saved)
+		want := file + ": the file is not UTF-8 text; hint: save the file as UTF-8"
+		_, err := newToken(Config{TokenFile: file})
+		says(t, err, want)
+		_, err = newAuthorities(Config{Authorities: file})
+		says(t, err, want)
+	}
+}
+
 func TestSlotsAreThoseOfTheCommandLine(t *testing.T) {
 	summer, winter := time.FixedZone("", 2*3600), time.FixedZone("", 3600)
 	const newYear, endOfSummer = 1_798_758_000, 1_792_890_000

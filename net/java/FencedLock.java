@@ -164,7 +164,8 @@ public final class FencedLock {
                     "invalid PALISADE_CLUSTER_ID; hint: use the 16 hexadecimal digits that `palisade status` prints");
         }
         if (!tokenFile.isEmpty() && !readToken()) {
-            throw new IOException("cannot read a token from " + tokenFile + "; hint: check PALISADE_TOKEN_FILE");
+            throw new IOException("cannot read a token from " + tokenFile
+                    + "; hint: check PALISADE_TOKEN_FILE, and save the file as UTF-8");
         }
         this.key = key;
         ttlMs = ttl.toMillis();

@@ -1,5 +1,6 @@
 // The token and the CAs, from files that may be replaced, or from pipes.
 
+import { isUtf8 } from "node:buffer";
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import type { SecureContext } from "node:tls";
@@ -108,7 +109,7 @@ class CredentialFile<T> implements Credential<T> {
     if (this.#isPipe) return this.#content!;
     try {
       const bytes = this.#load();
-      if (!this.#bytes?.equals(bytes)) [this.#content, this.#bytes] = [this.parse(textOf(bytes)), bytes];
+      if (!this.#bytes?.equals(bytes)) [this.#content, this.#bytes] = [this.parse(textOf(bytes, this.name)), bytes];
       this.#failing = false;
     } catch (error) {
       const message = error instanceof PalisadeError ? error.message : unhinted((error as Error).message);
@@ -133,7 +134,8 @@ class CredentialFile<T> implements Credential<T> {
   }
 }
 
-/** As the command line reads it: PowerShell's `>` writes UTF-16, and `cat` leaves byte order marks in the middle. */
-function textOf(saved: Buffer): string {
-  return saved.toString(saved[0] === 0xff && saved[1] === 0xfe ? "utf16le" : "utf8").replaceAll("\ufeff", "");
+function textOf(saved: Buffer, source: string): string {
+  // UTF-16 without a byte order mark is valid UTF-8 with many zeros. `cat` leaves marks in the middle too.
+  if (isUtf8(saved) && !saved.includes(0)) return saved.toString().replaceAll("\ufeff", "");
+  throw misconfigured(`cannot use ${source}: the file is not UTF-8 text; hint: save the file as UTF-8`);
 }

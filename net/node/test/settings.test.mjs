@@ -65,7 +65,7 @@ test("the token's file is read as editors save it, and again when it changes", a
     ["", "one"],
     ["a\nb: c", "one"],
     ["two\n", "two"],
-    [Buffer.from("\ufeffthree\r\n", "utf16le"), "three"],
+    [Buffer.from("\ufeffthree\r\n", "utf16le"), "two"],
   ]) {
     writeFileSync(tokenFile, saved);
     await client.get("k");
@@ -73,11 +73,21 @@ test("the token's file is read as editors save it, and again when it changes", a
   }
 });
 
+test("a file that is not UTF-8 is refused with the cause", (t) => {
+  const path = join(folder(t), "saved");
+  for (const saved of ["\xff\xfet\0", "\xfe\xff\0t", "t\0", "\xe9"]) {
+    writeFileSync(path, saved, { encoding: "latin1", mode: 0o600 });
+    for (const setting of ["tokenFile", "authorities"]) {
+      assert.throws(() => new Client({ [setting]: path }), /saved: the file is not UTF-8 text.*save the file as UTF-8/);
+    }
+  }
+});
+
 test("the CAs are read as editors save and join them, and the last good ones stay", (t) => {
   const [path, logger, [first, second]] = [join(folder(t), "ca.crt"), recorder(), rootCertificates];
   writeFileSync(path, "no PEM");
   assert.throws(() => new Client({ authorities: path }), /has no valid certificate/);
-  writeFileSync(path, `\ufeff${first}\n\ufeff${second}`, "utf16le");
+  writeFileSync(path, `\ufeff${first}\n\ufeff${second}`);
   const { authorities } = resolveSettings({ authorities: path, logger });
   const trusted = authorities.read();
   for (const spoiled of ["", `${second}\n${first.slice(0, 99)}`]) {

@@ -6,6 +6,7 @@ import os
 import re
 import stat
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Generic, TypeVar, Union
 
@@ -59,11 +60,18 @@ def tls_context(authorities: Path | None) -> Callable[[], SSLContext]:
     return lambda: system
 
 
-def _text(path: str) -> str:
-    """As the command line reads it: PowerShell's `>` writes UTF-16, and `cat` leaves byte order marks in the middle."""
+def _read(path: str) -> bytes:
     with open(path, "rb") as file:
-        saved = file.read(FILE_MAX)
-    return saved.decode("utf-16" if saved.startswith(b"\xff\xfe") else "utf-8", "replace").replace("\ufeff", "")
+        return file.read(FILE_MAX)
+
+
+def _text(saved: bytes, source: str) -> str:
+    # UTF-16 without a byte order mark is valid UTF-8 with many zeros.
+    if b"\0" not in saved:
+        with suppress(UnicodeDecodeError):
+            # `cat` leaves byte order marks in the middle too.
+            return saved.decode().replace("\ufeff", "")
+    raise ValueError(f"cannot use {source}: the file is not UTF-8 text; hint: save the file as UTF-8")
 
 
 def _is_left_open(path: str, status: os.stat_result) -> bool:
@@ -85,9 +93,9 @@ def _is_pipe(status: os.stat_result) -> bool:
 
 
 @cache
-def _text_of_pipe(path: str, _inode: int) -> str:
+def _read_pipe(path: str, _inode: int) -> bytes:
     """A pipe is read once for all clients of the process."""
-    return _text(path)
+    return _read(path)
 
 
 class Reloading(Generic[T]):
@@ -102,7 +110,7 @@ class Reloading(Generic[T]):
         try:
             status = os.stat(self._path)
             if _is_pipe(status):
-                self._content = parse(_text_of_pipe(self._path, status.st_ino), self._name)
+                self._content = parse(_text(_read_pipe(self._path, status.st_ino), self._name), self._name)
             self._load()
         except OSError as error:
             raise_if_foreign(error)
@@ -114,7 +122,7 @@ class Reloading(Generic[T]):
         if version != self._version and not _is_pipe(status):
             if self._is_secret and _is_left_open(self._path, status):
                 raise ValueError(f"cannot use {self._name}: {EXPOSED}")
-            self._content = self._parse(_text(self._path), self._name)
+            self._content = self._parse(_text(_read(self._path), self._name), self._name)
             self._version = version
 
     def get(self) -> T:

@@ -255,10 +255,18 @@ class Transport(Programs, unittest.TestCase):
 
     def test_a_token_file_is_read_as_editors_save_it(self):
         server, file = Server(self, granting), self.folder() / "token"
-        for text, encoding in [("t", "utf-8"), ("\ufeff\n\ufefft\n", "utf-8"), ("\ufefft\r\n", "utf-16-le")]:
+        for text, encoding in [("t", "utf-8"), ("\ufeff\n\ufefft\n", "utf-8"), ("t\r\n", "utf-8-sig")]:
             save_secret(file, text.encode(encoding))
             palisade.Client(server.url, token_file=file).get("k")
             self.assertEqual(server.heads[-1]["Authorization"], "Bearer t")
+
+    def test_a_file_that_is_not_utf8_is_refused_with_the_cause(self):
+        file = self.folder() / "saved"
+        for saved in [b"\xff\xfet\0", b"\xfe\xff\0t", b"t\0", b"\xe9"]:
+            save_secret(file, saved)
+            for setting in ("token_file", "authorities"):
+                with self.assertRaisesRegex(ValueError, "saved: the file is not UTF-8 text.*save the file as UTF-8"):
+                    palisade.Client("https://localhost:1", **{setting: file})
 
     def test_tls_checks_authority_and_name_and_carries_large_bodies(self):
         if not shutil.which("openssl"):
@@ -272,7 +280,7 @@ class Transport(Programs, unittest.TestCase):
         by_name, large = by_address.replace("127.0.0.1", "localhost"), "x" * 5_000_000
         self.assertTrue(palisade.Client(by_name, authorities=folder / "crt").get(large) == large)
         self.assertTrue(asyncio.run(palisade.aio.Client(by_name, authorities=folder / "crt").get(large)) == large)
-        for start, encoding in [("# für uns\n", "utf-8"), ("\ufeff\n\ufeff", "utf-8"), ("\ufeff", "utf-16-le")]:
+        for start, encoding in [("# für uns\n", "utf-8"), ("\ufeff\n\ufeff", "utf-8"), ("", "utf-8-sig")]:
             (folder / "saved").write_text(start + (folder / "crt").read_text().replace("\n", "\r\n"), encoding)
             self.assertEqual(palisade.Client(by_name, authorities=folder / "saved").get("k"), "k")
         for client in (palisade.Client(by_name), palisade.Client(by_address, authorities=folder / "crt")):

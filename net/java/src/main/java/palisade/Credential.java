@@ -2,6 +2,7 @@ package palisade;
 
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
+import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.FileSystemException;
 import java.nio.file.Files;
@@ -83,11 +84,17 @@ final class Credential<T> {
         }
     }
 
-    /** Reads as the command line does: PowerShell's > writes UTF-16, and cat leaves byte order marks in the middle. */
     private String read() throws IOException {
-        byte[] saved = Files.readAllBytes(file);
-        boolean isWide = saved.length >= 2 && saved[0] == (byte) 0xff && saved[1] == (byte) 0xfe;
-        return new String(saved, isWide ? StandardCharsets.UTF_16LE : StandardCharsets.UTF_8).replace("\ufeff", "");
+        try {
+            String saved = Files.readString(file);
+            // UTF-16 without a byte order mark is valid UTF-8 with many zeros.
+            if (saved.contains("\0")) {
+                throw new CharacterCodingException();
+            }
+            return saved;
+        } catch (CharacterCodingException e) {
+            throw new IllegalArgumentException("the file is not UTF-8 text; hint: save the file as UTF-8", e);
+        }
     }
 
     /** Removes what editors and shells leave around a value. */

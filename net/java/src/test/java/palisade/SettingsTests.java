@@ -61,7 +61,7 @@ final class SettingsTests {
         var token = Credential.tokenIn(file, false, warnings::add);
         equal(token.get(), "first");
         Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("rw-r--r--"));
-        Files.writeString(file, "\ufeffsecond\r\n", StandardCharsets.UTF_16LE);
+        Files.writeString(file, "\ufeffsecond\r\n");
         equal(token.get() + token.get(), "firstfirst");
         equal(warnings.size(), 1);
         has(warnings.get(0), "chmod 600");
@@ -71,6 +71,17 @@ final class SettingsTests {
         equal(token.get(), "second");
         Files.delete(file);
         equal(token.get(), "second");
+    }
+
+    void aFileThatIsNotUtf8IsRefusedWithTheCause() throws Exception {
+        Path file = Files.createTempFile("saved", "");
+        for (String saved : List.of("\377\376t\0", "\376\377\0t", "t\0", "\351")) {
+            Files.writeString(file, saved, StandardCharsets.ISO_8859_1);
+            for (String variable : List.of("PALISADE_TOKEN_FILE", "PALISADE_AUTHORITIES")) {
+                has(refusal(Map.of(variable, file.toString())), "is not UTF-8 text; hint: save the file as UTF-8");
+            }
+        }
+        Files.delete(file);
     }
 
     void aTokenFileThatOtherUsersCanAccessIsRefused() throws Exception {

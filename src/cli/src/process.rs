@@ -23,3 +23,9 @@ pub(crate) fn why_not_started(error: &std::io::Error) -> String {
         false => error.to_string(),
     }
 }
+
+/// Reads a file of /proc/PID. The name of a process need not be UTF-8: the kernel cuts it after 15 bytes, even within a
+/// letter.
+pub(crate) fn proc_file(pid: i32, name: &str) -> Option<String> {
+    Some(String::from_utf8_lossy(&std::fs::read(format!("/proc/{pid}/{name}")).ok()?).into_owned())
+}

@@ -35,7 +35,7 @@ pub(crate) fn parent_owners(host: &str) -> Vec<String> {
     /// Leaves room for a shell and two wrappers, such as `timeout`, below the holder.
     const PARENTS_MAX: usize = 4;
     let parent_of = |pid: &u32| {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let status = super::proc_file(pid.cast_signed(), "status")?;
         status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
     };
     let parents = std::iter::successors(Some(std::os::unix::process::parent_id()), parent_of);

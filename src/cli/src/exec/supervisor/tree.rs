@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use rustix::time::Timespec;
 
+use crate::process::proc_file;
 use crate::sys;
 
 /// Sends signals, one after the other, to everything that descends from `root`, but not to `root`, and not to
@@ -82,7 +83,7 @@ pub(crate) fn is_shells_job() -> bool {
 
 /// Whether a process ignores a signal.
 pub(crate) fn ignores(pid: Pid, signal: i32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_pid())).unwrap_or_default();
+    let status = proc_file(pid.as_raw_pid(), "status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
@@ -143,8 +144,7 @@ pub(crate) fn census(reaper: Pid) -> Census {
 }
 
 fn is_supervisor(pid: Pid) -> bool {
-    let name = std::fs::read_to_string(format!("/proc/{}/comm", pid.as_raw_pid()));
-    name.is_ok_and(|name| name.trim_end() == super::NAME)
+    proc_file(pid.as_raw_pid(), "comm").is_some_and(|name| name.trim_end() == super::NAME)
 }
 
 fn descendants(root: Pid) -> Vec<Found> {
@@ -242,7 +242,7 @@ struct Stat {
 
 impl Stat {
     fn read(pid: Pid) -> Option<Stat> {
-        Stat::parse(&std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?)
+        Stat::parse(&proc_file(pid.as_raw_pid(), "stat")?)
     }
 
     /// The second field, in parentheses, may hold anything.
@@ -277,6 +277,19 @@ mod tests {
         let text = "12 (a) b (c) S 1 34 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23";
         assert_eq!(Stat::parse(text), Some(stat));
         assert_eq!(Stat::parse("nonsense"), None);
+    }
+
+    #[test]
+    fn a_process_is_seen_although_its_name_ends_within_a_letter() {
+        let script = r"trap '' INT; printf 'a\303' > /proc/$$/comm; echo $$; read line";
+        let mut shell = Command::new("sh");
+        let mut shell =
+            shell.args(["-ec", script]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let said = BufReader::new(shell.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        let pid = pid(&said).unwrap();
+        let seen = (runs(pid), ignores(pid, libc::SIGINT));
+        shell.wait().unwrap();
+        assert_eq!(seen, (true, true));
     }
 
     /// A shell, and the process ids that it says descend from it.

@@ -1,6 +1,6 @@
 //! Times as people type them, and as the command line, the logs and the web UI print them.
 
-mod words;
+mod forms;
 
 use std::ops::RangeInclusive;
 
@@ -10,10 +10,11 @@ use jiff::{Timestamp, ToSpan};
 use palisade_os::clock;
 use palisade_types::{Diagnostic, Explain};
 
-use self::words::{Clock, Words, unit_ms};
+use self::forms::{Clock, unit_ms};
 
-const FORMS: &str = "expected a time such as 03:00, 'yesterday 3am', '2026-12-28 03:00', \
-                     2026-12-28T03:00:00Z, or 8h for 8 hours ago";
+const FORMS: &str = "the time is invalid or ambiguous; expected a time such as 03:00, 'yesterday 3am', \
+                     '2026-12-28 03:00 -0400', 2026-12-28T03:00:00Z, or 8h for 8 hours ago; for a range, use --since \
+                     and --until";
 
 /// The milliseconds since 1970 that a text names: the whole day, minute or second, as far as it is given.
 type Period = RangeInclusive<u64>;
@@ -57,21 +58,7 @@ impl When {
 /// Reads a time. The default zone is this host's.
 pub(crate) fn when(text: &str) -> Result<When, String> {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
-    read(text.trim(), timestamp(clock::wall_ms()).unwrap_or_default(), &zone).ok_or_else(|| {
-        if may_be_range(text) {
-            return "this is ambiguous, because it can be a range or a time with an offset; for a range, use --since \
-                    and --until, and for an offset, write '03:00 -0400'".to_owned();
-        }
-        let date = text.split_whitespace().next().unwrap_or_default();
-        match date.split(['/', '.', '-']).map(|number| number.parse::<u16>().ok()).collect::<Vec<_>>()[..] {
-            [Some(..=31), Some(..=31), Some(_)] => {
-                "the order of day and month is ambiguous in this format; write 2026-12-28 or '28 Dec'"
-                    .to_owned()
-            }
-            [Some(_)] if date == text => format!("a number alone is ambiguous; {FORMS}"),
-            _ => FORMS.to_owned(),
-        }
-    })
+    read(text.trim(), timestamp(clock::wall_ms()).unwrap_or_default(), &zone).ok_or_else(|| FORMS.to_owned())
 }
 
 fn timestamp(ms: u64) -> Option<Timestamp> {
@@ -80,61 +67,48 @@ fn timestamp(ms: u64) -> Option<Timestamp> {
 
 fn read(text: &str, now: Timestamp, local: &TimeZone) -> Option<When> {
     let now_ms = u64::try_from(now.as_millisecond()).ok()?;
-    if may_be_range(text) {
-        return None;
-    }
     if let Some(age) = age_ms(text) {
         return When::new(timestamp(now_ms.saturating_sub(age))?, 1);
     }
     if let Some((instant, length_ms)) = instant(text) {
         return When::new(instant, length_ms);
     }
-    let words = Words::of(text, now, local)?;
-    let zone = words.zone.as_ref().unwrap_or(local);
-    if let Some(clock) = words.clock.filter(|_| !words.has_day()) {
-        let latest = around(now, clock, zone).rfind(|when| *when.period.start() <= now_ms)?;
-        return Some(When { daily: Some((clock, zone.clone())), ..latest });
+    let (day, clock, zone) = forms::split(text, now, local);
+    if let Some(clock) = clock.filter(|_| day.is_empty()) {
+        let latest = around(now, clock, &zone).rfind(|when| *when.period.start() <= now_ms)?;
+        return Some(When { daily: Some((clock, zone)), ..latest });
     }
-    let (day, days) = words.days(zone.to_datetime(now).date())?;
-    if let Some(clock) = words.clock {
-        return on_day(day, clock, zone).next();
+    let (day, days) = forms::days(&day, zone.to_datetime(now).date())?;
+    if let Some(clock) = clock {
+        return on_day(day, clock, &zone).next().filter(|_| days == 1);
     }
     let midnight = |day: Date| zone.to_timestamp(day.to_datetime(Time::midnight())).ok();
     let (start, end) = (midnight(day)?, midnight(day.checked_add(days.days()).ok()?)?);
     When::new(start, end.as_millisecond().abs_diff(start.as_millisecond()))
 }
 
-/// Whether the offset in a text such as `03:00-04:00` may be the end of a range. What programs print is not: it has a `T`,
-/// or seconds only before the hyphen, or an offset of four digits.
-fn may_be_range(text: &str) -> bool {
-    let colons = |clock: &str| clock.matches(':').count();
-    text.split_whitespace().filter_map(|word| word.rsplit_once('-')).any(|(start, end)| {
-        let is_clock = !start.contains(['T', 't']) && (colons(start) > 0 || start.ends_with(['m', 'M']));
-        let is_end = end.split(':').next().is_some_and(|hour| hour.len() <= 2 && hour.parse::<u8>().is_ok());
-        is_clock && is_end && colons(start) <= colons(end).max(1)
-    })
-}
-
-/// Reads `now`, `8h`, `-8h` or `an hour ago`. An age needs a unit, because `3` could mean 03:00.
+/// Reads `now`, `8h`, `-8h` or `1 hour ago`. An age needs a unit, because `3` could mean 03:00.
 fn age_ms(text: &str) -> Option<u64> {
     if text.eq_ignore_ascii_case("now") {
         return Some(0);
     }
     let text = text.strip_suffix(" ago").or(text.strip_prefix('-')).unwrap_or(text);
-    let one = text.strip_prefix("a ").or(text.strip_prefix("an ")).map(|unit| format!("1 {unit}"));
-    let age = super::duration(one.as_deref().unwrap_or(text)).ok()?;
+    let age = super::duration(text).ok()?;
     age.as_millis().try_into().ok().filter(|_| text.ends_with(char::is_alphabetic) && !text.starts_with('+'))
 }
 
 /// Reads what programs print: RFC 3339, or the seconds or milliseconds since 1970. Also returns the precision.
 fn instant(text: &str) -> Option<(Timestamp, u64)> {
-    let digits = text.strip_prefix('@').unwrap_or(text);
-    match (digits.parse::<u64>(), digits.len()) {
+    match (text.parse::<u64>(), text.len()) {
         (Ok(seconds), 10) => Some((timestamp(seconds * 1_000)?, 1_000)),
         (Ok(ms), 13) => Some((timestamp(ms)?, 1)),
         _ => {
-            let clock = text.split_once(['T', 't', ' '])?.1.split(['Z', 'z', '+', '-']).next()?;
-            Some((text.parse().ok()?, unit_ms(clock)))
+            let time = text.split_once(['T', 't', ' '])?.1;
+            let (clock, offset) = time.split_once(['Z', 'z', '+', '-'])?;
+            // `2026-12-28 03:00-04:00` may be a range. Programs print a `T`, or seconds before the offset only.
+            let is_printed =
+                !text.contains(' ') || clock.matches(':').count() > offset.matches(':').count().max(1);
+            Some((text.parse().ok().filter(|_| is_printed)?, unit_ms(clock)))
         }
     }
 }

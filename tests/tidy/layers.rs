@@ -92,7 +92,7 @@ pub(crate) const LAYERS: &[Layer] = &[
         name: "palisade-datadir",
         dir: "src/datadir",
         pure: false,
-        imports: &["palisade-types", "palisade-wal", "palisade-shard", "palisade-tuning"],
+        imports: &["palisade-types", "palisade-wal", "palisade-shard", "palisade-tls", "palisade-tuning"],
     },
     Layer {
         name: "palisade-backup",

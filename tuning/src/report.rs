@@ -1,9 +1,10 @@
 //! All checks together, for a terminal, for programs and for one line.
 
-use std::fmt::{self, Write};
+use std::fmt;
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use textwrap::{Options, WordSplitter};
 
 use crate::check::{Check, CheckStatus};
 use crate::checks::names;
@@ -75,10 +76,13 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = self.checks.iter().map(|c| c.name.len()).max().unwrap_or(0);
+        let [first, further] = ["why", ""].map(|label| format!("{:INDENT$}{label:<5} ", ""));
+        let why = Options::new(WIDTH).initial_indent(&first).subsequent_indent(&further);
+        let why = why.word_splitter(WordSplitter::NoHyphenation);
         for check in &self.checks {
             writeln!(f, "{:<INDENT$}{:<width$}  {}", check.verdict.word(), check.name, check.found)?;
             if matches!(check.verdict, CheckStatus::Advice | CheckStatus::Bad) {
-                f.write_str(&set("why", &check.why))?;
+                writeln!(f, "{}", textwrap::fill(&check.why, &why))?;
                 // Commands stay on one line, to be copied.
                 for (label, text) in [("do", &check.remedy), ("undo", &check.undo)] {
                     if let Some(text) = text {
@@ -93,24 +97,6 @@ impl fmt::Display for Report {
                 .map(|v| self.count(v));
         writeln!(f, "{verdict}: {bad} bad, {advice} advice, {good} good, {none} not applicable")
     }
-}
-
-/// A text broken into lines behind a label.
-fn set(label: &str, text: &str) -> String {
-    let mut out = String::new();
-    let mut line = format!("{:INDENT$}{label:<5}", "");
-    let margin = line.len();
-    for word in text.split_whitespace() {
-        if line.chars().count() > margin && line.chars().count() + 1 + word.chars().count() > WIDTH {
-            // A string takes all that is written to it.
-            let _ = writeln!(out, "{line}");
-            line = " ".repeat(margin);
-        }
-        line.push(' ');
-        line.push_str(word);
-    }
-    let _ = writeln!(out, "{line}");
-    out
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ impl Certificate {
         let serial = serial.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(serial);
         Some(Certificate {
             der: der.to_vec().into(),
-            serial: serial.iter().map(|byte| format!("{byte:02X}")).collect(),
+            serial: data_encoding::HEXUPPER.encode(serial),
             names: names(&read),
             issuer: common_name(read.issuer()),
             not_before: read.validity().not_before.timestamp(),

@@ -12,10 +12,9 @@ use std::path::{Path, PathBuf};
 use palisade_types::{Diagnostic, explain};
 use ring::digest::{SHA256, digest};
 
+use crate::decode_text;
 #[cfg(not(unix))]
 use portable::read;
-#[cfg(unix)]
-pub use unix::is_left_open;
 #[cfg(unix)]
 use unix::read;
 
@@ -23,7 +22,7 @@ use unix::read;
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// With `yes`, a secret may be readable by anybody.
-pub const OPEN_SECRETS: &str = "PALISADE_OPEN_SECRETS";
+const OPEN_SECRETS: &str = "PALISADE_OPEN_SECRETS";
 
 /// A file of credentials cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,8 +49,10 @@ pub enum Problem {
     TooLong,
     /// Others than its owner may read or write a secret.
     Exposed { mode: u32, owner: u32 },
-    /// It is binary.
-    Binary,
+    /// This line, counted from 1, cannot be decoded.
+    NotText(usize),
+    /// The same in a file that should be PEM.
+    NotPem(usize),
     /// A block has no end, or cannot be decoded.
     Damaged,
     /// It has no certificate.
@@ -90,8 +91,9 @@ explain!(Problem {
         .hint(format!("run `chmod 600` on the file, and replace the secret if others may have read it. Group read \
          access is allowed only if root (user 0) owns the file. If your platform sets this mode, set \
          {OPEN_SECRETS}=yes")),
-    Self::Binary => "the file is binary (DER or PKCS#12), not PEM"
-        .hint("convert it with `openssl x509 -inform der`, `openssl pkey -inform der` or `openssl pkcs12 -nodes`"),
+    Self::NotText(line) => format!("line {line} is not UTF-8 text").hint("save the file as UTF-8"),
+    Self::NotPem(line) => Self::NotText(*line).hint("convert DER or PKCS#12 to PEM with `openssl x509 -inform der`, \
+        `openssl pkey -inform der` or `openssl pkcs12 -nodes`"),
     Self::Damaged => "a PEM block is truncated or damaged".hint("write the whole file again"),
     Self::NoCertificate => "the file contains no certificate".hint("use a PEM file with a BEGIN CERTIFICATE block"),
     Self::BadCertificate(place) => format!("certificate {place} in the file is not well-formed X.509 version 3")
@@ -122,7 +124,8 @@ impl Problem {
 
 /// Whether others than those meant may use a secret of this mode and owner. A group may read a file of root's: systemd
 /// hands credentials over that way, with an access list whose rights show as the group's, and so does Kubernetes.
-pub fn is_exposed(mode: u32, owner: u32) -> bool {
+#[cfg(unix)]
+pub(crate) fn is_exposed(mode: u32, owner: u32) -> bool {
     let allowed = if owner == 0 { 0o740 } else { 0o700 };
     mode & 0o777 & !allowed != 0
 }
@@ -146,46 +149,33 @@ fn outcome(read: &Result<Vec<u8>, Problem>) -> Result<Vec<u8>, Problem> {
 }
 
 impl Files {
-    fn bytes(&mut self, file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, FileError> {
+    pub(crate) fn bytes(&mut self, file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, Problem> {
         let bytes = read(file, secrecy);
         self.read.push((file.to_owned(), secrecy, outcome(&bytes)));
-        let bytes = bytes.map_err(|problem| problem.of(file))?;
-        match bytes[..] {
-            [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..] => Err(Problem::Binary.of(file)),
-            _ => Ok(bytes),
-        }
+        bytes
     }
 
-    /// The text of a file without byte order marks, which `cat` leaves in the middle too.
-    pub(crate) fn text(&mut self, file: &Path, secrecy: Secrecy) -> Result<String, FileError> {
-        let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-            String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-        };
-        let text = match &self.bytes(file, secrecy)?[..] {
-            // PowerShell's `>` writes UTF-16.
-            [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-            [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-            bytes => String::from_utf8_lossy(bytes).into_owned(),
-        };
-        Ok(text.replace('\u{feff}', ""))
+    fn pem(&mut self, file: &Path, secrecy: Secrecy) -> Result<String, FileError> {
+        self.bytes(file, secrecy).and_then(|bytes| decode_text(&bytes)).map_err(|problem| match problem {
+            Problem::NotText(line) => Problem::NotPem(line).of(file),
+            other => other.of(file),
+        })
     }
 
-    /// The ASCII in a file. That is all of PEM, whichever encodings `cat` has joined.
-    pub(crate) fn ascii(&mut self, file: &Path, secrecy: Secrecy) -> Result<String, FileError> {
-        Ok(self
-            .bytes(file, secrecy)?
-            .into_iter()
-            .filter(|byte| (1..128).contains(byte))
-            .map(char::from)
-            .collect())
-    }
-
-    /// Reads a PEM file that is not secret, for a caller that parses the file itself.
+    /// Reads the text of a PEM file that is not secret.
     ///
     /// # Errors
-    /// When the file cannot be read, or is binary.
+    /// When the file cannot be read, or is not text.
     pub fn public_pem(&mut self, file: &Path) -> Result<String, FileError> {
-        self.ascii(file, Secrecy::Public)
+        self.pem(file, Secrecy::Public)
+    }
+
+    /// Reads the text of a PEM file that contains a private key.
+    ///
+    /// # Errors
+    /// When the file cannot be read, is not text, or other users can access it.
+    pub fn secret_pem(&mut self, file: &Path) -> Result<String, FileError> {
+        self.pem(file, Secrecy::Secret)
     }
 
     /// Leaves out a part of a list of credentials, because keeping the old list would keep whatever was deleted from it.
@@ -219,5 +209,21 @@ fn unreadable(error: impl Into<io::Error>) -> Problem {
     match error.kind() {
         NotFound | NotADirectory | PermissionDenied => Problem::Inaccessible(error.to_string()),
         _ => Problem::Unreadable(error.to_string()),
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_may_be_handed_over_by_root_to_a_group_that_reads() {
+        for mode in [0o440, 0o640, 0o400] {
+            assert!(!is_exposed(mode, 0), "{mode:o}");
+            assert_eq!(is_exposed(mode, 1_000), mode != 0o400, "{mode:o}");
+        }
+        for mode in [0o460, 0o450, 0o444, 0o441, 0o442] {
+            assert!(is_exposed(mode, 0), "{mode:o}");
+        }
     }
 }

@@ -16,6 +16,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use palisade_types::{Diagnostic, Explain, Name, NodeId, explain};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa, Issuer, KeyPair,
@@ -285,12 +286,8 @@ fn create_token_with(prefix: &str, file: &Path) -> Result<Token, IssueError> {
     let random =
         ring::rand::generate::<[u8; 32]>(&SystemRandom::new()).map_err(|_| rcgen::Error::RingUnspecified)?;
     let _held = save::hold(save::parent(file))?;
-    save::new(file, &format!("{prefix}{}\n", hex(&random.expose())))?;
+    save::new(file, &format!("{prefix}{}\n", HEXLOWER.encode(&random.expose())))?;
     Ok(Files::default().token(file)?)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn as_pem(certificates: &[Certificate]) -> String {
@@ -303,7 +300,7 @@ fn as_pem(certificates: &[Certificate]) -> String {
 
 /// Authorities have different names, so that an old and a new one can be told apart in a bundle.
 fn authority_name(key: &KeyPair) -> String {
-    format!("Palisade authority {}", hex(&CertificateParams::default().key_identifier(key)[..6]))
+    format!("Palisade authority {}", HEXLOWER.encode(&CertificateParams::default().key_identifier(key)[..6]))
 }
 
 fn authority_params(key: &KeyPair) -> CertificateParams {

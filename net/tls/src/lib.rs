@@ -34,6 +34,7 @@ mod pem;
 mod reload;
 mod server_certificate;
 mod sniff;
+mod text;
 mod token;
 mod verifier;
 
@@ -43,14 +44,13 @@ pub use certificate::{Certificate, EXPIRY_WARNING, unix_now};
 pub use config::{ClientCertificates, client_config, host_of, provider, server_config, server_name};
 pub use connection::{Negotiation, Records, UNFINISHED_MAX};
 pub use explain::{Cause, Explained, Side, diagnostic_of, expiry, explain, explain_io, is_unknown_ca, span};
-#[cfg(unix)]
-pub use files::is_left_open;
-pub use files::{FileError, Files, OPEN_SECRETS, Problem, is_exposed};
+pub use files::{FileError, Files, Problem};
 pub use member::{MEMBER_PROTOCOL, NODE_URI, NotMember, check_member, member_config};
 pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;
 pub use server_certificate::ServerCertificate;
 pub use sniff::{ANSWER_START, STANDBY_PROTOCOL, is_tls};
+pub use text::decode_text;
 pub use token::{POLICY_TOKEN_PREFIX, TOKEN_BYTES_MAX, Token, TokenHash, Tokens, token_name};
 
 /// The trusted authorities in a directory of credentials. The names are those of a Kubernetes secret.

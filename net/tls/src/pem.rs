@@ -9,7 +9,6 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
 use crate::certificate::Kind;
-use crate::files::Secrecy;
 use crate::key::with_public_part;
 use crate::obstacles::{in_itself, top, unsupported_key};
 use crate::{Authorities, Certificate, FileError, Files, Problem, provider};
@@ -96,7 +95,7 @@ impl Files {
         &mut self,
         file: &Path,
     ) -> Result<(Vec<Certificate>, Vec<Diagnostic>), FileError> {
-        certificates(&self.ascii(file, Secrecy::Public)?).map_err(|problem| problem.of(file))
+        certificates(&self.public_pem(file)?).map_err(|problem| problem.of(file))
     }
 
     /// Reads the first private key of a file: PKCS#8, SEC1 or PKCS#1.
@@ -104,7 +103,7 @@ impl Files {
     /// # Errors
     /// When there is none, it is encrypted, or others may read the file.
     pub fn key(&mut self, file: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
-        key(&self.ascii(file, Secrecy::Secret)?).map_err(|problem| problem.of(file))
+        key(&self.secret_pem(file)?).map_err(|problem| problem.of(file))
     }
 }
 

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use palisade_types::Name;
 use ring::digest::{SHA256, digest};
 
 use crate::files::Secrecy;
-use crate::{FileError, Files, Problem};
+use crate::text::{NOT_TEXT, decode_lossy};
+use crate::{FileError, Files, Problem, decode_text};
 
 /// The longest token: what a hello carries.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
@@ -70,19 +72,15 @@ impl TokenHash {
     }
 
     fn parse(text: &str) -> Option<TokenHash> {
-        let (pairs, []) = text.strip_prefix("sha256:")?.as_bytes().as_chunks() else { return None };
-        let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-        let bytes: Option<Vec<u8>> =
-            pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?)).collect();
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.strip_prefix("sha256:")?.as_bytes()).ok()?;
         // An unset variable in a script yields the hash of nothing, which anybody could show.
-        bytes?.try_into().ok().map(TokenHash).filter(|hash| *hash != TokenHash::of(b""))
+        bytes.try_into().ok().map(TokenHash).filter(|hash| *hash != TokenHash::of(b""))
     }
 }
 
 impl fmt::Display for TokenHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("sha256:")?;
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "sha256:{}", HEXLOWER.encode(&self.0))
     }
 }
 
@@ -115,6 +113,10 @@ impl Tokens {
             let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
             let entry = match words[..] {
                 [] => continue,
+                _ if words.iter().any(|word| word.contains(NOT_TEXT)) => {
+                    problem.get_or_insert(Problem::NotText(number));
+                    continue;
+                }
                 [name, hash] => token_name(name).zip(TokenHash::parse(hash)),
                 _ => None,
             };
@@ -141,7 +143,8 @@ impl Files {
     /// # Errors
     /// When the file holds anything else, or others may read it.
     pub fn token(&mut self, file: &Path) -> Result<Token, FileError> {
-        Token::new(&self.text(file, Secrecy::Secret)?).ok_or_else(|| Problem::NoToken.of(file))
+        let text = self.bytes(file, Secrecy::Secret).and_then(|bytes| decode_text(&bytes));
+        text.and_then(|text| Token::new(&text).ok_or(Problem::NoToken)).map_err(|problem| problem.of(file))
     }
 
     /// Reads a node's list: lines `NAME sha256:HEX`, and comments from `#` on. A malformed line is
@@ -150,9 +153,10 @@ impl Files {
     /// # Errors
     /// When the system fails.
     pub fn tokens(&mut self, file: &Path) -> Result<Tokens, FileError> {
-        let (tokens, problem) = match self.text(file, Secrecy::Public) {
-            Ok(text) => Tokens::parse(&text),
-            Err(error) => (Tokens::default(), Some(error.problem)),
+        let (tokens, problem) = match self.bytes(file, Secrecy::Public) {
+            // One bad byte must not revoke the tokens of the other lines.
+            Ok(bytes) => Tokens::parse(&decode_lossy(&bytes).0),
+            Err(problem) => (Tokens::default(), Some(problem)),
         };
         problem.map_or(Ok(()), |problem| self.ignore(problem.of(file))).map(|()| tokens)
     }
@@ -171,6 +175,13 @@ mod tests {
         assert_eq!(tokens.name_of(&TokenHash::of(b"abc\n")).unwrap().as_str(), "token:nightly");
         assert_eq!(tokens.name_of(&TokenHash::of(ABC.as_bytes())), None);
         assert_eq!(Tokens::parse(&format!("token:nightly {ABC}")), (tokens, None));
+    }
+
+    #[test]
+    fn a_byte_that_is_not_text_costs_only_its_line_and_nothing_in_a_comment() {
+        let parse = |first: &[u8]| Tokens::parse(&decode_lossy(&[first, b"\na ", ABC.as_bytes()].concat()).0);
+        assert_eq!(parse(b"# zo\xeb"), (parse(b"").0, None));
+        assert_eq!(parse(&[b"zo\xeb ", ABC.as_bytes()].concat()), (parse(b"").0, Some(Problem::NotText(1))));
     }
 
     #[test]

@@ -123,13 +123,10 @@ pub(crate) fn unpinned(endpoints: impl IntoIterator<Item = impl Into<String>>) -
 }
 
 fn wants_standbys() -> Result<bool, Failure> {
-    match variable(STANDBYS).unwrap_or_default().trim().to_ascii_lowercase().as_str() {
-        "" | "on" | "true" | "yes" | "1" => Ok(true),
-        "off" | "false" | "no" | "0" => Ok(false),
-        other => {
-            Err(Failure::usage(format!("invalid {STANDBYS} value {other:?}").hint("set it to on or off")))
-        }
-    }
+    let Some(text) = variable(STANDBYS).filter(|text| !text.trim().is_empty()) else { return Ok(true) };
+    palisade_datadir::config::flag(text.trim()).ok_or_else(|| {
+        Failure::usage(format!("invalid {STANDBYS} value {text:?}").hint("set it to on or off"))
+    })
 }
 
 /// A client that asks one node, in each of its shards, whichever cluster it belongs to.

@@ -5,11 +5,9 @@ use std::net::SocketAddr;
 
 use palisade_datadir::config::ConfigError;
 use palisade_datadir::directory::DirectoryError;
-use palisade_tls::diagnostic_of;
+use palisade_tls::{FileError, diagnostic_of};
 use palisade_types::{Diagnostic, Explain, NodeId, explain};
 use palisade_wal::{DiskFault, RecoverError, SourceError};
-
-use crate::signing::SigningKeyError;
 
 /// Why a node did not start, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +27,7 @@ pub enum ServeError {
         expected: Vec<NodeId>,
     },
     /// The key that fences are signed with cannot be used.
-    #[error(transparent)]
-    SigningKey(#[from] SigningKeyError),
+    SigningKey(FileError),
     /// The configuration listens where another member is reached.
     AnothersAddress {
         file: String,
@@ -72,7 +69,7 @@ explain!(ServeError {
     Self::Config(error) => error,
     Self::Members { file, found, expected } =>
         format!("{file}: `peers` lists nodes {found:?}, but the cluster was formatted with nodes {expected:?}"),
-    Self::SigningKey(error) => error,
+    Self::SigningKey(error) => "cannot use the `fence_signing_key` file ".append(error),
     Self::AnothersAddress { file, address, node, other } =>
         format!("{file}: `listen` is {address}, the address of node {other}, but this is the data directory of \
          node {node}")

@@ -5,6 +5,7 @@ mod certs;
 mod changes;
 mod host_certificates;
 mod permissions;
+mod saved_files;
 mod secure;
 mod stored_tokens;
 mod teams;

@@ -74,7 +74,7 @@ fn pem_is_read_in_all_its_usual_forms_and_the_others_are_explained() {
     for (certificate, key, problem) in [
         ("all", "locked", Problem::Encrypted),
         ("all", "locked1", Problem::Encrypted),
-        ("der", "sec1", Problem::Binary),
+        ("der", "sec1", Problem::NotPem(1)),
         ("sec1", "sec1", Problem::NoCertificate),
         ("all", "ec/tls.crt", Problem::NoKey),
         ("all", "pipe", Problem::NoFile),
@@ -124,7 +124,7 @@ fn what_company_authorities_issue_works_or_both_sides_name_the_obstacle() {
         done
         leaf mounted ca /CN=mounted $CLIENT; chmod 444 mounted/tls.key
         leaf policy ca /CN=policy certificatePolicies=critical,1.2.3; leaf short ca /CN=short $CLIENT rsa:1024
-        { cat ca/tls.crt big/tls.crt old/tls.crt; iconv -t utf-16 rsa/tls.crt; openssl x509 -in ca/tls.crt -trustout; } > all
+        { cat ca/tls.crt big/tls.crt old/tls.crt rsa/tls.crt; openssl x509 -in ca/tls.crt -trustout; } > all
         for dir in */ node-1/tls; do cp all $dir/ca.crt; done; cat beside-ca/tls.crt >> beside/ca.crt"#;
     if !openssl(&cluster.path(""), script) {
         return;

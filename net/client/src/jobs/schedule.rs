@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use croner::parser::{CronParser, FixedTimeRule};
-use croner::{Cron, CronError, JobType, Weekday};
+use croner::{Cron, JobType, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 use palisade_types::schedules::JobSchedule;
@@ -314,16 +314,7 @@ fn parse(expression: &str, days: Days) -> Result<Cron, ScheduleError> {
     let needs_both_days = has_wildcard_day && days == Days::OfEveryScheduler;
     let parser =
         CronParser::builder().fixed_time_rule(rule).dom_and_dow(needs_both_days).sloppy_ranges(true).build();
-    parser.parse(expression).map_err(|error| {
-        let why = match error {
-            CronError::InvalidPattern(why)
-            | CronError::IllegalCharacters(why)
-            | CronError::ComponentError(why) => why,
-            other => other.to_string(),
-        };
-        let why = why.replace("Range out of bounds", "a range runs backwards or is out of bounds");
-        ScheduleError::Expression(why.trim_end_matches('.').to_owned())
-    })
+    parser.parse(expression).or_else(|error| wrong(error.to_string().trim_end_matches('.')))
 }
 
 /// Where the C library would fall back to UTC, this fails: a host in another zone has other slots.
@@ -489,9 +480,11 @@ mod tests {
         {
             assert!(matches!(Schedule::in_zone(wrong, "UTC"), Err(ScheduleError::Expression(_))), "{wrong}");
         }
-        for (wrong, cause) in
-            [("CRON_TZ=UTC 0 4 * * *", "zone"), ("@every 1h", "@every"), ("0 22-2 * * *", "backwards")]
-        {
+        for (wrong, cause) in [
+            ("CRON_TZ=UTC 0 4 * * *", "zone"),
+            ("@every 1h", "@every"),
+            ("0 22-2 * * *", "Range out of bounds"),
+        ] {
             assert!(Schedule::in_zone(wrong, "UTC").unwrap_err().to_string().contains(cause), "{wrong}");
         }
         let never = schedule("0 0 30 2 *", BERLIN).slot_at(at("2027-01-01T00:00Z").try_into().unwrap());

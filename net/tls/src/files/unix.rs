@@ -13,10 +13,7 @@ use super::{OPEN_SECRETS, Problem, Secrecy, is_exposed, read_all, unreadable};
 
 /// Whether to refuse a secret for its mode. Platforms mount secrets readable for all, where only one program can see
 /// them. So it is refused only if others may change it, or if this user may and has left it open, as a umask does.
-///
-/// # Errors
-/// When the system does not describe the file.
-pub fn is_left_open(secret: &File) -> io::Result<bool> {
+fn is_left_open(secret: &File) -> io::Result<bool> {
     let (there, user) = (secret.metadata()?, rustix::process::geteuid());
     if !is_exposed(there.mode(), there.uid())
         || rustix::fs::fstatvfs(secret)?.f_flag.contains(StatVfsMountFlags::RDONLY)

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::IssueError;
 use crate::files::Secrecy;
-use crate::is_exposed;
+use crate::files::is_exposed;
 
 /// Makes the directory if it is missing, and keeps other issuers out of it until the result is dropped.
 pub(super) fn hold(dir: &Path) -> Result<File, IssueError> {

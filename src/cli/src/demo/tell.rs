@@ -10,6 +10,7 @@ use palisade_types::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::Failure;
+use crate::output::table::wrap;
 use crate::output::{Output, write_failure};
 
 /// No line is longer, in characters.
@@ -159,45 +160,5 @@ impl Teller {
             };
         }
         Stdout::write_styled(&(block + "\n")).map_err(|e| write_failure(&e))
-    }
-}
-
-/// Breaks a text into lines of so many characters at most, between words where there are any. At least one line.
-fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    let mut used = 0;
-    for word in text.split_whitespace() {
-        let letters: Vec<char> = word.chars().collect();
-        for piece in letters.chunks(width) {
-            if used > 0 && used + 1 + piece.len() > width {
-                lines.push(String::new());
-                used = 0;
-            }
-            if let Some(line) = lines.last_mut() {
-                if used > 0 {
-                    line.push(' ');
-                    used += 1;
-                }
-                line.extend(piece);
-                used += piece.len();
-            }
-        }
-    }
-    lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_text_is_broken_between_words_and_a_word_only_where_it_must() {
-        assert_eq!(wrap("one two three", 7), ["one two", "three"]);
-        assert_eq!(wrap("", 7), [""]);
-        assert_eq!(wrap("/a/path/that/is/long x", 8), ["/a/path/", "that/is/", "long x"]);
-        assert_eq!(wrap("ééé ééé", 7), ["ééé ééé"], "letters are counted, not bytes");
-        for line in wrap(&"some words of a story ".repeat(20), 31) {
-            assert!(line.chars().count() <= 31 && !line.ends_with(' '), "{line:?}");
-        }
     }
 }

@@ -1,6 +1,9 @@
 //! Tables for a terminal. They fit its usual width, and lose nothing: a cell that is too long goes on in the next line.
 
-use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+use std::borrow::Cow;
+
+use textwrap::{Options, WordSplitter};
+use unicode_width::UnicodeWidthStr;
 
 /// The most columns of a line. Some characters take two.
 pub(crate) const WIDTH: usize = 100;
@@ -81,10 +84,10 @@ fn widened(row: &[String], widths: &[usize]) -> Vec<usize> {
 }
 
 fn lines_of(row: &[String], widths: &[usize]) -> Vec<String> {
-    let cells: Vec<Vec<&str>> = row.iter().zip(widths).map(|(cell, width)| wrap(cell, *width)).collect();
+    let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| wrap(cell, *width)).collect();
     let line = |n: usize| {
         let parts = cells.iter().zip(widths).map(|(cell, width)| {
-            let part = cell.get(n).unwrap_or(&"");
+            let part = cell.get(n).map_or("", |part| part);
             format!("{part}{}", " ".repeat(width.saturating_sub(part.width())))
         });
         parts.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
@@ -93,24 +96,9 @@ fn lines_of(row: &[String], widths: &[usize]) -> Vec<String> {
 }
 
 /// Cuts a text into lines, at blanks where it has some.
-pub(crate) fn wrap(mut text: &str, width: usize) -> Vec<&str> {
-    let mut lines = Vec::new();
-    while let Some((end, next)) = overflow(text, width) {
-        let blank = if next == ' ' { Some(end) } else { text[..end].rfind(' ').filter(|at| *at > 0) };
-        lines.push(&text[..blank.unwrap_or(end)]);
-        text = &text[blank.map_or(end, |at| at + 1)..];
-    }
-    lines.push(text);
-    lines
-}
-
-/// The first character that does not fit into a line, and where it is. One always fits.
-fn overflow(text: &str, width: usize) -> Option<(usize, char)> {
-    let mut used = 0;
-    text.char_indices().find(|(at, next)| {
-        used += next.width().unwrap_or(0);
-        used > width && *at > 0
-    })
+pub(crate) fn wrap(text: &str, width: usize) -> Vec<Cow<'_, str>> {
+    // A key or a session ID must not be cut at its hyphen.
+    textwrap::wrap(text, Options::new(width).word_splitter(WordSplitter::NoHyphenation))
 }
 
 #[cfg(test)]

@@ -139,7 +139,7 @@ pub(super) fn spelled(value: &Value) -> Option<String> {
 }
 
 /// Reads a number that is given as text. A key whose name ends with a unit of time also takes a duration.
-pub(super) fn number(key: &str, text: &str) -> Result<i64, Diagnostic> {
+fn number(key: &str, text: &str) -> Result<i64, Diagnostic> {
     if let Some((_, unit @ ("us" | "ms" | "s" | "days"))) = key.rsplit_once('_') {
         return Ok(in_units(text, unit)?);
     }

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use palisade_types::{CompactSort, Diagnostic, Explain};
+use palisade_tls::decode_text;
+use palisade_types::{Diagnostic, Explain};
 use serde::Deserialize;
 use toml::de::{DeTable, Deserializer};
 use toml::{Table, Value};
 
 use super::inherit::INHERITED_FILE;
-use super::keys::{Refusal, number, variable_of};
+use super::keys::{Key, Refusal, variable_of};
 use super::settings::{KEYS, Settings, declared, key_names};
 use super::{ConfigError, FILE, cores};
 use crate::{directory, format};
@@ -44,8 +45,9 @@ impl Sources {
     }
 
     pub(super) fn and_file(self, file: &Path, is_needed: bool) -> Result<Sources, ConfigError> {
-        match std::fs::read_to_string(file) {
-            Ok(text) => self.and_text(file, &text),
+        match std::fs::read(file).map(|bytes| decode_text(&bytes)) {
+            Ok(Ok(text)) => self.and_text(file, &text),
+            Ok(Err(why)) => Err(ConfigError::Syntax { file: file.to_owned(), message: why.explain() }),
             Err(error) if error.kind() == ErrorKind::NotFound && !is_needed => Ok(self),
             Err(error) => Err(ConfigError::Read {
                 file: self.file.clone(),
@@ -59,7 +61,6 @@ impl Sources {
             file: file.to_owned(),
             message: e.to_string().trim_end().into(),
         };
-        let text = &with_numbers(file, text, DeTable::parse(text).map_err(syntax)?.get_ref())?;
         let table: Table = toml::from_str(text).map_err(syntax)?;
         if let Some(key) = table.keys().find(|key| declared(key).is_none()) {
             return Err(ConfigError::UnknownKey { file: file.to_owned(), key: key.clone() });
@@ -70,8 +71,15 @@ impl Sources {
                 .hint("move the key above the `[peers]` line");
             return Err(ConfigError::Value { file: file.to_owned(), key, why });
         }
-        check_types(text).map_err(syntax)?;
-        table.into_iter().for_each(|(key, value)| self.set(key, value, file));
+        check_types(text, &table).map_err(syntax)?;
+        for (name, value) in table {
+            // Nodes pass their settings on, and earlier releases read only numbers.
+            let value = match number_as_text(&name, &value) {
+                Some((key, typed)) => key.read(typed).map_err(|why| invalid(file, key.name, typed, &why))?,
+                None => value,
+            };
+            self.set(name, value, file);
+        }
         Ok(self)
     }
 
@@ -163,10 +171,11 @@ pub fn files_have(dir: &Path, key: &str, text: &str) -> bool {
 }
 
 /// Checks the types in the text of one file, so that an error can show its line.
-fn check_types(text: &str) -> Result<(), toml::de::Error> {
+fn check_types(text: &str, values: &Table) -> Result<(), toml::de::Error> {
     let mut table = DeTable::parse(text)?;
+    let converted = values.iter().filter_map(|(name, value)| Some(number_as_text(name, value)?.0.name));
     // These two are checked only after all sources are merged, so a later source can override a wrong type.
-    for key in ["history_bytes", "history_days"] {
+    for key in converted.chain(["history_bytes", "history_days"]) {
         table.get_mut().remove(key);
     }
     Settings::deserialize(Deserializer::from(table)).map(drop).map_err(|mut error| {
@@ -175,21 +184,9 @@ fn check_types(text: &str) -> Result<(), toml::de::Error> {
     })
 }
 
-/// Replaces each string that stands for a number, such as `"2s"`, with that number. Nodes pass their settings on, and
-/// earlier releases read only numbers.
-fn with_numbers(file: &Path, text: &str, table: &DeTable<'_>) -> Result<String, ConfigError> {
-    let mut numbers = Vec::new();
-    for key in KEYS.iter().filter(|key| key.default.is_integer()).map(|key| key.name) {
-        if let Some(value) = table.get(key)
-            && let Some(typed) = value.get_ref().as_str()
-        {
-            numbers.push((value.span(), number(key, typed).map_err(|why| invalid(file, key, typed, &why))?));
-        }
-    }
-    numbers.compact_sort_by_key(|(span, _)| span.start);
-    let mut text = text.to_owned();
-    numbers.into_iter().rev().for_each(|(span, number)| text.replace_range(span, &number.to_string()));
-    Ok(text)
+/// The key and the string, if a string such as `"2s"` stands for a number.
+fn number_as_text<'a>(name: &str, value: &'a Value) -> Option<(&'static Key, &'a str)> {
+    declared(name).filter(|key| key.default.is_integer()).zip(value.as_str())
 }
 
 fn invalid(origin: &Path, key: &'static str, text: &str, why: &Diagnostic) -> ConfigError {

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::path::Path;
 
 use palisade_client::{Bounds, Document, DocumentError, Limit, Rule, Verb};
+use palisade_tls::decode_text;
 use palisade_types::caller::NAME_KINDS;
 use palisade_types::{Diagnostic, Explain};
 use serde::Deserialize;
@@ -60,15 +61,14 @@ struct LimitTable {
 #[serde(try_from = "Value")]
 struct Size(u64);
 
-/// An error of serde carries only a message, so [`parse`] adds the hint when it finds these words.
-const INVALID_SIZE: &str = "invalid size";
-
 impl TryFrom<Value> for Size {
     type Error = String;
 
     fn try_from(value: Value) -> Result<Size, String> {
         let bytes = value.as_u64().or_else(|| amount(value.as_str()?, true));
-        bytes.map(Size).ok_or_else(|| format!("{INVALID_SIZE} {value}"))
+        bytes.map(Size).ok_or_else(|| {
+            format!("invalid size {value}, expected a number of bytes or a size such as \"10MiB\"")
+        })
     }
 }
 
@@ -100,7 +100,7 @@ pub(super) fn read(path: &Path) -> Result<(Document, String), Failure> {
         Ok(length) if length as u64 > FILE_BYTES_MAX => {
             Err(format!("the file is larger than the limit of {FILE_BYTES_MAX} bytes").into())
         }
-        Ok(_) => decode(&bytes).and_then(|text| Ok((parse(&text)?, text))),
+        Ok(_) => decode_text(&bytes).map_err(|why| why.explain()).and_then(|text| Ok((parse(&text)?, text))),
         Err(error) => Err(format!("cannot read the access policy: {error}").into()),
     };
     let (document, text) = document.map_err(|why| Failure::new(exit::CONFIG, why.context(name.display())))?;
@@ -132,49 +132,19 @@ fn list_as_name(document: &Document) -> Option<Diagnostic> {
     Some(format!("{list:?} would be read as a single name").hint("put each name in its own quotes"))
 }
 
-fn at_line(text: &[u8], offset: usize, why: impl Explain) -> Diagnostic {
-    why.context(format!("line {}", 1 + text.iter().take(offset).filter(|byte| **byte == b'\n').count()))
-}
-
-/// The text of a file as editors and shells save it. No encoding is guessed: a wrong guess would change a name.
-fn decode(bytes: &[u8]) -> Result<String, Diagnostic> {
-    let unreadable = || "invalid text encoding".hint("save the file as UTF-8");
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok().filter(|_| rest.is_empty()).ok_or_else(unreadable)
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes)?,
-        _ => str::from_utf8(bytes).map_err(|e| at_line(bytes, e.valid_up_to(), unreadable()))?.to_owned(),
-    };
-    if text.contains('\0') {
-        return Err(unreadable());
-    }
-    // `cat` leaves a byte order mark where each file began.
-    Ok(text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n"))
-}
-
 /// Soft hyphen, zero-width space, word joiner and byte order mark. They come along with text from a web page, and a rule
 /// with one fits nothing. A name that does have one can be written with an escape of TOML.
 const INVISIBLE: [char; 4] = ['\u{ad}', '\u{200b}', '\u{2060}', '\u{feff}'];
 
+const FORM: &str =
+    "a table begins with [[allow]] or [[limit]], and a list looks like who = [\"cn:a\", \"cn:b\"]";
+
 fn parse(text: &str) -> Result<Document, Diagnostic> {
-    let at = |offset, why: Diagnostic| at_line(text.as_bytes(), offset, why);
-    let file: File = toml::from_str(text).map_err(|error| {
-        let hint = match error.message() {
-            "invalid type: map, expected a sequence" => {
-                Some("write [[allow]] and [[limit]] with two brackets")
-            }
-            why if why.ends_with("expected a sequence") => Some("put the value in brackets"),
-            why if why.starts_with(INVALID_SIZE) => {
-                Some("write a number of bytes, or a size in quotes such as \"10MiB\"")
-            }
-            _ => None,
-        };
-        at(error.span().unwrap_or_default().start, error.message().with_hints(hint))
-    })?;
+    let at = |offset, why: Diagnostic| {
+        why.context(format!("line {}", 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()))
+    };
+    let file: File = toml::from_str(text)
+        .map_err(|error| at(error.span().unwrap_or_default().start, error.message().hint(FORM)))?;
     let allow = file.allow.ok_or_else(|| {
         "the policy has no [[allow]] rule, so it would forbid everything"
             .hint("if you want that, begin the file with `allow = []`")
@@ -438,16 +408,6 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_as_windows_saves_them_and_no_encoding_is_guessed() {
-        let windows = format!("\u{feff}{}", RULE.replace('\n', "\r\n")).repeat(2);
-        let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
-        for bytes in [windows.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-            assert_eq!(parse(&decode(&bytes).unwrap()).unwrap(), parse(&RULE.repeat(2)).unwrap());
-        }
-        assert!(decode(b"\nzo\xeb").unwrap_err().to_string().starts_with("line 2: "));
-    }
-
-    #[test]
     fn a_mistake_is_refused_with_its_line() {
         let second = |right, wrong| format!("{RULE}{}", RULE.replace(right, wrong));
         for (text, said) in [
@@ -456,8 +416,8 @@ mod tests {
             (second("lock", "write"), "line 7: unknown permission \"write\"; hint: use one of read, lock"),
             (second("a/", "a/*"), "line 5: [[allow]] number 2"),
             (second("a/", "a\u{200b}/"), "line 8: found the invisible character U+200B"),
-            (second("[\"lock\"]", "\"lock\""), "put the value in brackets"),
-            (RULE.replace("[[allow]]", "[allow]"), "two brackets"),
+            (second("[\"lock\"]", "\"lock\""), "line 7: invalid type: string \"lock\", expected a sequence"),
+            (RULE.replace("[[allow]]", "[allow]"), "a table begins with [[allow]]"),
             (format!("{RULE}[[limit]]\nkeys = 1"), "line 5: [[limit]] number 1"),
             (format!("{RULE}[[limit]]\nkeys = -1"), "line 6: "),
             (RULE.repeat(1_000), "the maximum is 16384"),

@@ -3,19 +3,15 @@
 use ::core::num::NonZeroU16;
 use ::core::time::Duration;
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
 use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{
-    Cause, Class, Fence, HolderInfo, Key, LimitChanges, Mode, Name, NodeId, OnDeath, OperatorAct, Outcome,
-    PoolSize, Refusal, Reply, Revision, ServiceOrder, SessionId, ShardId, SlotRun, Ticket, Time, Value,
+    Cause, Class, Fence, HolderInfo, Key, LimitChanges, Mode, Name, OnDeath, OperatorAct, Outcome, PoolSize,
+    Refusal, Reply, Revision, ServiceOrder, SessionId, ShardId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, Request, Wait};
-
-use crate::io::{LinkError, LinkId};
 
 macro_rules! handle {
     ($(#[$doc:meta])* $name:ident) => {
@@ -50,29 +46,6 @@ pub struct Conflict {
     pub other: Key,
     /// The number of keys that claim the resource, including your key.
     pub keys: u32,
-}
-
-/// What [`crate::Router::poll_action`] asks of the I/O driver. It is [`crate::Output`] in its released form.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Action {
-    /// Make a connection; the outcome comes back as an input.
-    Dial {
-        /// Its number.
-        link: LinkId,
-        /// `host:port`.
-        endpoint: String,
-    },
-    /// Close the connection, or give up making it. No more inputs for it are looked at.
-    Hangup { link: LinkId },
-    /// Send bytes.
-    Send {
-        /// On which connection.
-        link: LinkId,
-        /// Whole frames.
-        bytes: Vec<u8>,
-    },
-    /// Tell the application.
-    Event(Event),
 }
 
 /// What a session is to be.
@@ -417,17 +390,4 @@ pub enum Event {
     },
     /// A node has greeted, so [`crate::Router::layout`] is known.
     Greeted { call: CallId },
-    /// For logs: a server answered the greeting.
-    LinkUp {
-        endpoint: String,
-        node: NodeId,
-        /// The leader it knows.
-        leader: Option<NodeId>,
-    },
-    /// For logs, and for whoever asks why nothing happens: a connection was given up.
-    LinkDown {
-        /// Where it led.
-        endpoint: String,
-        error: LinkError,
-    },
 }

@@ -33,16 +33,16 @@ pub mod waits;
 mod watch;
 
 pub use api::{
-    AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Home, LostReason,
-    OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
+    AcquireSpec, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Home, LostReason, OnceSpec,
+    ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
 pub use config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 pub use io::{Driven, ExceededRate, Input, LinkError, LinkId, LinkRole, Output, Relay};
 pub use members::Learned;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;
-pub use router::{Core, Router, margin};
+pub use router::{Router, margin};
 pub use watch::{
-    Listing, NoteItem, Watch, WatchAction, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews,
-    Watches, WatchesAction, watched_shards,
+    Listing, NoteItem, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews, Watches,
+    watched_shards,
 };

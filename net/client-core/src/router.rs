@@ -11,7 +11,6 @@ mod calls;
 mod claims;
 mod dispatch;
 mod leftovers;
-mod one_shard;
 mod outbox;
 mod part;
 mod parts;
@@ -27,15 +26,13 @@ use palisade_types::{
 };
 
 use crate::api::{
-    AcquireSpec, Action, CallId, CallRequest, ClaimId, Event, LostReason, OnceSpec, SessionHandle,
-    SessionSpec, WriteId, WriteSpec,
+    AcquireSpec, CallId, CallRequest, ClaimId, Event, LostReason, OnceSpec, SessionHandle, SessionSpec,
+    WriteId, WriteSpec,
 };
 use crate::channel::{Channel, ConnectionId, Owner, Scope, drive, driven};
 use crate::config::{CoreConfig, NoEndpoints};
-use crate::io::Output;
 use calls::{Call, Calls};
 use claims::{Claim, Kind};
-pub use one_shard::Core;
 use outbox::Outbox;
 pub use part::margin;
 use sessions::Sessions;
@@ -58,11 +55,7 @@ impl Router {
     /// # Errors
     /// [`NoEndpoints`] when the configuration names no server.
     pub fn new(config: CoreConfig, seed: u64, now: Time) -> Result<Router, NoEndpoints> {
-        Router::with_scope(config, Scope::Cluster, seed, now)
-    }
-
-    fn with_scope(config: CoreConfig, scope: Scope, seed: u64, now: Time) -> Result<Router, NoEndpoints> {
-        let out = Outbox::new(Channel::new(config, scope, seed, now)?);
+        let out = Outbox::new(Channel::new(config, Scope::Cluster, seed, now)?);
         Ok(Router {
             out,
             sessions: Sessions::new(seed, Rng::new(!seed).next_u64() as u32),
@@ -74,20 +67,6 @@ impl Router {
     #[doc(hidden)]
     pub fn set_mutants(&mut self, mutants: Mutants) {
         self.out.channel.mutants = mutants;
-    }
-
-    /// [`crate::Driven::poll`] at the time of the last input or call.
-    pub fn poll_action(&mut self) -> Option<Action> {
-        Some(match drive::poll(self, self.out.now())? {
-            Output::Dial { link, endpoint } => Action::Dial { link, endpoint },
-            Output::Hangup { link } => Action::Hangup { link },
-            Output::Send { link, bytes } => Action::Send { link, bytes },
-            Output::Up { endpoint, node, leader, .. } => {
-                Action::Event(Event::LinkUp { endpoint, node, leader })
-            }
-            Output::Down { endpoint, error, .. } => Action::Event(Event::LinkDown { endpoint, error }),
-            Output::Event(event) => Action::Event(event),
-        })
     }
 
     /// When the first session is lost unless it is renewed. [`Time::FAR`] if none is open. No tick may come later than

@@ -18,12 +18,11 @@ use palisade_types::{
 };
 use palisade_wire::{ClaimConflict, Errand, Keys, Push, Request};
 
-use crate::api::Conflict;
 use crate::channel::{
     ClusterEvent, ConnectionEvent, ConnectionId, Demand, Need, Owner, Scope, drive, driven,
 };
 use crate::config::{CoreConfig, Layout, NoEndpoints};
-use crate::io::{LinkError, Output};
+use crate::io::LinkError;
 use calls::{Call, Calls};
 use renewals::Renewals;
 pub use types::{Action, Answer, Awaited, CallId, CallerId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Route};
@@ -186,14 +185,7 @@ impl Upstream {
         (!registers || self.channel.cluster.shard_of(resource) != shard).then_some((resource, key))
     }
 
-    /// Takes the conflicts that leaders have pushed, each with the acquired key. They repeat with every acquire.
-    pub fn take_conflicts(&mut self) -> Vec<(Key, Conflict)> {
-        let split =
-            |ClaimConflict { key, resource, keys, other, .. }| (key, Conflict { resource, other, keys });
-        self.take_claim_conflicts().into_iter().map(split).collect()
-    }
-
-    /// [`Upstream::take_conflicts`] with the claim of each conflict.
+    /// Takes the conflicts that leaders have pushed. They repeat with every acquire.
     pub fn take_claim_conflicts(&mut self) -> Vec<ClaimConflict> {
         ::core::mem::take(&mut self.conflicts)
     }
@@ -208,18 +200,6 @@ impl Upstream {
         if self.greetings.remove(&call).is_some() {
             self.channel.touch(self.greeter());
         }
-    }
-
-    /// [`crate::Driven::poll`] in its released form.
-    pub fn poll_action(&mut self, now: Time) -> Option<Action> {
-        Some(match drive::poll(self, now)? {
-            Output::Dial { link, endpoint } => Action::Dial { link, endpoint },
-            Output::Hangup { link } => Action::Hangup { link },
-            Output::Send { link, bytes } => Action::Send { link, bytes },
-            Output::Up { endpoint, .. } => Action::LinkUp { endpoint },
-            Output::Down { endpoint, error, .. } => Action::LinkDown { endpoint, error },
-            Output::Event(action) => action,
-        })
     }
 
     /// How many frames of renewals have been sent.

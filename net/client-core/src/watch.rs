@@ -5,7 +5,6 @@
 //! `merge` gives those the cursor of all shards.
 
 mod merge;
-mod single;
 mod stream;
 mod subscriptions;
 mod types;
@@ -18,15 +17,11 @@ use crate::channel::{
     ClusterEvent, ConnectionEvent, ConnectionId, Demand, Need, Owner, Peer, Scope, drive, driven,
 };
 use crate::config::{CoreConfig, NoEndpoints};
-use crate::io::{LinkError, Output};
+use crate::io::LinkError;
 use merge::Merge;
 pub use merge::watched_shards;
-pub use single::Watch;
 use subscriptions::{Channel, Subscriptions};
-pub use types::{
-    Listing, NoteItem, WatchAction, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews,
-    WatchesAction,
-};
+pub use types::{Listing, NoteItem, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews};
 
 #[derive(Debug)]
 struct Entry {
@@ -48,8 +43,6 @@ pub struct Watches {
     subscriptions: Subscriptions,
     /// The connection that waits for the layout.
     greeter: Option<ConnectionId>,
-    /// Where the watch that failed last had got to.
-    last_cursor: Option<Cursor>,
 }
 
 driven!(Watches => WatchEvent);
@@ -62,7 +55,7 @@ impl Watches {
     pub fn new(config: CoreConfig, seed: u64) -> Result<Watches, NoEndpoints> {
         let channel = Channel::new(config, Scope::Cluster, seed, Time::ZERO)?;
         let (entries, subscriptions) = (BTreeMap::new(), Subscriptions::new());
-        Ok(Watches { channel, entries, subscriptions, greeter: None, last_cursor: None })
+        Ok(Watches { channel, entries, subscriptions, greeter: None })
     }
 
     /// For the simulator. Call it before the first input.
@@ -123,30 +116,6 @@ impl Watches {
         all
     }
 
-    /// [`crate::Driven::poll`] at the time of the last input or call.
-    pub fn poll_action(&mut self) -> Option<WatchesAction> {
-        Some(match drive::poll(self, self.channel.now)? {
-            Output::Dial { link, endpoint } => WatchesAction::Dial { link, endpoint },
-            Output::Hangup { link } => WatchesAction::Hangup { link },
-            Output::Send { link, bytes } => WatchesAction::Send { link, bytes },
-            Output::Up { endpoint, .. } => WatchesAction::LinkUp { endpoint },
-            Output::Down { endpoint, error, .. } => WatchesAction::LinkDown { endpoint, error },
-            Output::Event(WatchEvent { id, news, .. }) => WatchesAction::News(id, news),
-        })
-    }
-
-    /// Where a watch can go on, as far as is known.
-    fn cursor(&self, id: WatchId) -> Option<Cursor> {
-        match self.entries.get(&id) {
-            None => self.last_cursor.clone(),
-            Some(Entry { merge: None, from, .. }) => from.cursor().cloned(),
-            Some(Entry { merge: Some(merge), .. }) if merge.shards().len() > 1 => merge.cursor(),
-            Some(Entry { merge: Some(merge), .. }) => {
-                self.subscriptions.stream(id, merge.shards().next()?)?.cursor()
-            }
-        }
-    }
-
     /// Subscribes a watch in its shards, or lets it wait for the layout.
     fn begin(&mut self, id: WatchId, mut entry: Entry) {
         let Watches { channel, subscriptions, greeter, .. } = self;
@@ -183,7 +152,6 @@ impl Watches {
     }
 
     fn fail(&mut self, id: WatchId, error: WatchError) {
-        self.last_cursor = self.cursor(id);
         self.take(id);
         self.channel.emit(WatchEvent { id, news: WatchNews::Failed(error), actor: None });
     }

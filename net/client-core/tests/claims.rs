@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{ClaimResult, Event, LostReason};
+use palisade_client_core::{ClaimResult, Driven, Event, LostReason};
 use palisade_types::{Class, LimitKind, NodeId, Outcome, Refusal, Reply, Ticket};
 use palisade_wire::{Push, Request, Wait};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, Core, CoreConfig, Event, LinkError, Query, ReadFrom};
+use palisade_client_core::{CallRequest, CoreConfig, LinkError, Output, Query, ReadFrom, Router};
 use palisade_types::{Name, NodeId, OperatorAct, Refusal, Revision, Term, Time};
 use palisade_wire::{Errand, Push, RefusedReason, Request, Wait};
 
@@ -101,7 +101,7 @@ fn clients_of_a_leader_that_died_do_not_come_to_the_others_in_one_moment() {
     let mut visits: Vec<u64> = Vec::new();
     for seed in 0..400 {
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         w.open(TTL);
         let died = w.now;
         leader_dies(&mut w);
@@ -164,7 +164,7 @@ fn a_leader_that_is_still_named_when_its_death_would_be_known_is_dialed_again() 
 fn clients_of_a_leader_that_died_gather_at_one_node() {
     for seed in 0..30 {
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         w.open(TTL);
         w.advance(1_000);
         assert_eq!(leader_dies(&mut w), 2);
@@ -322,7 +322,7 @@ fn a_leader_that_is_full_and_no_longer_leads_is_not_waited_for() {
 }
 
 fn down(w: &World) -> &LinkError {
-    let Some(Event::LinkDown { error, .. }) = w.log.last() else { panic!("{:?}", w.log) };
+    let Some(Output::Down { error, .. }) = w.log.last() else { panic!("{:?}", w.log) };
     error
 }
 
@@ -377,7 +377,7 @@ fn a_read_that_a_follower_does_not_answer_keeps_no_session_from_its_leader() {
 fn a_session_is_kept_by_a_leader_that_has_room_at_the_last_moment() {
     for seed in 0..50 {
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         let (handle, session) = w.open(TTL);
         let deadline = w.core.deadline(handle).unwrap();
         w.cut();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{
-    CallRequest, Core, CoreConfig, Event, Input, LinkError, NoEndpoints, Query, ReadFrom,
+    CallRequest, CoreConfig, Driven, Event, Input, LinkError, NoEndpoints, Output, Query, ReadFrom, Router,
 };
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
 use palisade_types::{
@@ -33,13 +33,13 @@ fn asked(consistency: Consistency) -> Request {
 }
 
 fn down(w: &World) -> &LinkError {
-    let Some(Event::LinkDown { error, .. }) = w.log.last() else { panic!("{:?}", w.log) };
+    let Some(Output::Down { error, .. }) = w.log.last() else { panic!("{:?}", w.log) };
     error
 }
 
 #[test]
 fn a_client_without_endpoints_is_refused_and_one_with_nothing_to_do_does_not_connect() {
-    assert!(matches!(Core::new(CoreConfig::new(vec![]), 1, Time::ZERO), Err(NoEndpoints)));
+    assert!(matches!(Router::new(CoreConfig::new(vec![]), 1, Time::ZERO), Err(NoEndpoints)));
     let mut w = World::new();
     w.advance(10_000);
     assert_eq!(w.dials, []);
@@ -356,7 +356,7 @@ fn clients_of_a_leader_that_died_spread_their_retries() {
     let mut retries: Vec<Vec<Duration>> = vec![Vec::new(); 12];
     for seed in 0..clients {
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         w.core.call(w.now, list());
         w.connect(1);
         let died = w.now;

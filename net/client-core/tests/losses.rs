@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{Core, CoreConfig, Event};
+use palisade_client_core::{CoreConfig, Event, Router};
 use palisade_types::Rng;
 use palisade_wire::Wait;
 
@@ -60,7 +60,7 @@ fn locks(endpoints: &[String], loses_hellos: bool) -> (Duration, Vec<Duration>) 
     let (mut total, mut releases, mut losses) = (Duration::ZERO, Vec::new(), 0);
     for seed in 0..LOCKS {
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new(endpoints.to_vec()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new(endpoints.to_vec()), seed, w.now).unwrap();
         let mut l = Lossy { w, server: Server::default(), rng: Rng::new(!seed), loses_hellos, losses: 0 };
         let session = l.w.begin_open(10_000);
         let claim = l.w.acquire(session, Wait::No);

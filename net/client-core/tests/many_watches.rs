@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use palisade_client_core::{
-    CoreConfig, Input, LinkId, Listing, WatchError, WatchFrom, WatchId, WatchItem, WatchNews, Watches,
-    WatchesAction,
+    CoreConfig, Driven, Input, LinkId, Listing, Output, WatchError, WatchEvent, WatchFrom, WatchId,
+    WatchItem, WatchNews, Watches,
 };
 use palisade_types::{
     ClusterId, ClusterIdentity, Cursor, LimitKind, NodeId, Refusal, Reply, Revision, Selector, ShardId, Term,
@@ -72,18 +72,18 @@ impl World {
     }
 
     fn run(&mut self) {
-        while let Some(action) = self.watches.poll_action() {
-            match action {
-                WatchesAction::Dial { link, endpoint: address } => {
+        while let Some(output) = self.watches.poll(self.now) {
+            match output {
+                Output::Dial { link, endpoint: address } => {
                     self.dials += 1;
                     self.links
                         .insert(link, ((1..=3).find(|n| endpoint(*n) == address).unwrap(), BTreeSet::new()));
                     self.watches.handle(self.now, Input::Connected { link });
                 }
-                WatchesAction::Hangup { link } => drop(self.links.remove(&link)),
-                WatchesAction::Send { link, bytes } => self.serve(link, &bytes),
-                WatchesAction::News(id, news) => self.news.entry(id.0).or_default().push(news),
-                WatchesAction::LinkUp { .. } | WatchesAction::LinkDown { .. } => {}
+                Output::Hangup { link } => drop(self.links.remove(&link)),
+                Output::Send { link, bytes } => self.serve(link, &bytes),
+                Output::Event(WatchEvent { id, news, .. }) => self.news.entry(id.0).or_default().push(news),
+                Output::Up { .. } | Output::Down { .. } => {}
             }
         }
     }

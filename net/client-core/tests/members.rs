@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::upstream::{CallId, Route, Upstream};
-use palisade_client_core::{Core, Driven, Input, Output, SessionSpec, Watch, WatchFrom};
+use palisade_client_core::{Driven, Input, Output, Router, SessionSpec, WatchFrom, WatchId, Watches};
 use palisade_types::shards::shard_address;
 use palisade_types::{
     ClusterIdentity, LogIndex, Mutant, Mutants, NodeId, Selector, SessionToken, ShardId, Term,
@@ -21,18 +21,18 @@ fn list(ids: &[u32], hosts: &[u32], term: u64, index: u64) -> List {
     List { members: members.collect(), at, identity: Some(ClusterIdentity(1)) }
 }
 
-fn start(c: &mut Cluster<Core>, id: u32, has_position: bool, leader: Option<u32>, list: &List) {
+fn start(c: &mut Cluster<Router>, id: u32, has_position: bool, leader: Option<u32>, list: &List) {
     c.nodes.insert(id, Node { state: State::Up, term: list.at.unwrap().term.0, leader });
     c.lists.insert(id, List { at: list.at.filter(|_| has_position), ..list.clone() });
 }
 
-fn known(c: &Cluster<Core>) -> Vec<Member> {
+fn known(c: &Cluster<Router>) -> Vec<Member> {
     c.client.layout().unwrap().members
 }
 
 /// A client with a session, which has followed its cluster from the nodes 1 to 3 to the nodes 4 to 6.
-fn moved(has_position: bool, mutants: Mutants) -> Cluster<Core> {
-    let mut c = Cluster::new(Core::new(config(1..=3), 1, START).unwrap());
+fn moved(has_position: bool, mutants: Mutants) -> Cluster<Router> {
+    let mut c = Cluster::new(Router::new(config(1..=3), 1, START).unwrap());
     c.client.allow_side_links(ALLOWED);
     c.client.set_mutants(mutants);
     (1..=3).for_each(|id| start(&mut c, id, has_position, Some(1), &list(&[1, 2, 3], &[1, 2, 3], 1, 10)));
@@ -108,8 +108,8 @@ fn a_client_that_starts_after_a_move_dials_a_member_first() {
     for (has_position, seed) in (0..6).flat_map(|seed| [(true, seed), (false, seed)]) {
         let learned = moved(has_position, Mutants::NONE).client.learned();
         assert_eq!(learned.endpoints(&[1, 2, 3].map(endpoint)), [4, 5, 6].map(endpoint));
-        let mut c =
-            Cluster::new(Watch::new(config(1..=3), Selector::Keys, WatchFrom::Now, seed, START).unwrap());
+        let mut c = Cluster::new(Watches::new(config(1..=3), seed).unwrap());
+        c.client.add(START, WatchId(1), Selector::Keys, WatchFrom::Now);
         c.client.learn(&learned);
         c.run();
         assert!(c.dialed()[0] > 3, "{:?}", c.dialed());

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, Core, CoreConfig, Event, Input, Query, ReadFrom};
+use palisade_client_core::{CallRequest, CoreConfig, Event, Input, Query, ReadFrom, Router};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{NodeId, Refusal, Reply, Revision, Term};
 use palisade_wire::{HelloRefused, Push, RefusedReason, Request};
@@ -21,7 +21,7 @@ fn ports() -> Vec<String> {
 
 fn given(endpoints: Vec<String>, seed: u64) -> World {
     let mut w = World::new();
-    w.core = Core::new(CoreConfig::new(endpoints), seed, w.now).unwrap();
+    w.core = Router::new(CoreConfig::new(endpoints), seed, w.now).unwrap();
     w.core.call(w.now, read());
     w
 }
@@ -192,7 +192,7 @@ const DEAD: &str = "port9:8080";
 fn behind_the_port(endpoints: &[String], ttl_ms: u64) -> Vec<World> {
     let open = |seed: u64| {
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new(endpoints.to_vec()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new(endpoints.to_vec()), seed, w.now).unwrap();
         w.begin_open(ttl_ms);
         w.await_dial();
         w.dialed.as_ref().filter(|(_, address)| *address == port(1))?;

@@ -1,7 +1,7 @@
 //! Reads: who is asked, how new the answer must be, and that nobody who needs the leader waits for
 //! those who do not.
 
-use palisade_client_core::{CallId, CallRequest, Event, LinkError, Query, ReadFrom};
+use palisade_client_core::{CallId, CallRequest, Event, LinkError, Output, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{NodeId, Refusal, Reply, Revision};
 use palisade_wire::Request;
@@ -89,7 +89,7 @@ fn an_answer_older_than_was_asked_for_is_no_answer() {
         let (id, _) = w.request();
         w.reply(id, locks(given));
         w.no_event();
-        let Some(Event::LinkDown { error: LinkError::Protocol(_), .. }) = w.log.last() else {
+        let Some(Output::Down { error: LinkError::Protocol(_), .. }) = w.log.last() else {
             panic!("{:?}", w.log);
         };
     }

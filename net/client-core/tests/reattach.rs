@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, ClaimId, Core, CoreConfig, SessionHandle, WriteSpec};
+use palisade_client_core::{CallRequest, ClaimId, CoreConfig, Router, SessionHandle, WriteSpec};
 use palisade_types::{NodeId, SessionId, Term};
 use palisade_wire::{Push, Request, Wait};
 
@@ -22,7 +22,7 @@ struct Holder {
 impl Holder {
     fn new(seed: u64, ttl_ms: u64) -> Holder {
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         let (handle, session) = w.open(ttl_ms);
         let (claim, _) = w.granted(handle, session);
         let node = leader_dies(&mut w);

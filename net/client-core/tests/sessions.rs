@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{Event, Input, LostReason, SessionSpec, margin};
+use palisade_client_core::{Driven, Event, Input, LostReason, SessionSpec, margin};
 use palisade_types::{Cause, NodeId, Refusal, Reply, SessionToken, Term, Time};
 use palisade_wire::{Push, Request, Wait, encode_reply};
 

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use palisade_client_core::upstream::{self, CallId, Upstream};
 use palisade_client_core::{
-    Action, Core, CoreConfig, Event, LinkId, LinkRole, SessionHandle, SessionSpec, SideLinks, Watch,
-    WatchFrom, WatchId, Watches,
+    CoreConfig, Driven, Event, LinkId, LinkRole, Router, SessionHandle, SessionSpec, SideLinks, WatchFrom,
+    WatchId, Watches,
 };
 use palisade_types::{NodeId, Selector, SessionToken, Term};
 use palisade_wire::{Kind, Push, Request, Wait};
 
-use crate::kit::cluster::{ALLOWED, Client, Cluster, START, STAY_AWAY_MS, State, config};
+use crate::kit::cluster::{ALLOWED, Cluster, START, STAY_AWAY_MS, State, config};
 use crate::kit::{acquire_of, session_id, spec};
 
 const NONE: [u32; 0] = [];
@@ -19,13 +19,13 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn client(config: CoreConfig, allowed: SideLinks, seed: u64) -> Cluster<Core> {
-    let mut core = Core::new(config, seed, START).unwrap();
+fn client(config: CoreConfig, allowed: SideLinks, seed: u64) -> Cluster<Router> {
+    let mut core = Router::new(config, seed, START).unwrap();
     core.allow_side_links(allowed);
     Cluster::new(core)
 }
 
-fn open(c: &mut Cluster<Core>) -> SessionHandle {
+fn open(c: &mut Cluster<Router>) -> SessionHandle {
     let spec = SessionSpec { ttl: ms(600_000), ..SessionSpec::default() };
     let handle = c.client.open_session(c.now, spec, SessionToken(9));
     c.run();
@@ -33,7 +33,7 @@ fn open(c: &mut Cluster<Core>) -> SessionHandle {
 }
 
 /// A session at node 1, with its standbys.
-fn lasting(seed: u64) -> (Cluster<Core>, SessionHandle) {
+fn lasting(seed: u64) -> (Cluster<Router>, SessionHandle) {
     let mut c = client(config(1..=3), ALLOWED, seed);
     let handle = open(&mut c);
     c.advance(5_000);
@@ -42,17 +42,17 @@ fn lasting(seed: u64) -> (Cluster<Core>, SessionHandle) {
     (c, handle)
 }
 
-fn acquire(c: &mut Cluster<Core>, handle: SessionHandle) {
+fn acquire(c: &mut Cluster<Router>, handle: SessionHandle) {
     c.client.acquire(c.now, handle, spec(Wait::Forever));
     c.run();
 }
 
-fn is_granted(c: &Cluster<Core>) -> bool {
-    c.told.iter().any(|told| matches!(told, Action::Event(Event::ClaimGranted { .. })))
+fn is_granted(c: &Cluster<Router>) -> bool {
+    c.told.iter().any(|told| matches!(told, Event::ClaimGranted { .. }))
 }
 
 /// Opens a session at the nodes, for somebody else.
-fn other_session<C: Client>(c: &mut Cluster<C>, token: u128) {
+fn other_session<C: Driven>(c: &mut Cluster<C>, token: u128) {
     let open =
         Request::OpenSession { token: SessionToken(token), ttl_ms: 600_000, owner: None, incarnation: None };
     c.server.apply(c.now, &open);
@@ -431,7 +431,7 @@ fn a_leader_that_is_only_busy_is_not_reported() {
 }
 
 /// A session with a TTL of 6 s that was just opened at node 1.
-fn short_lived() -> Cluster<Core> {
+fn short_lived() -> Cluster<Router> {
     let mut c = client(config(1..=3), ALLOWED, 1);
     let spec = SessionSpec { ttl: ms(6_000), ..SessionSpec::default() };
     c.client.open_session(c.now, spec, SessionToken(9));
@@ -440,8 +440,8 @@ fn short_lived() -> Cluster<Core> {
 }
 
 /// Waits until the main link is at this stopped node, which then says that it has queued the handshake.
-fn queue_at(c: &mut Cluster<Core>, node: u32) -> LinkId {
-    let main = |c: &Cluster<Core>| {
+fn queue_at(c: &mut Cluster<Router>, node: u32) -> LinkId {
+    let main = |c: &Cluster<Router>| {
         c.links_at(node).into_iter().find(|link| c.client.role(*link) == Some(LinkRole::Main))
     };
     for _ in 0..300 {
@@ -472,7 +472,7 @@ fn a_lease_in_the_queue_of_a_follower_finds_the_leader_by_late_scouts() {
         c.advance(600);
         assert_eq!(c.times(leader, Kind::Attach).len(), 1, "{leader} leads");
         c.advance(10_000);
-        assert!(!c.told.iter().any(|told| matches!(told, Action::Event(Event::SessionLost { .. }))));
+        assert!(!c.told.iter().any(|told| matches!(told, Event::SessionLost { .. })));
     }
 }
 
@@ -539,22 +539,16 @@ fn a_proxy_repeats_calls_at_the_new_leader_without_a_dial_and_drops_its_standbys
     }
 }
 
-fn watch_at(node: u32) -> Cluster<Watch> {
-    let mut watch = Watch::new(config([node]), Selector::Keys, WatchFrom::Now, 1, START).unwrap();
-    watch.allow_side_links(ALLOWED);
-    Cluster::new(watch)
-}
-
-fn watches_at(node: u32) -> Cluster<Watches> {
+fn watches_at(node: u32, count: usize) -> Cluster<Watches> {
     let mut watches = Watches::new(config([node]), 1).unwrap();
     watches.allow_side_links(ALLOWED);
-    (0..3).for_each(|id| watches.add(START, WatchId(id), Selector::Keys, WatchFrom::Now));
+    (0..count as u64).for_each(|id| watches.add(START, WatchId(id), Selector::Keys, WatchFrom::Now));
     Cluster::new(watches)
 }
 
-fn follow_the_leaders_end<C: Client>(at: fn(u32) -> Cluster<C>, count: usize) {
+fn follow_the_leaders_end(count: usize) {
     for state in [State::Dead, State::Stopped] {
-        let (mut leader, mut follower) = (at(1), at(3));
+        let (mut leader, mut follower) = (watches_at(1, count), watches_at(3, count));
         for c in [&mut leader, &mut follower] {
             c.advance(4_000);
         }
@@ -576,19 +570,19 @@ fn follow_the_leaders_end<C: Client>(at: fn(u32) -> Cluster<C>, count: usize) {
 
 #[test]
 fn only_a_watch_at_the_leader_has_a_standby_and_goes_on_there_when_that_is_replaced() {
-    follow_the_leaders_end(watch_at, 1);
-    follow_the_leaders_end(watches_at, 3);
+    follow_the_leaders_end(1);
+    follow_the_leaders_end(3);
 }
 
 #[test]
 fn a_watch_goes_elsewhere_at_once_when_its_node_is_behind() {
-    let mut c = watch_at(2);
+    let mut c = watches_at(2, 1);
     c.forget();
     c.node(2).state = State::Behind;
     c.reset(2);
     assert_eq!(c.times(1, Kind::Watch), [START]);
 
-    let mut c = watch_at(2);
+    let mut c = watches_at(2, 1);
     c.node(2).state = State::Behind;
     c.run();
     assert_eq!(c.times(1, Kind::Watch), [START]);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{Core, CoreConfig, Event};
+use palisade_client_core::{CoreConfig, Event, Router};
 use palisade_types::{NodeId, Reply, Rng, Term, Time};
 use palisade_wire::{Push, Request};
 
@@ -44,7 +44,7 @@ impl Cluster {
     fn new(seed: u64, ttl_ms: u64) -> Cluster {
         let mut rng = Rng::new(seed);
         let mut w = World::new();
-        w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
+        w.core = Router::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         w.open(ttl_ms);
         let leader = rng.between(1, 3) as u32;
         let mut fates = [1, 2, 3].map(|node| match rng.below(5) {

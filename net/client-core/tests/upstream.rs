@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_client_core::upstream::{
     Action, Answer, Awaited, CallId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Upstream,
 };
-use palisade_client_core::{CoreConfig, Input, LinkId};
+use palisade_client_core::{CoreConfig, Driven, Input, LinkId, Output};
 use palisade_types::write::{Change, Write};
 use palisade_types::{
     Cause, NodeId, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket, Time,
@@ -53,12 +53,12 @@ impl Proxy {
     }
 
     fn run(&mut self) {
-        while let Some(action) = self.upstream.poll_action(self.now) {
-            match action {
-                Action::Dial { link, .. } if self.leader.is_none() => {
+        while let Some(output) = self.upstream.poll(self.now) {
+            match output {
+                Output::Dial { link, .. } if self.leader.is_none() => {
                     self.input(Input::Disconnected { link })
                 }
-                Action::Dial { link, endpoint } => {
+                Output::Dial { link, endpoint } => {
                     let (hello, mut bytes) =
                         (World::hello(endpoint[4..5].parse().unwrap(), self.leader), vec![]);
                     hello.encode(&mut bytes);
@@ -66,8 +66,8 @@ impl Proxy {
                     self.input(Input::Connected { link });
                     self.input(Input::Received { link, bytes: &bytes });
                 }
-                Action::Hangup { .. } | Action::LinkDown { .. } => self.requests.clear(),
-                Action::Send { bytes, .. } => {
+                Output::Hangup { .. } | Output::Down { .. } => self.requests.clear(),
+                Output::Send { bytes, .. } => {
                     let mut frames = Frames::new(&bytes);
                     while let Some(frame) = frames.next_frame().unwrap() {
                         if frame.kind != Kind::ClientHello {
@@ -75,13 +75,17 @@ impl Proxy {
                         }
                     }
                 }
-                Action::LinkUp { .. } => {}
-                Action::Answered { call, result } => {
+                Output::Up { .. } => {}
+                Output::Event(Action::Answered { call, result }) => {
                     assert!(self.answers.insert(call.0, result.map(|Answer { reply, .. }| reply)).is_none());
                 }
-                Action::Awaited { call, result } => assert!(self.awaits.insert(call.0, result).is_none()),
-                Action::Renewed { call, result } => assert!(self.renewals.insert(call.0, result).is_none()),
-                Action::Greeted { call, result } => {
+                Output::Event(Action::Awaited { call, result }) => {
+                    assert!(self.awaits.insert(call.0, result).is_none())
+                }
+                Output::Event(Action::Renewed { call, result }) => {
+                    assert!(self.renewals.insert(call.0, result).is_none())
+                }
+                Output::Event(Action::Greeted { call, result }) => {
                     assert!(self.greetings.insert(call.0, result.map(|layout| layout.shards)).is_none());
                 }
             }

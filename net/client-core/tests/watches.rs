@@ -5,12 +5,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use palisade_client_core::{
-    CoreConfig, Input, LinkError, LinkId, Listing, NoteItem, Watch, WatchAction, WatchError, WatchFrom,
-    WatchItem,
+    CoreConfig, Driven, Input, LinkError, LinkId, Listing, NoteItem, Output, WatchError, WatchFrom, WatchId,
+    WatchItem, WatchNews, Watches,
 };
 use palisade_types::{
-    AnyEvent, ClusterId, ClusterIdentity, Cursor, Epoch, Event, Events, Happened, Key, NodeId, Note,
-    NoteEvent, Refusal, Reply, RequestId, Revision, Selector, SessionId, ShardId, Term, Time, TransitionKind,
+    AnyEvent, ClusterId, ClusterIdentity, Cursor, Epoch, Event, Events, Happened, Key, LimitKind, NodeId,
+    Note, NoteEvent, Refusal, Reply, RequestId, Revision, Selector, SessionId, ShardId, Term, Time,
+    TransitionKind,
 };
 use palisade_wire::{
     Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, WatchEnd, encode_reply,
@@ -21,7 +22,7 @@ const IDENTITY: ClusterIdentity = ClusterIdentity(0x77);
 const SHARD: ShardId = ShardId(0);
 
 struct World {
-    watch: Watch,
+    watch: Watches,
     now: Time,
     items: Vec<WatchItem>,
     notes: Vec<NoteItem>,
@@ -74,7 +75,8 @@ impl World {
     fn new(from: WatchFrom) -> World {
         let config = CoreConfig::new((1..=3).map(endpoint).collect());
         let now = Time::from_millis(1_000);
-        let watch = Watch::new(config, Selector::Keys, from, 1, now).unwrap();
+        let mut watch = Watches::new(config, 1).unwrap();
+        watch.add(now, WatchId(1), Selector::Keys, from);
         let mut world = World {
             watch,
             now,
@@ -91,15 +93,15 @@ impl World {
     }
 
     fn act(&mut self) {
-        while let Some(action) = self.watch.poll_action() {
-            match action {
-                WatchAction::Dial { link, endpoint } => self.dialed.push_back((link, endpoint)),
-                WatchAction::Hangup { link } => {
+        while let Some(output) = self.watch.poll(self.now) {
+            match output {
+                Output::Dial { link, endpoint } => self.dialed.push_back((link, endpoint)),
+                Output::Hangup { link } => {
                     if self.link.is_some_and(|(l, _)| l == link) {
                         self.link = None;
                     }
                 }
-                WatchAction::Send { bytes, .. } => {
+                Output::Send { bytes, .. } => {
                     let mut frames = Frames::new(&bytes);
                     while let Some(frame) = frames.next_frame().unwrap() {
                         if frame.kind != Kind::ClientHello {
@@ -107,10 +109,14 @@ impl World {
                         }
                     }
                 }
-                WatchAction::Item(item) => self.items.push(item),
-                WatchAction::Note(note) => self.notes.push(note),
-                WatchAction::Failed(error) => assert_eq!(self.failed.replace(error), None),
-                WatchAction::LinkDown { error, .. } => self.downs.push(error),
+                Output::Event(event) => match event.news {
+                    WatchNews::Item(item) => self.items.push(item),
+                    WatchNews::Note(note) => self.notes.push(note),
+                    WatchNews::Failed(error) => assert_eq!(self.failed.replace(error), None),
+                    WatchNews::Broken => {}
+                },
+                Output::Down { error, .. } => self.downs.push(error),
+                Output::Up { .. } => {}
             }
         }
     }
@@ -240,7 +246,6 @@ fn a_watch_goes_on_at_another_node_behind_the_last_it_knows() {
     w.tell(watch, "", 14, &[released(12), granted(12), released(13)]);
     // In the midst of a revision the place to go on is before it.
     assert_eq!(w.take(), [change(released(12), 11), change(granted(12), 12), change(released(13), 13)]);
-    assert_eq!(w.watch.cursor(), Some(cursor(14)), "nothing else happened up to there");
     w.progress(watch, 20);
     assert_eq!(w.take(), [WatchItem::Progress { cursor: cursor(20) }]);
     w.drop_link();
@@ -249,6 +254,17 @@ fn a_watch_goes_on_at_another_node_behind_the_last_it_knows() {
     assert_eq!(asks(&request), (false, Some(cursor(20))));
     w.tell(watch, "", 21, &[granted(21)]);
     assert_eq!(w.take(), [change(granted(21), 21)]);
+}
+
+#[test]
+fn a_watch_goes_on_after_the_end_of_a_push_unless_its_changes_are_held_back() {
+    for (flags, upto, resumes) in [("", 14, 14), ("coalesced continued", 11, 10)] {
+        let mut w = World::new(WatchFrom::Now);
+        let (watch, _) = w.stand(10);
+        w.tell(watch, flags, upto, &[granted(11), released(12)]);
+        w.drop_link();
+        assert_eq!(asks(&w.connect()), (false, Some(cursor(resumes))), "{flags}");
+    }
 }
 
 #[test]
@@ -292,7 +308,7 @@ fn coalesced_changes_wait_for_the_end_of_the_revision_that_supersedes_some_of_th
     let mut w = World::new(WatchFrom::Now);
     let (watch, _) = w.stand(10);
     w.tell(watch, "coalesced continued", 11, &[granted(11), released(12)]);
-    assert_eq!((w.take(), w.watch.cursor()), (vec![], Some(cursor(10))));
+    assert_eq!(w.take(), []);
     w.tell(watch, "", 12, &[granted(12)]);
     assert_eq!(w.take()[2..], [change(granted(12), 12)]);
 }
@@ -345,7 +361,6 @@ fn a_history_that_is_gone_is_looked_for_at_every_node_and_then_said() {
         assert_eq!(asks(&w.connect()), (false, Some(cursor(10))));
         nodes.push(w.link.unwrap().1);
         w.answer(&Reply::Refused(Refusal::Compacted { oldest: Revision(50) }));
-        assert_eq!(w.downs.last(), Some(&LinkError::Compacted));
     }
     w.connect();
     nodes.push(w.link.unwrap().1);
@@ -441,8 +456,7 @@ fn what_a_node_refuses_at_present_is_asked_elsewhere_and_what_is_final_ends_the_
     let mut w = World::new(WatchFrom::Now);
     w.connect();
     let first = w.link.unwrap().1;
-    let what = "watches of this node".to_string();
-    w.answer(&Reply::Refused(Refusal::QuotaExceeded { what, limit: 5 }));
+    w.answer(&Reply::Refused(LimitKind::WatchesPerNode.exceeded(5_u64)));
     w.connect();
     assert_ne!(w.link.unwrap().1, first);
     w.answer(&Reply::Refused(Refusal::NotLeader { leader: None }));

@@ -2,12 +2,10 @@
 
 use ::core::time::Duration;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{Refusal, Reply, SessionId, SessionToken, ShardId, Signature, Ticket, Time};
 
 use crate::config::Layout;
-use crate::io::{LinkError, LinkId};
 
 /// How long a call waits without a live leader. Then its caller had better ask another proxy.
 pub const PATIENCE: Duration = Duration::from_secs(3);
@@ -68,19 +66,9 @@ pub enum Failure {
     Overloaded,
 }
 
-/// The end of a call. [`super::Upstream::poll_action`] also returns [`crate::Output`] in this released form.
+/// The end of a call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// As [`crate::Action::Dial`].
-    Dial { link: LinkId, endpoint: String },
-    /// As [`crate::Action::Hangup`].
-    Hangup { link: LinkId },
-    /// As [`crate::Action::Send`].
-    Send { link: LinkId, bytes: Vec<u8> },
-    /// A node has greeted.
-    LinkUp { endpoint: String },
-    /// A connection was given up.
-    LinkDown { endpoint: String, error: LinkError },
     /// The end of an [`super::Upstream::call`].
     Answered { call: CallId, result: Result<Answer, Failure> },
     /// The same if its request is an [`palisade_wire::Request::Await`].

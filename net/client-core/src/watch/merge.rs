@@ -11,7 +11,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use palisade_types::shards::{all_shards, shard_of, shard_of_prefix};
-use palisade_types::{ClusterIdentity, Cursor, Mutant, Mutants, Revision, Selector, ShardId};
+use palisade_types::{Cursor, Mutant, Mutants, Revision, Selector, ShardId};
 
 use super::stream::Stream;
 use super::types::{Listing, NoteItem, WatchFrom, WatchItem, WatchNews};
@@ -57,7 +57,6 @@ struct Source {
 pub(super) struct Merge {
     /// In the order of their shards.
     sources: Vec<Source>,
-    cluster: ClusterIdentity,
     /// `Listing` has been told, and `Listed` has not.
     is_listing: bool,
     cues: VecDeque<(ShardId, Cue)>,
@@ -102,7 +101,6 @@ impl Merge {
         };
         let merge = Merge {
             sources: shards.iter().copied().map(source).collect(),
-            cluster: known.map(|known| known.cluster).unwrap_or_default(),
             is_listing: false,
             cues: VecDeque::new(),
             mutants: Mutants::NONE,
@@ -117,11 +115,6 @@ impl Merge {
     /// Whether any shard has told anything.
     pub(super) fn has_begun(&self) -> bool {
         self.sources.iter().any(|source| source.was_accepted)
-    }
-
-    /// Where to go on behind what has been told. Nowhere during a listing, or while a shard's revision is unknown.
-    pub(super) fn cursor(&self) -> Option<Cursor> {
-        self.widened(Cursor { cluster: self.cluster, revisions: Vec::new() })
     }
 
     /// After each [`Merge::take`] all of these must be followed, before another shard's stream tells anything.
@@ -166,12 +159,8 @@ impl Merge {
 
     /// Notes the cursor of a shard, and returns that of all.
     fn moved(&mut self, at: usize, cursor: Option<Cursor>) -> Option<Cursor> {
-        let (cursor, source) = (cursor?, &mut self.sources[at]);
-        (self.cluster, source.upto) = (cursor.cluster, cursor.revision(source.shard));
-        self.widened(cursor)
-    }
-
-    fn widened(&self, mut cursor: Cursor) -> Option<Cursor> {
+        let (mut cursor, source) = (cursor?, &mut self.sources[at]);
+        source.upto = cursor.revision(source.shard);
         cursor.revisions.clear();
         for source in &self.sources {
             cursor.revisions.push((source.shard, source.upto.filter(|_| !self.is_listing)?));

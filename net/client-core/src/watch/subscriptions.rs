@@ -58,8 +58,6 @@ pub(super) struct Subscriptions {
     roomy: BTreeSet<ConnectionId>,
     last_connection: u64,
     per_connection: usize,
-    /// There is only one watch. It never fails for lack of room, and takes its connection along to another node.
-    pub(super) is_single: bool,
     pub(super) waits_for_capacity: bool,
     /// Why a subscription last had to wait for capacity.
     pub(super) delay: Option<(ShardId, Refusal)>,
@@ -78,7 +76,6 @@ impl Subscriptions {
             roomy,
             last_connection: 0,
             per_connection: PER_CONNECTION,
-            is_single: false,
             waits_for_capacity: false,
             delay: None,
             paused,
@@ -86,7 +83,7 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn stream(&self, id: WatchId, shard: ShardId) -> Option<&Stream> {
+    fn stream(&self, id: WatchId, shard: ShardId) -> Option<&Stream> {
         self.all.get(&(id, shard)).map(|subscription| &subscription.stream)
     }
 
@@ -283,17 +280,14 @@ impl Subscriptions {
         *stage = Stage::Unasked;
         match (refusal.limit_kind(), refusal) {
             (_, Refusal::ClusterReset) => return Ok(Err(WatchError::ClusterReset)),
-            (_, Refusal::Compacted { .. }) => match stream.tries_elsewhere(node, members) {
-                true if self.is_single => return Err(LinkError::Compacted),
-                true => {}
-                false => stream.relist(Listing::Compacted),
-            },
+            (_, Refusal::Compacted { .. }) => {
+                if !stream.tries_elsewhere(node, members) {
+                    stream.relist(Listing::Compacted);
+                }
+            }
             // As for a lock, a quota is reported at once. Only a watch that has already run may wait.
             (Some(LimitKind::AccessDocument), refusal) if !*was_accepted => {
                 return Ok(Err(WatchError::Refused(refusal)));
-            }
-            (_, refusal) if self.is_single && !refusal.is_final() => {
-                return Err(LinkError::Refusing(refusal));
             }
             (Some(LimitKind::WatchesPerConnection), Refusal::QuotaExceeded { limit, .. }) => {
                 self.per_connection =

@@ -1,10 +1,6 @@
 //! What is asked of a watch, and what it tells.
 
-use alloc::string::String;
-use alloc::vec::Vec;
 use palisade_types::{Actor, Cursor, Event, NoteEvent, Refusal, explain};
-
-use crate::io::{LinkError, LinkId};
 
 /// Where a watch begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,49 +105,15 @@ explain!(WatchError {
     Self::Refused(refusal) => refusal,
 });
 
-/// [`crate::Output`] in the released form of [`super::Watch`].
-#[derive(Clone, Debug, PartialEq)]
-pub enum WatchAction {
-    /// As [`crate::Action::Dial`].
-    Dial {
-        /// Its number.
-        link: LinkId,
-        /// `host:port`.
-        endpoint: String,
-    },
-    /// As [`crate::Action::Hangup`].
-    Hangup { link: LinkId },
-    /// As [`crate::Action::Send`].
-    Send {
-        /// On which connection.
-        link: LinkId,
-        /// Whole frames.
-        bytes: Vec<u8>,
-    },
-    /// Tell the application.
-    Item(WatchItem),
-    /// Tell the application, if it wants notes.
-    Note(NoteItem),
-    /// The watch is over.
-    Failed(WatchError),
-    /// For logs: a connection was given up.
-    LinkDown {
-        /// Where it led.
-        endpoint: String,
-        error: LinkError,
-    },
-}
-
 /// The caller's number for a watch. It must never be used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatchId(pub u64);
 
-/// What one of many watches tells.
+/// What a watch tells.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchNews {
-    /// As [`WatchAction::Item`].
     Item(WatchItem),
-    /// As [`WatchAction::Note`].
+    /// For an application that wants notes.
     Note(NoteItem),
     /// No node serves it at present, in one of its shards. Its next item says that one does again, there or in another.
     Broken,
@@ -166,21 +128,4 @@ pub struct WatchEvent {
     pub news: WatchNews,
     /// The owner of the session in an item or note, if it has a name.
     pub actor: Option<Actor>,
-}
-
-/// [`crate::Output`] in the released form of [`super::Watches`].
-#[derive(Clone, Debug, PartialEq)]
-pub enum WatchesAction {
-    /// As [`crate::Action::Dial`], but other links stay.
-    Dial { link: LinkId, endpoint: String },
-    /// As [`crate::Action::Hangup`].
-    Hangup { link: LinkId },
-    /// As [`crate::Action::Send`].
-    Send { link: LinkId, bytes: Vec<u8> },
-    /// Tell the application.
-    News(WatchId, WatchNews),
-    /// A connection has reached a node.
-    LinkUp { endpoint: String },
-    /// For logs: a connection was given up.
-    LinkDown { endpoint: String, error: LinkError },
 }

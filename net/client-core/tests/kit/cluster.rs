@@ -4,10 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_client_core::upstream::{self, Upstream};
-use palisade_client_core::{
-    Action, Core, CoreConfig, Input, LinkId, SideLinks, Watch, WatchAction, Watches, WatchesAction,
-};
+use palisade_client_core::{CoreConfig, Driven, Input, LinkId, Output, SideLinks};
 use palisade_types::{ClusterIdentity, NodeId, Refusal, Reply, RequestId, Revision, ShardId, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frames, HelloRefused, Kind, LogPosition, Member, Push, RefusedReason, Request,
@@ -28,49 +25,6 @@ pub(crate) fn config(endpoints: impl IntoIterator<Item = u32>) -> CoreConfig {
     let endpoints = endpoints.into_iter().map(endpoint).collect();
     CoreConfig { silence_timeout: Duration::from_secs(3_600), ..CoreConfig::new(endpoints) }
 }
-
-pub(crate) enum Step<A> {
-    Dial(LinkId, String),
-    Hangup(LinkId),
-    Send(LinkId, Vec<u8>),
-    Tell(A),
-}
-
-pub(crate) trait Client {
-    type Action;
-    fn input(&mut self, now: Time, input: Input<'_>);
-    fn poll(&mut self, now: Time) -> Option<Step<Self::Action>>;
-    fn deadline(&self) -> Time;
-}
-
-macro_rules! client {
-    ($client:ty, $action:ty $(, $now:ident)?) => {
-        impl Client for $client {
-            type Action = $action;
-            fn input(&mut self, now: Time, input: Input<'_>) {
-                self.handle(now, input);
-            }
-            fn poll(&mut self, _now: Time) -> Option<Step<$action>> {
-                type A = $action;
-                $(let $now = _now;)?
-                Some(match self.poll_action($($now)?)? {
-                    A::Dial { link, endpoint } => Step::Dial(link, endpoint),
-                    A::Hangup { link } => Step::Hangup(link),
-                    A::Send { link, bytes } => Step::Send(link, bytes),
-                    other => Step::Tell(other),
-                })
-            }
-            fn deadline(&self) -> Time {
-                self.next_deadline()
-            }
-        }
-    };
-}
-
-client!(Core, Action);
-client!(Upstream, upstream::Action, now);
-client!(Watch, WatchAction);
-client!(Watches, WatchesAction);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum State {
@@ -110,7 +64,7 @@ pub(crate) struct Conn {
     is_greeted: bool,
 }
 
-pub(crate) struct Cluster<C: Client> {
+pub(crate) struct Cluster<C: Driven> {
     pub(crate) client: C,
     pub(crate) now: Time,
     pub(crate) nodes: BTreeMap<u32, Node>,
@@ -118,14 +72,14 @@ pub(crate) struct Cluster<C: Client> {
     pub(crate) lists: BTreeMap<u32, List>,
     pub(crate) conns: BTreeMap<LinkId, Conn>,
     pub(crate) server: Server,
-    pub(crate) told: Vec<C::Action>,
+    pub(crate) told: Vec<C::Event>,
     pub(crate) dials: Vec<(Time, u32)>,
     /// What running nodes were asked.
     pub(crate) asked: Vec<(Time, u32, Request)>,
     pub(crate) ticks: usize,
 }
 
-impl<C: Client> Cluster<C> {
+impl<C: Driven> Cluster<C> {
     /// Three nodes, of which the first leads.
     pub(crate) fn new(client: C) -> Cluster<C> {
         let node = || Node { state: State::Up, term: 1, leader: Some(1) };
@@ -148,12 +102,13 @@ impl<C: Client> Cluster<C> {
     }
 
     pub(crate) fn run(&mut self) {
-        while let Some(step) = self.client.poll(self.now) {
-            match step {
-                Step::Dial(link, address) => self.accept(link, address[4..5].parse().unwrap()),
-                Step::Hangup(link) => drop(self.conns.remove(&link)),
-                Step::Send(link, bytes) => self.serve(link, &bytes),
-                Step::Tell(action) => self.told.push(action),
+        while let Some(output) = self.client.poll(self.now) {
+            match output {
+                Output::Dial { link, endpoint } => self.accept(link, endpoint[4..5].parse().unwrap()),
+                Output::Hangup { link } => drop(self.conns.remove(&link)),
+                Output::Send { link, bytes } => self.serve(link, &bytes),
+                Output::Up { .. } | Output::Down { .. } => {}
+                Output::Event(event) => self.told.push(event),
             }
         }
     }
@@ -161,9 +116,9 @@ impl<C: Client> Cluster<C> {
     pub(crate) fn advance(&mut self, ms: u64) {
         let until = self.now + Duration::from_millis(ms);
         self.run();
-        while self.client.deadline() <= until {
-            self.now = self.now.max(self.client.deadline());
-            self.client.input(self.now, Input::Tick);
+        while self.client.next_deadline() <= until {
+            self.now = self.now.max(self.client.next_deadline());
+            self.client.handle(self.now, Input::Tick);
             self.run();
             self.ticks += 1;
             assert!(self.ticks < 10_000, "the client asks for ticks without end");
@@ -174,10 +129,10 @@ impl<C: Client> Cluster<C> {
     fn accept(&mut self, link: LinkId, node: u32) {
         self.dials.push((self.now, node));
         if self.nodes.get(&node).is_none_or(|node| node.state == State::Dead) {
-            return self.client.input(self.now, Input::Disconnected { link });
+            return self.client.handle(self.now, Input::Disconnected { link });
         }
         self.conns.insert(link, Conn { node, is_standby: false, is_cut: false, is_greeted: false });
-        self.client.input(self.now, Input::Connected { link });
+        self.client.handle(self.now, Input::Connected { link });
     }
 
     fn serve(&mut self, link: LinkId, bytes: &[u8]) {
@@ -250,12 +205,12 @@ impl<C: Client> Cluster<C> {
     fn write(&mut self, link: LinkId, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut bytes = Vec::new();
         encode(&mut bytes);
-        self.client.input(self.now, Input::Received { link, bytes: &bytes });
+        self.client.handle(self.now, Input::Received { link, bytes: &bytes });
     }
 
     fn close(&mut self, link: LinkId) {
         if self.conns.remove(&link).is_some_and(|conn| !conn.is_cut) {
-            self.client.input(self.now, Input::Disconnected { link });
+            self.client.handle(self.now, Input::Disconnected { link });
         }
     }
 

@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use palisade_client_core::{
-    AcquireSpec, Action, ClaimId, Core, CoreConfig, Event, Input, LinkId, SessionHandle, SessionSpec,
+    AcquireSpec, ClaimId, CoreConfig, Driven, Event, Input, LinkId, Output, Router, SessionHandle,
+    SessionSpec,
 };
 use palisade_types::{
     Class, ClusterId, Epoch, Fence, HolderInfo, Key, LimitKind, Mode, NodeId, OnDeath, Refusal, Reply,
@@ -22,12 +23,12 @@ use palisade_wire::{
 pub(crate) const CLUSTER: ClusterId = ClusterId(77);
 
 pub(crate) struct World {
-    pub(crate) core: Core,
+    pub(crate) core: Router,
     pub(crate) now: Time,
     /// What the application was told, without what is for logs.
     pub(crate) events: Vec<Event>,
     /// What is for logs.
-    pub(crate) log: Vec<Event>,
+    pub(crate) log: Vec<Output<Event>>,
     pub(crate) dialed: Option<(LinkId, String)>,
     pub(crate) dials: Vec<(Time, String)>,
     pub(crate) link: Option<LinkId>,
@@ -114,7 +115,7 @@ impl World {
     pub(crate) fn with(config: CoreConfig) -> World {
         let now = Time::from_millis(1_000_000);
         World {
-            core: Core::new(config, 1, now).unwrap(),
+            core: Router::new(config, 1, now).unwrap(),
             now,
             events: Vec::new(),
             log: Vec::new(),
@@ -131,27 +132,25 @@ impl World {
 
     /// Performs what the core wants done.
     pub(crate) fn run(&mut self) {
-        while let Some(action) = self.core.poll_action() {
-            match action {
-                Action::Dial { link, endpoint } => {
+        while let Some(output) = self.core.poll(self.now) {
+            match output {
+                Output::Dial { link, endpoint } => {
                     assert!(self.link.is_none() && self.dialed.is_none(), "one connection at a time");
                     self.dials.push((self.now, endpoint.clone()));
                     self.dialed = Some((link, endpoint));
                 }
-                Action::Hangup { link } => {
+                Output::Hangup { link } => {
                     let dialed = self.dialed.take().map(|(link, _)| link);
                     assert_eq!(self.link.take().or(dialed), Some(link));
                     self.forget_stream();
                 }
-                Action::Send { link, bytes } => {
+                Output::Send { link, bytes } => {
                     assert_eq!(self.link, Some(link));
                     self.received.extend_from_slice(&bytes);
                     self.read();
                 }
-                Action::Event(event @ (Event::LinkUp { .. } | Event::LinkDown { .. })) => {
-                    self.log.push(event)
-                }
-                Action::Event(event) => self.events.push(event),
+                change @ (Output::Up { .. } | Output::Down { .. }) => self.log.push(change),
+                Output::Event(event) => self.events.push(event),
             }
         }
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use palisade_client_core::{
-    CoreConfig, Input, LinkId, Listing, Watch, WatchAction, WatchError, WatchFrom, WatchId, WatchItem,
-    WatchNews, Watches, WatchesAction,
+    CoreConfig, Driven, Input, LinkId, Listing, Output, WatchError, WatchFrom, WatchId, WatchItem, WatchNews,
+    Watches,
 };
 use palisade_types::{
     ClusterId, ClusterIdentity, Cursor, Event, Events, Happened, Key, Mutants, NodeId, Refusal, Reply,
@@ -15,20 +15,6 @@ use palisade_wire::{Frames, Kind, Member, Push, Request, ServerHello, WatchEnd, 
 
 /// Keys with the revisions at which they were put.
 pub(crate) type View = BTreeMap<String, u64>;
-
-/// The two that must behave alike.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Front {
-    Own,
-    Shared,
-}
-
-pub(crate) const FRONTS: [Front; 2] = [Front::Own, Front::Shared];
-
-enum Watcher {
-    Own(Box<Watch>),
-    Shared(Box<Watches>),
-}
 
 #[derive(Clone, Default)]
 pub(crate) struct Shard {
@@ -74,7 +60,7 @@ struct Link {
 }
 
 pub(crate) struct World {
-    watcher: Watcher,
+    watches: Watches,
     now: Time,
     cluster: u64,
     pub(crate) shards: Vec<Shard>,
@@ -113,7 +99,7 @@ impl World {
     /// Nothing is watched yet.
     pub(crate) fn new(shards: usize) -> World {
         World {
-            watcher: Watcher::Shared(Box::new(Watches::new(config(), 0).unwrap())),
+            watches: Watches::new(config(), 0).unwrap(),
             now: Time::from_millis(1_000),
             cluster: 1,
             shards: vec![Shard::default(); shards],
@@ -128,28 +114,20 @@ impl World {
     }
 
     /// A new process. With a cursor it has the view that belongs to that.
-    pub(crate) fn start(&mut self, front: Front, selector: Selector, from: WatchFrom, mutants: Mutants) {
+    pub(crate) fn start(&mut self, selector: Selector, from: WatchFrom, mutants: Mutants) {
         self.links.clear();
-        self.watcher = match front {
-            Front::Own => {
-                let mut watch = Watch::new(config(), selector.clone(), from.clone(), 1, self.now).unwrap();
-                watch.set_mutants(mutants);
-                Watcher::Own(Box::new(watch))
-            }
-            Front::Shared => Watcher::Shared(Box::new(Watches::new(config(), 1).unwrap())),
-        };
+        self.watches = Watches::new(config(), 1).unwrap();
+        self.watches.set_mutants(mutants);
         self.begin(WatchId(1), selector, from);
     }
 
-    /// As `start`, but a shared front stays as it is.
+    /// As `start`, but in the same process.
     pub(crate) fn begin(&mut self, id: WatchId, selector: Selector, from: WatchFrom) {
         (self.selector, self.is_listing, self.failed) = (selector.clone(), false, None);
         self.view = if let WatchFrom::Cursor(cursor) = &from { Some(self.state(cursor)) } else { None };
         self.items.clear();
-        if let Watcher::Shared(watches) = &mut self.watcher {
-            watches.remove(self.now, WatchId(id.0 - 1));
-            watches.add(self.now, id, selector, from);
-        }
+        self.watches.remove(self.now, WatchId(id.0 - 1));
+        self.watches.add(self.now, id, selector, from);
         self.act();
     }
 
@@ -233,11 +211,7 @@ impl World {
 
     pub(crate) fn pass(&mut self, millis: u64) {
         self.now = self.now + Duration::from_millis(millis);
-        let deadline = match &self.watcher {
-            Watcher::Own(watch) => watch.next_deadline(),
-            Watcher::Shared(watches) => watches.next_deadline(),
-        };
-        if deadline <= self.now {
+        if self.watches.next_deadline() <= self.now {
             self.input(Input::Tick);
         }
     }
@@ -254,43 +228,25 @@ impl World {
     }
 
     fn input(&mut self, input: Input<'_>) {
-        match &mut self.watcher {
-            Watcher::Own(watch) => watch.handle(self.now, input),
-            Watcher::Shared(watches) => watches.handle(self.now, input),
-        }
+        self.watches.handle(self.now, input);
         self.act();
     }
 
-    fn poll(&mut self) -> Option<WatchesAction> {
-        let news = |news| WatchesAction::News(WatchId(0), news);
-        Some(match &mut self.watcher {
-            Watcher::Shared(watches) => watches.poll_action()?,
-            Watcher::Own(watch) => match watch.poll_action()? {
-                WatchAction::Dial { link, endpoint } => WatchesAction::Dial { link, endpoint },
-                WatchAction::Hangup { link } => WatchesAction::Hangup { link },
-                WatchAction::Send { link, bytes } => WatchesAction::Send { link, bytes },
-                WatchAction::LinkDown { endpoint, error } => WatchesAction::LinkDown { endpoint, error },
-                WatchAction::Item(item) => news(WatchNews::Item(item)),
-                WatchAction::Note(note) => news(WatchNews::Note(note)),
-                WatchAction::Failed(error) => news(WatchNews::Failed(error)),
-            },
-        })
-    }
-
     fn act(&mut self) {
-        while let Some(action) = self.poll() {
-            match action {
-                WatchesAction::Dial { link, endpoint } => self.accept(link, &endpoint),
-                WatchesAction::Hangup { link } => drop(self.links.remove(&link)),
-                WatchesAction::Send { link, bytes } => self.serve(link, &bytes),
-                WatchesAction::News(_, WatchNews::Item(item)) => self.learn(item),
-                WatchesAction::News(_, WatchNews::Failed(error)) => {
-                    assert_eq!(self.failed.replace(error), None)
-                }
-                WatchesAction::LinkDown { error, .. } => {
+        while let Some(output) = self.watches.poll(self.now) {
+            match output {
+                Output::Dial { link, endpoint } => self.accept(link, &endpoint),
+                Output::Hangup { link } => drop(self.links.remove(&link)),
+                Output::Send { link, bytes } => self.serve(link, &bytes),
+                Output::Event(event) => match event.news {
+                    WatchNews::Item(item) => self.learn(item),
+                    WatchNews::Failed(error) => assert_eq!(self.failed.replace(error), None),
+                    WatchNews::Note(_) | WatchNews::Broken => {}
+                },
+                Output::Down { error, .. } => {
                     assert!(!matches!(error, palisade_client_core::LinkError::Protocol(_)), "{error:?}");
                 }
-                WatchesAction::News(..) | WatchesAction::LinkUp { .. } => {}
+                Output::Up { .. } => {}
             }
         }
     }

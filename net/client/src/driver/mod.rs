@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use palisade_client_core::{
-    CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId, WriteSpec,
+    CallId, ClaimId, Conflict, Driven, Event, Layout, Router, SessionHandle, SideLinks, WriteId, WriteSpec,
 };
 use palisade_types::{Explain, NodeId, Refusal, Reply, ShardId, Time};
 use tokio::sync::mpsc;
@@ -343,8 +343,6 @@ impl Driver {
             Event::WriteLost { write, reason } => {
                 self.fail_write(now, write, |_, _| CallError::SessionLost(LostReason::of_core(reason)));
             }
-            // Only the released form of polling has these.
-            Event::LinkUp { .. } | Event::LinkDown { .. } => {}
             Event::ClaimQueued { claim, place, holder } => self.claim_queued(now, claim, place, holder),
             Event::ClaimGranted { claim, fence } => self.claim_granted(now, claim, fence),
             Event::ClaimConflict { claim, conflict } => {

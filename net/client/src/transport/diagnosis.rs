@@ -222,7 +222,6 @@ impl Diagnosis {
             LinkError::NotLeader { leader: Some(_) } if self.lock().is_full => return,
             LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads").into(),
             LinkError::NotLeader { leader: None } => "knows no leader".into(),
-            LinkError::Compacted => "no longer has the history that the watch needs".into(),
             LinkError::Refusing(refusal) => refusal.explain(),
         };
         self.note(Some(shard), text.map_message(|it| at_endpoint(endpoint, it)));

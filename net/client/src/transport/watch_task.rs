@@ -12,7 +12,7 @@ use std::future::poll_fn;
 use std::io;
 use std::sync::{Mutex, PoisonError};
 
-use palisade_client_core::{self as core, SideLinks, WatchEvent, WatchFrom, WatchId, WatchNews};
+use palisade_client_core::{self as core, Driven, SideLinks, WatchEvent, WatchFrom, WatchId, WatchNews};
 use palisade_types::{Cursor, Explain, Selector, ShardId, Time};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, WeakUnboundedSender};
 

@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_client_core::{
-    CallId, ClaimId, Event as Told, Input, LostReason, Router, SessionHandle, WriteId, margin,
+    CallId, ClaimId, Driven, Event as Told, Input, LostReason, Router, SessionHandle, WriteId, margin,
 };
 use palisade_types::{Cause, Fence, Key, Mode, Revision, Rng, SessionId, Time};
 
@@ -307,9 +307,7 @@ impl World {
             | Told::SessionDelayed { .. }
             | Told::ClaimConflict { .. }
             | Told::ResourceConflict { .. }
-            | Told::Greeted { .. }
-            | Told::LinkUp { .. }
-            | Told::LinkDown { .. } => {}
+            | Told::Greeted { .. } => {}
         }
         self.trace.event(now, 12, &[client as u64]);
         Ok(())

@@ -1,8 +1,8 @@
-//! A process that watches, in either world: an application with one real `Watch`, or a proxy with real `Watches` that
+//! A process that watches, in either world: an application with one watch, or a proxy with watches that
 //! come and go. Each watch has an application of its own, which keeps its cursor when the watch ends.
 
 use palisade_client_core::{
-    CoreConfig, Driven, Watch, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews, Watches,
+    CoreConfig, Driven, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews, Watches,
 };
 use palisade_types::{Cursor, Mutants, Rng, Selector, Time};
 
@@ -10,11 +10,6 @@ use crate::check::merged::Merged;
 use crate::check::watches::Committed;
 use crate::check::{Checked, Violation, demand};
 use crate::clients::driver::side_links;
-
-enum Process {
-    One(Box<Watch>),
-    Many(Box<Watches>),
-}
 
 /// What one application wants, and what it knows.
 struct Subscription {
@@ -41,7 +36,7 @@ pub(crate) struct WatchCounts {
 
 pub(crate) struct Subscriber {
     /// `None` while it is down.
-    process: Option<Process>,
+    process: Option<Box<Watches>>,
     subscriptions: Vec<Subscription>,
     last_id: u64,
     pub(crate) rng: Rng,
@@ -117,27 +112,20 @@ impl Subscriber {
     }
 
     pub(crate) fn machine(&mut self) -> Option<&mut (dyn Driven<Event = WatchEvent> + 'static)> {
-        Some(match self.process.as_mut()? {
-            Process::One(watch) => watch.as_mut(),
-            Process::Many(watches) => watches.as_mut(),
-        })
+        Some(self.process.as_deref_mut()?)
     }
 
     /// Starts the process, with all its watches.
     pub(crate) fn start(&mut self, now: Time, config: CoreConfig, mutants: Mutants, logs: &[Committed]) {
+        self.kill();
         let seed = self.rng.next_u64();
-        self.process = Some(if let [only] = &mut self.subscriptions[..] {
-            let from = only.begin(WatchId(0), logs, &mut self.rng);
-            let mut watch = Watch::new(config, only.selector.clone(), from, seed, now).expect("an endpoint");
-            watch.set_mutants(mutants);
-            watch.allow_side_links(side_links(seed));
-            Process::One(Box::new(watch))
-        } else {
-            let mut watches = Watches::new(config, seed).expect("an endpoint");
-            watches.set_mutants(mutants);
-            watches.allow_side_links(side_links(seed));
-            Process::Many(Box::new(watches))
-        });
+        let mut watches = Watches::new(config, seed).expect("an endpoint");
+        watches.set_mutants(mutants);
+        watches.allow_side_links(side_links(seed));
+        if !self.is_proxy() {
+            watches.wait_for_capacity();
+        }
+        self.process = Some(Box::new(watches));
         self.resubscribe(now, logs);
     }
 
@@ -146,7 +134,7 @@ impl Subscriber {
         self.subscriptions.iter_mut().for_each(|subscription| subscription.id = None);
     }
 
-    /// Begins all watches that a proxy lacks.
+    /// Begins all watches that the process lacks.
     pub(crate) fn resubscribe(&mut self, now: Time, logs: &[Committed]) {
         for at in 0..self.subscriptions.len() {
             if self.subscriptions[at].id.is_none() {
@@ -162,7 +150,7 @@ impl Subscriber {
     }
 
     fn toggle(&mut self, now: Time, at: usize, logs: &[Committed]) {
-        let Some(Process::Many(watches)) = &mut self.process else { return };
+        let Some(watches) = &mut self.process else { return };
         let subscription = &mut self.subscriptions[at];
         if let Some(id) = subscription.id.take() {
             return watches.remove(now, id);
@@ -179,8 +167,7 @@ impl Subscriber {
         event: WatchEvent,
         counts: &mut WatchCounts,
     ) -> Checked {
-        let is_proxy = self.is_proxy();
-        match self.subscriptions.iter_mut().find(|it| !is_proxy || it.id == Some(event.id)) {
+        match self.subscriptions.iter_mut().find(|it| it.id == Some(event.id)) {
             Some(subscription) => subscription.on_news(logs, event.news, counts),
             None => Err(Violation::new("W6", format!("a watch that is over is told {event:?}"))),
         }

@@ -5,8 +5,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use palisade_client_core::{
-    AcquireSpec, CallId, ClaimId, ClaimResult, Event, Home, Router, SessionHandle, SessionSpec, SideLinks,
-    WriteSpec, margin,
+    AcquireSpec, CallId, ClaimId, ClaimResult, Driven, Event, Home, Router, SessionHandle, SessionSpec,
+    SideLinks, WriteSpec, margin,
 };
 use palisade_types::{
     Cause, Class, Fence, Key, Mode, Mutants, Reply, Rng, SessionId, SessionToken, ShardId, Ticket, Time,

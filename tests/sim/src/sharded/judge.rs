@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use palisade_client_core::{CallRequest, Home, Query, ReadFrom, scatter};
+use palisade_client_core::{CallRequest, Driven, Home, Query, ReadFrom, scatter};
 use palisade_types::{Epoch, Key, Reply, ShardId};
 use palisade_wire::Wait;
 

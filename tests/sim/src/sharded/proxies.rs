@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use palisade_client_core::upstream::{Action, Answer, CallId, Failure, Route, Upstream};
-use palisade_client_core::{SideLinks, margin};
+use palisade_client_core::{Driven, SideLinks, margin};
 use palisade_machine::ClaimView;
 use palisade_types::{
     Class, Fence, Key, Mode, Mutants, OnDeath, Refusal, Reply, Rng, SessionId, SessionToken, Ticket, Time,
@@ -240,7 +240,6 @@ impl Sharded {
             Action::Awaited { call, result } => (call, result.as_ref().err()),
             Action::Renewed { call, result } => (call, result.as_ref().err()),
             Action::Greeted { call, result } => (call, result.as_ref().err()),
-            other => return Err(Violation::new("L4", format!("{other:?} ends no call"))),
         };
         let call = self.proxies.all[proxy].calls.remove(id);
         let call = call.ok_or_else(|| Violation::new("L4", format!("a call ends twice: {end:?}")))?;

@@ -3,8 +3,8 @@
 use core::mem::take;
 use std::collections::BTreeMap;
 
-use palisade_client_core::Input;
 use palisade_client_core::upstream::{Action, Answer, Awaited, CallId, Failure, Route, Upstream};
+use palisade_client_core::{Driven, Input};
 use palisade_types::write::Write;
 use palisade_types::{Outcome, Refusal, Reply, SessionId, Time};
 use palisade_wire::Request;

@@ -124,12 +124,8 @@ impl Raft {
         self.membership.voters().into_iter().find(|voter| is_full(*voter))
     }
 
-    /// A voter that could lead in the place of this leader, whose disk has failed: it is there, keeps up, and has room.
-    pub fn voter_with_room(&self) -> Option<NodeId> {
-        self.voter_with_room_among(|_| true)
-    }
-
-    /// The same, of the voters that the caller allows.
+    /// A voter that could lead in the place of this leader, whose disk has failed: it is there, keeps up, has room, and
+    /// the caller allows it.
     pub fn voter_with_room_among(&self, is_allowed: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let able =
             self.following_voters().filter(|(node, peer)| !peer.condition.is_full && is_allowed(*node));

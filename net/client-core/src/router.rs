@@ -91,14 +91,6 @@ impl Router {
         self.out.channel.peers().filter(|(.., peer)| peer.leads()).map(|(shard, _, peer)| (shard, peer.node))
     }
 
-    /// Which of several shards is sought at an endpoint that an event has named.
-    pub fn shard_at(&self, endpoint: &str) -> Option<ShardId> {
-        let cluster = &self.out.channel.cluster;
-        cluster
-            .shard_at(endpoint)
-            .filter(|shard| shard.0 > 0 || cluster.shards().is_some_and(|shards| shards > 1))
-    }
-
     /// Begins a call: the deadlines that have passed come first. Returns a number for what the call makes.
     fn enter(&mut self, now: Time) -> u64 {
         self.out.channel.now = now;
@@ -166,11 +158,6 @@ impl Router {
     /// Until when the session may be trusted: the end of its lease less the [`margin`]. `None` unless it is open.
     pub fn deadline(&self, handle: SessionHandle) -> Option<Time> {
         self.sessions.deadline(handle)
-    }
-
-    /// The ids of a session's parts that have been opened.
-    pub fn parts(&self, handle: SessionHandle) -> impl Iterator<Item = SessionId> {
-        self.sessions.parts.of_session(handle).filter_map(|part| part.id)
     }
 
     /// Makes a claim. A session that does not exist loses it at once.

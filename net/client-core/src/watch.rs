@@ -64,11 +64,6 @@ impl Watches {
         self.channel.mutants = mutants;
     }
 
-    /// The shard that is sought at an endpoint.
-    pub fn shard_at(&self, endpoint: &str) -> ShardId {
-        self.channel.cluster.shard_at(endpoint).unwrap_or(self.channel.cluster.home())
-    }
-
     /// Begins a watch.
     pub fn add(&mut self, now: Time, id: WatchId, selector: Selector, from: WatchFrom) {
         self.add_in(now, id, None, selector, from, None);

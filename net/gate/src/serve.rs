@@ -49,18 +49,12 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Opens the ledger, and raises the limit on open files. What was on its way when the last gate with it ended has an unknown outcome.
+    /// Opens the ledger, and raises the limit on open files. What was on its way when the last gate with it ended has
+    /// an unknown outcome.
     ///
     /// # Errors
-    /// When the ledger cannot be opened.
-    pub fn open(config: Config) -> Result<Gate, GateError> {
-        Gate::open_with(config, Tls::default())
-    }
-
-    /// As [`Gate::open`], with TLS on one side or both.
-    ///
-    /// # Errors
-    /// Also when the resource is at `https://` without [`Tls::upstream`], or at `http://` with it.
+    /// When the ledger cannot be opened, or the resource is at `https://` without [`Tls::upstream`], or at `http://`
+    /// with it.
     pub fn open_with(config: Config, tls: Tls) -> Result<Gate, GateError> {
         if config.upstream.is_https() != tls.has_upstream() {
             let why = "an https:// upstream needs a CA file, and an http:// upstream cannot use one";

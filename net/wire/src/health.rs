@@ -5,31 +5,14 @@ use alloc::vec::Vec;
 use palisade_types::layout::Field;
 use palisade_types::overview::Overview;
 use palisade_types::problem::Problem;
-use palisade_types::{DecodeError, NodeId, Reader, Writer};
+use palisade_types::{DecodeError, Reader, Writer};
 
 use crate::parts::take;
 
-fn put_list<'a>(w: &mut Writer<'_>, items: &[impl Field<'a>]) {
-    w.u32(items.len() as u32);
-    items.iter().for_each(|item| item.put(w));
-}
-
-/// Appends a list of node IDs.
-pub fn put_nodes(w: &mut Writer<'_>, nodes: &[NodeId]) {
-    put_list(w, nodes);
-}
-
-/// Reads a list of node IDs.
-///
-/// # Errors
-/// When the bytes do not begin with such a list.
-pub fn nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
-    take(r)
-}
-
 /// Appends a list of problems.
 pub fn put_problems(w: &mut Writer<'_>, problems: &[Problem]) {
-    put_list(w, problems);
+    w.u32(problems.len() as u32);
+    problems.iter().for_each(|problem| problem.put(w));
 }
 
 /// Reads a list of problems.

@@ -25,9 +25,7 @@ mod signed;
 mod table;
 
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
-pub use health::{
-    nodes, overview_with_problems, problems, put_nodes, put_overview_with_problems, put_problems,
-};
+pub use health::{overview_with_problems, problems, put_overview_with_problems, put_problems};
 pub use hello::{
     ClientHello, Errand, HelloRefused, LogPosition, MAGIC, Member, PeerExtras, PeerHello, ProtocolError,
     RefusedReason, ServerHello, VERSION, VERSION_MAX, VERSION_MIN, VERSION_OF_RELAY, negotiate,

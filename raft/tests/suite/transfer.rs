@@ -324,7 +324,7 @@ fn a_leader_knows_whose_disk_is_full() {
         cluster.tick(1);
         cluster.settle(&ALL);
         let raft = &cluster.node(1).raft;
-        (raft.full_voter().map(|node| node.0), raft.voter_with_room().map(|node| node.0))
+        (raft.full_voter().map(|node| node.0), raft.voter_with_room_among(|_| true).map(|node| node.0))
     };
     assert!(matches!(seen_with(&[]), (None, Some(2 | 3))));
     assert_eq!(seen_with(&[1, 2]), (Some(1), Some(3)));
@@ -342,5 +342,5 @@ fn a_leader_knows_whose_disk_is_full() {
         cluster.settle(&[1, 2]);
     }
     let raft = &cluster.node(1).raft;
-    assert_eq!((raft.full_voter(), raft.voter_with_room()), (Some(NodeId(2)), None));
+    assert_eq!((raft.full_voter(), raft.voter_with_room_among(|_| true)), (Some(NodeId(2)), None));
 }

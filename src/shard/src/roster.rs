@@ -356,11 +356,6 @@ impl Roster {
         starts_of(&self.boot.value().known, node).next().is_some()
     }
 
-    /// What the directory held at this start.
-    pub fn holds(&self) -> Holding {
-        self.holds
-    }
-
     /// `high_water` is the least that the peer's directory must hold, by what its earlier starts have said.
     fn meet(&mut self, hello: &PeerHello, connected: bool, high_water: Holding) -> Result<Met, Refusal> {
         self.fits(hello)?;

@@ -27,7 +27,7 @@ use self::prefix_limit::LimitedPrefix;
 use crate::api::caller::Caller;
 use crate::base::diagnostic::Diagnostic;
 use crate::base::ids::Revision;
-use crate::capacity::usage::{Amounts, Quota};
+use crate::capacity::usage::Quota;
 use crate::changes::audit::Actor;
 use crate::cluster::version::ClusterVersion;
 use crate::explain;
@@ -162,11 +162,6 @@ impl Bounds {
             Quota::Connections => self.connections.map(u64::from),
             Quota::Requests => self.requests_per_second.map(u64::from),
         }
-    }
-
-    /// The values of all quotas.
-    pub fn amounts(&self) -> Amounts {
-        Amounts::of(|quota| self.get(quota))
     }
 
     /// The lower of each pair.

@@ -149,15 +149,8 @@ impl AuditRow {
         })
     }
 
-    /// Encodes the entry as a record for a node's event history. Like an event, the record starts with a kind and a
+    /// Appends the entry as a record for a node's event history. Like an event, the record starts with a kind and a
     /// revision.
-    pub fn to_record(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        self.encode_record(&mut Writer(&mut bytes));
-        bytes
-    }
-
-    /// Appends the bytes of [`AuditRow::to_record`].
     #[doc(hidden)]
     pub fn encode_record(&self, w: &mut Writer<'_>) {
         w.u8(AUDIT_ONLY);
@@ -173,7 +166,7 @@ impl AuditRow {
         FIXED_BYTES + self.what.len() + by + len(&self.key) + self.detail.len()
     }
 
-    /// Whether a record of a history was made by [`AuditRow::to_record`].
+    /// Whether a record of a history was made by [`AuditRow::encode_record`].
     #[doc(hidden)]
     pub fn begins(record: &[u8]) -> bool {
         record.first() == Some(&AUDIT_ONLY)

@@ -44,21 +44,6 @@ impl fmt::Display for Cause {
     }
 }
 
-impl Cause {
-    /// Appends the cause.
-    pub fn encode(self, w: &mut Writer<'_>) {
-        self.put(w);
-    }
-
-    /// Reads a cause.
-    ///
-    /// # Errors
-    /// Fails if the bytes do not start with a valid encoding.
-    pub fn decode(r: &mut Reader<'_>) -> Result<Cause, DecodeError> {
-        Field::take(r, "cause")
-    }
-}
-
 /// The kind of an entry in a key's recent history. A description of the key includes that history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransitionKind {

@@ -101,11 +101,6 @@ impl Cluster {
         self.endpoints.values().find_map(|endpoints| endpoints.cluster)
     }
 
-    /// The shard that is sought at an endpoint.
-    pub(crate) fn shard_at(&self, endpoint: &str) -> Option<ShardId> {
-        self.endpoints.iter().find(|(_, it)| it.get(endpoint).is_some()).map(|(shard, _)| *shard)
-    }
-
     pub(super) fn config_of(&self, shard: ShardId) -> CoreConfig {
         if shard == self.home() { self.config.clone() } else { self.config.at_shard(shard) }
     }

@@ -65,7 +65,10 @@ impl Secured {
         let tls = Tls::default().upstream(&self.at(trusts).join("ca.crt"), Some((&own, &key))).unwrap();
         let upstream = format!("https://{}", self.gate.address).parse().unwrap();
         let config = Config { upstream, ..config(&self.at(trusts), self.gate.address) };
-        assert!(palisade_gate::Gate::open(config.clone()).is_err(), "https is never spoken in plain");
+        assert!(
+            palisade_gate::Gate::open_with(config.clone(), palisade_gate::Tls::default()).is_err(),
+            "https is never spoken in plain"
+        );
         Gate::start_with(config, tls).await
     }
 }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use palisade_client::{CallError, Client};
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
-use palisade_types::{Diagnostic, LogIndex, NodeId, ShardId, explain};
+use palisade_types::{Diagnostic, LogIndex, NodeId, explain};
 use palisade_wal::{BackupError, BackupHeader, Note};
 
 use draft::{Draft, Overwrite, Target};
@@ -22,7 +22,7 @@ use running::{Attempts, Shards};
 use stopped::{Stopped, check_marks, is_damage};
 
 pub use earlier::SetAside;
-pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_shards};
+pub use shards::{ShardsError, TakenShards};
 
 /// Why there is no backup.
 #[derive(Debug, thiserror::Error)]
@@ -180,36 +180,6 @@ fn from_directory(dir: &Path, path: &Path, options: OfflineOptions) -> Result<Ta
         return Err(ShardsError::Partial { dir: dir.to_owned(), has: shards.len(), shards: count });
     }
     Ok(from_node(dir, &shards, path, options)?)
-}
-
-/// Takes a backup of the cluster that a client reaches, or of the shard that it names: everything acknowledged to
-/// anybody before this was called is in it. When this returns, the file is durable and was read again. A pipe or a
-/// device gets the bytes, as does stdout under the name `-`.
-///
-/// `force` can [rename an earlier backup](SetAside). Only [`back_up_cluster`] reports that.
-///
-/// # Errors
-/// [`TakeError`]; then there is no new file.
-pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<Taken, TakeError> {
-    Ok(from_cluster(client, Shards::One, file, force).await?.0.files.swap_remove(0).1)
-}
-
-/// Takes a backup of the directory of a node that does not run. Changes nothing in it. When this returns,
-/// the file is durable and was read again. A pipe or a device gets the bytes, as does stdout under the name `-`.
-///
-/// `force` can [rename an earlier backup](SetAside). Only [`back_up_node`] reports that, and any warnings.
-///
-/// # Errors
-/// [`TakeError`]; then there is no new file.
-pub fn take_offline(dir: &Path, file: &Path, force: bool) -> Result<Taken, TakeError> {
-    Target::of(file).check(force)?;
-    let _lock = directory::lock(dir)?;
-    let identity = directory::peek_identity(dir)?;
-    if identity.shards != 1 {
-        return Err(TakeError::Shards(identity.shards));
-    }
-    let shard = ShardDir { shard: ShardId(0), dir: dir.to_owned(), identity };
-    Ok(from_node(dir, &[shard], file, OfflineOptions { force, salvage: false })?.files.swap_remove(0).1)
 }
 
 /// Writes one shard into a file, or any number into a stream.

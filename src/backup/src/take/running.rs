@@ -20,8 +20,6 @@ pub(super) enum Shards {
     All,
     /// All, as far as the connected node has applied them. That needs no leader.
     Salvaged,
-    /// The only one, or the one that the client names.
-    One,
 }
 
 /// The attempts at a backup. One fails if the nodes compact their logs before all is fetched.
@@ -46,7 +44,7 @@ impl Attempts {
         // This can move the connection to the leader, so it comes before the plan, which names one node's snapshot.
         let members = match self.shards {
             Shards::Salvaged => client.read_stale().members().await,
-            Shards::All | Shards::One => client.members().await,
+            Shards::All => client.members().await,
         };
         self.identity = match members {
             Ok(members) => Some(members.value.charter.identity()),
@@ -55,7 +53,6 @@ impl Attempts {
             Err(error) => return Err(error.into()),
         };
         match self.shards {
-            Shards::One => Ok(vec![client.backup().await?]),
             Shards::All => at_one_moment(client).await,
             Shards::Salvaged => {
                 let mut all = Vec::new();

@@ -94,17 +94,6 @@ pub struct TakenShards {
 }
 
 /// Takes a backup of all shards of a running cluster, into a directory that is there whole or not at all.
-///
-/// # Errors
-/// [`ShardsError`]; then nothing has changed.
-pub async fn take_running_shards(
-    client: &Client,
-    backup: &Path,
-    force: bool,
-) -> Result<TakenShards, ShardsError> {
-    into_directory(client, Shards::All, backup, force).await
-}
-
 pub(super) async fn into_directory(
     client: &Client,
     which: Shards,
@@ -148,12 +137,7 @@ pub(super) fn of_one_cluster(shards: &[Extent], backup: &Path) -> Result<(), Sha
 /// missing files are added. With `force` those are replaced too of which this node has more, so that after all nodes
 /// each file has the highest term and index.
 ///
-/// # Errors
-/// [`ShardsError`]; then a new directory is not there, and each file of an earlier one is whole.
-pub fn take_offline_shards(dir: &Path, backup: &Path, force: bool) -> Result<TakenShards, ShardsError> {
-    merge(dir, backup, OfflineOptions { force, salvage: false })
-}
-
+/// After an error a new directory is not there, and each file of an earlier one is whole.
 pub(super) fn merge(dir: &Path, backup: &Path, options: OfflineOptions) -> Result<TakenShards, ShardsError> {
     let _node = directory::lock(dir)?;
     let (identity, shards) = (directory::peek_identity(dir)?, shard_dirs(dir)?);

@@ -1,26 +1,21 @@
 //! The public keys that verify fences, from files that may be replaced while the gate runs.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 
 use palisade_fence::{ClusterIdentity, NoKeys, PublicKey, Verifier};
-use palisade_tls::{FileError, Files, Problem, RELOAD_INTERVAL};
+use palisade_tls::{FileError, Files, Problem, RELOAD_INTERVAL, Reloading};
 use palisade_types::{Diagnostic, Explain};
 
-/// How long a changed file is given to be written completely.
-const SETTLE: Duration = Duration::from_millis(200);
-
-/// The key of each file, or why the file has none.
-type Keys = Vec<Result<PublicKey, FileError>>;
+/// The key of a file, or why the file has none.
+type Key = Result<PublicKey, FileError>;
 
 /// The value of [`crate::Config::require_signed`]. The gate reloads each file separately, and a file that is missing or
 /// invalid grants nothing.
 #[derive(Clone, Debug)]
 pub struct Signatures {
     pub(crate) cluster: ClusterIdentity,
-    paths: Arc<[PathBuf]>,
-    keys: Arc<Mutex<Keys>>,
+    files: Arc<[Reloading<Key>]>,
 }
 
 impl Signatures {
@@ -32,19 +27,19 @@ impl Signatures {
         if paths.is_empty() {
             return Err(Problem::Unfit(NoKeys.explain()).of(Path::new("")));
         }
-        let keys = Arc::new(Mutex::new(read_keys(&paths)));
-        let signatures = Signatures { cluster, paths: paths.into(), keys };
+        let files = paths.into_iter().map(|path| Reloading::new(move |files| read_key(files, &path)));
+        let signatures = Signatures { cluster, files: files.collect::<Result<_, _>>()? };
         signatures.problems().into_iter().next().map_or(Ok(signatures), Err)
     }
 
     /// Fails while no file has a key.
     pub(crate) fn verifier(&self) -> Result<Verifier, NoKeys> {
-        Verifier::new(self.cluster, self.keys().iter().flatten().copied())
+        Verifier::new(self.cluster, self.keys().flatten())
     }
 
     /// The files that have no key.
     pub(crate) fn problems(&self) -> Vec<FileError> {
-        self.keys().iter().filter_map(|key| key.as_ref().err().cloned()).collect()
+        self.keys().filter_map(Result::err).collect()
     }
 
     pub(crate) fn warnings(&self) -> impl Iterator<Item = Diagnostic> + use<> {
@@ -61,39 +56,27 @@ impl Signatures {
     }
 
     fn reload(&self) {
-        let old = self.keys().clone();
-        // A lack of descriptors, or another fault of the system, says nothing about a file.
-        let read = || -> Keys {
-            let is_unknown = |key: &Result<_, FileError>| {
-                key.as_ref().is_err_and(|it| matches!(it.problem, Problem::Unreadable(_)))
-            };
-            read_keys(&self.paths)
-                .into_iter()
-                .zip(&old)
-                .map(|(new, old)| if is_unknown(&new) { old.clone() } else { new })
-                .collect()
-        };
-        if read() == old {
-            return;
+        let old: Vec<Key> = self.keys().collect();
+        for file in &*self.files {
+            // After an error the old key stays, and the next look tries again.
+            let _ = file.reload_settled(|_| Ok(()));
         }
-        std::thread::sleep(SETTLE);
-        let new = read();
-        if new != old {
-            tracing::info!(keys = new.iter().flatten().count(), "new public keys are in use");
-            *self.keys() = new;
+        if self.keys().ne(old) {
+            tracing::info!(keys = self.keys().flatten().count(), "new public keys are in use");
             self.warnings().for_each(|warning| tracing::error!("{warning}"));
         }
     }
 
-    fn keys(&self) -> MutexGuard<'_, Keys> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+    fn keys(&self) -> impl Iterator<Item = Key> {
+        self.files.iter().map(|file| Key::clone(&file.current()))
     }
 }
 
-fn read_keys(paths: &[PathBuf]) -> Keys {
-    let read = |path: &PathBuf| {
-        PublicKey::from_pem(&Files::default().public_pem(path)?)
-            .map_err(|e| Problem::Unfit(e.explain()).of(path))
-    };
-    paths.iter().map(read).collect()
+/// Fails for a lack of descriptors or another fault of the system, which says nothing about the file.
+fn read_key(files: &mut Files, path: &Path) -> Result<Key, FileError> {
+    let parse = |pem: String| PublicKey::from_pem(&pem).map_err(|e| Problem::Unfit(e.explain()).of(path));
+    match files.public_pem(path) {
+        Err(error) if matches!(error.problem, Problem::Unreadable(_)) => Err(error),
+        pem => Ok(pem.and_then(parse)),
+    }
 }

@@ -9,6 +9,10 @@ use crate::{FileError, Files};
 /// How often files are compared.
 pub const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
+/// New contents must stay the same for so long. A list that is half written can be well-formed, and would close the
+/// connections of its other half.
+const SETTLE: Duration = Duration::from_millis(200);
+
 type Loader<T> = Box<dyn Fn(&mut Files) -> Result<T, FileError> + Send + Sync>;
 
 /// The value of the last good set of files. It starts no thread: its owner asks it to reload.
@@ -67,6 +71,14 @@ impl<T> Reloading<T> {
         let before =
             std::mem::replace(&mut *lock(&self.refusal), result.clone().err().or(source.ignored.clone()));
         result.or_else(|error| if before.as_ref() == Some(&error) { Ok(false) } else { Err(error) })
+    }
+
+    /// As [`Reloading::reload_checked`], but sleeps after `check`, so that a file that is being written is not taken.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn reload_settled(&self, check: impl FnOnce(&T) -> Result<(), FileError>) -> Result<bool, FileError> {
+        self.reload_checked(|new| check(new).map(|()| std::thread::sleep(SETTLE)))
     }
 
     fn replace(

@@ -20,9 +20,6 @@ use super::{Guard, lock, lower_priority};
 use crate::inbox::Event;
 use crate::views::Cores;
 
-/// New contents must stay the same for so long. A list that is half written can be well-formed, and would close the
-/// connections of its other half.
-const SETTLE: Duration = Duration::from_millis(200);
 /// The time between two warnings of the same end.
 const WARN_EVERY: Duration = Duration::from_secs(3_600);
 
@@ -117,7 +114,7 @@ impl Renewal {
         check: impl FnOnce(&T) -> Result<(), FileError>,
     ) -> Option<Arc<T>> {
         let files = files?;
-        let result = files.reload_checked(|new| check(new).map(|()| std::thread::sleep(SETTLE)));
+        let result = files.reload_settled(check);
         match &result {
             Ok(false) => {}
             Ok(true) => {

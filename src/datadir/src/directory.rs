@@ -354,9 +354,7 @@ pub fn raise_boot(dir: &Path, identity: &Identity) -> Result<Boot, DirectoryErro
 }
 
 fn draw_nonce() -> Result<StartNonce, DirectoryError> {
-    let mut bytes = [0; 16];
-    crate::format::read_random(&mut bytes)?;
-    Ok(StartNonce(u128::from_le_bytes(bytes)))
+    Ok(StartNonce(u128::from_le_bytes(crate::format::random_bytes()?)))
 }
 
 pub(crate) fn write_boot(dir: &Path, writes: &BootWrites) -> Result<(), DirectoryError> {
@@ -372,10 +370,19 @@ pub(crate) fn write_boot(dir: &Path, writes: &BootWrites) -> Result<(), Director
 /// Makes a file durable under its name, whole or not at all: written beside, synced, renamed, and
 /// the directory synced.
 pub(crate) fn write_new(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), DirectoryError> {
+    write_new_with(dir, name, |file| file.write_all_at(bytes, 0))
+}
+
+/// The same, with the contents that `fill` writes.
+pub(crate) fn write_new_with(
+    dir: &Path,
+    name: &str,
+    fill: impl FnOnce(&File) -> io::Result<()>,
+) -> Result<(), DirectoryError> {
     let path = dir.join(name);
     let beside = dir.join(format!("{name}.tmp"));
     let file = create_private(&beside).map_err(failed(&beside, "create"))?;
-    file.write_all_at(bytes, 0).map_err(failed(&beside, "write"))?;
+    fill(&file).map_err(failed(&beside, "write"))?;
     file.sync_all().map_err(failed(&beside, "fsync"))?;
     std::fs::rename(&beside, &path).map_err(failed(&path, "rename"))?;
     sync_dir(path.parent().unwrap_or(dir))

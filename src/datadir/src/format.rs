@@ -338,16 +338,15 @@ pub(crate) fn are_founders(dir: &Path, peers: &str) -> bool {
 }
 
 pub(crate) fn draw_incarnation() -> Result<Incarnation, DirectoryError> {
-    let mut bytes = [0; 16];
-    read_random(&mut bytes)?;
-    Ok(Incarnation(u128::from_le_bytes(bytes)))
+    Ok(Incarnation(u128::from_le_bytes(random_bytes()?)))
 }
 
-/// Fills a buffer with random bytes of the kernel.
-pub fn read_random(bytes: &mut [u8]) -> Result<(), DirectoryError> {
-    let path = Path::new("/dev/urandom");
+/// Random bytes of the kernel.
+pub fn random_bytes<const N: usize>() -> Result<[u8; N], DirectoryError> {
+    let (path, mut bytes) = (Path::new("/dev/urandom"), [0; N]);
     let mut file = std::fs::File::open(path).map_err(failed(path, "open"))?;
-    file.read_exact(bytes).map_err(failed(path, "read"))
+    file.read_exact(&mut bytes).map_err(failed(path, "read"))?;
+    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -45,14 +45,8 @@ impl Digest {
     }
 
     fn cause(&mut self, v: Cause) {
-        let (code, detail) = match v {
-            Cause::Closed => (1, 0),
-            Cause::Expired { silent_ms } => (2, silent_ms),
-            Cause::Forgotten => (3, 0),
-            Cause::ReportedDead { action } => (4, action.0),
-            Cause::Evicted { action } => (5, action.0),
-        };
-        self.u64(code);
+        let (code, detail) = crate::snapshot::code::cause(v);
+        self.u64(code.into());
         self.u64(detail);
     }
 

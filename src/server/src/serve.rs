@@ -13,7 +13,7 @@ use palisade_client::upstream::AddressBook;
 use palisade_datadir::config::{Config, NodeConfig};
 use palisade_datadir::damage;
 use palisade_datadir::directory::{self, DirectoryError};
-use palisade_datadir::format::read_random;
+use palisade_datadir::format::random_bytes;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
@@ -416,7 +416,5 @@ pub(crate) fn load(
 }
 
 pub(crate) fn random_u64() -> Result<u64, ServeError> {
-    let mut bytes = [0; 8];
-    read_random(&mut bytes)?;
-    Ok(u64::from_le_bytes(bytes))
+    Ok(u64::from_le_bytes(random_bytes()?))
 }

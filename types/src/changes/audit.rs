@@ -186,20 +186,13 @@ impl AuditRow {
 
 fn word(what: &Happened) -> &'static str {
     match what {
-        Happened::Granted { .. } => "granted",
-        Happened::Released { .. } => "released",
-        Happened::Elected { .. } => "elected",
-        Happened::Proclaimed { .. } => "proclaimed",
-        Happened::Retired { .. } => "retired",
         Happened::SessionOpened { .. } => "session-opened",
         Happened::SessionEnded { .. } => "session-ended",
-        Happened::Put { .. } => "put",
-        Happened::Deleted => "deleted",
-        Happened::Vanished { .. } => "vanished",
         Happened::Held { .. }
         | Happened::Free { .. }
         | Happened::Leads { .. }
         | Happened::SessionLives { .. }
         | Happened::Stands { .. } => "present",
+        _ => what.word(),
     }
 }

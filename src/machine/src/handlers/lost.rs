@@ -16,9 +16,7 @@ impl Machine {
 
     /// Raises the version. The raise that begins to keep lost claims looks at every session for those lost before it.
     pub(crate) fn raise_version(&mut self, version: ClusterVersion) {
-        let kept_lost = self.keeps_lost();
         let birth = self.birth();
-        let had_ttl_limit = self.version >= ClusterVersion::TTL_LIMIT;
         let before = self.version;
         let begins = |feature| before < feature && feature <= version;
         if begins(ClusterVersion::TRACES) {
@@ -28,14 +26,14 @@ impl Machine {
             self.begin_large_sessions();
         }
         self.version = self.version.max(version);
-        if !had_ttl_limit {
+        if before < ClusterVersion::TTL_LIMIT {
             // Sessions can be older than the record of TTLs.
             self.see_ttl(self.longest_live_ttl_ms());
         }
         if self.version >= ClusterVersion::LEAPS {
             self.leaps.birth = birth;
         }
-        if kept_lost || !self.keeps_lost() {
+        if !begins(ClusterVersion::LIMITS) {
             return;
         }
         for (_, session) in self.sessions.records.iter() {

@@ -69,7 +69,7 @@ stored! {
     }
 
     /// Iterations of the event loop.
-    turns: counter "palisade_turns_total" in replication;
+    turns: counter "palisade_turns_total" in development;
     /// Log batches written and synced.
     log_batches: counter "palisade_log_batches_total" in storage;
     /// Disk syncs of any file, including synchronous writes.
@@ -81,7 +81,7 @@ stored! {
     /// Times that the glommio executor was interrupted because a file operation had not started.
     ///
     /// The executor is interrupted after 30 ms.
-    rescues: counter "palisade_executor_rescues_total" in replication;
+    rescues: counter "palisade_executor_rescues_total" in development;
     /// Log segments created or reused.
     segments: counter "palisade_log_segments_created_total" in storage;
     /// Client requests received.
@@ -89,9 +89,9 @@ stored! {
     /// Session renewal requests received. They also count as client requests.
     renewals: counter "palisade_renewal_frames_total" in requests;
     /// Replies sent to clients.
-    replies: counter "palisade_replies_total" in requests;
+    replies: counter "palisade_replies_total" in development;
     /// Messages pushed to clients without a request, such as a grant to a waiter.
-    pushes: counter "palisade_pushes_total" in requests;
+    pushes: counter "palisade_pushes_total" in development;
     /// Fences signed, including those in replies to retries.
     fences_signed: counter "palisade_fences_signed_total" in state;
     /// Fences signed on the consensus core, which signs only if there are no socket cores.
@@ -103,7 +103,7 @@ stored! {
     /// Messages to peers dropped because there was no connection or its buffer was full.
     peer_dropped: counter "palisade_peer_messages_dropped_total" in replication;
     /// Messages from peers dropped because they were for another shard or came from a replaced connection.
-    peer_astray: counter "palisade_peer_messages_astray_total" in replication;
+    peer_astray: counter "palisade_peer_messages_astray_total" in development;
     /// Connections accepted.
     accepted: counter "palisade_connections_accepted_total" in requests;
     /// Connections refused or closed because the node was full, or the other side was slow or misbehaved.
@@ -117,7 +117,7 @@ stored! {
     /// Blocks of commands that this node proposed as the leader.
     blocks_sealed: counter "palisade_blocks_sealed_total" in replication = counters.blocks_sealed;
     /// Blocks of commands applied.
-    blocks_applied: counter "palisade_blocks_applied_total" in replication = counters.blocks_applied;
+    blocks_applied: counter "palisade_blocks_applied_total" in development = counters.blocks_applied;
     /// Commands (log entries) applied.
     commands_applied: counter "palisade_commands_applied_total" in replication = counters.commands_applied;
     /// Sessions renewed.
@@ -131,7 +131,7 @@ stored! {
     /// Stale reads served.
     stale_reads: counter "palisade_stale_reads_total" in requests = counters.stale_reads;
     /// Rounds that this node started to confirm that it is still the leader.
-    rounds: counter "palisade_rounds_total" in replication = counters.rounds;
+    rounds: counter "palisade_rounds_total" in development = counters.rounds;
     /// Sessions that this node expired as the leader.
     expiries: counter "palisade_sessions_expired_total" in state = counters.expiries;
     /// Leader changes seen by this node.

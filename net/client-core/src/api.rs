@@ -388,6 +388,6 @@ pub enum Event {
         /// The answer.
         result: Result<Box<Reply>, Refusal>,
     },
-    /// A node has greeted, so [`crate::Router::layout`] is known.
+    /// A node has greeted, so [`crate::Driven::layout`] is known.
     Greeted { call: CallId },
 }

@@ -83,7 +83,7 @@ fn members<'a>(lines: &[&'a str], indent: &str) -> Vec<(&'a str, String)> {
     members
 }
 
-/// Reads the types in `rows!` and those that derive `Serialize`. Types that are also deserialized are not output,
+/// Reads the types in `rows!` and `objects!`, and those that derive `Serialize`. Types that are also deserialized are not output,
 /// except the events that the demo's workers send it.
 fn parse_file(file: &str, rows: &mut Vec<Row>) {
     let text = read(file);
@@ -92,7 +92,7 @@ fn parse_file(file: &str, rows: &mut Vec<Row>) {
     for (n, &line) in lines.iter().enumerate() {
         match line {
             "}" => (indent, tag) = (None, None),
-            "rows! {" => indent = Some("        "),
+            "rows! {" | "objects! {" => indent = Some("        "),
             _ if line.starts_with("#[derive") && line.contains("Serialize") => {
                 indent = (!line.contains("Deserialize") || file.ends_with("demo/tell.rs")).then_some("    ");
             }
@@ -103,7 +103,12 @@ fn parse_file(file: &str, rows: &mut Vec<Row>) {
         let mut add = |name, fields| rows.push(Row { file: file.to_owned(), name, fields });
         let members = members(&lines[n + 1..], indent);
         if let Some(name) = name_after("struct ") {
-            add(name.to_owned(), members.iter().map(|(text, it)| parse_field(text, it)).collect());
+            // The HTTP API leaves out every `None`.
+            let skips = |text: &str| file.starts_with("net/proxy") && text.contains(": Option<");
+            let field = |(text, it): &(&str, String)| {
+                parse_field(text, if skips(text) { "skip_serializing_if" } else { it })
+            };
+            add(name.to_owned(), members.iter().map(field).collect());
         } else if let Some(name) = name_after("enum ") {
             for (variant, fields) in members.iter().filter_map(|(text, _)| text.split_once(" {")) {
                 let fields = between(fields, " ", " },").expect("a variant is on one line");

@@ -68,8 +68,8 @@ pub use base::{address, codec, hash, ids, layout, lease_clock, name, random, tim
 pub use capacity::{limits, usage};
 pub use changes::{audit, event, happened, history, watch};
 pub use cluster::{
-    actions, continuity, doubt, health, members, operator, overview, problem, restart, service,
-    shard_differences, shards, version,
+    actions, continuity, doubt, health, members, operator, overview, problem, report, restart, service,
+    shard_differences, shards, version, workload,
 };
 pub use locks::{cause, fence, note, once, pool, schedules, signature, slot_time, waits};
 pub use log::{backup, block, hard_state, snapshot, starts};

@@ -98,6 +98,9 @@ mod jobs;
 mod keys;
 mod locks;
 mod queries;
+#[doc(hidden)]
+#[allow(clippy::missing_errors_doc, reason = "each view fails as its source does")]
+pub mod views;
 
 // The other fronts: for threads, for tests and for the proxy.
 pub mod blocking;
@@ -169,7 +172,6 @@ pub use palisade_types::{
 pub use queries::history::History;
 pub use queries::listing::KeyList;
 pub use queries::readers::{LeaseReader, Reader, StaleReader};
-pub use queries::reads::{Answer, Page};
 pub use queries::search::SearchStep;
 pub use sessions::renewals::{LeaseTimes, Renewals};
 pub use sessions::session::{Session, SessionBuilder};
@@ -180,4 +182,5 @@ pub use system::termination::Termination;
 pub use takeover::fence_at::FenceAt;
 pub use transport::diagnosis::KnownCluster;
 pub use transport::link::LinkCounts;
+pub use views::{Answer, Page};
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};

@@ -69,14 +69,14 @@ async fn a_waiter_whose_lock_an_operator_took_before_it_heard_of_it_is_told_so()
 async fn a_report_that_fails_halfway_says_as_of_when_and_how_far_it_came() {
     let mut server = Server::start().await;
     let operator = server.client().operator("ops").unwrap();
-    let as_of = operator.as_of().await.unwrap();
-    assert_eq!(as_of, PRESENT);
-    let failed = operator.report_owner_dead("worker", None, as_of, "gone").await.unwrap_err();
-    assert_eq!((failed.as_of, failed.ended), (as_of, vec![worker(11), worker(12)]));
+    let mut cutoff = operator.cutoff().await.unwrap();
+    let failed = operator.report_owner_dead_at("worker", None, &cutoff, "gone").await.unwrap_err();
+    assert_eq!((failed.as_of, failed.ended), (PRESENT, vec![worker(11), worker(12)]));
     assert!(matches!(failed.error, CallError::Refused(Refusal::BadRequest { .. })));
     let is_report = |r: &Request| matches!(r, Request::Operate { act: OperatorAct::ReportDead { session }, .. } if session.opened == STUBBORN);
     server.sees(is_report).await;
-    let done = operator.report_owner_dead("worker", None, Revision(12), "gone").await.unwrap();
+    cutoff.revisions[0].1 = Revision(12);
+    let done = operator.report_owner_dead_at("worker", None, &cutoff, "gone").await.unwrap();
     assert_eq!((done.as_of, done.ended), (Revision(12), vec![worker(11), worker(12)]));
 }
 
@@ -84,7 +84,9 @@ async fn a_report_that_fails_halfway_says_as_of_when_and_how_far_it_came() {
 async fn a_report_as_of_a_revision_that_is_not_yet_ends_nobody() {
     let server = Server::start().await;
     let operator = server.client().operator("ops").unwrap();
-    let failed = operator.report_owner_dead("worker", None, PRESENT.next(), "gone").await.unwrap_err();
+    let mut cutoff = operator.cutoff().await.unwrap();
+    cutoff.revisions[0].1 = PRESENT.next();
+    let failed = operator.report_owner_dead_at("worker", None, &cutoff, "gone").await.unwrap_err();
     assert_eq!(failed.error, CallError::Beyond { asked: PRESENT.next(), end: PRESENT });
     assert!(failed.ended.is_empty() && failed.error.is_final());
 }

@@ -242,7 +242,13 @@ pub(crate) struct Whole<const MIN: u64, const MAX: u64>(pub(crate) u64);
 pub(crate) type Ticket = Whole<1, EXACT_MAX>;
 /// Milliseconds since 1970.
 pub(crate) type Date = Whole<0, EXACT_MAX>;
+pub(crate) type Limit = Whole<1, { palisade_types::limits::PAGE_ROWS_MAX as u64 }>;
 pub(crate) type Shard = Whole<0, { SHARDS_MAX as u64 - 1 }>;
+
+/// The rows that a request asks for.
+pub(crate) fn rows<const MAX: u64>(limit: Option<Whole<1, MAX>>) -> u32 {
+    limit.map_or(100, |limit| limit.0 as u32)
+}
 
 impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Whole<MIN, MAX> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {

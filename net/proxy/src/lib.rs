@@ -17,6 +17,7 @@ mod handle;
 mod job_report;
 mod lookout;
 mod metrics;
+mod objects;
 mod openapi;
 mod operation;
 mod overflow;

@@ -15,7 +15,7 @@ use crate::answer::{Answer, Json, Part, Shape};
 use crate::call::{Arrival, Call};
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
-use crate::reader::Reader;
+use crate::reader::{Origin, Reader};
 use crate::{body, echo, pin};
 
 pub(crate) type Handling<T = Response> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send>>;
@@ -171,7 +171,8 @@ impl Operation {
         read: Start<Reader, Part>,
     ) -> Operation {
         let start = Arc::clone(&read);
-        let handle = Handle::Json(Arc::new(move |call, body| start(Reader::Cluster(call), body)));
+        let handle =
+            Handle::Json(Arc::new(move |call, body| start(Reader::new(Origin::Cluster(call)), body)));
         Operation { read: Some(read), ..Operation::admitting(path, summary, shapes, handle) }
             .refuses(&[Code::OtherShard])
     }

@@ -1,5 +1,7 @@
 //! The live page (docs/operate/monitoring.md): its files, and for a node's administration port the reads that it makes.
 
+use std::sync::Arc;
+
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
@@ -9,8 +11,9 @@ use palisade_wire::Query;
 use crate::answer::{JSON, response};
 use crate::precheck::Ingress;
 use crate::problem::{Code, Problem};
-use crate::reader::{Answering, Reader};
-pub use crate::reader::{Host, Unanswered};
+pub use crate::reader::Host;
+use crate::reader::{Answering, Origin, Reader};
+use crate::routes::batch;
 use crate::{body, routes};
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -58,7 +61,11 @@ pub(crate) fn file(method: &Method, path: &str) -> Option<Response> {
     Some(response)
 }
 
-const NO_VALUES: &str = "this admin port does not show values or notes (`admin_port_values = false`)";
+fn no_values() -> Refusal {
+    let why = "this admin port does not show values or notes (`admin_port_values = false`)";
+    Refusal::not_allowed(why.hint("read them through the HTTP API"))
+}
+
 /// Its answer cannot leave the value out.
 const LEADER: &str = "/v1/elections/leader";
 
@@ -73,40 +80,27 @@ pub enum Access {
     Unauthenticated(Diagnostic),
 }
 
-/// Answers a request to a node's administration port, if it is for a file of the page or a read of the API. `ask` gives
-/// the answer of one of the node's shards to the caller, from what it has applied.
+/// Answers a request to a node's administration port, if it is for a file of the page, a read of the API or a batch
+/// of reads. `ask` gives the answer of one of the node's shards to the caller, from what it has applied.
 pub async fn answer<F>(
-    request: Request,
-    host: Host,
-    ask: impl Fn(ShardId, Query) -> F + Send + Sync + 'static,
-) -> Option<Response>
-where
-    F: Future<Output = Result<Reply, Unanswered>> + Send + 'static,
-{
-    answer_within(Access::All, request, host, ask).await
-}
-
-/// As [`answer`], for a caller with this access.
-pub async fn answer_within<F>(
     access: Access,
     request: Request,
     host: Host,
     ask: impl Fn(ShardId, Query) -> F + Send + Sync + 'static,
 ) -> Option<Response>
 where
-    F: Future<Output = Result<Reply, Unanswered>> + Send + 'static,
+    F: Future<Output = Result<Reply, Diagnostic>> + Send + 'static,
 {
     let (head, body) = request.into_parts();
     if head.method != Method::POST {
         return file(&head.method, head.uri.path());
     }
-    let read = routes::find(head.uri.path())?.read.as_ref()?;
-    let hides_values = access == Access::NoValues;
+    let (path, hides_values) = (head.uri.path(), access == Access::NoValues);
+    if path != batch::PATH {
+        routes::find(path)?.read.as_ref()?;
+    }
     let allowed = match access {
         Access::Unauthenticated(why) => Err(Problem::new(Code::Unauthenticated, why)),
-        Access::NoValues if head.uri.path() == LEADER => {
-            Err(Refusal::not_allowed(NO_VALUES.hint("read them through the HTTP API")).into())
-        }
         Access::All | Access::NoValues => Ok(()),
     };
     // The node judges tokens and TLS.
@@ -115,15 +109,22 @@ where
         body::discard(body).await;
         return Some(problem.respond());
     }
-    let ask = move |shard, query| -> Answering {
+    let ask = Arc::new(move |shard, query| -> Answering {
         let asked = ask(shard, query);
         Box::pin(
             async move { asked.await.map(|reply| if hides_values { without_values(reply) } else { reply }) },
         )
+    });
+    let read = |path: &str, body: &[u8]| match routes::find(path)?.read.as_ref()? {
+        _ if hides_values && path == LEADER => Some(Err(no_values().into())),
+        read => Some(read(Reader::new(Origin::Node(host.clone(), ask.clone())), body)),
     };
     let answered = async {
         let body = body::receive(body, body::BODY_BYTES_MAX).await?;
-        Ok(read(Reader::Node(host, Box::new(ask)), &body)?.await?.respond(JSON))
+        match read(path, &body) {
+            Some(started) => Ok(started?.await?.respond(JSON)),
+            None => batch::of_reads(&body, read).await,
+        }
     };
     Some(answered.await.unwrap_or_else(|problem: Problem| problem.respond()))
 }
@@ -135,7 +136,7 @@ fn without_values(reply: Reply) -> Reply {
             Reply::Described { read, description }
         }
         Reply::Value { .. } | Reply::Values { .. } | Reply::Note { .. } | Reply::Notes { .. } => {
-            Reply::Refused(Refusal::not_allowed(NO_VALUES.hint("read them through the HTTP API")))
+            Reply::Refused(no_values())
         }
         other => other,
     }

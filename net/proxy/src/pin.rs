@@ -6,6 +6,7 @@ use palisade_types::{ClusterIdentity, Explain};
 use tokio::time::timeout;
 
 use crate::asker::Asker;
+use crate::call::Call;
 use crate::pool::HEAD_START;
 use crate::problem::{Code, Problem};
 
@@ -35,6 +36,12 @@ pub(crate) async fn identify(entry: &Asker) -> Result<(), Problem> {
         Ok(Err(failure)) => Err(entry.problem(failure)),
         _ => Ok(()),
     }
+}
+
+/// The cluster that the proxy serves now.
+pub(crate) async fn identity(call: &Call) -> Result<ClusterIdentity, Problem> {
+    identify(&call.entry).await.map_err(Problem::of_read)?;
+    call.shared.pool.layout.identity().ok_or_else(unknown)
 }
 
 /// The cluster that has just answered a claim. The last hello has no ID if it is older than the cluster.

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
+use palisade_client::CallError;
 use palisade_client::upstream::Failure;
+use palisade_client::views::Fault;
 use palisade_types::write::{FailedGuard, Guard};
 use palisade_types::{
-    BadRequestKind, Cause, Diagnostic, Explain, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Standing,
-    Ticket,
+    BadRequestKind, Cause, Diagnostic, Explain, HolderInfo, LimitKind, Refusal, Reply, SessionId, ShardId,
+    Standing, Ticket,
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
@@ -187,6 +189,12 @@ impl Problem {
         Problem::with(Code::BadRequest, why.context(format!("field `{field}`")), facts)
     }
 
+    /// Names the field of a bad request, unless the problem names one.
+    pub(crate) fn blaming(self, field: &str) -> Problem {
+        let is_unnamed = self.code == Code::BadRequest && self.facts.field.is_none();
+        if is_unnamed { Problem::bad_field(field, self.detail) } else { self }
+    }
+
     pub(crate) fn busy(why: impl Explain) -> Problem {
         Problem::busy_for(BUSY_PAUSE, why)
     }
@@ -218,7 +226,8 @@ impl Problem {
                     .hint("set `wait_ms` to wait in the queue"),
             ),
         };
-        let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), cause, ..Facts::default() };
+        let facts =
+            Facts { holder: Some(Holder::new(holder)), waiting: Some(waiting), cause, ..Facts::default() };
         Problem::with(Code::Held, detail, facts)
     }
 
@@ -419,6 +428,34 @@ impl Problem {
     pub(crate) fn of_read(mut self) -> Problem {
         self.detail = self.detail.map_message(|message| message.replace(MAY_HAVE_TAKEN_EFFECT, ""));
         self
+    }
+}
+
+/// The errors that a view finds by itself.
+impl From<CallError> for Problem {
+    fn from(error: CallError) -> Problem {
+        match error {
+            CallError::Refused(refusal) => refusal.into(),
+            CallError::Beyond { .. } => Problem::new(Code::BadRequest, error),
+            CallError::Namesakes { .. } => Problem::bad_field("incarnation", error).hint(
+                "find the dead process in /v1/sessions/list, and send its `incarnation` or `session_id`",
+            ),
+            _ => Problem::new(Code::Unavailable, error),
+        }
+    }
+}
+
+impl Fault for Problem {
+    fn unexpected(_: &Reply) -> Problem {
+        Problem::unexpected()
+    }
+
+    fn is_not_allowed(&self) -> bool {
+        self.code == Code::NotAllowed
+    }
+
+    fn is_session_ended(&self) -> bool {
+        self.code == Code::SessionEnded
     }
 }
 

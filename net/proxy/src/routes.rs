@@ -1,30 +1,32 @@
 //! All operations, with one module for each family.
 
-mod batch;
+mod acts;
+pub(crate) mod batch;
 mod claim;
 mod claimed;
 mod claims;
 mod cluster;
 mod deadlocks;
 mod deaths;
-mod findings;
 mod force;
+mod found;
 mod guarded;
 pub(crate) mod health;
 mod hints;
 mod history;
+mod jobs;
+mod locks;
 #[cfg(test)]
 mod manual;
 mod overview;
-mod parts;
-mod reads;
-mod schedules;
 mod search;
+mod session_reads;
 mod sessions;
 mod slots;
 mod tickets;
 pub(crate) mod tie;
 mod usage;
+mod values;
 mod waits;
 mod writes;
 
@@ -58,13 +60,15 @@ fn table() -> Vec<Operation> {
         guarded::operations(),
         force::operations(),
         deaths::operations(),
-        reads::operations(),
+        locks::operations(),
+        values::operations(),
+        jobs::operations(),
+        session_reads::operations(),
         history::operations(),
         search::operations(),
         overview::operations(),
         cluster::operations(),
-        findings::operations(),
-        schedules::operations(),
+        acts::operations(),
         deadlocks::operations(),
         usage::operations(),
         batch::operations(find),

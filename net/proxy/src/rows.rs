@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use palisade_types::{HolderInfo, Mode, PoolRow, SlotRun};
+use palisade_types::{HolderInfo, LockRow, Mode, PoolRow, SlotRun};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::fields::{Digits, Name, SessionName, Shown, as_text};
+use crate::objects::objects;
 
 /// The class of a lock. A key keeps its class for as long as its record exists.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
@@ -69,151 +70,108 @@ impl From<palisade_types::Outcome> for Outcome {
     }
 }
 
-/// A session that holds a key.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub(crate) struct Holder {
-    session_id: SessionName,
-    /// The owner tag of the session.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    owner: Option<Name>,
-    /// The incarnation tag of the session.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    incarnation: Option<Name>,
-    /// The epoch of the grant.
-    epoch: Digits,
-    /// Whether the lock is held in shared mode.
-    shared: bool,
-    /// How long the key has been held, in milliseconds.
-    held_ms: u64,
-    standing: Standing,
-}
-
-impl From<HolderInfo> for Holder {
-    fn from(holder: HolderInfo) -> Holder {
-        Holder {
-            session_id: SessionName(holder.session),
-            owner: holder.owner.map(Name),
-            incarnation: holder.incarnation.map(Name),
-            epoch: Digits(holder.epoch.0),
-            shared: holder.mode == Mode::Shared,
-            held_ms: holder.held_ms,
-            standing: Standing(holder.standing),
-        }
+objects! {
+    /// A session that holds a key.
+    #[derive(Clone, Debug)]
+    pub(crate) struct Holder(holder: HolderInfo) {
+        session_id: SessionName = SessionName(holder.session),
+        /// The owner tag of the session.
+        owner: Option<Name> = holder.owner.map(Name),
+        /// The incarnation tag of the session.
+        incarnation: Option<Name> = holder.incarnation.map(Name),
+        /// The epoch of the grant.
+        epoch: Digits = Digits(holder.epoch.0),
+        /// Whether the lock is held in shared mode.
+        shared: bool = holder.mode == Mode::Shared,
+        /// How long the key has been held, in milliseconds.
+        held_ms: u64 = holder.held_ms,
+        standing: Standing = Standing(holder.standing),
     }
-}
 
-/// A value that a holder left for the next holder.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Note {
-    /// The epoch of the grant that wrote the note.
-    epoch: Digits,
-    #[serde(flatten)]
-    value: Shown,
-}
-
-impl From<palisade_types::Note> for Note {
-    fn from(note: palisade_types::Note) -> Note {
-        Note { epoch: Digits(note.epoch.0), value: Shown(note.value) }
+    pub(crate) struct Lock(row: LockRow) {
+        /// The key.
+        key: Name = Name(row.key),
+        class: Class = Class(row.class),
+        /// The epoch of the latest grant.
+        epoch: Digits = Digits(row.epoch.0),
+        /// The number of holders.
+        holding: u32 = row.holding,
+        /// The holder with the lowest epoch.
+        holder: Option<Holder> = row.holder.map(Holder::new),
+        /// The number of waiters.
+        waiting: u32 = row.waiting,
     }
-}
 
-/// The latest run of one of a job's slots.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Run {
-    /// The key.
-    key: Name,
-    /// The name of the slot.
-    slot: Name,
-    /// The state of the run. `lost` means that the run ended without a result.
-    #[schemars(extend("enum" = ["running", "done", "failed", "lost"]))]
-    state: &'static str,
-    /// The exit status of a run that is `done` or `failed`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<u8>,
-    /// The number of attempts that the slot has used.
-    tries: u16,
-    /// The epoch of the grant.
-    epoch: Digits,
-    /// The owner tag of the session.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    owner: Option<Name>,
-    /// Milliseconds since the run ended, or since it started if it is still running.
-    ago_ms: u64,
-    /// The moment of `ago_ms` as a UTC timestamp, such as 2026-10-25T04:00:07Z.
-    time: String,
-}
-
-impl From<SlotRun> for Run {
-    fn from(run: SlotRun) -> Run {
-        let (state, status) = (run.state.word(), run.state.status());
-        let SlotRun { key, slot, tries, epoch, owner, ago_ms, .. } = run;
-        let (key, slot, epoch, owner) = (Name(key), Name(slot), Digits(epoch.0), owner.map(Name));
-        Run { key, slot, state, status, tries, epoch, owner, ago_ms, time: time_ago(ago_ms) }
+    /// A value that a holder left for the next holder.
+    pub(crate) struct Note(note: palisade_types::Note) {
+        /// The epoch of the grant that wrote the note.
+        epoch: Digits = Digits(note.epoch.0),
+        ..value: Shown = Shown(note.value),
     }
-}
 
-/// The operator action that drained a place or paused a job.
-#[derive(Serialize, JsonSchema)]
-pub struct OutOfService {
-    /// The operator who performed the action.
-    by: Name,
-    /// The reason that the operator gave.
-    reason: Name,
-    /// Milliseconds since the action.
-    ago_ms: u64,
-    /// The moment of `ago_ms` as a UTC timestamp, such as 2026-10-25T04:00:07Z.
-    time: String,
-}
-
-impl From<palisade_types::OutOfService> for OutOfService {
-    fn from(out: palisade_types::OutOfService) -> OutOfService {
-        OutOfService {
-            by: Name(out.by),
-            reason: Name(out.reason),
-            ago_ms: out.ago_ms,
-            time: time_ago(out.ago_ms),
-        }
+    /// The latest run of one of a job's slots.
+    pub(crate) struct Run(run: SlotRun) {
+        /// The key.
+        key: Name = Name(run.key),
+        /// The name of the slot.
+        slot: Name = Name(run.slot),
+        /// The state of the run. `lost` means that the run ended without a result.
+        #[schemars(extend("enum" = ["running", "done", "failed", "lost"]))]
+        state: &'static str = run.state.word(),
+        /// The exit status of a run that is `done` or `failed`.
+        status: Option<u8> = run.state.status(),
+        /// The number of attempts that the slot has used.
+        tries: u16 = run.tries,
+        /// The epoch of the grant.
+        epoch: Digits = Digits(run.epoch.0),
+        /// The owner tag of the session.
+        owner: Option<Name> = run.owner.map(Name),
+        /// Milliseconds since the run ended, or since it started if it is still running.
+        ago_ms: u64 = run.ago_ms,
+        /// The moment of `ago_ms` as a UTC timestamp, such as 2026-10-25T04:00:07Z.
+        time: String = time_ago(run.ago_ms),
     }
-}
 
-#[derive(Serialize, JsonSchema)]
-pub struct Pool {
-    /// The key.
-    key: Name,
-    /// The number of places.
-    size: u16,
-    /// The number of held places. This can exceed `size` after the pool has shrunk.
-    held: u16,
-    /// The number of waiters.
-    waiting: u32,
-    /// The drained places, in order. A drained place is not granted again, but its current holder can finish.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub drained: Vec<Drained>,
-}
-
-/// A drained place, with the operator who drained it and the reason.
-#[derive(Serialize, JsonSchema)]
-pub struct Drained {
-    /// The number of the place, starting at 0.
-    place: u16,
-    #[serde(flatten)]
-    out: OutOfService,
-}
-
-impl From<PoolRow> for Pool {
-    fn from(PoolRow { key, size, held, waiting, drained, .. }: PoolRow) -> Pool {
-        let drained = drained.into_iter().map(|(place, out)| Drained { place, out: out.into() }).collect();
-        Pool { key: Name(key), size, held, waiting, drained }
+    /// The operator action that drained a place or paused a job.
+    pub struct OutOfService(out: palisade_types::OutOfService) {
+        /// The operator who performed the action.
+        by: Name = Name(out.by),
+        /// The reason that the operator gave.
+        reason: Name = Name(out.reason),
+        /// Milliseconds since the action.
+        ago_ms: u64 = out.ago_ms,
+        /// The moment of `ago_ms` as a UTC timestamp, such as 2026-10-25T04:00:07Z.
+        time: String = time_ago(out.ago_ms),
     }
-}
 
-/// The outage of the cluster in which the holder's session expired.
-#[derive(Serialize, JsonSchema)]
-pub struct Outage {
-    /// The last known sign of service, in milliseconds since the Unix epoch.
-    pub from_ms: u64,
-    /// When the cluster served clients again, in milliseconds since the Unix epoch.
-    pub until_ms: u64,
+    pub struct Pool(pool: PoolRow) {
+        /// The key.
+        key: Name = Name(pool.key),
+        /// The number of places.
+        size: u16 = pool.size,
+        /// The number of held places. This can exceed `size` after the pool has shrunk.
+        held: u16 = pool.held,
+        /// The number of waiters.
+        waiting: u32 = pool.waiting,
+        /// The drained places, in order. A drained place is not granted again, but its current holder can finish.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        drained: Vec<Drained> = pool.drained.into_iter().map(Drained::new).collect(),
+    }
+
+    /// A drained place, with the operator who drained it and the reason.
+    pub struct Drained((place, out): (u16, palisade_types::OutOfService)) {
+        /// The number of the place, starting at 0.
+        place: u16 = place,
+        ..out: OutOfService = OutOfService::new(out),
+    }
+
+    /// The outage of the cluster in which the holder's session expired.
+    pub struct Outage(outage: palisade_types::history::Outage) {
+        /// The last known sign of service, in milliseconds since the Unix epoch.
+        from_ms: u64 = outage.from_ms,
+        /// When the cluster served clients again, in milliseconds since the Unix epoch.
+        until_ms: u64 = outage.until_ms,
+    }
 }
 
 /// The time of day in UTC, by this host's clock.

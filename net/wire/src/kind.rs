@@ -183,6 +183,8 @@ with_requests!(kinds {
     LimitsAre = 0x02d0, Reply;
     /// `Reply::Usage`.
     UsageIs = 0x02d2, Reply;
+    /// `Reply::Usage`, with the counts of the other members.
+    UsageWithPeers = 0x02d3, Reply;
     /// `Reply::Matches`.
     Matches = 0x02d8, Reply;
     /// `Reply::Leader`.

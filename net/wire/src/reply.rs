@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use palisade_types::layout::{Boxed, Custom, Field, List, Variants};
+use palisade_types::layout::{Boxed, Custom, Field, Implied, List, Present, Variants};
 use palisade_types::{
     ClusterVersion, LimitsReport, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, Signature,
     Writer, block, variants,
@@ -67,7 +67,8 @@ variants! {
         Kind::Members => Members { read, report },
         Kind::AccessIs => Access { read, report },
         Kind::LimitsAre => Limits { read, report as Boxed(Custom(|w, report| report.encode(w), LimitsReport::decode)) },
-        Kind::UsageIs => Usage { read, page },
+        Kind::UsageWithPeers => Usage { read, page, peers as Present } if peers.is_some(),
+        Kind::UsageIs => Usage { read, page, peers as Implied(None) },
         Kind::HistoryIs => History { read, page as Boxed(Custom(put_history_page, history_page)) },
         Kind::BackupPlanned => BackupPlanned { read, plan },
         Kind::SnapshotChunk => SnapshotChunk { read, chunk as CHUNK },
@@ -130,6 +131,9 @@ pub fn reply_in_version(reply: &Reply, version: u16) -> Cow<'_, Reply> {
         Reply::Limits { read, report } if version < 13 => {
             let report = Box::new(report.clone().in_version(ClusterVersion::SCHEDULES));
             Cow::Owned(Reply::Limits { read: *read, report })
+        }
+        Reply::Usage { read, page, .. } if version < 13 => {
+            Cow::Owned(Reply::Usage { read: *read, page: page.clone(), peers: None })
         }
         Reply::Access { read, report } if version < 13 => {
             let mut report = report.clone();

@@ -80,16 +80,20 @@ fn a_reason_of_a_later_release_is_read_as_degraded_and_passed_on_unchanged() {
 }
 
 #[test]
-fn a_client_of_version_12_gets_the_limits_that_it_knows() {
+fn a_client_of_version_12_gets_the_limits_and_the_usage_that_it_knows() {
     let reply = |wanted: &str| match all().into_iter().find(|(name, _)| name == wanted) {
         Some((_, Message::Reply(_, reply))) => reply,
         other => panic!("{other:?}"),
     };
-    let (old, new) = (reply("reply limits, with lasting keys"), reply("reply limits, with the TTL"));
-    assert_eq!(
-        [12, 13].map(|version| palisade_wire::reply_in_version(&new, version).into_owned()),
-        [old, new]
-    );
+    for (old, new) in [
+        ("reply limits, with lasting keys", "reply limits, with the TTL"),
+        ("reply usage", "reply usage, with peers"),
+    ] {
+        assert_eq!(
+            [12, 13].map(|version| palisade_wire::reply_in_version(&reply(new), version).into_owned()),
+            [reply(old), reply(new)]
+        );
+    }
 }
 
 #[test]

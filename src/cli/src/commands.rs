@@ -46,7 +46,6 @@ pub(crate) mod sessions;
 pub(crate) mod slot;
 pub(crate) mod sql;
 pub(crate) mod status;
-mod stored;
 pub(crate) mod transfer;
 pub(crate) mod usage;
 mod value;

@@ -237,7 +237,7 @@ pub(crate) fn code(error: &CallError) -> u8 {
             TakeOverCause::NotAllowed => exit::NOT_ALLOWED,
             _ => exit::CONFIG,
         },
-        CallError::Name { .. } | CallError::Beyond { .. } => exit::USAGE,
+        CallError::Name { .. } | CallError::Beyond { .. } | CallError::Namesakes { .. } => exit::USAGE,
         CallError::Refused(Refusal::ClassMismatch { .. } | Refusal::BadRequest { .. }) => exit::USAGE,
         CallError::Refused(
             Refusal::NotHeld { .. }

@@ -15,6 +15,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
+use palisade_client::views::{KeyView, Role};
 use palisade_client::{
     Action, ActionRow, Cause, Consistency, Description, HolderInfo, LockRow, Mode, OperatorAct, ReadMark,
     ResourceRow, Revision, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
@@ -24,9 +25,9 @@ use palisade_types::Explain;
 use palisade_types::time::Span;
 use serde::Serialize;
 
-use self::names::{ActorJson, GranteeJson, Names};
+use self::names::{ActorJson, GranteeJson};
 use self::row::{Brief, rows};
-use self::stored::{Role, Stored, StoredJson, class_name};
+use self::stored::{StoredJson, class_name};
 use self::time::TimeOfDay;
 use crate::args::{Global, LogFormat};
 use crate::exit::{self, Failure};
@@ -296,52 +297,52 @@ pub(crate) fn mark_text(read: ReadMark) -> String {
 }
 
 rows! {
-    pub(crate) struct DescriptionJson(d: &Description, stored: &Stored, names: &Names, read: ReadMark) {
+    pub(crate) struct DescriptionJson(d: &Description, view: &KeyView, read: ReadMark) {
         key: String = d.key.to_string(),
-        class: Option<String> = d.class.map(|class| class_name(class, stored.role())),
+        class: Option<String> = d.class.map(|class| class_name(class, view.role())),
         resource: Option<String> = d.resource.as_deref().map(String::from),
         epoch: u64 = d.epoch.0,
         holding: u32 = d.holding,
-        holders: Vec<NamedHolderJson> = d.holders.iter().map(|h| NamedHolderJson::new(h, stored, names)).collect(),
+        holders: Vec<NamedHolderJson> = d.holders.iter().map(|h| NamedHolderJson::new(h, view)).collect(),
         waiting: u32 = d.waiting,
-        waiters: Vec<WaiterJson> = d.waiters.iter().map(|waiter| WaiterJson::new(waiter, names)).collect(),
+        waiters: Vec<WaiterJson> = d.waiters.iter().map(|waiter| WaiterJson::new(waiter, view)).collect(),
         transitions: Vec<TransitionJson> =
-            d.transitions.iter().map(|t| TransitionJson::new(t, Tenure::of_transition(&stored.holders, t))).collect(),
+            d.transitions.iter().map(|t| TransitionJson::new(t, Tenure::of_transition(&view.holders, t))).collect(),
         ..value: BytesJson = BytesJson::new(d.value.as_deref()),
-        ..stored: StoredJson = StoredJson::new(stored),
+        ..stored: StoredJson = StoredJson::new(view),
         ..read: MarkJson = MarkJson::new(read),
     }
 
-    struct NamedHolderJson(holder: &HolderInfo, stored: &Stored, names: &Names) {
-        ?place: Option<u16> = stored.place_of(holder),
+    struct NamedHolderJson(holder: &HolderInfo, view: &KeyView) {
+        ?place: Option<u16> = stored::place_of(view, holder),
         ..holder: HolderJson = HolderJson::new(holder),
-        ..actor: Option<ActorJson> = names.get(&holder.session).map(ActorJson::new),
+        ..actor: Option<ActorJson> = view.names.get(&holder.session).map(ActorJson::new),
     }
 
-    struct WaiterJson(waiter: &WaiterInfo, names: &Names) {
+    struct WaiterJson(waiter: &WaiterInfo, view: &KeyView) {
         session: String = waiter.session.to_string(),
         owner: Option<String> = waiter.owner.as_deref().map(String::from),
         mode: String = waiter.mode.to_string(),
         waited_ms: u64 = waiter.waited_ms,
-        ..actor: Option<ActorJson> = names.get(&waiter.session).map(ActorJson::new),
+        ..actor: Option<ActorJson> = view.names.get(&waiter.session).map(ActorJson::new),
     }
 }
 
 /// A description for people.
-pub(crate) fn description_text(d: &Description, stored: &Stored, names: &Names, read: ReadMark) -> String {
+pub(crate) fn description_text(d: &Description, view: &KeyView, read: ReadMark) -> String {
     let mut lines = vec![format!("key       {}", d.key)];
     match d.class {
-        Some(class) => lines.push(format!("class     {}", class_name(class, stored.role()))),
+        Some(class) => lines.push(format!("class     {}", class_name(class, view.role()))),
         None => lines.push("class     none: the key has no record".to_owned()),
     }
     if let Some(resource) = &d.resource {
         lines.push(format!("resource  {resource}"));
     }
-    lines.extend(stored.pool.iter().map(|pool| format!("places    {}", pool.size)));
+    lines.extend(view.pool.iter().map(|pool| format!("places    {}", pool.size)));
     lines.push(format!("epoch     {}", d.epoch));
     let named = |h: &HolderInfo| {
-        let place = stored.place_of(h).map(|place| format!("place {place}: ")).unwrap_or_default();
-        place + &holder_text(h) + &names::text(names.get(&h.session))
+        let place = stored::place_of(view, h).map(|place| format!("place {place}: ")).unwrap_or_default();
+        place + &holder_text(h) + &names::text(view.names.get(&h.session))
     };
     match &d.holders[..] {
         [] => lines.push("holder    nobody".to_owned()),
@@ -363,13 +364,13 @@ pub(crate) fn description_text(d: &Description, stored: &Stored, names: &Names, 
             place + 1,
             w.session,
             span(w.waited_ms),
-            names::text(names.get(&w.session))
+            names::text(view.names.get(&w.session))
         ));
     }
-    lines.extend(stored.lines());
+    lines.extend(stored::lines(view));
     if !d.transitions.is_empty() {
         lines.push("last transitions, newest first".to_owned());
-        lines.extend(d.transitions.iter().map(|t| transition_text(t, &stored.holders)));
+        lines.extend(d.transitions.iter().map(|t| transition_text(t, &view.holders)));
     }
     lines.push(mark_text(read));
     lines.join("\n")
@@ -584,17 +585,15 @@ mod tests {
             }],
         };
         let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(41) };
-        let json_at = |read| json!(DescriptionJson::new(&d, &Stored::default(), &Names::new(), read));
+        let json_at = |read| json!(DescriptionJson::new(&d, &KeyView::default(), read));
         let json = json_at(read);
         assert_eq!(json["transitions"][0]["cause"], "expired");
         assert_eq!(json["transitions"][0]["silent_ms"], 30_300);
         assert_eq!(json["holder"], Value::Null);
-        let text = description_text(&d, &Stored::default(), &Names::new(), read);
+        let text = description_text(&d, &KeyView::default(), read);
         assert!(text.ends_with("(linearizable, revision 41)"), "{text}");
         let stale = ReadMark { consistency: Consistency::Stale, ..read };
-        assert!(
-            description_text(&d, &Stored::default(), &Names::new(), stale).contains("(stale, revision 41: ")
-        );
+        assert!(description_text(&d, &KeyView::default(), stale).contains("(stale, revision 41: "));
         assert_eq!(json_at(stale)["consistency"], "stale");
         assert!(text.contains("nobody") && text.contains("expired after 30.3 s of silence"), "{text}");
     }

@@ -10,6 +10,7 @@ pub(crate) mod readiness;
 mod reads;
 mod scrape;
 mod share;
+mod survey;
 
 use std::net::TcpListener;
 use std::sync::LazyLock;
@@ -50,10 +51,11 @@ pub(crate) fn start(listener: TcpListener, cores: Cores) -> std::io::Result<()> 
         let _inside = runtime.enter();
         tokio::net::TcpListener::from_std(listener)?
     };
-    let port = Port { view: cores[0].clone(), router: router(cores) };
+    let port = Port { view: cores[0].clone(), router: router(cores.clone()) };
     let serve = move || {
         let server = Server::new(Limits::ADMIN);
-        runtime.block_on(server.serve([(listener.into(), port)], std::future::pending(), Duration::ZERO));
+        let serving = server.serve([(listener.into(), port)], std::future::pending(), Duration::ZERO);
+        runtime.block_on(async { tokio::join!(serving, survey::run(cores)) });
     };
     std::thread::Builder::new().name("admin".into()).spawn(serve).map(drop)
 }
@@ -108,11 +110,12 @@ async fn readyz(
 ) -> Response {
     let node = NodeHealth::gather(&cores).await;
     let unready = node.first(Health::trouble);
-    if unready.is_some() || node.notices().next().is_none() {
+    let notices = node.notices();
+    if unready.is_some() || notices.is_empty() {
         return ready_or_not(&cores, &origin, &headers, unready);
     }
     let is_shown = is_admitted(&cores, &origin, &headers);
-    let texts = node.notices().map(|it| if is_shown { it.cause() } else { it.reason.meaning().to_owned() });
+    let texts = notices.iter().map(|it| if is_shown { it.cause() } else { it.reason.meaning().to_owned() });
     format!("warning: {}\nready\n", texts.collect::<Vec<_>>().join("; ")).into_response()
 }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use palisade_os::clock;
-use palisade_shard::{Actions, Founding, HealthReport, Input, Machine, Shard, ShardConfig};
+use palisade_shard::{Actions, Founding, HealthReport, Input, Machine, MeterPage, Shard, ShardConfig};
 use palisade_types::Caller;
 use palisade_types::problem::Problem;
 use palisade_types::reply::Consistency;
@@ -190,13 +190,18 @@ impl Group {
         self.actions.history.drain(..).for_each(|job| self.history.take(job, visitor));
     }
 
-    /// See [`Shard::report_health`].
-    pub(crate) fn report_health(&mut self, now: Time, of_host: Vec<Problem>) -> Option<HealthReport> {
+    /// See [`Shard::report_health`] and [`Shard::next_meter_page`].
+    pub(crate) fn report_health(
+        &mut self,
+        now: Time,
+        of_host: Vec<Problem>,
+    ) -> Option<(HealthReport, MeterPage)> {
         let State::Running(shard) = &mut self.state else { return None };
         let report = shard.report_health(now, of_host);
         shard.set_timed(self.stages.totals());
+        let meters = shard.next_meter_page(now);
         self.stand_if_highest(now);
-        Some(report)
+        Some((report, meters))
     }
 
     /// Adds an answer to those of this turn.

@@ -44,10 +44,8 @@ pub(crate) enum Event {
     Status(tokio::sync::oneshot::Sender<Report>),
     /// The administration reads for a caller, from what this node has applied.
     Read(Box<(Arc<Caller>, Query)>, tokio::sync::oneshot::Sender<Reply>),
-    /// The administration reads the page of all waits at this cursor, to count deadlocks.
-    Waits(u32, tokio::sync::oneshot::Sender<Reply>),
-    /// The administration reads the page of all expected jobs after this key, to count missed runs.
-    ExpectedJobs(Option<palisade_types::Key>, tokio::sync::oneshot::Sender<Reply>),
+    /// The administration reads waits or jobs without any caller, to count deadlocks and missed runs.
+    Survey(Box<Query>, tokio::sync::oneshot::Sender<Reply>),
     /// The keeper of the history has the answer to a client's read.
     Searched(ConnId, RequestId, Box<Reply>),
     /// The keeper of the history has the body of a frame for the keeper of a peer.

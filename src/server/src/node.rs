@@ -311,14 +311,9 @@ impl Node {
                 let (caller, query) = *asked;
                 self.group.read(now, caller, query, reply);
             }
-            Event::Waits(from, reply) => {
-                if let Some(shard) = self.group.shard() {
-                    drop(reply.send(shard.all_waits(now, from)));
-                }
-            }
-            Event::ExpectedJobs(after, reply) => {
-                if let Some(shard) = self.group.shard() {
-                    drop(reply.send(shard.all_expected_jobs(now, after.as_deref())));
+            Event::Survey(query, reply) => {
+                if let Some(answer) = self.group.shard().and_then(|shard| shard.survey(now, &query)) {
+                    drop(reply.send(answer));
                 }
             }
             Event::Pins(message) => self.group.handle(now, Input::Pins(message)),
@@ -557,9 +552,10 @@ impl Node {
         self.next_report = now + REPORT_SOON;
         self.cluster.peers.measure_loss(now, &self.sockets);
         let of_host = self.host_problems(now);
-        let Some(report) = self.group.report_health(now, of_host) else { return };
+        let Some((report, meters)) = self.group.report_health(now, of_host) else { return };
         let followed = self.leadership.0.filter(|leader| *leader != self.group.node());
         self.cluster.tell_health(now, self.group.id, &report, followed, &mut self.sockets);
+        self.cluster.tell_meters(self.group.id, &meters, &mut self.sockets);
         let is_current = report.problems.iter().all(|it| it.severity != Severity::NotReady);
         let current = self.group.shard().filter(|_| is_current);
         self.siblings.compare(now, self.group.id, current, &self.context.siblings);
@@ -595,6 +591,10 @@ impl Node {
         all.extend(self.context.redial.problems(node));
         all.extend(crate::http::problem(node, &self.context.http_overflow));
         all.extend(self.siblings.problems(now, node, &self.context.siblings));
+        let own = self.context.siblings.iter().find(|core| core.shard == self.group.id);
+        if let Some((workload, core)) = shard.and_then(|it| it.workload(now)).zip(own) {
+            all.extend(core.findings().complete(workload).problems());
+        }
         if let Some(shard) = shard.filter(|it| it.is_leading()) {
             all.extend(health::successor_problems(shard, self.clients.count(), self.sockets.guard(), now));
         }

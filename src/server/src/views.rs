@@ -3,10 +3,11 @@
 use std::io;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use palisade_types::access::Document;
-use palisade_types::{Diagnostic, LimitsReport, NodeId, ShardId};
+use palisade_types::workload::Workload;
+use palisade_types::{Diagnostic, Key, LimitsReport, NodeId, ShardId};
 
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use crate::inbox::{Event, Inbox};
@@ -31,6 +32,7 @@ pub(crate) struct CoreView {
     pub(crate) socket_heartbeats: SocketHeartbeats,
     fate: Arc<Mutex<Fate>>,
     settings: Arc<Mutex<Option<SharedSettings>>>,
+    findings: Arc<Mutex<Findings>>,
     /// The same for all cores, as the guard is.
     pub(crate) pending: Pending,
     /// Set once the configuration is known.
@@ -42,6 +44,41 @@ pub(crate) struct CoreView {
 pub(crate) struct SharedSettings {
     pub(crate) policy: Option<Arc<Document>>,
     pub(crate) limits: LimitsReport,
+}
+
+/// What the last searches of `admin/survey.rs` have found in one shard.
+#[derive(Clone, Default)]
+pub(crate) struct Findings {
+    pub(crate) deadlocks: Deadlocks,
+    pub(crate) misses: Misses,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Deadlocks {
+    pub(crate) certain: u64,
+    pub(crate) possible: u64,
+    /// The possible deadlocks that do not look like callers taking turns.
+    pub(crate) suspected: u64,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Misses {
+    pub(crate) missed: u64,
+    pub(crate) not_monitored: u64,
+    /// The jobs with a missed run that get series.
+    pub(crate) keys: Arc<[Key]>,
+}
+
+impl Findings {
+    pub(crate) fn complete(&self, counted: Workload) -> Workload {
+        Workload {
+            deadlocks: self.deadlocks.certain,
+            suspected_deadlocks: self.deadlocks.suspected,
+            missed_jobs: self.misses.missed,
+            unmonitored_jobs: self.misses.not_monitored,
+            ..counted
+        }
+    }
 }
 
 /// Whether a shard goes on at this node. The last one to end takes the process with it.
@@ -68,6 +105,7 @@ impl CoreView {
             socket_heartbeats: Arc::default(),
             fate: Arc::default(),
             settings: Arc::default(),
+            findings: Arc::default(),
             pending: Pending::default(),
             guard: Arc::default(),
         })
@@ -103,6 +141,10 @@ impl CoreView {
 
     pub(crate) fn published(&self) -> Option<SharedSettings> {
         self.settings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn fate(&self) -> Fate {

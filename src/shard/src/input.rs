@@ -69,6 +69,8 @@ pub enum Input {
     Pins(crate::PinMessage),
     /// Another member's report on its health.
     Health { from: NodeId, report: Box<HealthReport> },
+    /// A page of what another member counts for its own clients.
+    Meters { from: NodeId, page: Box<crate::MeterPage> },
     /// How a leader sees the cluster.
     Overview(Box<Overview>),
     /// Something that bears on whether this node is fit to lead.

@@ -66,7 +66,7 @@ pub use input::{CoreId, DrainId, Input, SLOT_BITS};
 pub use palisade_machine::{Machine, Restored, timings};
 pub use pins::PinMessage;
 pub use rejoin::RejoinTokens;
-pub use replica::access::REVOKED_WITHIN;
+pub use replica::access::{MeterPage, REVOKED_WITHIN};
 pub use replica::agreement::{Compared, StateReport};
 pub use replica::fitness::{Acceptance, Fact, Profile, Unfit};
 pub use replica::lag::LAG_MAX;

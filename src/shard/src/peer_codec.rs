@@ -19,6 +19,7 @@ use palisade_types::{
 };
 
 use crate::input::Input;
+use crate::replica::access::MeterPage;
 use crate::replica::agreement::{Compared, StateReport};
 use crate::replica::fitness::{Fact, Profile};
 use crate::replica::reports::HealthReport;
@@ -62,6 +63,7 @@ const DATE: u8 = 33;
 const HEALTH: u8 = 41;
 const OVERVIEW: u8 = 42;
 const SETTINGS: u8 = 43;
+const METERS: u8 = 44;
 /// A [`crate::history::Message`], which the driver passes to the keeper of the history and not to the shard.
 pub(crate) const HISTORY: u8 = 36;
 /// For [`crate::RejoinTokens`], which the driver holds.
@@ -182,6 +184,14 @@ pub fn encode_health(shard: ShardId, report: &HealthReport, out: &mut Vec<u8>) {
     report.put(&mut w);
 }
 
+/// Appends a page of what this node counts for its own clients.
+pub fn encode_meters(shard: ShardId, page: &MeterPage, out: &mut Vec<u8>) {
+    let mut w = Writer(out);
+    w.u32(shard.0);
+    w.u8(METERS);
+    page.put(&mut w);
+}
+
 /// Appends how this node is configured.
 pub fn encode_settings(shard: ShardId, profile: &Profile, out: &mut Vec<u8>) {
     let mut w = Writer(out);
@@ -210,7 +220,7 @@ fn decode_profile(r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
 /// # Errors
 /// When the bytes are no message of a shard, whatever they are instead.
 pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), PeerCodecError> {
-    if !matches!(bytes.get(4), Some(&(REPORT | DATE | SETTINGS | HEALTH | OVERVIEW))) {
+    if !matches!(bytes.get(4), Some(&(REPORT | DATE | SETTINGS | HEALTH | OVERVIEW | METERS))) {
         return decode(bytes).map(|(shard, message)| (shard, Input::Peer { from, message }));
     }
     let mut r = Reader::new(bytes);
@@ -221,6 +231,8 @@ pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), Pee
         Input::Fact(Fact::Settings { from, profile: decode_profile(&mut r)? })
     } else if kind == HEALTH {
         Input::Health { from, report: Field::take(&mut r, "report")? }
+    } else if kind == METERS {
+        Input::Meters { from, page: Field::take(&mut r, "meters")? }
     } else if kind == OVERVIEW {
         Input::Overview(palisade_wire::overview_with_problems(&mut r)?.into())
     } else {

@@ -116,6 +116,7 @@ impl Shard {
                 self.show_overview(now);
             }
             Input::Health { from, report } => self.replica.on_health_report(now, from, *report),
+            Input::Meters { from, page } => self.replica.clients.exchange.hear(from, *page),
             Input::Date { ms } => self.replica.on_wall_clock(now, ms),
             Input::SeenTtl { ttl_ms } => self.replica.seen_ttl_ms = ttl_ms,
             Input::Pins(message) => self.on_pin_message(message, out),

@@ -12,6 +12,7 @@ use palisade_types::{
     ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, Reply, SessionId, SnapshotId, Time,
 };
 use palisade_wal::{Repair, Wal};
+use palisade_wire::Query;
 
 use crate::counters::Counters;
 use crate::lead::Lead;
@@ -110,23 +111,23 @@ impl Shard {
         &self.replica.machine
     }
 
-    /// A page of the waits for all keys, from what this node has applied. No permission is checked, so the rows must
-    /// not leave the node.
-    pub fn all_waits(&self, now: Time, from: u32) -> Reply {
-        let machine = &self.replica.machine;
-        let (rows, next) =
-            machine.list_waits(None, |_| true, from, machine.stamp(self.replica.clock.now_ms(now)));
-        let read = ReadMark { consistency: Consistency::Stale, revision: machine.revision() };
-        Reply::Waits { read, rows, next, is_partial: false }
-    }
-
-    /// A page of the jobs that have a schedule or a remark, whatever the access policy says. It is for counting misses.
-    pub fn all_expected_jobs(&self, now: Time, after: Option<&str>) -> Reply {
+    /// Answers `ListWaits` or `ListJobRecords` for all keys, from what this node has applied. No permission is checked,
+    /// so the rows must not leave the node.
+    pub fn survey(&self, now: Time, query: &Query) -> Option<Reply> {
         let machine = &self.replica.machine;
         let now = machine.stamp(self.replica.clock.now_ms(now));
-        let (rows, more) = machine.list_job_records(true, "", after, u32::MAX, now);
         let read = ReadMark { consistency: Consistency::Stale, revision: machine.revision() };
-        Reply::JobRecords { read, rows, more }
+        match query {
+            Query::ListWaits { from, .. } => {
+                let (rows, next) = machine.list_waits(None, |_| true, *from, now);
+                Some(Reply::Waits { read, rows, next, is_partial: false })
+            }
+            Query::ListJobRecords { expected, after, rows, .. } => {
+                let (rows, more) = machine.list_job_records(*expected, "", after.as_deref(), *rows, now);
+                Some(Reply::JobRecords { read, rows, more })
+            }
+            _ => None,
+        }
     }
 
     /// The consensus, for checkers.

@@ -44,6 +44,7 @@ mod hurry;
 mod leaps;
 #[path = "three_nodes/members.rs"]
 mod members;
+mod meters;
 #[path = "three_nodes/offers.rs"]
 mod offers;
 #[path = "three_nodes/outages.rs"]

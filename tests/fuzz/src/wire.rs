@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use palisade_shard::peer_codec::{self, decode_input};
-use palisade_shard::{Fact, Input, RejoinTokens};
+use palisade_shard::{Fact, Input, MeterPage, RejoinTokens};
 use palisade_types::{Edge, Incarnation, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Writer};
 use palisade_wal::snapshot_of;
 use palisade_wire::{Frame, Frames, HEADER_BYTES, Kind, Push, take_frame};
@@ -105,6 +105,14 @@ pub(crate) fn peer_messages() -> Vec<Vec<u8>> {
             let report = palisade_shard::HealthReport { problems: overview.problems, ..Default::default() };
             peer_codec::encode_health(ShardId(0), &report, &mut health);
             seeds.extend([of_leader, health]);
+        } else if let Message::Reply(_, Reply::Usage { page, .. }) = message {
+            let mut meters = Vec::new();
+            peer_codec::encode_meters(
+                ShardId(0),
+                &MeterPage { rows: page.rows, ..Default::default() },
+                &mut meters,
+            );
+            seeds.push(meters);
         }
     }
     seeds
@@ -125,6 +133,7 @@ pub(crate) fn peer(input: &[u8]) -> bool {
         Input::Report { report, .. } => peer_codec::encode_report(shard, report, &mut out),
         Input::Overview(overview) => peer_codec::encode_overview(shard, overview, &mut out),
         Input::Health { report, .. } => peer_codec::encode_health(shard, report, &mut out),
+        Input::Meters { page, .. } => peer_codec::encode_meters(shard, page, &mut out),
         Input::Fact(Fact::PeerDate { today, .. }) => peer_codec::encode_date(shard, *today, &mut out),
         Input::Fact(Fact::Settings { profile, .. }) => peer_codec::encode_settings(shard, profile, &mut out),
         other => panic!("a peer cannot send {other:?}"),

@@ -119,23 +119,22 @@ fn a_near_limit_names_its_largest_user_and_a_silent_node_is_only_a_warning() {
         let end = until(command, || says().filter(|end| end.stderr.contains(&named)));
         assert!(!end.stdout.contains("largest"), "{}", end.stdout);
     }
-    let admin = Caller::on(TcpStream::connect(("127.0.0.1", cluster.port(2) + 100)).unwrap())
-        .post("/v1/usage/list", &json!({}))
-        .ok();
-    assert_eq!(json!([admin["nodes"], admin["largest_users"][0]["user"]["account"]]), json!([[2], MARKUP]));
+    let mut admin = Caller::on(TcpStream::connect(("127.0.0.1", cluster.port(2) + 100)).unwrap());
+    let listed = until("node 2 has the counts of all nodes", || {
+        Some(admin.post("/v1/usage/list", &json!({})).ok()).filter(|it| it["nodes"] == json!([1, 2, 3]))
+    });
+    assert_eq!(listed["largest_users"][0]["user"]["account"], MARKUP);
 
     let [hanging, dead] = followers(&cluster);
     cluster.signal_node(hanging, Signal::STOP);
     cluster.kill_node(dead);
-    let end = finish(&mut cluster.shell("palisade usage --by sessions"));
-    assert!(
-        end.code == Some(0) && end.stdout.starts_with(&format!("owner {MARKUP:?}: sessions 5, ")),
-        "{}",
-        end.stderr
-    );
-    for node in [hanging, dead] {
-        has(&end.stderr, &format!("the counts of the node at {} are missing", cluster.endpoint(node)));
-    }
+    let missing = format!("the counts of nodes {} and {} are missing", hanging.min(dead), hanging.max(dead));
+    let end = until("the warning", || {
+        let end = finish(&mut cluster.shell("palisade usage --by sessions"));
+        assert_eq!(end.code, Some(0), "{}", end.stderr);
+        end.stderr.contains(&missing).then_some(end)
+    });
+    assert!(end.stdout.starts_with(&format!("owner {MARKUP:?}: sessions 5, ")), "{}", end.stdout);
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod secured;
 mod teams;
 mod threads;
 mod ties;
+mod views;
 pub(crate) mod watches;
 
 use std::os::unix::fs::PermissionsExt;

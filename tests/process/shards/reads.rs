@@ -204,8 +204,7 @@ fn a_repeated_report_of_an_owner_spares_its_successor_in_every_shard() {
     (0..30).for_each(|_| busy.put(&key("busy", 0), "v").unwrap());
     let _dead = spread(&client, "host", &[0, 2]);
     let operator = client.wait_for(async |client| client.operator("me").unwrap());
-    let (sum, cutoff) =
-        client.wait_for(async |_| (operator.as_of().await.unwrap(), operator.cutoff().await.unwrap()));
+    let cutoff = client.wait_for(async |_| operator.cutoff().await.unwrap());
     let report = objects(&cluster, "report-dead --owner host --evidence gone").pop().unwrap();
     assert_eq!((&report["sessions"], parts(&client, "host")), (&json!(2), vec![]));
 
@@ -223,20 +222,15 @@ fn a_repeated_report_of_an_owner_spares_its_successor_in_every_shard() {
         "beyond the end",
     );
     client.wait_for(async |_| {
-        assert_eq!(operator.report_owner_dead("host", None, sum, "gone").await.unwrap().ended, []);
         assert_eq!(operator.report_owner_dead_at("host", None, &cutoff, "gone").await.unwrap().ended, []);
         assert_eq!(
-            operator.sessions_of("host", None, operator.as_of().await.unwrap()).await.unwrap().len(),
+            operator.sessions_at("host", None, &operator.cutoff().await.unwrap()).await.unwrap().len(),
             3
         );
         let mut foreign = operator.cutoff().await.unwrap();
         foreign.cluster.0 ^= 1;
         assert!(operator.report_owner_dead_at("host", None, &foreign, "gone").await.unwrap_err().is_final());
     });
-    let unknown = connect(&cluster).wait_for(async |other| {
-        other.operator("me").unwrap().report_owner_dead("host", None, sum, "gone").await
-    });
-    has(&unknown.unwrap_err().to_string(), "Operator::cutoff");
     assert!(guards.iter().all(|guard| guard.is_valid()) && parts(&client, "host").len() == 3);
 
     let eviction = objects(&cluster, "evict --name anonymous --reason leaving").pop().unwrap();

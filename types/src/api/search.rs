@@ -14,7 +14,7 @@ pub const SEARCH_ROWS_MAX: u32 = 250;
 pub struct Search {
     /// Search the lasting and ephemeral keys, and not the locks.
     pub values: bool,
-    /// A part of a key or of an owner tag. The case of ASCII letters is ignored. `None` matches all keys.
+    /// A part of a key or of an owner tag. Case is ignored. `None` matches all keys.
     pub text: Option<Name>,
     /// What the keys begin with; `None` for all.
     pub prefix: Option<Name>,

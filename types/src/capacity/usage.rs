@@ -146,6 +146,9 @@ pub enum AccountKind {
 }
 
 impl AccountKind {
+    /// All kinds, in the order of the accounts.
+    pub const ALL: [AccountKind; 4] = [Self::Name, Self::Prefix, Self::Owner, Self::Address];
+
     /// The kind's name in tables, JSON and metrics.
     pub fn word(self) -> &'static str {
         match self {
@@ -265,11 +268,23 @@ pub struct UsagePage {
     pub near_limits: Vec<NearLimit>,
 }
 
+/// What the other members have told a node about the accounts of a [`UsagePage`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerUsage {
+    /// The members whose counts are in the rows.
+    pub heard: Vec<NodeId>,
+    /// The members from which the node has no current counts.
+    pub missing: Vec<NodeId>,
+    /// The merged counts of those members.
+    pub rows: Vec<UsageRow>,
+}
+
 /// The accounts of any number of pages, from any nodes and shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     rows: BTreeMap<Account, UsageRow>,
     nodes: BTreeSet<NodeId>,
+    missing: BTreeSet<NodeId>,
     is_partial: bool,
     capacity: Amounts,
     near_limits: Vec<NearLimit>,
@@ -282,6 +297,13 @@ impl Usage {
         self.nodes.insert(page.node);
         self.merge(page.rows, !page.is_complete, page.capacity, page.near_limits);
         next
+    }
+
+    /// Adds the other members' counts for a page.
+    pub fn add_peers(&mut self, peers: PeerUsage) {
+        self.nodes.extend(peers.heard);
+        self.missing.extend(peers.missing);
+        self.merge(peers.rows, false, Amounts::default(), Vec::new());
     }
 
     fn merge(&mut self, rows: Vec<UsageRow>, is_partial: bool, capacity: Amounts, near: Vec<NearLimit>) {
@@ -303,6 +325,11 @@ impl Usage {
     /// The nodes that have answered. Watches, connections, requests and refusals cover only these nodes.
     pub fn nodes(&self) -> &BTreeSet<NodeId> {
         &self.nodes
+    }
+
+    /// The members whose counts are known to be missing in some shard.
+    pub fn missing(&self) -> &BTreeSet<NodeId> {
+        &self.missing
     }
 
     /// Whether the caller may see all accounts.
@@ -355,8 +382,9 @@ impl Usage {
 /// Merges what several nodes or shards have reported.
 impl FromIterator<Usage> for Usage {
     fn from_iter<I: IntoIterator<Item = Usage>>(parts: I) -> Usage {
-        let merge = |mut all: Usage, Usage { rows, nodes, is_partial, capacity, near_limits }| {
+        let merge = |mut all: Usage, Usage { rows, nodes, missing, is_partial, capacity, near_limits }| {
             all.nodes.extend(nodes);
+            all.missing.extend(missing);
             all.merge(rows.into_values().collect(), is_partial, capacity, near_limits);
             all
         };
@@ -374,4 +402,5 @@ layout! {
     struct UsageRow { account, other_names, used, quotas, refusals }
     struct NearLimit { what, quota }
     struct UsagePage { node, more, is_complete, capacity, near_limits, rows }
+    struct PeerUsage { heard, missing, rows }
 }

@@ -16,7 +16,7 @@ pub struct Health {
     pub node: Option<Trouble>,
     /// The reason why no node can grant a lock. Session renewals may still work.
     pub cluster: Option<Trouble>,
-    /// A problem that an operator should fix, although clients are still served.
+    /// A problem of the nodes that an operator should fix, although clients are still served.
     pub warning: Option<Trouble>,
     /// All problems that the node sees, which the other fields summarize.
     pub problems: Vec<Problem>,
@@ -35,7 +35,7 @@ impl Health {
             ..Health::default()
         };
         let mut absent = Vec::new();
-        for problem in &problems {
+        for problem in problems.iter().filter(|it| !it.reason.is_of_workload()) {
             match (problem.severity, problem.subject) {
                 (Severity::NotReady | Severity::Down, _) | (_, Subject::Link(..)) => {}
                 (severity, Subject::Node(_)) if !problem.is_own() => {
@@ -178,9 +178,25 @@ reasons! {
     NewConnections = 37, "new_connections", "a link between two nodes works, but new connections fail";
     AheadOfDate = 38, "ahead_of_date", "the revisions and epochs are ahead of the date";
     RolledBack = 39, "rolled_back", "a client has seen changes that the cluster no longer has";
+    Deadlock = 40, "deadlock", "holders wait for each other";
+    PossibleDeadlock = 41, "possible_deadlock", "holders may be waiting for each other";
+    Quarantine = 42, "quarantine", "a lock is in quarantine";
+    Conflict = 43, "conflict", "several keys protect one resource";
+    JobFailed = 44, "job_failed", "a job has failed";
+    JobMissed = 45, "job_missed", "a job has missed a run";
+    JobNotMonitored = 46, "job_not_monitored", "the schedule of a job cannot be checked";
 }
 
 impl Reason {
+    /// Whether this is a problem of the clients' locks or jobs. Such a problem says nothing about the nodes.
+    pub fn is_of_workload(self) -> bool {
+        use Reason::*;
+        matches!(
+            self,
+            Deadlock | PossibleDeadlock | Quarantine | Conflict | JobFailed | JobMissed | JobNotMonitored
+        )
+    }
+
     /// Whether only a node's peers can see this problem of the node. The leader may not be among those peers.
     pub fn is_seen_by_peers(self) -> bool {
         matches!(self, Reason::Restarting | Reason::Duplicate)

@@ -70,8 +70,8 @@ pub struct Load {
     pub timed_us: u64,
 }
 
-/// The health status of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The health status of a cluster, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum HealthStatus {
     /// The cluster serves requests, and all voters are up. There may be warnings.
@@ -131,12 +131,21 @@ impl Overview {
                 "unknown: node {node} cannot see the cluster, because it has no current report from a leader"
             );
         }
+        if self.observer_failure().is_some() {
+            return "unknown: this client cannot take a lock, but no node has reported an outage".into();
+        }
         let ((up, all), verdict) = (self.voters(), self.verdict());
+        let mut serious = self.problems.iter().filter(|it| it.severity > Severity::Warning);
         let are = if up == 1 { "is" } else { "are" };
         let rest = match self.worst() {
             _ if self.leader.is_none() => ", and none leads".into(),
             // The count already tells of these.
             Some(Severity::Degraded | Severity::NotReady) if up < all => String::new(),
+            Some(Severity::Degraded)
+                if verdict == HealthStatus::Degraded && serious.all(Problem::is_of_observer) =>
+            {
+                ", but this client cannot reach all of them (unreachable)".into()
+            }
             _ => headline(&self.problems),
         };
         format!("{}: {up} of {all} voters {are} up{rest}", verdict.word())
@@ -145,13 +154,16 @@ impl Overview {
     /// Whether the overview tells how the cluster is. It does if it comes from a leader, or if so many voters are known to
     /// be without a leader that the others are no majority. Otherwise, the reporting node may just be cut off.
     pub fn sees_cluster(&self) -> bool {
-        let is_out = |it: &Problem| match it.reason {
-            Reason::NoLeader | Reason::Forming => true,
-            // A node that the asking client cannot reach either is of no use to that client.
-            reason => reason == Reason::Unreachable && it.seen_by.is_none(),
-        };
+        // A node that the asking client cannot reach either is of no use to that client.
+        let is_out =
+            |it: &Problem| matches!(it.reason, Reason::NoLeader | Reason::Forming) || it.is_of_observer();
         let may_serve = self.members.iter().filter(|it| it.votes && !self.problems_of(it.node).any(is_out));
         self.is_from_leader() || may_serve.count() <= self.voters().1 / 2
+    }
+
+    /// Why the client that has read this overview cannot take a lock, although no node reports an outage.
+    pub(crate) fn observer_failure(&self) -> Option<&Problem> {
+        self.problems.iter().find(|it| it.is_of_observer() && it.subject == Subject::Cluster)
     }
 
     /// Whether a leader has made this overview.
@@ -248,7 +260,7 @@ impl Overview {
 }
 
 /// The end of a summary, which says what the worst of these problems mean for clients, and names their reasons.
-pub fn headline(problems: &[Problem]) -> String {
+fn headline(problems: &[Problem]) -> String {
     let Some(worst) = problems.iter().map(|it| it.severity).max() else { return String::new() };
     let mut reasons: Vec<_> =
         problems.iter().filter(|it| it.severity == worst).map(|it| it.reason.word()).collect();

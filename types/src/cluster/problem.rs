@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::base::diagnostic::{Diagnostic, Explain};
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::NodeId;
 use crate::cluster::health::{Reason, Trouble};
 use crate::cluster::status::HostStatus;
 use crate::explain;
@@ -111,6 +111,11 @@ impl Problem {
         self.seen_by.is_some() && self.subject.node() == self.seen_by
     }
 
+    /// Whether the client that reports the problem has itself failed to reach a node, or to use the cluster.
+    pub fn is_of_observer(&self) -> bool {
+        self.reason == Reason::Unreachable && self.seen_by.is_none()
+    }
+
     /// The cause, in words that name the node.
     pub fn cause(&self) -> String {
         let cause = self.text.message();
@@ -128,26 +133,6 @@ impl Problem {
 explain!(Problem {
     problem => problem.cause().with_hints(problem.text.hints()),
 });
-
-/// Merges the lists of several shards, which share their hosts and so most of their problems. Returns each problem with the
-/// shards that have it, the worst first.
-pub fn across_shards<'a>(
-    lists: impl Iterator<Item = (ShardId, &'a [Problem])>,
-) -> Vec<(&'a Problem, Vec<ShardId>)> {
-    let mut all: Vec<(&Problem, Vec<ShardId>)> = Vec::new();
-    for (shard, problem) in lists.flat_map(|(shard, list)| list.iter().map(move |it| (shard, it))) {
-        // Each shard has a state of its own, which may be at another limit.
-        let is_same = |it: &Problem| {
-            it.key() == problem.key() && (it.subject != Subject::Cluster || it.text == problem.text)
-        };
-        match all.iter_mut().find(|(it, shards)| is_same(it) && !shards.contains(&shard)) {
-            Some((_, shards)) => shards.push(shard),
-            None => all.push((problem, [shard].into())),
-        }
-    }
-    all.sort_by_key(|(it, _)| core::cmp::Reverse(it.severity));
-    all
-}
 
 impl HostStatus {
     /// The problems that this status of `node` shows.

@@ -65,8 +65,6 @@ impl ClusterVersion {
     pub const RESERVES: ClusterVersion = ClusterVersion(9);
     /// The first version in which the records of keys that were locked once are packed.
     pub const PACKING: ClusterVersion = ClusterVersion::RESERVES;
-    /// The first version in which a proxy can ask for quarantine, because no leader lets a broken tie lift it.
-    pub const PROXY_QUARANTINE: ClusterVersion = ClusterVersion::RESERVES;
     /// The first version in which a waiter for a leadership, or for a lock with quarantine, can get its turn as an offer.
     pub const OFFERS: ClusterVersion = ClusterVersion(10);
     /// The first version that stores the schedules of jobs, and the remarks on their slots.

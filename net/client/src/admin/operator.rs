@@ -1,7 +1,8 @@
 //! Operator actions on other clients' sessions and locks, and on the cluster's members.
 
+#[allow(clippy::missing_errors_doc, reason = "`Operator` documents the errors")]
+pub mod ending;
 mod owners;
-mod parts;
 mod service;
 
 use palisade_client_core::CallRequest;
@@ -14,6 +15,9 @@ use crate::cluster::client::Client;
 use crate::errors::error::{CallError, name};
 use crate::locks::pool::size;
 use crate::queries::scatter::all_of;
+
+/// A death report or an eviction.
+type End = fn(SessionId) -> OperatorAct;
 
 /// How many terms an order to hand over goes after.
 const TERMS_TRIED: u32 = 3;
@@ -272,6 +276,11 @@ impl Operator {
     ) -> Result<Revision, CallError> {
         self.client.must_mean_one_log().await?;
         self.act(OperatorAct::ChangeVoters { come, go }, reason).await
+    }
+
+    async fn end(&self, session: SessionId, act: End, reason: &str) -> Result<Revision, CallError> {
+        name("reason", reason)?;
+        Ok(ending::end_session(&self.client, session, &|part| self.act(act(part), reason)).await?[0].1)
     }
 
     fn in_shard(&self, shard: ShardId) -> Operator {

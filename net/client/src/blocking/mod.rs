@@ -118,7 +118,7 @@ impl Client {
     ///
     /// ```no_run
     /// # fn example(client: palisade_client::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let as_of = client.wait_for(async |client| client.operator("admin")?.as_of().await)?;
+    /// let cutoff = client.wait_for(async |client| client.operator("admin")?.cutoff().await)?;
     /// # Ok(())
     /// # }
     /// ```

@@ -155,6 +155,14 @@ pub enum CallError {
         /// The latest revision in the log.
         end: Revision,
     },
+    /// A death report named no incarnation, but the owner has several, and some may be alive. No session was ended.
+    /// This error is final.
+    Namesakes {
+        /// The owner tag.
+        owner: String,
+        /// The owner's sessions, with their incarnations.
+        sessions: Vec<palisade_types::SessionRow>,
+    },
     /// The client's background task is not running, for example in a forked child. This error is final.
     Stopped,
     /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates. This error is
@@ -181,6 +189,10 @@ explain!(CallError {
     Self::SessionLost(reason) => reason.context("the session is lost"),
     Self::Refused(refusal) => refusal,
     Self::Name { what, error } => format!("invalid {what}: {error}"),
+    Self::Namesakes { owner, sessions } => format!(
+        "no session was reported dead: owner {owner} has {} incarnations, and some may still be alive",
+        sessions.iter().map(|row| &row.incarnation).collect::<std::collections::BTreeSet<_>>().len()
+    ),
     Self::Beyond { asked, end } => format!("revision {asked} is beyond the end of the log, which is at {end}"),
     Self::Stopped => "the client has stopped",
     Self::Authentication(error) => error.context("authentication failed"),
@@ -265,6 +277,7 @@ impl CallError {
             CallError::SessionLost(_)
             | CallError::Name { .. }
             | CallError::Beyond { .. }
+            | CallError::Namesakes { .. }
             | CallError::Authentication(_)
             | CallError::Config(_)
             | CallError::Stopped => true,
@@ -339,10 +352,10 @@ impl TooLate {
     }
 }
 
-/// The error returned by [`crate::Operator::report_owner_dead`], with the information that you need to retry.
+/// The error returned by [`crate::Operator::report_owner_dead_at`], with the information that you need to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ReportError {
-    /// The cutoff: the report covers only sessions opened up to this revision. Pass the same value when you retry.
+    /// The revision of the cutoff, or the sum of its revisions. Pass the same cutoff when you retry.
     pub as_of: Revision,
     /// The sessions that the report is known to have ended. The report may have ended others for which the reply was
     /// lost. A retry skips those sessions.

@@ -11,7 +11,7 @@ use palisade_types::{Fence, NodeId, Reply, SessionId};
 
 use crate::cluster::client::{Client, unexpected};
 use crate::errors::error::{CallError, name};
-use crate::queries::reads::Answer;
+use crate::views::Answer;
 
 /// The current and past holders of a key. Returned by [`Client::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]

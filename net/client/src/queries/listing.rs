@@ -14,9 +14,10 @@ use palisade_types::{Event, Happened, Key, Revision, Selector, ShardId, ValueRow
 
 use crate::cluster::client::Client;
 use crate::errors::error::CallError;
-use crate::queries::reads::{Page, range};
+use crate::queries::reads::range;
 use crate::queries::scatter::all_of;
 use crate::system::clock;
+use crate::views::Page;
 use crate::watch::{WatchItem, Watched};
 
 /// The result of [`Client::list_range`].

@@ -63,6 +63,12 @@ macro_rules! reader {
 
         impl $name {
             with_reads!(forward);
+
+            /// A client whose reads have this reader's consistency level.
+            #[doc(hidden)]
+            pub fn into_client(self) -> Client {
+                self.0
+            }
         }
     };
 }

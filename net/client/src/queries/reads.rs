@@ -4,46 +4,16 @@ use palisade_client_core::{Leader, Query};
 use palisade_types::access::AccessReport;
 use palisade_types::actions::ActionRow;
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionKeys, SessionPart};
-use palisade_types::reply::{ClusterReport, ReadMark};
+use palisade_types::reply::ClusterReport;
 use palisade_types::{
     Actor, Class, Description, Epoch, Fence, Key, LimitsReport, LockRow, Name, Note, NoteRow, OperatorRow,
-    PoolRow, Refusal, Reply, ResourceRow, Revision, SessionId, SessionRow, SlotRun, ValueRow,
+    PoolRow, Refusal, ResourceRow, Revision, SessionId, SessionRow, SlotRun, ValueRow,
 };
 
-use crate::cluster::client::{Client, unexpected};
+use crate::cluster::client::Client;
 use crate::errors::error::{CallError, name};
 use crate::queries::scatter::all_of;
-
-/// The result of a read, with its consistency level and revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer<T> {
-    /// The data that was read.
-    pub value: T,
-    /// The consistency level and revision of the read. Use the revision to tell which of two answers is newer.
-    pub read: ReadMark,
-}
-
-/// One page of a listing, such as [`Client::locks`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Page<T> {
-    /// The rows, in order. The next page starts after the last row.
-    pub rows: Vec<T>,
-    /// Whether more rows follow. To get them, call again with `after` set from the last row.
-    pub more: bool,
-    /// The consistency level and revision of this page. Each page is a separate read, so the pages of one listing may
-    /// have different revisions.
-    pub read: ReadMark,
-}
-
-/// The page in a reply of this kind.
-macro_rules! page_of {
-    ($kind:ident, $reply:expr) => {
-        match $reply {
-            Reply::$kind { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
-    };
-}
+use crate::views::{self, Answer, Page, Source};
 
 impl Client {
     /// Reads a key's holders, waiters and recent history, for example to find out why a request waits. The leader
@@ -53,11 +23,7 @@ impl Client {
     /// Returns [`CallError::Unavailable`] during an outage, [`CallError::Name`] if an argument is not a valid name, and
     /// [`CallError::Refused`] if the cluster rejects the request.
     pub async fn describe(&self, key: &str) -> Result<Answer<Description>, CallError> {
-        let query = Query::Describe { key: name("key", key)? };
-        match self.query(query).await? {
-            Reply::Described { read, description } => Ok(Answer { value: *description, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::Describe { key: name("key", key)? }).await
     }
 
     /// Lists one page of the lock keys that have a record, in key order. The leader answers, and the read is
@@ -89,7 +55,7 @@ impl Client {
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn locks(&self, after: Option<&str>, rows: u32) -> Result<Page<LockRow>, CallError> {
         let after = after.map(|key| name("key", key)).transpose()?;
-        page_of!(Locks, self.gather(Query::ListLocks { after, rows }).await?)
+        self.fetch(Query::ListLocks { after, rows }).await
     }
 
     /// Reads this client's authenticated names and the revision of the access policy. The call needs no permission, so
@@ -98,10 +64,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
-        match self.query(Query::WhoAmI).await? {
-            Reply::Access { read, report } => Ok(Answer { value: *report, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::WhoAmI).await
     }
 
     /// Reads the current limits and their usage. Limits apply to each shard separately. This call reads shard 0, unless
@@ -110,10 +73,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::whoami`].
     pub async fn limits(&self) -> Result<Answer<LimitsReport>, CallError> {
-        match self.query(Query::Limits).await? {
-            Reply::Limits { read, report } => Ok(Answer { value: *report, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::Limits).await
     }
 
     /// Reads the access policy, its revision, and this client's authenticated names.
@@ -124,10 +84,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::whoami`].
     pub async fn access(&self) -> Result<Answer<AccessReport>, CallError> {
-        match self.query(Query::Access).await? {
-            Reply::Access { read, report } => Ok(Answer { value: *report, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::Access).await
     }
 
     /// Reads the authenticated names of the holders and waiters that [`Client::describe`] shows. Anonymous sessions are
@@ -136,10 +93,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::whoami`].
     pub async fn key_actors(&self, key: &str) -> Result<Answer<Vec<(SessionId, Actor)>>, CallError> {
-        match self.query(Query::KeyActors { key: name("key", key)? }).await? {
-            Reply::Actors { read, rows } => Ok(Answer { value: rows, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::KeyActors { key: name("key", key)? }).await
     }
 
     /// Reads the authenticated names of the given sessions. Anonymous and unknown sessions are omitted.
@@ -147,14 +101,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::whoami`].
     pub async fn session_actors(&self, sessions: &[SessionId]) -> Result<Vec<(SessionId, Actor)>, CallError> {
-        let mut all = Vec::new();
-        for sessions in sessions.chunks(palisade_wire::RENEW_SESSIONS_MAX).map(Vec::from) {
-            match self.gather(Query::SessionActors { sessions }).await? {
-                Reply::Actors { rows, .. } => all.extend(rows),
-                other => return Err(unexpected(&other)),
-            }
-        }
-        Ok(all)
+        views::actors(self, sessions).await
     }
 
     /// Lists one page of the live sessions, for example to find a session to evict. Paging works as in
@@ -165,7 +112,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn sessions(&self, after: Option<SessionId>, rows: u32) -> Result<Page<SessionRow>, CallError> {
-        page_of!(Sessions, self.gather(Query::ListSessions { after, rows }).await?)
+        self.fetch(Query::ListSessions { after, rows }).await
     }
 
     /// Lists up to 1,000 locks under `prefix` that have waiters, longest wait first. Elections are not listed.
@@ -174,7 +121,7 @@ impl Client {
     /// Fails for the same reasons as [`Client::note`].
     pub async fn longest_waits(&self, prefix: &str, rows: u32) -> Result<Page<FoundLock>, CallError> {
         let (prefix, _) = range(prefix, None)?;
-        page_of!(FoundLocks, self.gather(Query::FindLocks { state: LockState::Awaited, prefix, rows }).await?)
+        self.fetch(Query::FindLocks { state: LockState::Awaited, prefix, rows }).await
     }
 
     /// Like [`Client::operator_acts`], but also lists the last 1,000 pauses, resumes, drains and undrains. A cluster
@@ -184,7 +131,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn actions(&self, after: Revision, rows: u32) -> Result<Page<ActionRow>, CallError> {
-        page_of!(Actions, self.gather(Query::ListAllActions { after, rows }).await?)
+        self.fetch(Query::ListAllActions { after, rows }).await
     }
 
     /// Lists one page of the operator actions after a revision, oldest first. Paging works as in [`Client::locks`].
@@ -196,7 +143,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn operator_acts(&self, after: Revision, rows: u32) -> Result<Page<OperatorRow>, CallError> {
-        page_of!(OperatorActs, self.gather(Query::ListOperatorActs { after, rows }).await?)
+        self.fetch(Query::ListOperatorActs { after, rows }).await
     }
 
     /// Lists one page of the resources that locks name, each with the keys that protect it. Paging works as in
@@ -213,7 +160,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<ResourceRow>, CallError> {
         let after = after.map(|resource| name("resource", resource)).transpose()?;
-        page_of!(Resources, self.gather(Query::ListResources { conflicts, after, rows }).await?)
+        self.fetch(Query::ListResources { conflicts, after, rows }).await
     }
 
     /// Lists the cluster's members, whether each one votes, and how far each one lags. Check the list before you change
@@ -224,10 +171,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn members(&self) -> Result<Answer<ClusterReport>, CallError> {
-        match self.query(Query::Members).await? {
-            Reply::Members { read, report } => Ok(Answer { value: *report, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::Members).await
     }
 
     /// Reads the value of an ephemeral or lasting key, such as a service's address. The read is linearizable.
@@ -246,10 +190,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn get(&self, key: &str) -> Result<Answer<Option<ValueRow>>, CallError> {
-        match self.query(Query::Get { key: name("key", key)? }).await? {
-            Reply::Value { read, row } => Ok(Answer { value: row.map(|row| *row), read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::Get { key: name("key", key)? }).await
     }
 
     /// Reads one page of the ephemeral and lasting keys under `prefix` (empty for all). Use it when [`Client::list`]
@@ -264,7 +205,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<ValueRow>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        page_of!(Values, self.gather(Query::ListValues { prefix, after, rows }).await?)
+        self.fetch(Query::ListValues { prefix, after, rows }).await
     }
 
     /// Reads the note of a key. Use it to see a holder's progress without taking the lock.
@@ -272,11 +213,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn note(&self, key: &str) -> Result<Answer<Option<Note>>, CallError> {
-        let query = Query::GetNote { key: name("key", key)? };
-        match self.query(query).await? {
-            Reply::Note { read, note } => Ok(Answer { value: note, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::GetNote { key: name("key", key)? }).await
     }
 
     /// Lists one page of the notes under `prefix`, starting after the key `after`. Use it to find notes to remove.
@@ -290,8 +227,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<NoteRow>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        let query = Query::ListNotes { prefix, after, rows };
-        page_of!(Notes, self.gather(query).await?)
+        self.fetch(Query::ListNotes { prefix, after, rows }).await
     }
 
     /// Lists one page of a job's slots, newest run first, starting below the epoch `before`. Use it to check that a
@@ -305,8 +241,7 @@ impl Client {
         before: Option<Epoch>,
         rows: u32,
     ) -> Result<Page<SlotRun>, CallError> {
-        let query = Query::ListRuns { key: name("key", key)?, before, rows };
-        page_of!(Runs, self.query(query).await?)
+        self.fetch(Query::ListRuns { key: name("key", key)?, before, rows }).await
     }
 
     /// Lists one page of the jobs under `prefix`, each with its newest run, starting after the key `after`.
@@ -320,8 +255,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<SlotRun>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        let query = Query::ListJobs { prefix, after, rows };
-        page_of!(Runs, self.gather(query).await?)
+        self.fetch(Query::ListJobs { prefix, after, rows }).await
     }
 
     /// Lists one page of the jobs under `prefix`, each with its last success, its failure and its pause, starting after
@@ -336,7 +270,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<JobResult>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        page_of!(JobResults, self.gather(Query::ListJobResults { failed: false, prefix, after, rows }).await?)
+        self.fetch(Query::ListJobResults { failed: false, prefix, after, rows }).await
     }
 
     /// Reads the keys that a session holds, waits for and has put, or the reason why the session ended.
@@ -347,10 +281,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::note`].
     pub async fn session_keys(&self, session: SessionId) -> Result<Answer<SessionKeys>, CallError> {
-        match self.query(Query::DescribeSession { session }).await? {
-            Reply::SessionKeys { read, keys } => Ok(Answer { value: *keys, read }),
-            other => Err(unexpected(&other)),
-        }
+        self.fetch(Query::DescribeSession { session }).await
     }
 
     /// Lists the IDs of all parts of a session, starting with the given ID. A session has one part in each shard that
@@ -362,16 +293,12 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn session_parts(&self, session: SessionId) -> Result<Vec<SessionId>, CallError> {
-        let (shards, mut parts) = (self.reach().await?, vec![session]);
-        if shards.len() > 1
-            && shards.contains(&session.shard)
-            && let Some(SessionPart { token, .. }) =
-                self.part(session.shard, Query::PartById { session }).await?
+        let (others, mut parts) = (self.besides(session.shard).await?, vec![session]);
+        if (1..self.shards().await? as usize).contains(&others.len())
+            && let Some(SessionPart { token, .. }) = views::part_by_id(self, session).await?
         {
-            let others = shards.into_iter().filter(|shard| *shard != session.shard);
-            let found =
-                all_of(others.map(|shard| self.part(shard, Query::PartByToken { token })).collect()).await?;
-            parts.extend(found.into_iter().flatten().map(|part| part.session));
+            let found = others.into_iter().map(|shard| views::part_by_token(self, shard, token));
+            parts.extend(all_of(found.collect()).await?.into_iter().flatten());
         }
         Ok(parts)
     }
@@ -382,10 +309,8 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::note`].
     pub async fn pool(&self, key: &str) -> Result<Answer<Option<PoolRow>>, CallError> {
-        match self.query(Query::Pool { key: name("key", key)? }).await? {
-            Reply::Pools { read, mut rows, .. } => Ok(Answer { value: rows.pop(), read }),
-            other => Err(unexpected(&other)),
-        }
+        let Page { mut rows, read, .. } = self.fetch(Query::Pool { key: name("key", key)? }).await?;
+        Ok(Answer { value: rows.pop(), read })
     }
 
     /// Lists one page of the pools under `prefix`, starting after the key `after`. Use it to find pools that are too
@@ -400,7 +325,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<PoolRow>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        page_of!(Pools, self.gather(Query::ListPools { prefix, after, rows }).await?)
+        self.fetch(Query::ListPools { prefix, after, rows }).await
     }
 
     /// Looks up the current leader of an election, if any. To follow changes, use [`Client::observe`].

@@ -5,21 +5,20 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use palisade_client_core::Query;
 use palisade_client_core::scatter::{merge, split};
-use palisade_types::findings::SessionPart;
 use palisade_types::shards::all_shards;
 use palisade_types::{Explain, Refusal, Reply, ShardId};
+use palisade_wire::Shards;
 
-use crate::cluster::client::{Client, unexpected};
+use crate::cluster::client::Client;
 use crate::errors::error::{CallError, bad};
+use crate::views::Source;
 
 /// How often a shard is given the setting of shard 0 while others change it too.
 const COPIES_TRIED: u32 = 5;
 
 /// Runs them all concurrently, and returns the first error if there is one. Each runs to its end, because a shard that fails
 /// must not keep the work from the others.
-pub(crate) async fn all_of<T>(
-    work: Vec<impl Future<Output = Result<T, CallError>>>,
-) -> Result<Vec<T>, CallError> {
+pub(crate) async fn all_of<T, E>(work: Vec<impl Future<Output = Result<T, E>>>) -> Result<Vec<T>, E> {
     join_all(work).await.into_iter().collect()
 }
 
@@ -90,12 +89,25 @@ impl Client {
         };
         all_of(self.besides(ShardId(0)).await?.into_iter().map(mend).collect()).await.map(drop)
     }
+}
 
-    /// What one shard knows of a session or a token.
-    pub(crate) async fn part(&self, shard: ShardId, query: Query) -> Result<Option<SessionPart>, CallError> {
-        match self.shard(shard).query(query).await? {
-            Reply::Part { part, .. } => Ok(part.map(|part| *part)),
-            other => Err(unexpected(&other)),
+impl Source for Client {
+    type Error = CallError;
+
+    async fn shards(&self) -> Result<u32, CallError> {
+        Client::shards(self).await
+    }
+
+    async fn reach(&self) -> Result<Vec<ShardId>, CallError> {
+        Client::reach(self).await
+    }
+
+    async fn ask(&self, shard: Option<ShardId>, query: Query) -> Result<Reply, CallError> {
+        match (shard, query.shards()) {
+            (Some(shard), _) => self.shard(shard).query(query).await,
+            // The background task routes these itself.
+            (None, Shards::Key(_) | Shards::Session(_) | Shards::Any) => self.query(query).await,
+            (None, _) => self.gather(query).await,
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Reads the schedules of jobs, with their recent slots.
 
 use palisade_client_core::Query;
-use palisade_types::Reply;
+use palisade_types::schedules::JobRecord;
 
-use super::reads::{Page, range};
-use crate::cluster::client::{Client, unexpected};
+use super::reads::range;
+use crate::cluster::client::Client;
 use crate::errors::error::CallError;
 use crate::jobs::reports::JobReport;
+use crate::views::{Page, Source};
 
 impl Client {
     /// Lists one page of the jobs under `prefix`, each with its schedule and its recent slots, starting after the key
@@ -21,11 +22,8 @@ impl Client {
         rows: u32,
     ) -> Result<Page<JobReport>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        match self.gather(Query::ListJobRecords { expected: false, prefix, after, rows }).await? {
-            Reply::JobRecords { read, rows, more } => {
-                Ok(Page { rows: rows.into_iter().map(JobReport::from).collect(), more, read })
-            }
-            other => Err(unexpected(&other)),
-        }
+        let query = Query::ListJobRecords { expected: false, prefix, after, rows };
+        let Page::<JobRecord> { rows, more, read } = self.fetch(query).await?;
+        Ok(Page { rows: rows.into_iter().map(JobReport::from).collect(), more, read })
     }
 }

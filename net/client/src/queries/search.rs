@@ -3,11 +3,12 @@
 use palisade_client_core::Query;
 use palisade_types::reply::ReadMark;
 use palisade_types::search::{Match, Matches, Search};
-use palisade_types::{Key, LockRow, Reply};
+use palisade_types::{Key, LockRow};
 
-use crate::cluster::client::{Client, unexpected};
+use crate::cluster::client::Client;
 use crate::errors::error::{CallError, name};
 use crate::queries::reads::range;
+use crate::views::{Answer, Source};
 
 /// The result of one call to [`Client::search_locks`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub struct SearchStep {
 
 impl Client {
     /// Searches the locks under `prefix` for `text` in the key, or in the owner tag of a holder or waiter. The search
-    /// ignores ASCII case.
+    /// ignores case, and also finds jobs that are expected but have never run, as rows with the epoch 0.
     ///
     /// One call returns at most 250 rows, and examines about 2,000 keys and owner tags per shard. Keep calling until
     /// [`SearchStep::next`] is `None`.
@@ -42,13 +43,9 @@ impl Client {
     ) -> Result<SearchStep, CallError> {
         let text = (!text.is_empty()).then(|| name("search text", text)).transpose()?;
         let (prefix, after) = range(prefix, after)?;
-        match self.gather(Query::Search(Search { values: false, text, prefix, after, rows }.into())).await? {
-            Reply::Matches { read, matches } => {
-                let Matches { rows, next, crowded } = *matches;
-                let lock = |row| if let Match::Lock(lock, _) = row { Some(lock) } else { None };
-                Ok(SearchStep { rows: rows.into_iter().filter_map(lock).collect(), next, crowded, read })
-            }
-            other => Err(unexpected(&other)),
-        }
+        let query = Query::Search(Search { values: false, text, prefix, after, rows }.into());
+        let Answer { value: Matches { rows, next, crowded }, read } = self.fetch(query).await?;
+        let lock = |row| if let Match::Lock(lock, _) = row { Some(lock) } else { None };
+        Ok(SearchStep { rows: rows.into_iter().filter_map(lock).collect(), next, crowded, read })
     }
 }

@@ -55,7 +55,7 @@ impl SessionBuilder {
     }
 
     /// Sets the name of the session's owner. The default is `HOST:PID`. Clients that are denied a lock see this name,
-    /// and [`crate::Operator::report_owner_dead`] selects sessions by it.
+    /// and [`crate::Operator::report_owner_dead_at`] selects sessions by it.
     pub fn owner(mut self, owner: impl Into<String>) -> SessionBuilder {
         self.owner = Some(owner.into());
         self

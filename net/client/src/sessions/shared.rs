@@ -15,7 +15,6 @@ use crate::driver::Driver;
 use crate::errors::error::{CallError, ConnectError};
 use crate::settings::config::ClientConfig;
 use crate::state::command::{Answer, ClientSignal, Command, Tag, Work};
-use crate::state::cutoffs::Cutoffs;
 use crate::system::clock;
 use crate::system::loan;
 use crate::system::random::random;
@@ -30,7 +29,6 @@ pub(crate) struct Shared {
     tags: AtomicU64,
     pub(crate) given: ClientConfig,
     pub(crate) diagnosis: Diagnosis,
-    pub(crate) cutoffs: Cutoffs,
     /// For connections of their own.
     pub(crate) side_links: SideLinks,
     pub(crate) dialer: Dialer,
@@ -62,13 +60,12 @@ impl Shared {
             Some(application) => runtime.run_to_end(loan::run(driver.run(), application)),
             None => runtime.run_to_end(driver.run()),
         }
-        let (cutoffs, promised, close_began) = Default::default();
+        let (promised, close_began) = Default::default();
         Ok(Arc::new(Shared {
             commands,
             tags: AtomicU64::new(1),
             given,
             diagnosis,
-            cutoffs,
             side_links,
             dialer,
             watches: CommonTask::default(),

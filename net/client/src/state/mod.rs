@@ -3,5 +3,4 @@
 pub(crate) mod caller;
 pub(crate) mod claim;
 pub(crate) mod command;
-pub(crate) mod cutoffs;
 pub(crate) mod hold;

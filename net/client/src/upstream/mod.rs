@@ -22,9 +22,8 @@ use palisade_types::{Diagnostic, Explain, Refusal, Reply, SessionId, SessionToke
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
+pub use crate::admin::operator::ending;
 use crate::errors::error::ConnectError;
-pub use crate::queries::usage::read_usage;
-pub use crate::queries::waits::read_waits;
 pub use crate::settings::addresses::AddressBook;
 use crate::settings::config::ClientConfig;
 pub use crate::settings::credentials::Identity;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use palisade_client::{
-    Client, ClientConfig, Consistency, Epoch, Fence, HolderInfo, ReadMark, SessionId, ValueRow,
+    Client, ClientConfig, ClusterReport, Consistency, Epoch, Fence, HolderInfo, ReadMark, SessionId, ValueRow,
 };
 use palisade_types::{
-    ClusterId, ClusterIdentity, Event, Happened, Mode, Name, NodeId, OperatorAct, Outcome, Refusal, Reply,
-    Revision, Selector, SessionRow, ShardId, Standing, Term, TransitionKind,
+    Charter, ClusterId, ClusterIdentity, Event, Happened, Mode, Name, NodeId, OperatorAct, Outcome, Refusal,
+    Reply, Revision, Selector, SessionRow, ShardId, Standing, Term, TransitionKind,
 };
 use palisade_wire::{
     ClientHello, Frames, Kind, Member, Push, Query, Request, ServerHello, Wait, encode_reply,
@@ -303,6 +303,12 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
         }
         Request::Cancel { session, ticket } => {
             Reply::Finished { session: *session, ticket: *ticket, outcome: Outcome::Cancelled }
+        }
+        Request::Read { query: Query::Members, .. } => {
+            let (name, limits) = (Name::new("c").expect("a name"), Default::default());
+            let charter = Charter { cluster: ClusterId(1), name, shards: 1, limits, founders: Vec::new() };
+            let report = ClusterReport { charter, highest: NodeId(1), leader: None, members: Vec::new() };
+            Reply::Members { read: READ, report: report.into() }
         }
         Request::Read { query: Query::ListSessions { .. }, .. } => {
             let read = ReadMark { consistency: Consistency::Linearizable, revision: PRESENT };

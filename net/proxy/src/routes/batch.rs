@@ -18,7 +18,7 @@ use crate::answer::{Answer, JSON, Part, Shape, response};
 use crate::body;
 use crate::call::Call;
 use crate::fields::Object;
-use crate::operation::Operation;
+use crate::operation::{Handling, Operation};
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 
@@ -35,11 +35,7 @@ type Find = fn(&str) -> Option<&'static Operation>;
 pub(super) fn operations(find: Find) -> Vec<Operation> {
     let handler = move |call, body| batch(find, call, body);
     let summary = "Send several calls in one request.";
-    vec![
-        Operation::post_unparsed::<Batch<'_>, _, _>("/v1/batch", summary, handler)
-            .lane(Lane::Batches)
-            .may_free(),
-    ]
+    vec![Operation::post_unparsed::<Batch<'_>, _, _>(PATH, summary, handler).lane(Lane::Batches).may_free()]
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -66,8 +62,10 @@ struct BatchedCall<'a> {
     body: Option<&'a RawValue>,
 }
 
-async fn batch(find: Find, batch: Call, body: Vec<u8>) -> Result<Answers, Problem> {
-    let Batch { calls } = body::parse(&body)?;
+pub(crate) const PATH: &str = "/v1/batch";
+
+fn parse(body: &[u8]) -> Result<Vec<Object<BatchedCall<'_>>>, Problem> {
+    let Batch { calls } = body::parse(body)?;
     if !(1..=CALLS_MAX).contains(&calls.len()) {
         return Err(Problem::bad_field(
             "calls",
@@ -79,6 +77,37 @@ async fn batch(find: Find, batch: Call, body: Vec<u8>) -> Result<Answers, Proble
     if let Some(at) = calls.iter().position(has_bad_body) {
         return Err(Problem::bad_field(&format!("calls[{at}].body"), "expected an object"));
     }
+    Ok(calls)
+}
+
+/// A batch at a node's admin port, which serves only reads. `read` is `None` for any other path.
+pub(crate) async fn of_reads(
+    body: &[u8],
+    read: impl Fn(&str, &[u8]) -> Option<Result<Handling<Part>, Problem>>,
+) -> Result<Response, Problem> {
+    let (calls, read_bytes) = (parse(body)?, AtomicUsize::new(0));
+    let other =
+        || Problem::new(Code::NoPath, "a node's admin port serves only reads".hint("use the HTTP API"));
+    let started: Vec<_> = calls.iter().map(|Object(call)| read(&call.path, call.body())).collect();
+    let answers = started.into_iter().map(|started| async {
+        let part = async { counted(started.ok_or_else(other)??.await?, &read_bytes) };
+        part.await.unwrap_or_else(|problem| Part::new(problem.code.status(), &problem))
+    });
+    Ok(Answers(join_all(answers).await).respond())
+}
+
+/// The answer to a read, unless the batch's reads have returned too much.
+fn counted(part: Part, read_bytes: &AtomicUsize) -> Result<Part, Problem> {
+    if read_bytes.fetch_add(part.1.len(), Ordering::Relaxed) + part.1.len() > READ_BYTES_MAX {
+        let why = format!("the reads of a batch can return at most {READ_BYTES_MAX} bytes")
+            .hint("send this call again");
+        return Err(Problem::new(Code::TooLarge, why).because("batch_reads"));
+    }
+    Ok(part)
+}
+
+async fn batch(find: Find, batch: Call, body: Vec<u8>) -> Result<Answers, Problem> {
+    let calls = parse(&body)?;
     let batch = Running { call: batch, began: Instant::now(), read_bytes: AtomicUsize::new(0) };
     let mut groups = FuturesOrdered::new();
     for group in calls.chunks(CALLS_PER_WAKER) {
@@ -128,15 +157,7 @@ impl Running {
         let handler = operation.batched().ok_or_else(alone)?;
         let admitted = operation.check_quota(self.call.admit_part(operation.lane, self.began)?)?;
         let part = handler(admitted, call.body())?.await?;
-        let bytes = part.1.len();
-        if operation.read.is_some()
-            && self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX
-        {
-            let why = format!("the reads of a batch can return at most {READ_BYTES_MAX} bytes")
-                .hint("send this call again");
-            return Err(Problem::new(Code::TooLarge, why).because("batch_reads"));
-        }
-        Ok(part)
+        if operation.read.is_some() { counted(part, &self.read_bytes) } else { Ok(part) }
     }
 }
 

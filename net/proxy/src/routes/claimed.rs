@@ -98,12 +98,12 @@ impl State {
         };
         match reply {
             Reply::Granted { fence, .. } => Ok(granted(fence, None)),
-            Reply::GrantedWithNote(grant) => Ok(granted(grant.fence, Some(grant.note.into()))),
-            Reply::Queued { place, holder, .. } => Ok(State::Queued { place, holder: (*holder).into() }),
+            Reply::GrantedWithNote(grant) => Ok(granted(grant.fence, Some(Note::new(grant.note)))),
+            Reply::Queued { place, holder, .. } => Ok(State::Queued { place, holder: Holder::new(*holder) }),
             Reply::SlotOver { run, .. } if run.state == RunState::Done => {
-                Ok(State::Done { run: Some((*run).into()) })
+                Ok(State::Done { run: Some(Run::new(*run)) })
             }
-            Reply::SlotOver { run, .. } => Ok(State::GivenUp { run: (*run).into() }),
+            Reply::SlotOver { run, .. } => Ok(State::GivenUp { run: Run::new(*run) }),
             Reply::Denied { holder, waiting, .. } => Err(Problem::held(*holder, waiting)),
             _ => Err(Problem::unexpected()),
         }

@@ -24,7 +24,5 @@ struct ClusterName {
 }
 
 async fn id(call: Call, _: WhichCluster) -> Result<Json<ClusterName>, Problem> {
-    pin::identify(&call.entry).await.map_err(Problem::of_read)?;
-    let identity = call.shared.pool.layout.identity().ok_or_else(pin::unknown)?;
-    Ok(Json(ClusterName { cluster: identity.to_string() }))
+    Ok(Json(ClusterName { cluster: pin::identity(&call).await?.to_string() }))
 }

@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::call::Call;
-use crate::reader::Reader;
+use crate::reader::{Origin, Reader};
 
 /// How the `User-Agent` of each interactive tool begins.
 const TOOLS: [&str; 4] = ["curl/", "Wget", "HTTPie/", "PostmanRuntime/"];
@@ -37,8 +37,8 @@ pub(super) struct Hint {
 
 impl Hint {
     pub(super) async fn for_read(reader: &Reader, sought: Sought, key: &Key, is_found: bool) -> Hint {
-        match reader {
-            Reader::Cluster(call) if !is_found => Hint::about(call, sought, &[key]).await,
+        match &reader.origin {
+            Origin::Cluster(call) if !is_found => Hint::about(call, sought, &[key]).await,
             _ => Hint::default(),
         }
     }

@@ -1,19 +1,18 @@
 //! Lists who uses how much of the resources that all clients share.
 
-use palisade_client::upstream::read_usage;
+use palisade_client::views::{self, Counted};
 use palisade_types::Explain;
-use palisade_types::reply::Consistency::Stale;
-use palisade_types::usage::Usage;
+use palisade_types::usage::{NearLimit, Usage, UsageRow};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::reads::{Limit, rows};
 use crate::account_row::AccountRow;
 use crate::answer::Json;
-use crate::fields::{Name, Quota, Shard};
+use crate::fields::{Limit, Name, Quota, Shard, rows};
+use crate::objects::objects;
 use crate::operation::Operation;
 use crate::problem::Problem;
-use crate::reader::{Reader, named};
+use crate::reader::Reader;
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![Operation::read(
@@ -23,7 +22,8 @@ pub(super) fn operations() -> Vec<Operation> {
     )]
 }
 
-/// One node of each shard answers from its local state, so the request works without a quorum. It needs no permission.
+/// One node of each shard answers, and adds what the other nodes have told it. The request works without a quorum, and
+/// needs no permission.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListUsage {
@@ -39,59 +39,44 @@ struct ListUsage {
     limit: Option<Limit>,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Accounts {
-    /// The accounts, the largest first.
-    items: Vec<AccountRow>,
-    /// Whether `limit` has left out accounts.
-    more: bool,
-    /// Whether the caller may see all accounts. Otherwise, the items are only the caller's own accounts.
-    complete: bool,
-    /// The IDs of the nodes that answered. Watches, connections, requests and refusals cover only these nodes.
-    nodes: Vec<u32>,
-    /// The largest user of each limit that is reached or nearly reached. Empty unless `complete` is true.
-    largest_users: Vec<LargestUser>,
-}
+objects! {
+    struct Accounts(usage: &Usage, found: &[&UsageRow], most: usize) {
+        /// The accounts, the largest first.
+        items: Vec<AccountRow> = found.iter().take(most).copied().map(AccountRow::new).collect(),
+        /// Whether `limit` has left out accounts.
+        more: bool = found.len() > most,
+        /// Whether the caller may see all accounts. Otherwise, the items are only the caller's own accounts.
+        complete: bool = usage.is_complete(),
+        /// The IDs of the nodes whose watches, connections, requests and refusals are counted.
+        nodes: Vec<u32> = usage.nodes().iter().map(|node| node.0).collect(),
+        /// The IDs of the nodes whose counts are missing in some shard.
+        missing: Vec<u32> = usage.missing().iter().map(|node| node.0).collect(),
+        /// The largest user of each limit that is reached or nearly reached. Empty unless `complete` is true.
+        largest_users: Vec<LargestUser> = usage.largest_users().map(LargestUser::new).collect(),
+    }
 
-#[derive(Serialize, JsonSchema)]
-struct LargestUser {
-    /// What is limited, in the words of the limit's problem in the cluster's overview.
-    limit: String,
-    /// The quota that keeps one account from using up the limit.
-    quota: &'static str,
-    /// The account that uses the most.
-    user: AccountRow,
-}
-
-fn accounts(usage: &Usage, request: &ListUsage) -> Accounts {
-    let found = usage.select(request.account.as_ref().map(|it| it.0.as_str()), request.by.map(|it| it.0));
-    let most = rows(request.limit) as usize;
-    let largest_users = usage.largest_users().map(|(limit, row)| LargestUser {
-        limit: limit.what.clone(),
-        quota: limit.quota.word(),
-        user: AccountRow::new(row),
-    });
-    Accounts {
-        more: found.len() > most,
-        items: found.into_iter().take(most).map(AccountRow::new).collect(),
-        complete: usage.is_complete(),
-        nodes: usage.nodes().iter().map(|node| node.0).collect(),
-        largest_users: largest_users.collect(),
+    struct LargestUser((limit, row): (&NearLimit, &UsageRow)) {
+        /// What is limited, in the words of the limit's problem in the cluster's overview.
+        limit: String = limit.what.clone(),
+        /// The quota that keeps one account from using up the limit.
+        quota: &'static str = limit.quota.word(),
+        /// The account that uses the most.
+        user: AccountRow = AccountRow::new(row),
     }
 }
 
-async fn list(reader: Reader, request: ListUsage) -> Result<Json<Accounts>, Problem> {
-    let shards = reader.shards().await?;
-    let asked = match &request.shards {
-        Some(only) if only.is_empty() => {
-            return Err(Problem::bad_field("shards", "the list is empty".hint("omit the field")));
-        }
-        Some(only) => named(only, shards)?,
-        None => reader.reachable(shards),
-    };
-    let ask = |shard, query| reader.ask(shard, Stale, query);
-    let usage = read_usage(&asked, ask, |_| Problem::unexpected()).await?;
+async fn list(
+    reader: Reader,
+    ListUsage { account, by, shards, limit }: ListUsage,
+) -> Result<Json<Accounts>, Problem> {
+    if shards.as_ref().is_some_and(Vec::is_empty) {
+        return Err(Problem::bad_field("shards", "the list is empty".hint("omit the field")));
+    }
+    let usage = views::usage(&reader.stale().within(shards), Counted::InCluster).await?;
     // This thread also carries renewals, which must not wait while many accounts are sorted.
-    let sorted = tokio::task::spawn_blocking(move || accounts(&usage, &request));
+    let sorted = tokio::task::spawn_blocking(move || {
+        let found = usage.select(account.as_ref().map(|it| it.0.as_str()), by.map(|it| it.0));
+        Accounts::new(&usage, &found, rows(limit) as usize)
+    });
     sorted.await.map(Json).map_err(|_| Problem::unexpected())
 }

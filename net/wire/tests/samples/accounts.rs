@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use palisade_types::access::{Document, Limit, Rule, Verb};
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::usage::{Account, AccountKind, Amounts, NearLimit, Quota, UsagePage, UsageRow};
+use palisade_types::usage::{
+    Account, AccountKind, Amounts, NearLimit, PeerUsage, Quota, UsagePage, UsageRow,
+};
 use palisade_types::{Name, NodeId, Reply, RequestId, Revision};
 use palisade_wire::{Push, Query, Request};
 
@@ -40,9 +42,21 @@ pub(super) fn all() -> Vec<(String, Message)> {
             "request set access, with exceptions",
             Message::Request(id, Request::SetAccess { if_revision: None, document: policy() }),
         ),
-        ("reply usage", Message::Reply(id, Reply::Usage { read, page: page.into() })),
+        ("reply usage", Message::Reply(id, Reply::Usage { read, page: page.into(), peers: None })),
         ("push over rate", Message::Push(over_rate)),
     ]
     .map(|(name, message)| (name.to_owned(), message))
     .into()
+}
+
+/// What version 13 adds.
+pub(super) fn with_peers() -> Vec<(String, Message)> {
+    let Some((_, Message::Reply(id, Reply::Usage { read, page, .. }))) =
+        all().into_iter().find(|(name, _)| name == "reply usage")
+    else {
+        unreachable!()
+    };
+    let peers = PeerUsage { heard: vec![NodeId(8)], missing: vec![NodeId(9)], rows: page.rows[..1].into() };
+    let reply = Reply::Usage { read, page, peers: Some(peers.into()) };
+    vec![("reply usage, with peers".into(), Message::Reply(id, reply))]
 }

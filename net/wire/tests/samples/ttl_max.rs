@@ -1,4 +1,4 @@
-//! What version 13 adds: the limit on TTLs.
+//! What version 13 adds: the limit on TTLs, and the peers' usage.
 
 use palisade_types::{ClusterLimit, ClusterLimits, LimitChanges, LimitsReport, Reply, RequestId, Revision};
 use palisade_wire::Request;
@@ -13,5 +13,6 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     vec![
         ("request set limits, with the TTL".into(), Message::Request(id, request)),
         ("reply limits, with the TTL".into(), Message::Reply(id, Reply::Limits { read: read(), report })),
+        super::accounts::with_peers().remove(0),
     ]
 }

@@ -1,6 +1,7 @@
 //! The arguments that the commands that read share.
 
 use clap::Args;
+use palisade_client::Client;
 use palisade_types::limits::PAGE_ROWS_MAX;
 
 const CONSISTENCY: &str = "Consistency (default: linearizable, from the leader)";
@@ -25,6 +26,18 @@ pub(crate) struct How {
     /// The node first asks the leader which revision the result must include.
     #[arg(long, help_heading = CONSISTENCY)]
     pub(crate) any_node: bool,
+}
+
+impl How {
+    /// The client whose reads have this consistency.
+    pub(crate) fn of(self, client: &Client) -> Client {
+        match self {
+            How { stale: true, .. } => client.read_stale().into_client(),
+            How { by_lease: true, .. } => client.read_by_lease().into_client(),
+            How { any_node: true, .. } => client.read_anywhere().into_client(),
+            How { .. } => client.clone(),
+        }
+    }
 }
 
 /// Where a listing starts and ends.

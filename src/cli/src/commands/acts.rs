@@ -8,7 +8,6 @@ use palisade_types::{CompactSort, Explain};
 
 use super::reads;
 use crate::args::{Global, How, ShardsArg};
-use crate::connect;
 use crate::exit::Failure;
 use crate::output::row::{in_shard, rows};
 use crate::output::table::Table;
@@ -33,7 +32,7 @@ pub(crate) struct ActsArgs {
 
 /// What operators did, the oldest first. Each shard has a record, and revisions, of its own.
 pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
+    let client = reads::client(global, args.how)?;
     let shards = client.shard(args.shards.shard.first().copied().unwrap_or_default()).shards().await?;
     let meant = args.shards.among(shards)?;
     if args.after > 0 && meant.len() > 1 {
@@ -47,7 +46,7 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
     for &shard in &meant {
         let (client, mut next) = (client.shard(shard), Some(Revision(args.after)));
         while let Some(after) = next {
-            let page = reads::ask!(args.how, client, actions(after, PAGE_ROWS))?;
+            let page = client.actions(after, PAGE_ROWS).await?;
             reads::say_how(&mut out, page.read, &mut said)?;
             next = page.rows.last().filter(|_| page.more).map(|last| last.revision);
             all.extend(page.rows.into_iter().map(|row| (shard, row)));

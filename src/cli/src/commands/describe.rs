@@ -1,44 +1,38 @@
 //! `palisade describe`: all about one key.
 
-use palisade_client::shard_of;
+use std::time::Duration;
+
+use palisade_client::views::KeyView;
+use palisade_client::{Answer, shard_of};
 
 use super::lookalikes::Lookalikes;
-use super::reads::ask;
+use super::reads;
 use crate::args::{DescribeArgs, Global};
-use crate::connect;
 use crate::exit::Failure;
+use crate::output;
 use crate::output::row::in_shard;
-use crate::output::stored::Stored;
-use crate::output::{self, names};
 
 /// How many slots of a job `describe` shows.
 const SLOTS_SHOWN: u32 = 10;
 
 /// How long it waits for the owners of earlier holders.
-const OWNERS_WITHIN: std::time::Duration = std::time::Duration::from_secs(3);
+const OWNERS_WITHIN: Duration = Duration::from_secs(3);
 
 /// All about one key.
 pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let answer = ask!(args.how, client, describe(&args.key))?;
-    let (description, read) = (&answer.value, answer.read);
-    let mut stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
-    let holders = async { ask!(args.how, client, recent_holders(&args.key)) };
-    // The description does without them if the node's disk hangs.
-    if let Ok(Ok(holders)) = tokio::time::timeout(OWNERS_WITHIN, holders).await {
-        stored.holders = holders.value;
-    }
-    let names = names::of(ask!(args.how, client, key_actors(&args.key)).map(|answer| answer.value))?;
+    let client = reads::client(global, args.how)?;
+    let Answer { value: key, read } = &client.describe(&args.key).await?;
+    let view =
+        KeyView::read(&client, key, SLOTS_SHOWN).await?.with_people(&client, key, OWNERS_WITHIN).await?;
     let shards = client.shards().await?;
     let shard = shard_of(&args.key, shards);
-    let mut text = output::description_text(description, &stored, &names, read);
+    let mut text = output::description_text(key, &view, *read);
     if shards > 1 {
         text = text.replacen('\n', &format!("\nshard     {shard}\n"), 1);
     }
-    let row = output::DescriptionJson::new(description, &stored, &names, read);
-    output::print(global, in_shard(row, shard, shards), text)?;
-    if description.class.is_none() {
-        Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
+    output::print(global, in_shard(output::DescriptionJson::new(key, &view, *read), shard, shards), text)?;
+    if key.class.is_none() {
+        Lookalikes::new(global, &client).say_if_value(&args.key).await;
     }
     Ok(0)
 }

@@ -55,16 +55,8 @@ async fn evict_name(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
     let (name, client) = (caller.name(), connect::client(global)?);
     let operator = operator_of(&client, &args.by)?;
     let as_of = AsOf::new(&client, &operator, &args.as_of).await?;
-    let cutoff = match &as_of {
-        AsOf::Shards(cutoff) => cutoff.clone(),
-        AsOf::One(revision) => {
-            let mut cutoff = operator.cutoff().await?;
-            cutoff.revisions.iter_mut().for_each(|(_, it)| *it = *revision);
-            cutoff
-        }
-    };
     remark(format!("evicting as of revision {as_of}; to repeat this eviction, add --as-of {as_of}"));
-    let report = operator.evict_name(name, &cutoff, &args.reason).await;
+    let report = operator.evict_name(name, &as_of.0, &args.reason).await;
     if say_all_ended(global, report, &as_of, EVICTION)? == 0 {
         remark(
             format!(

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
-use palisade_client::{Client, Schedule, ScheduleError};
+use palisade_client::views::{self, Job};
+use palisade_client::{Client, Key, Schedule, ScheduleError};
 use palisade_types::Explain;
 
 use super::service::{judged, say};
-use super::{jobs, slot};
-use crate::args::{Global, How, duration};
+use super::slot;
+use crate::args::{Global, duration};
 use crate::connect;
 use crate::exit::Failure;
-use crate::output::jobs::Job;
 use crate::output::row::Brief;
 use crate::output::span;
 use crate::output::time::TimeOfDay;
@@ -51,10 +51,8 @@ pub(super) async fn run(global: &Global, client: &Client, args: &ExpectArgs) -> 
     };
     let revision = judged(key, done)?;
     // `operate` alone does not allow this read.
-    let rest = match jobs::find(client, How::default(), key).await {
-        Ok(job) => remarks(job.as_ref()),
-        Err(_) => String::new(),
-    };
+    let job = async { views::job(client, &Key::new(key).ok()?).await.ok() };
+    let rest = job.await.map(|job| remarks(job.as_ref())).unwrap_or_default();
     let row = Brief::Expected { key, expected: !args.none, revision: revision.0 };
     say(global, row, revision, &format!("{key} {state}"), &rest)
 }

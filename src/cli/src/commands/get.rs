@@ -5,9 +5,8 @@ use palisade_client::Consistency;
 use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
-use super::reads::{ORIGIN, ask};
+use super::reads::{self, ORIGIN};
 use crate::args::{Global, How};
-use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::row::{Brief, merged};
 use crate::output::{self, MarkJson, ValueJson, remark};
@@ -28,8 +27,8 @@ pub(crate) struct GetArgs {
 
 /// The value of an ephemeral key: its bytes and nothing else. Ends with 1 when there is no such key.
 pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let answer = ask!(args.how, client, get(&args.key))?;
+    let client = reads::client(global, args.how)?;
+    let answer = client.get(&args.key).await?;
     // On stdout stand the bytes of the value, or its one object.
     if answer.read.consistency != Consistency::Linearizable {
         remark(output::mark_text(answer.read));
@@ -39,7 +38,7 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
         return output::conclude(global, Brief::Modified { key: &args.key, modified }, modified);
     }
     let Some(row) = answer.value else {
-        let other = Lookalikes::new(global, &client, args.how).of_value(&args.key).await;
+        let other = Lookalikes::new(global, &client).of_value(&args.key).await;
         let message = other.unwrap_or_else(|| format!("{}: there is no such key", args.key).hint(ORIGIN));
         return Err(Failure::new(exit::REFUSED, message));
     };

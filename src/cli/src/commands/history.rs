@@ -7,9 +7,8 @@ use palisade_proxy::Outage;
 use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
-use super::reads::{ask, say_how};
+use super::reads::{self, say_how};
 use crate::args::{Global, How, When, when};
-use crate::connect;
 use crate::exit::Failure;
 use crate::output::names::GranteeJson;
 use crate::output::row::{Brief, rows};
@@ -56,9 +55,9 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
         let (since, until) = (local(since_ms), local(until_ms));
         return Err(Failure::usage(format!("--since {since} is after --until {until}")));
     }
-    let client = connect::client(global)?;
+    let client = reads::client(global, args.how)?;
     let most = usize::try_from(args.limit).unwrap_or(usize::MAX);
-    let answer = ask!(args.how, client, history(&args.key, since_ms..=until_ms, most))?;
+    let answer = client.history(&args.key, since_ms..=until_ms, most).await?;
     let History { tenures, more, gaps, unlisted, node, .. } = &answer.value;
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
@@ -100,7 +99,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
         remark(format!("the history has no holder of {}{period}", word(&args.key)).hint(hint));
     }
     if tenures.is_empty() {
-        Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
+        Lookalikes::new(global, &client).say_if_value(&args.key).await;
     }
     Ok(0)
 }
@@ -147,7 +146,7 @@ rows! {
         run: Option<SlotJson> = tenure.details.run.as_ref().map(|run| SlotJson::new(&run.slot, run.state)),
         overheld: bool = tenure.details.is_overheld,
         quarantine: Option<QuarantineJson> = tenure.details.quarantine.map(QuarantineJson::new),
-        outage: Option<Outage> = tenure.details.outage.map(|it| Outage { from_ms: it.from_ms, until_ms: it.until_ms }),
+        outage: Option<Outage> = tenure.details.outage.map(Outage::new),
         ..grantee: GranteeJson = GranteeJson::new(Some(tenure), tenure.taken_by.as_ref()),
     }
 

@@ -43,7 +43,7 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
     match args.verb {
         None => {
             if !global.json {
-                show_warnings(global, &client, all.len() as u32).await;
+                show_warnings(&client, all.len() as u32).await;
             }
             show(global, &report, &all)
         }
@@ -58,7 +58,7 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
 
 /// The shares of `state-bytes` for lasting keys, notes and jobs have no rows. Only the nodes' warnings tell when one runs
 /// out.
-async fn show_warnings(global: &Global, client: &Client, count: u32) {
+async fn show_warnings(client: &Client, count: u32) {
     let (mut warnings, mut is_near_limit) = (Vec::new(), false);
     for shard in (0..count).map(ShardId) {
         let Ok(health) = client.shard(shard).health().await else { continue };
@@ -67,7 +67,7 @@ async fn show_warnings(global: &Global, client: &Client, count: u32) {
     }
     shards::told(count, warnings).iter().for_each(remark);
     if is_near_limit {
-        usage::say_largest_users(global, client).await;
+        usage::say_largest_users(client).await;
     }
 }
 

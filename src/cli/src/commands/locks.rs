@@ -3,14 +3,14 @@
 mod waited;
 
 use clap::Args;
+use palisade_client::views;
 use palisade_client::{CallError, Client, LockRow, NoteRow, Page};
 use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
-use super::reads::{Kind, Listing, ask, before, is_behind, why_none};
-use super::stored::roles_among;
+use super::reads::{self, Kind, Listing, before, is_behind, why_none};
 use crate::args::{Global, How, Paging};
-use crate::connect::{self, shards};
+use crate::connect::shards;
 use crate::exit::Failure;
 use crate::output::{self, columns, remark, stored};
 
@@ -21,7 +21,7 @@ pub(crate) struct LocksArgs {
     pub(crate) prefix: String,
     /// List only locks whose key, holder or waiter contains this text.
     ///
-    /// Holders and waiters are matched by their owner names. The search ignores ASCII case.
+    /// Holders and waiters are matched by their owner names. The search ignores case.
     #[arg(long, value_name = "TEXT", conflicts_with = "notes")]
     pub(crate) search: Option<String>,
     /// List only locks that are held.
@@ -50,7 +50,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
     if args.notes {
         return notes(global, args).await;
     }
-    let client = shards::for_prefix(connect::client(global)?, &args.prefix).await?;
+    let client = shards::for_prefix(reads::client(global, args.how)?, &args.prefix).await?;
     if args.longest {
         return waited::longest(global, &client, args).await;
     }
@@ -74,7 +74,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
             rows.truncate(most);
             after = rows.last().map(|row| row.key.to_string());
         }
-        let roles = roles_among(&client, args.how, start, &rows).await?;
+        let roles = views::roles(&client, reads::name("key", start.as_deref())?, &rows).await?;
         let role = |row: &LockRow| roles.get(row.key.as_str()).copied().unwrap_or_default();
         if args.waiting {
             let rows = waited::add(&client, args, rows).await?;
@@ -90,7 +90,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         if most.is_none() && (!more || is_over) {
             if listing.shown == 0 && !args.prefix.is_empty() {
                 // The cluster lists locks without a prefix, and leaves out those that may not be read. This read has one.
-                ask!(args.how, client, values(&args.prefix, None, 1))?;
+                client.values(&args.prefix, None, 1).await?;
             }
             let why = match (args.waiting, args.held) {
                 _ if args.search.is_some() => {
@@ -103,7 +103,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
             listing.say_if_none(global, &client, why_none(&args.prefix, why)).await?;
             let is_filtered = args.held || args.waiting || args.search.is_some() || args.after.is_some();
             if !is_filtered && listing.wants_hint(global, &args.prefix) {
-                let values = Lookalikes::new(global, &client, args.how).values_under(&args.prefix).await;
+                let values = Lookalikes::new(global, &client).values_under(&args.prefix).await;
                 values.inspect(|step| remark("`locks` does not list keys with values".hint(step)));
             }
             return Ok(0);
@@ -120,11 +120,11 @@ async fn page_of_locks(
     rows: u32,
 ) -> Result<(Page<LockRow>, Option<String>), CallError> {
     let Some(text) = &args.search else {
-        let page = ask!(args.how, client, locks(after, rows))?;
+        let page = client.locks(after, rows).await?;
         let last = page.rows.last().map(|row| row.key.to_string());
         return Ok((page, last));
     };
-    let step = ask!(args.how, client, search_locks(text, &args.prefix, after, rows))?;
+    let step = client.search_locks(text, &args.prefix, after, rows).await?;
     for key in &step.crowded {
         remark(format!("{key} may also match: it has too many holders and waiters to search them all"));
     }
@@ -142,8 +142,7 @@ async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
         json: |row| stored::KeyNoteJson::new(&row.key, Some(&row.note)),
         text: stored::note_text,
     };
-    let read = async |client: &Client, after: Option<&str>, rows| {
-        ask!(args.how, client, notes(&args.prefix, after, rows))
-    };
-    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
+    let read =
+        async |client: &Client, after: Option<&str>, rows| client.notes(&args.prefix, after, rows).await;
+    kind.list(global, (&args.prefix, args.paging, args.after.clone(), args.how), read).await
 }

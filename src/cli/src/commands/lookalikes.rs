@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
+use palisade_client::views::{KeyView, Role};
 use palisade_client::{Class, Client};
 use palisade_types::pool::place_of;
 use palisade_types::{Diagnostic, Explain};
 
-use super::reads::{ask, before};
-use crate::args::{Global, How, variable};
-use crate::output::stored::{Role, Stored};
+use super::reads::before;
+use crate::args::{Global, variable};
 use crate::output::{last_argument, remark, word};
 use crate::process;
 
@@ -29,13 +29,12 @@ enum Attempt {
 
 pub(super) struct Lookalikes<'a> {
     client: &'a Client,
-    how: How,
     patience: Duration,
 }
 
 impl<'a> Lookalikes<'a> {
-    pub(super) fn new(global: &Global, client: &'a Client, how: How) -> Lookalikes<'a> {
-        Lookalikes { client, how, patience: (global.timeout / 5).min(PATIENCE_MAX) }
+    pub(super) fn new(global: &Global, client: &'a Client) -> Lookalikes<'a> {
+        Lookalikes { client, patience: (global.timeout / 5).min(PATIENCE_MAX) }
     }
 
     async fn briefly<T>(&self, reading: impl Future<Output = Option<T>>) -> Option<T> {
@@ -89,8 +88,8 @@ impl<'a> Lookalikes<'a> {
         if variable("PALISADE_KEY").as_deref() == Some(key) {
             return None;
         }
-        let lock = ask!(self.how, self.client, describe(key)).ok()?.value;
-        let (class, role) = (lock.class?, Stored::read(self.client, self.how, &lock, 1).await.ok()?.role());
+        let lock = self.client.describe(key).await.ok()?.value;
+        let (class, role) = (lock.class?, KeyView::read(self.client, &lock, 1).await.ok()?.role());
         let kind = match role {
             Role::Job => "a job",
             Role::Pool => "a pool",
@@ -145,14 +144,13 @@ impl<'a> Lookalikes<'a> {
 
     /// How to list the values with a prefix, if there are any.
     pub(super) async fn values_under(&self, prefix: &str) -> Option<String> {
-        self.briefly(async { ask!(self.how, self.client, values(prefix, None, 1)).ok()?.rows.pop() }).await?;
+        self.briefly(async { self.client.values(prefix, None, 1).await.ok()?.rows.pop() }).await?;
         Some(format!("run `palisade ls {}` to list the keys with values", last_argument(prefix)))
     }
 
     /// How to list the locks with a prefix, if there are any.
     pub(super) async fn locks_under(&self, prefix: &str) -> Option<String> {
-        let reading =
-            async { ask!(self.how, self.client, locks(before(prefix).as_deref(), LOCKS_READ)).ok() };
+        let reading = async { self.client.locks(before(prefix).as_deref(), LOCKS_READ).await.ok() };
         self.briefly(reading).await?.rows.iter().find(|row| row.key.starts_with(prefix))?;
         Some(format!(
             "run `palisade locks {}` to list the locks, elections, jobs and pools",
@@ -163,8 +161,8 @@ impl<'a> Lookalikes<'a> {
     /// What a key is, if it has a value and is not a lock.
     pub(super) async fn of_lock(&self, key: &str) -> Option<Diagnostic> {
         let reading = async {
-            let row = ask!(self.how, self.client, get(key)).ok()?.value?;
-            ask!(self.how, self.client, describe(key)).ok()?.value.class.is_none().then_some(row)
+            let row = self.client.get(key).await.ok()?.value?;
+            self.client.describe(key).await.ok()?.value.class.is_none().then_some(row)
         };
         let (row, name, key) = (self.briefly(reading).await?, word(key), last_argument(key));
         let (kind, end) = match row.is_lasting() {

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::{Args, Subcommand};
 
 use super::lookalikes::Lookalikes;
-use crate::args::{Global, How};
+use crate::args::Global;
 use crate::connect;
 use crate::exec::note_socket::Wrapper;
 use crate::exit::Failure;
@@ -52,7 +52,7 @@ pub(crate) async fn run(global: &Global, args: NoteArgs) -> Result<u8, Failure> 
             let client = connect::client(global)?;
             let note = client.note(&key).await?.value;
             if note.is_none() {
-                Lookalikes::new(global, &client, How::default()).say_if_value(&key).await;
+                Lookalikes::new(global, &client).say_if_value(&key).await;
             }
             (key, note)
         }

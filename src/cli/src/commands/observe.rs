@@ -6,7 +6,7 @@ use palisade_types::Explain;
 
 use super::lookalikes::Lookalikes;
 use super::watch;
-use crate::args::{Global, How};
+use crate::args::Global;
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::row::rows;
@@ -36,7 +36,7 @@ pub(crate) async fn run(global: &Global, args: &ObserveArgs) -> Result<u8, Failu
     .start();
     let mut next = first(&client, &mut observer).await?;
     if next.as_ref().is_ok_and(|told| told.leader.is_none()) {
-        Lookalikes::new(global, &client, How::default()).say_if_value(&args.name).await;
+        Lookalikes::new(global, &client).say_if_value(&args.name).await;
     }
     loop {
         let told = next.map_err(|e| failure(&e))?;

@@ -1,13 +1,16 @@
 //! What the verbs that act on sessions and keys of others share: who acts, and how the result is told.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use palisade_client::{CallError, Client, Cursor, Operator, OwnerReport, ReportError, Revision, SessionId};
+use palisade_client::{
+    CallError, Client, Cursor, Operator, OwnerReport, ReportError, Revision, SessionId, SessionRow,
+};
 use palisade_types::{Diagnostic, Explain};
 use serde_json::Value;
 
 use super::lookalikes::Lookalikes;
-use crate::args::{By, Global, How, variable};
+use crate::args::{By, Global, variable};
 use crate::connect;
 use crate::connect::{advice, shards};
 use crate::exit::{self, Failure};
@@ -52,10 +55,7 @@ pub(super) async fn say_ended(
 }
 
 /// Up to where sessions are meant. It prints as `--as-of` takes it.
-pub(super) enum AsOf {
-    One(Revision),
-    Shards(Cursor),
-}
+pub(super) struct AsOf(pub(super) Cursor);
 
 impl AsOf {
     /// What is given, or else the present.
@@ -70,35 +70,21 @@ impl AsOf {
                 .hint("copy the value that the first attempt printed"),
             ));
         }
-        Ok(match (shards, given) {
-            (1, [revision]) => AsOf::One(Revision(*revision)),
-            (1, _) => AsOf::One(operator.as_of().await?),
-            _ => {
-                let mut cutoff = operator.cutoff().await?;
-                cutoff.revisions.iter_mut().zip(given).for_each(|((_, revision), given)| revision.0 = *given);
-                AsOf::Shards(cutoff)
-            }
-        })
+        let mut cutoff = operator.cutoff().await?;
+        cutoff.revisions.iter_mut().zip(given).for_each(|((_, revision), given)| revision.0 = *given);
+        Ok(AsOf(cutoff))
     }
 
     pub(super) fn json(&self) -> Value {
-        match self {
-            AsOf::One(revision) => revision.0.into(),
-            AsOf::Shards(_) => self.to_string().into(),
-        }
+        if let [(_, revision)] = self.0.revisions[..] { revision.0.into() } else { self.to_string().into() }
     }
 }
 
 impl fmt::Display for AsOf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            AsOf::One(revision) => revision.fmt(f),
-            AsOf::Shards(cutoff) => {
-                let each: Vec<String> =
-                    cutoff.revisions.iter().map(|(_, revision)| revision.to_string()).collect();
-                f.write_str(&each.join(","))
-            }
-        }
+        f.write_str(
+            &self.0.revisions.iter().map(|(_, revision)| revision.to_string()).collect::<Vec<_>>().join(","),
+        )
     }
 }
 
@@ -127,11 +113,25 @@ pub(super) fn say_all_ended(
         })?;
     }
     out.flush()?;
-    failed.map_or(Ok(count), |error| Err(report_failure(&error, as_of, count, words)))
+    failed
+        .map_or(Ok(count), |error| Err(connect::failure_saying(&error, halfway(&error, as_of, count, words))))
 }
 
-pub(super) fn report_failure(error: &CallError, as_of: &AsOf, ended: usize, words: Words) -> Failure {
-    connect::failure_saying(error, halfway(error, as_of, ended, words))
+/// The options that name each incarnation of an owner, a line for each.
+fn choices(owner: &str, sessions: &[SessionRow]) -> String {
+    let mut lives: BTreeMap<Option<&str>, Vec<&SessionRow>> = BTreeMap::new();
+    sessions.iter().for_each(|row| lives.entry(row.incarnation.as_deref()).or_default().push(row));
+    let choice = |(incarnation, rows): (Option<&str>, Vec<&SessionRow>)| {
+        let sessions: Vec<String> = rows.iter().map(|row| row.session.to_string()).collect();
+        let held: u64 = rows.iter().map(|row| u64::from(row.held)).sum();
+        let which = match incarnation {
+            Some(incarnation) => format!("--owner {owner} --incarnation {incarnation}"),
+            // There is no way to name all that have none.
+            None => sessions.iter().map(|id| format!("--session {id}")).collect::<Vec<_>>().join(" or "),
+        };
+        format!("\n  {which}  (session {}, holds {held})", sessions.join(", "))
+    };
+    lives.into_iter().map(choice).collect()
 }
 
 /// Why a report failed, how far it came, and how it is repeated.
@@ -140,6 +140,11 @@ fn halfway(error: &CallError, as_of: &AsOf, ended: usize, (deed, done): Words) -
     match error {
         CallError::Beyond { .. } => why.context(format!("no session was {done}, because --as-of is invalid")),
         CallError::Name { .. } => why,
+        CallError::Namesakes { owner, sessions } => why.hint(format!(
+            "choose the dead one from the list below, and add --as-of {as_of} if you use --owner. `palisade describe \
+             KEY --json` shows which incarnation holds a lock{}",
+            choices(owner, sessions)
+        )),
         _ => why.hint(format!(
             "{ended} sessions are known to have ended. Repeat the {deed} with --as-of {as_of}"
         )),
@@ -152,7 +157,7 @@ pub(super) async fn has_no_record(client: &Client, key: &str) -> bool {
 }
 
 pub(super) async fn no_such_key(global: &Global, client: &Client, key: &str) -> Failure {
-    let message = Lookalikes::new(global, client, How::default()).of_lock(key).await.unwrap_or_else(|| {
+    let message = Lookalikes::new(global, client).of_lock(key).await.unwrap_or_else(|| {
         format!("there is no such key: {key} has no record").hint("run `palisade locks` to list the keys")
     });
     Failure::new(exit::REFUSED, message)
@@ -165,15 +170,17 @@ mod tests {
     #[test]
     fn a_report_that_fails_says_how_to_repeat_it_unless_nothing_was_begun() {
         let waited = std::time::Duration::from_secs(10);
+        let revisions = vec![(palisade_client::ShardId(0), Revision(42))];
+        let as_of = AsOf(Cursor { cluster: palisade_client::ClusterIdentity(1), revisions });
         let outage = CallError::Unavailable { waited, last: "refused".into() };
-        let text = halfway(&outage, &AsOf::One(Revision(42)), 7, REPORT);
+        let text = halfway(&outage, &as_of, 7, REPORT);
         assert!(
             text.to_string().contains("7 sessions")
                 && text.to_string().ends_with("Repeat the report with --as-of 42"),
             "{text}"
         );
         let beyond = CallError::Beyond { asked: Revision(42), end: Revision(9) };
-        let text = halfway(&beyond, &AsOf::One(Revision(42)), 0, REPORT);
+        let text = halfway(&beyond, &as_of, 0, REPORT);
         assert!(
             text.to_string().contains("no session was reported dead") && !text.to_string().contains("Repeat"),
             "{text}"

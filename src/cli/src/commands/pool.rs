@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use palisade_client::{Client, PoolRow};
 use palisade_types::Explain;
 
-use super::reads::{Kind, ask};
+use super::reads::Kind;
 use super::service::{self, PlaceArgs};
 use crate::args::{By, Global, LsArgs, Why, size};
 use crate::connect;
@@ -104,11 +104,10 @@ pub(crate) async fn pools(global: &Global, args: &LsArgs) -> Result<u8, Failure>
         cells: columns::pool,
         origin: "a pool is listed from its first `palisade lock --of N` until it is retired",
         key: |pool: &PoolRow| &pool.key,
-        json: stored::pool_json,
+        json: |pool| palisade_proxy::Pool::new(pool.clone()),
         text: stored::pool_text,
     };
-    let read = async |client: &Client, after: Option<&str>, rows| {
-        ask!(args.how, client, pools(&args.prefix, after, rows))
-    };
-    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
+    let read =
+        async |client: &Client, after: Option<&str>, rows| client.pools(&args.prefix, after, rows).await;
+    kind.list(global, (&args.prefix, args.paging, args.after.clone(), args.how), read).await
 }

@@ -1,11 +1,11 @@
 //! What the verbs that only look share: how they ask, and how they list page by page.
 
-use palisade_client::{CallError, Client, Consistency, Page, ReadMark};
+use palisade_client::{CallError, Client, Consistency, Name, Page, ReadMark};
 use palisade_os::stdio;
 use palisade_types::{Diagnostic, Explain};
 use serde::Serialize;
 
-use crate::args::{Global, Paging};
+use crate::args::{Global, How, Paging};
 use crate::connect::{self, shards};
 use crate::exit::Failure;
 use crate::output::row::Brief;
@@ -17,19 +17,16 @@ use crate::process;
 pub(super) const ORIGIN: &str = "`palisade set` creates a lasting (persistent) key, and `palisade put` creates an \
     ephemeral key that exists while the command runs";
 
-/// Asks as the flags say: each kind of answer comes from a reader of its own.
-macro_rules! ask {
-    ($how:expr, $client:expr, $($call:tt)+) => {{
-        let how: crate::args::How = $how;
-        match (how.stale, how.by_lease, how.any_node) {
-            (true, ..) => $client.read_stale().$($call)+.await,
-            (_, true, _) => $client.read_by_lease().$($call)+.await,
-            (.., true) => $client.read_anywhere().$($call)+.await,
-            (false, false, false) => $client.read().$($call)+.await,
-        }
-    }};
+/// A client whose reads have the consistency that the flags ask for.
+pub(super) fn client(global: &Global, how: How) -> Result<Client, Failure> {
+    Ok(how.of(&connect::client(global)?))
 }
-pub(crate) use ask;
+
+/// Checks a key or a prefix that a view takes. The empty prefix is `None`.
+pub(super) fn name(what: &'static str, text: Option<&str>) -> Result<Option<Name>, CallError> {
+    let text = text.filter(|text| what != "prefix" || !text.is_empty());
+    text.map(|text| Name::new(text).map_err(|error| CallError::Name { what, error })).transpose()
+}
 
 /// A listing that is printed page by page.
 pub(super) struct Listing {
@@ -144,10 +141,10 @@ impl<T, J: Serialize> Kind<T, J> {
     pub(super) async fn list(
         self,
         global: &Global,
-        (prefix, paging, mut after): (&str, Paging, Option<String>),
+        (prefix, paging, mut after, how): (&str, Paging, Option<String>, How),
         read: impl AsyncFn(&Client, Option<&str>, u32) -> Result<Page<T>, CallError>,
     ) -> Result<u8, Failure> {
-        let client = shards::for_prefix(connect::client(global)?, prefix).await?;
+        let client = shards::for_prefix(client(global, how)?, prefix).await?;
         let mut listing = Listing::new(global, paging, self.headings);
         while let Some(rows) = listing.ask() {
             let page = read(&client, after.as_deref(), rows).await?;

@@ -1,12 +1,9 @@
 //! `palisade report-dead`: ends the sessions of a process that is known to be dead.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
-use palisade_client::{Operator, SessionRow};
 use palisade_types::Explain;
 
-use super::operator::{AsOf, REPORT, operator_of, report_failure, say_all_ended, say_ended, session_id};
+use super::operator::{AsOf, REPORT, operator_of, say_all_ended, say_ended, session_id};
 use crate::args::{By, Global};
 use crate::connect;
 use crate::exit::Failure;
@@ -49,34 +46,11 @@ pub(crate) async fn report_dead(global: &Global, args: &ReportDeadArgs) -> Resul
         let done = operator.report_dead(session, &args.evidence).await;
         return say_ended(global, &client, session, done).await;
     }
-    report_owner(global, &operator, &AsOf::new(&client, &operator, &args.as_of).await?, args).await
-}
-
-/// Says which sessions are meant, and only then acts: whatever happens, whoever reads this can repeat the report without
-/// meeting a successor.
-async fn report_owner(
-    global: &Global,
-    operator: &Operator,
-    as_of: &AsOf,
-    args: &ReportDeadArgs,
-) -> Result<u8, Failure> {
     let (owner, incarnation) = (args.owner.as_deref().unwrap_or_default(), args.incarnation.as_deref());
-    if incarnation.is_none() {
-        let meant = match as_of {
-            AsOf::One(revision) => operator.sessions_of(owner, None, *revision).await,
-            AsOf::Shards(cutoff) => operator.sessions_at(owner, None, cutoff).await,
-        };
-        refuse_namesakes(owner, as_of, &meant.map_err(|e| report_failure(&e, as_of, 0, REPORT))?)?;
-    }
+    let as_of = &AsOf::new(&client, &operator, &args.as_of).await?;
+    // Whatever happens next, the reader can repeat the report without ending a successor.
     remark(format!("reporting as of revision {as_of}; to repeat this report, add --as-of {as_of}"));
-    let report = match as_of {
-        AsOf::One(revision) => {
-            operator.report_owner_dead(owner, incarnation, *revision, &args.evidence).await
-        }
-        AsOf::Shards(cutoff) => {
-            operator.report_owner_dead_at(owner, incarnation, cutoff, &args.evidence).await
-        }
-    };
+    let report = operator.report_owner_dead_at(owner, incarnation, &as_of.0, &args.evidence).await;
     if say_all_ended(global, report, as_of, REPORT)? == 0 {
         let which =
             incarnation.map_or(String::new(), |incarnation| format!(" with incarnation {incarnation}"));
@@ -89,38 +63,4 @@ async fn report_owner(
         );
     }
     Ok(0)
-}
-
-/// One owner may be several processes, as in containers that share a host name. Who is meant must then be said, or the
-/// living end with the dead.
-fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(), Failure> {
-    let mut lives: BTreeMap<Option<&str>, Vec<&SessionRow>> = BTreeMap::new();
-    for row in meant {
-        lives.entry(row.incarnation.as_deref()).or_default().push(row);
-    }
-    if lives.len() < 2 {
-        return Ok(());
-    }
-    let choice = |(incarnation, rows): (Option<&str>, Vec<&SessionRow>)| {
-        let sessions: Vec<String> = rows.iter().map(|row| row.session.to_string()).collect();
-        let held: u64 = rows.iter().map(|row| u64::from(row.held)).sum();
-        let which = match incarnation {
-            Some(incarnation) => format!("--owner {owner} --incarnation {incarnation}"),
-            // There is no way to name all that have none.
-            None => sessions.iter().map(|id| format!("--session {id}")).collect::<Vec<_>>().join(" or "),
-        };
-        format!("\n  {which}  (session {}, holds {held})", sessions.join(", "))
-    };
-    let count = lives.len();
-    let choices: String = lives.into_iter().map(choice).collect();
-    Err(Failure::usage(
-        format!(
-            "no session was reported dead: owner {owner} has {count} incarnations, and \
-             some may still be alive"
-        )
-        .hint(format!(
-            "choose the dead one from the list below, and add --as-of {as_of} if you use --owner. `palisade \
-             describe KEY --json` shows which incarnation holds a lock{choices}"
-        )),
-    ))
 }

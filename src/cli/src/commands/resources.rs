@@ -3,9 +3,8 @@
 use clap::Args;
 use palisade_client::ResourceRow;
 
-use super::reads::{Listing, ask};
+use super::reads::{self, Listing};
 use crate::args::{Global, How, Paging};
-use crate::connect;
 use crate::exit::Failure;
 use crate::output::row::rows;
 use crate::output::{self, columns};
@@ -26,11 +25,11 @@ pub(crate) struct ResourcesArgs {
 
 /// The resources that locks name, and the keys that protect them.
 pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
+    let client = reads::client(global, args.how)?;
     let mut listing = Listing::new(global, args.paging, columns::RESOURCES);
     let mut after = args.after.clone();
     while let Some(rows) = listing.ask() {
-        let page = ask!(args.how, client, resources(args.conflicts, after.as_deref(), rows))?;
+        let page = client.resources(args.conflicts, after.as_deref(), rows).await?;
         if !listing.show(&page, ResourceJson::new, output::resource_text, columns::resource)? {
             return listing
                 .say_if_none(global, &client, "a resource is listed once a lock names it with --resource")

@@ -1,16 +1,17 @@
 //! `palisade retire`: deletes the record of an unused key.
 
 use clap::Args;
+use palisade_client::views::KeyView;
 use palisade_client::{CallError, Client, Epoch, Refusal, Revision};
 use palisade_types::Explain;
 
 use super::operator::{has_no_record, no_such_key, operator_of};
-use crate::args::{Global, How, Why};
+use crate::args::{Global, Why};
 use crate::connect::{self, advice};
 use crate::exit::Failure;
 use crate::output;
 use crate::output::row::rows;
-use crate::output::stored::{NoteJson, Stored};
+use crate::output::stored::{NoteJson, out_of_service};
 
 #[derive(Args, Debug)]
 pub(crate) struct RetireArgs {
@@ -50,10 +51,10 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     if let Some(note) = &removed.note {
         text += &format!("\nremoved its note: {}", output::bytes_text(&note.value));
     }
-    if removed.is_job() {
+    if !removed.runs.is_empty() {
         text += &format!("\nremoved its slots, which can now run again: {}", removed.runs.len());
     }
-    if removed.is_out_of_service() {
+    if out_of_service(&removed).next().is_some() {
         text += "\nremoved its pause or its drained places: the next caller creates the job or pool again, \
             fully in service";
     }
@@ -61,20 +62,20 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
 }
 
 rows! {
-    struct RetiredJson(action: Revision, removed: &Stored) {
+    struct RetiredJson(action: Revision, removed: &KeyView) {
         action: u64 = action.0,
         ?removed_note: Option<NoteJson> = removed.note.is_some().then(|| NoteJson::new(removed.note.as_ref())),
-        ?removed_slots: Option<usize> = removed.is_job().then_some(removed.runs.len()),
+        ?removed_slots: Option<usize> = Some(removed.runs.len()).filter(|slots| *slots > 0),
     }
 }
 
 /// The epoch that is meant, and what is known to go with its record.
-async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(Epoch, Stored), Failure> {
+async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(Epoch, KeyView), Failure> {
     match (client.describe(key).await.map(|answer| answer.value), given) {
         // A repeated command may read a newer record, which stays.
-        (Ok(record), Some(epoch)) if epoch != record.epoch => Ok((epoch, Stored::default())),
-        (Ok(record), _) => Ok((record.epoch, Stored::read(client, How::default(), &record, u32::MAX).await?)),
-        (Err(error), Some(epoch)) if error.is_not_allowed() => Ok((epoch, Stored::default())),
+        (Ok(record), Some(epoch)) if epoch != record.epoch => Ok((epoch, KeyView::default())),
+        (Ok(record), _) => Ok((record.epoch, KeyView::read(client, &record, u32::MAX).await?)),
+        (Err(error), Some(epoch)) if error.is_not_allowed() => Ok((epoch, KeyView::default())),
         (Err(error), None) if error.is_not_allowed() => {
             let hint = "add --epoch. The command then needs only the `operate` permission";
             Err(connect::failure_saying(&error, error.hint_instead(hint)))

@@ -1,10 +1,11 @@
 //! `palisade sessions`: the open sessions, or the keys of one.
 
 use clap::Args;
-use palisade_client::{Answer, ReadMark, SessionClaim, SessionId, SessionKeys, SessionRow, Wait};
+use palisade_client::{Answer, ReadMark, SessionClaim, SessionId, SessionKeys, SessionRow, Wait, views};
 use palisade_types::Explain;
 
-use super::reads::{Listing, ask, say_how};
+use super::each_shard;
+use super::reads::{self, Listing, say_how};
 use super::why::WaitJson;
 use crate::args::{Global, How, Paging};
 use crate::connect::{self, shards};
@@ -40,17 +41,15 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
         return session_keys(global, parse("SESSION", session)?, args.how).await;
     }
     let mut after = args.after.as_ref().map(|text| parse("--after", text)).transpose()?;
-    let client = connect::client(global)?;
+    let client = reads::client(global, args.how)?;
     let mut listing = Listing::new(global, args.paging, columns::SESSIONS);
     while let Some(rows) = listing.ask() {
-        let page = ask!(args.how, client, sessions(after, rows))?;
-        let sessions: Vec<SessionId> = page.rows.iter().map(|row| row.session).collect();
-        let names = names::of(ask!(args.how, client, session_actors(&sessions)))?;
+        let page = views::sessions(&client, after, rows).await?;
         if !listing.show(
             &page,
-            |row| merged(SessionJson::new(row), names.get(&row.session).map(ActorJson::new)),
-            |row| output::session_text(row) + &names::text(names.get(&row.session)),
-            |row| columns::session(row, &names::text(names.get(&row.session))),
+            |(row, name)| merged(SessionJson::new(row), name.as_ref().map(ActorJson::new)),
+            |(row, name)| output::session_text(row) + &names::text(name.as_ref()),
+            |(row, name)| columns::session(row, &names::text(name.as_ref())),
         )? {
             if listing.shown > 0 && !global.json && process::shows_stderr() {
                 remark(match shards::are_several(&client).await {
@@ -64,27 +63,22 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
             let why = "a session exists only while its client, such as `palisade lock`, is running";
             return listing.say_if_none(global, &client, why).await;
         }
-        after = page.rows.last().map(|row| row.session);
+        after = page.rows.last().map(|(row, _)| row.session);
     }
     listing.say_next(after.map(|session| session.to_string()))
 }
 
 /// What one session holds, awaits and has put, part after part. Ends with 1 if it has no keys because it is gone.
 async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let read = async |part| ask!(how, client, session_keys(part)).map_err(|e| connect::failure(&e));
-    let mut parts = vec![read(session).await?];
-    match ask!(how, client, session_parts(session)) {
-        Ok(ids) => {
-            for id in ids.into_iter().skip(1) {
-                parts.push(read(id).await?);
-            }
-        }
-        Err(error) => remark(connect::advice::text(&error).context(format!(
-            "showing only the session's keys in shard {}, because the other shards cannot be checked",
-            session.shard
-        ))),
+    let client = reads::client(global, how)?;
+    let named = client.session_keys(session).await?;
+    let others = views::other_parts(&client, session, global.timeout).await?;
+    for (why, of) in
+        shards::grouped(others.unknown.iter().map(|(shard, error)| (*shard, connect::advice::text(error))))
+    {
+        remark(why.context(format!("the session's keys in {} cannot be checked", each_shard::named(&of))));
     }
+    let parts: Vec<_> = [&named].into_iter().chain(&others.found).collect();
     if parts.iter().all(|part| part.value.row.is_none()) {
         let keys = &parts[0].value;
         let why = keys
@@ -93,15 +87,15 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
         return Err(Failure::new(exit::REFUSED, format!("session {session}{} {why}", of_owner(keys))));
     }
     // A shard that is down must not hide the session.
-    let waits = ask!(how, client, waits())
-        .map(|answer| answer.value)
+    let waits = views::waits_beside(&client, Some(&others))
+        .await
         .map_err(Failure::from)
         .inspect_err(|failure| {
             remark(failure.context("cannot list the waits of commands nested under this session"))
         })
         .unwrap_or_default();
     let mut out = Output::new(global.json);
-    for Answer { value: keys, read } in &parts {
+    for Answer { value: keys, read } in parts {
         match (&keys.row, keys.cause) {
             (Some(row), _) => show_part(&mut out, (keys, row), &waits.nested_waits(keys), *read)?,
             (None, Some(cause)) => {

@@ -91,7 +91,7 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     }
     if let Some(node) = &args.may_restart {
         check_cluster(global, &surveys, mixture)?;
-        return restart::answer(global, shards, &surveys, node);
+        return restart::answer(global, &problems::report(shards, &surveys), node);
     }
     if serving.len() > 1 {
         problems::compare_shards(&client, serving, &mut surveys).await?;
@@ -104,16 +104,17 @@ pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failur
     let deadlocks = why::deadlocks_in(&client, &led).await;
     deadlocks.iter().flatten().flat_map(|of_kind| why::reports(of_kind)).for_each(|text| remark(&text));
     let deadlocks = deadlocks.map(|kinds| kinds.map(|of_kind| of_kind.len()));
+    let report = problems::report(shards, &surveys);
     if global.json || !process::shows_stdout() {
         surveys.iter().try_for_each(|survey| lines::print(global, shards, survey, deadlocks))?;
         // Stdout has a line for each endpoint, and these may be few.
         told(shards, surveys.iter().filter_map(degradation)).iter().for_each(remark);
-        problems::texts(shards, &surveys).iter().for_each(remark);
+        problems::texts(&report).iter().for_each(remark);
     } else {
         table::show(shards, &surveys)?;
     }
-    if surveys.iter().flat_map(problems::of).any(|it| it.reason == Reason::Limit) {
-        usage::say_largest_users(global, &client).await;
+    if report.problems().iter().any(|(it, _)| it.reason == Reason::Limit) {
+        usage::say_largest_users(&client).await;
     }
     let warnings = surveys.iter().filter_map(|survey| Some((survey.shard, survey.beyond_repair()?)));
     told(shards, warnings).iter().for_each(remark);
@@ -253,6 +254,7 @@ fn trouble(survey: &Survey, verdict: Option<Verdict>, time: Duration) -> Option<
 
 /// The first line of a shard that has problems, unless an error will follow.
 fn degradation(survey: &Survey) -> Option<(ShardId, String)> {
-    survey.overview.as_ref().filter(|it| it.verdict() == HealthStatus::Degraded || !it.sees_cluster())?;
-    Some((survey.shard, problems::summary(survey)?))
+    let overview =
+        survey.overview.as_ref().filter(|it| it.verdict() == HealthStatus::Degraded || !it.sees_cluster())?;
+    Some((survey.shard, overview.summary()))
 }

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use palisade_client::views::KeyView;
 use palisade_client::{
     Client, Deadlock, DeadlockLink, Grant, Mode, ShardId, Standing, Wait, Why, WhyHolder, WhyStep,
 };
 use palisade_types::{Diagnostic, Explain};
 
 use super::lookalikes::Lookalikes;
-use super::reads::{ask, say_how};
-use crate::args::{DescribeArgs, Global, How};
-use crate::connect;
+use super::reads::{self, say_how};
+use crate::args::{DescribeArgs, Global};
 use crate::exit::Failure;
 use crate::output::row::rows;
-use crate::output::stored::Stored;
+use crate::output::stored::out_of_service;
 use crate::output::{Output, span, word};
 
 /// `status` shows at most this many deadlocks, and `why` looks for drains and pauses in as many keys.
@@ -25,32 +25,32 @@ const DEPTH_MAX: usize = 8;
 pub(super) const FIND_A_KEY: &str = "to find a key by part of its name, run `palisade locks --search TEXT`";
 
 pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let answer = ask!(args.how, client, why(&args.key))?;
+    let client = reads::client(global, args.how)?;
+    let answer = client.why(&args.key).await?;
     let mut notes = Vec::new();
     for step in answer.value.steps.iter().take(SHOWN_MAX).filter(|_| !global.json) {
-        notes.extend(notes_on(&client, args.how, &step.key).await.into_iter().flatten());
+        notes.extend(notes_on(&client, &step.key).await.into_iter().flatten());
     }
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
     out.line(WhyJson::new(&answer.value), || why_text(&answer.value, notes))?;
     out.flush()?;
     if answer.value.steps.iter().all(|step| step.holders.is_empty()) {
-        Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
+        Lookalikes::new(global, &client).say_if_value(&args.key).await;
     }
     Ok(0)
 }
 
 /// A line for an unknown key, for the pause of a job, and for each drained place of a pool.
-async fn notes_on(client: &Client, how: How, key: &str) -> Option<Vec<String>> {
-    let description = ask!(how, client, describe(key)).ok()?.value;
+async fn notes_on(client: &Client, key: &str) -> Option<Vec<String>> {
+    let description = client.describe(key).await.ok()?.value;
     if description.class.is_none() {
         return Some(vec![
             "".hint(format!("the cluster has no record of {}; {FIND_A_KEY}", word(key))).lines(),
         ]);
     }
-    let stored = Stored::read(client, how, &description, 1).await.ok()?;
-    Some(stored.out_of_service().map(|(what, how)| format!("{}: {what} {how}", word(key))).collect())
+    let view = KeyView::read(client, &description, 1).await.ok()?;
+    Some(out_of_service(&view).map(|(what, how)| format!("{}: {what} {how}", word(key))).collect())
 }
 
 /// The certain and the possible deadlocks in these shards. They are not known if a leader does not answer, or

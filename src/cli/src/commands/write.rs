@@ -9,7 +9,7 @@ use palisade_types::limits::CLEANUP_INCARNATION;
 
 use super::lookalikes::Lookalikes;
 use super::{check, value};
-use crate::args::{Global, How, variable};
+use crate::args::{Global, variable};
 use crate::connect::{self, advice};
 use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name_with, unless_ended};
 use crate::exec::signals::Signals;
@@ -111,7 +111,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
     };
     let prefix = if changes.iter().all(|(_, value)| value.is_none()) { CLEANUP_INCARNATION } else { "" };
     let opening = under_own_name_with(client.session().near(&changes[0].0), prefix)?;
-    let lookalikes = Lookalikes::new(global, &client, How::default());
+    let lookalikes = Lookalikes::new(global, &client);
     let deleted = changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str());
     // The reads run while the session waits for the disks.
     let (session, warnings) = tokio::join!(opening.open(), lookalikes.of_deleted(deleted));

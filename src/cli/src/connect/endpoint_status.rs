@@ -11,6 +11,7 @@ use palisade_client::{
 use palisade_os::clock;
 use palisade_types::doubt;
 use palisade_types::error_text::unavailable::{split_endpoint, split_shard};
+use palisade_types::report::Sight;
 use palisade_types::shards::{node_address, shard_address};
 use palisade_types::{CompactSort, Diagnostic, Explain};
 
@@ -47,6 +48,8 @@ pub(crate) struct Survey {
     pub(crate) cluster: Option<ClusterReport>,
     /// That of a leader, if an endpoint has one.
     pub(crate) overview: Option<Overview>,
+    /// Without an overview, as before the cluster has formed: the problems that the endpoints report.
+    pub(crate) reported: Vec<Problem>,
     /// Why this client could not use the shard, although no node reports an outage.
     pub(crate) own_failure: Option<Diagnostic>,
 }
@@ -91,7 +94,8 @@ impl Surveyor {
         let overview = best(overviews).cloned();
         let shards = heard.iter().filter_map(|it| it.shards).min();
         let seen = heard.into_iter().map(|it| it.seen).collect();
-        let mut survey = Survey { shard, shards, seen, cluster, overview, own_failure: None };
+        let mut survey =
+            Survey { shard, shards, seen, cluster, overview, reported: Vec::new(), own_failure: None };
         survey.name_nodes(|_| None);
         Ok(survey)
     }
@@ -237,6 +241,12 @@ impl Survey {
             one.node = one.answer.as_ref().map_or_else(|_| at(&one.endpoint), |status| Some(status.node));
         }
         self.seen.compact_sort_by_key(|one| (one.node.is_none(), one.node));
+    }
+
+    /// What the survey adds to the report on the cluster.
+    pub(crate) fn sight(&self) -> Sight<'_> {
+        let answering = || format!("{} of {} endpoints answer", self.answers().count(), self.seen.len());
+        self.overview.as_ref().map_or_else(|| Sight::Partial(answering(), &self.reported), Sight::Whole)
     }
 
     /// Whether a node was a member once, and has been removed.

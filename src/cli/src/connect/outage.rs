@@ -151,6 +151,7 @@ mod tests {
                 seen,
                 cluster: None,
                 overview: None,
+                reported: Vec::new(),
                 own_failure: None,
             },
         )

@@ -1,11 +1,12 @@
 //! The listings as tables, for a terminal: the headings of each, and the cells of a row.
 
+use palisade_client::views::Role;
 use palisade_client::{
     ActionRow, FoundLock, HolderInfo, LockRow, NoteRow, PoolRow, ResourceRow, SessionClaim, SessionRow,
     ShardId, Standing, ValueRow,
 };
 
-use super::stored::{Role, class_name, drained_places};
+use super::stored::{class_name, drained_places};
 use super::time::TimeOfDay;
 use super::{act_phrase, bytes_text, protectors, span};
 

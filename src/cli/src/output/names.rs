@@ -1,19 +1,10 @@
 //! How the proved names of sessions, past holders and operators are shown.
 //! Anonymous sessions add nothing.
 
-use std::collections::BTreeMap;
-
-use palisade_client::{Actor, CallError, SessionId, TakenBy, Tenure};
+use palisade_client::{Actor, TakenBy, Tenure};
 
 use super::row::rows;
-use crate::exit::Failure;
 use crate::output::word;
-
-pub(crate) type Names = BTreeMap<SessionId, Actor>;
-
-pub(crate) fn of(answer: Result<Vec<(SessionId, Actor)>, CallError>) -> Result<Names, Failure> {
-    Ok(answer?.into_iter().collect())
-}
 
 rows! {
     /// A name and its address.

@@ -1,98 +1,55 @@
 //! What a key stores beyond its holders, a note, the slots of a job, the places of a pool: how they are shown.
 
-use std::collections::BTreeMap;
+use palisade_client::views::{Job, KeyView, Role};
+use palisade_client::{Class, HolderInfo, Note, NoteRow, OutOfService, PoolRow, RunState, SlotRun};
 
-use palisade_client::{
-    Class, Epoch, HolderInfo, Note, NoteRow, OutOfService, PoolRow, RunState, SessionId, SlotRun, Tenure,
-};
-
-use crate::output::jobs::{Job, JobStateJson};
+use crate::output::jobs::{self, JobStateJson};
 use crate::output::row::rows;
 use crate::output::time::TimeOfDay;
 use crate::output::{BytesJson, bytes_text, span, word};
 
-/// What a key is beside its class, which is all that the cluster lists.
-#[derive(Clone, Copy, Default)]
-pub(crate) enum Role {
-    #[default]
-    Lock,
-    Job,
-    Pool,
+/// Which place a holder of a pool has, unless it has left since.
+pub(crate) fn place_of(view: &KeyView, holder: &HolderInfo) -> Option<u16> {
+    let is_same = |it: &HolderInfo| (it.session, it.epoch) == (holder.session, holder.epoch);
+    view.places.iter().find(|(_, row)| row.holder.as_ref().is_some_and(is_same)).map(|(place, _)| *place)
 }
 
-/// The note, the slots and the places of one key.
-#[derive(Default)]
-pub(crate) struct Stored {
-    pub(crate) note: Option<Note>,
-    /// Newest first. A job has at least one.
-    pub(crate) runs: Vec<SlotRun>,
-    pub(crate) pool: Option<PoolRow>,
-    /// The grants among its transitions. `describe` fills them in.
-    pub(crate) holders: Vec<Tenure>,
-    pub(crate) job: Option<Job>,
-    /// Of a place that is drained.
-    pub(crate) drained: Option<OutOfService>,
-    /// Of a pool: which grant holds which place.
-    pub(crate) places: BTreeMap<(SessionId, Epoch), u16>,
+/// Who drained the key, if it is a drained place.
+fn drain(view: &KeyView) -> Option<&OutOfService> {
+    let (pool, place) = view.place_of.as_ref()?;
+    pool.drained.iter().find(|(it, _)| it == place).map(|(_, out)| out)
 }
 
-impl Stored {
-    pub(crate) fn role(&self) -> Role {
-        match self.pool {
-            Some(_) => Role::Pool,
-            None if self.is_job() => Role::Job,
-            None => Role::Lock,
-        }
-    }
+/// What is drained or paused: that word, and then which place, by whom and why.
+pub(crate) fn out_of_service(view: &KeyView) -> impl Iterator<Item = (&'static str, String)> {
+    let of_pool = view.pool.iter().flat_map(|pool| &pool.drained);
+    let drained = of_pool.map(|(place, out)| format!("place {place} {}", out_text(out)));
+    let drained = drained.chain(drain(view).map(out_text)).map(|how| ("drained", how));
+    drained.chain(view.job.iter().filter_map(Job::pause).map(|out| ("paused", out_text(out))))
+}
 
-    /// Which place a holder of a pool has, unless it has left since.
-    pub(crate) fn place_of(&self, holder: &HolderInfo) -> Option<u16> {
-        self.places.get(&(holder.session, holder.epoch)).copied()
-    }
-
-    /// Whether the job is paused, or the pool has drained places.
-    pub(crate) fn is_out_of_service(&self) -> bool {
-        self.job.as_ref().is_some_and(|job| job.pause().is_some())
-            || self.pool.as_ref().is_some_and(|pool| !pool.drained.is_empty())
-    }
-
-    pub(crate) fn is_job(&self) -> bool {
-        !self.runs.is_empty()
-    }
-
-    /// What is drained or paused: that word, and then which place, by whom and why.
-    pub(crate) fn out_of_service(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let of_pool = self.pool.iter().flat_map(|pool| &pool.drained);
-        let drained = of_pool.map(|(place, out)| format!("place {place} {}", out_text(out)));
-        let drained = drained.chain(self.drained.iter().map(out_text)).map(|how| ("drained", how));
-        drained.chain(self.job.iter().filter_map(Job::pause).map(|out| ("paused", out_text(out))))
-    }
-
-    /// What there is to add to a description, for people.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
-        let note = self
-            .note
-            .iter()
-            .map(|note| format!("note      epoch {}: {}", note.epoch, bytes_text(&note.value)));
-        let heading = self.is_job().then(|| "last slots, newest first".to_owned());
-        let run = |run: &SlotRun| {
-            format!("  {} {} {}", run.slot, run_text(run), TimeOfDay::ago(run.ago_ms).local())
-        };
-        let out = self.out_of_service().map(|(what, how)| format!("{what:<9} {how}"));
-        out.chain(self.job.iter().flat_map(Job::lines))
-            .chain(note)
-            .chain(heading)
-            .chain(self.runs.iter().map(run))
-    }
+/// What there is to add to a description, for people.
+pub(crate) fn lines(view: &KeyView) -> impl Iterator<Item = String> {
+    let note =
+        view.note.iter().map(|note| format!("note      epoch {}: {}", note.epoch, bytes_text(&note.value)));
+    let heading = view.runs.first().map(|_| "last slots, newest first".to_owned());
+    let run =
+        |run: &SlotRun| format!("  {} {} {}", run.slot, run_text(run), TimeOfDay::ago(run.ago_ms).local());
+    let out = out_of_service(view).map(|(what, how)| format!("{what:<9} {how}"));
+    out.chain(view.job.iter().flat_map(jobs::lines))
+        .chain(note)
+        .chain(heading)
+        .chain(view.runs.iter().map(run))
 }
 
 rows! {
     /// What there is to add to a description.
-    pub(crate) struct StoredJson(stored: &Stored) {
+    pub(crate) struct StoredJson(stored: &KeyView) {
         #[serde(skip_serializing_if = "Vec::is_empty")]
-        drained: Vec<palisade_proxy::Drained> = stored.pool.iter().flat_map(|pool| pool_json(pool).drained).collect(),
+        drained: Vec<palisade_proxy::Drained> =
+            stored.pool.iter().flat_map(|pool| pool.drained.clone()).map(palisade_proxy::Drained::new).collect(),
         #[serde(rename = "drained", skip_serializing_if = "Option::is_none")]
-        drained_place: Option<palisade_proxy::OutOfService> = stored.drained.clone().map(Into::into),
+        drained_place: Option<palisade_proxy::OutOfService> = drain(stored).cloned().map(palisade_proxy::OutOfService::new),
         #[serde(skip_serializing_if = "Vec::is_empty")]
         slots: Vec<RunJson> = stored.runs.iter().map(RunJson::new).collect(),
         ?note: Option<NoteJson> = stored.note.is_some().then(|| NoteJson::new(stored.note.as_ref())),
@@ -170,8 +127,4 @@ pub(crate) fn pool_text(pool: &PoolRow) -> String {
         pool.waiting,
         drained_places(pool)
     )
-}
-
-pub(crate) fn pool_json(pool: &PoolRow) -> palisade_proxy::Pool {
-    pool.clone().into()
 }

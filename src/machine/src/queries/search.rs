@@ -5,11 +5,12 @@ use alloc::string::String;
 
 use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::search::{Claimant, Match, Matches, SEARCH_ROWS_MAX, Search};
-use palisade_types::{Key, Value, ValueRow};
+use palisade_types::{Class, Epoch, Key, LockRow, Value, ValueRow};
 
 use crate::machine::Machine;
 use crate::records::lookup::Found;
 use crate::records::packed::By;
+use crate::with_prefix;
 
 /// All other requests wait while a step lasts.
 pub(crate) const STEP_WORK: usize = 2_000;
@@ -23,13 +24,21 @@ struct Matcher {
     work: usize,
 }
 
+/// Each letter is lowered by itself, so that a part of a name is lowered as it is within the name.
+fn lower(name: &str, lowered: &mut String) {
+    lowered.clear();
+    if name.is_ascii() {
+        lowered.push_str(name);
+        return lowered.make_ascii_lowercase();
+    }
+    lowered.extend(name.chars().flat_map(char::to_lowercase));
+}
+
 impl Matcher {
     fn matches(&mut self, name: Option<&str>) -> bool {
         let name = name.unwrap_or_default();
         self.work += 1 + name.len() / BYTES_PER_UNIT;
-        self.lowered.clear();
-        self.lowered.push_str(name);
-        self.lowered.make_ascii_lowercase();
+        lower(name, &mut self.lowered);
         self.lowered.contains(&self.text)
     }
 }
@@ -58,9 +67,35 @@ impl Machine {
                 }))
             });
         }
-        let locks = prefixes.flat_map(|prefix| self.locks.walk(By::Key, prefix, after));
-        let locks = locks.map(|lock| (self.locks.key(lock), lock));
-        step(search, locks, |matcher, key, lock| self.examine_lock(matcher, key, lock, now))
+        // A job that is expected, but has never run, has no lock record.
+        let keys = prefixes.flat_map(|prefix| {
+            let mut locks =
+                self.locks.walk(By::Key, prefix, after).map(|it| (self.locks.key(it), Some(it))).peekable();
+            let mut jobs =
+                with_prefix(&self.expectations.by_key, prefix, after).map(|it| it.0.as_str()).peekable();
+            core::iter::from_fn(move || {
+                let next_lock = locks.peek().map(|(key, _)| *key);
+                let job = jobs.next_if(|job| next_lock.is_none_or(|lock| *job <= lock));
+                job.filter(|job| Some(*job) != next_lock).map(|job| (job, None)).or_else(|| locks.next())
+            })
+        });
+        step(search, keys, |matcher, key, lock| match lock {
+            Some(lock) => self.examine_lock(matcher, key, lock, now),
+            None if matcher.matches(Some(key))
+                && let Ok(job) = Key::new(key) =>
+            {
+                let row = LockRow {
+                    key: job,
+                    class: Class::Fenced,
+                    epoch: Epoch(0),
+                    holding: 0,
+                    holder: None,
+                    waiting: 0,
+                };
+                Examined::Found(Match::Lock(row, None))
+            }
+            None => Examined::Missed,
+        })
     }
 
     /// The holders of a pool are found at its places, which have records of their own.
@@ -93,7 +128,8 @@ fn step<'k, T>(
     mut records: impl Iterator<Item = (&'k str, T)>,
     examine: impl Fn(&mut Matcher, &str, T) -> Examined,
 ) -> Matches {
-    let text = search.text.as_deref().unwrap_or_default().to_ascii_lowercase();
+    let mut text = String::new();
+    lower(search.text.as_deref().unwrap_or_default(), &mut text);
     let (mut matcher, mut matches) = (Matcher { text, lowered: String::new(), work: 0 }, Matches::default());
     while let Some((key, record)) = records.next() {
         match examine(&mut matcher, key, record) {

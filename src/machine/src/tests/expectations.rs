@@ -6,6 +6,7 @@ use alloc::{format, vec};
 use palisade_types::access::Verb;
 use palisade_types::limits::EXPECTATION_BYTES_MAX;
 use palisade_types::schedules::{Expectation, JobChange, JobRecord, JobSchedule, JobUpdate, RemarkKind};
+use palisade_types::search::Search;
 use palisade_types::shards::{all_shards, shard_of};
 use palisade_types::{Epoch, RunState};
 
@@ -268,4 +269,28 @@ fn a_prefix_stores_no_more_schedules_of_jobs_that_never_ran_than_it_may_have_key
     assert!(!store("a/2", announce("@daily", None, true)) && !store("a/2", declare(Some("@daily"))));
     assert!(store("a/1", declare(Some("@hourly"))) && store("a/1", declare(None)));
     assert!(store("a/2", declare(Some("@daily"))));
+}
+
+#[test]
+fn a_search_finds_each_job_once_and_in_order_whether_or_not_it_has_run() {
+    let (mut w, [session]) = world();
+    for key in ["a", "c", "d", "f"] {
+        w.apply(&update(key, declare(Some("@daily"))));
+    }
+    for (ticket, key) in (1..).zip(["b", "c", "e"]) {
+        w.take(session, ticket, key);
+    }
+    for rows in [1, 2, 9] {
+        let mut search = Search { values: false, text: None, prefix: None, after: None, rows };
+        let mut keys = String::new();
+        loop {
+            let step = w.machine.search(&search, [""].into_iter(), 0);
+            keys.extend(step.rows.iter().map(|row| row.key().as_str()));
+            search.after = step.next;
+            if search.after.is_none() {
+                break;
+            }
+        }
+        assert_eq!(keys, "abcdef");
+    }
 }

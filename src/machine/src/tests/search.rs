@@ -107,3 +107,15 @@ fn a_lock_with_more_waiters_than_a_step_examines_is_named() {
     let found = step(&w, &locks("nobody", None, 9), &[""]);
     assert_eq!(found, Matches { crowded: [name("hot")].into(), ..Matches::default() });
 }
+
+#[test]
+fn case_is_ignored_in_every_alphabet() {
+    let mut w = World::new();
+    let session = open_as(&mut w, 1, "Élodie");
+    for (ticket, key) in (1..).zip(["ÜBERGABE", "Отчёт", "plain"]) {
+        w.take(session, ticket, key);
+    }
+    for (text, found) in [("übergabe", 1), ("ОТЧЁТ", 1), ("élodie", 3), ("elodie", 0)] {
+        assert_eq!(keys(&step(&w, &locks(text, None, 9), &[""])).len(), found, "{text}");
+    }
+}

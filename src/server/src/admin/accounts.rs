@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use palisade_client::upstream::read_usage;
+use palisade_client::views::{self, Counted};
 use palisade_listener::metrics::{Reading, each};
 use palisade_types::usage::{Amounts, Quota, Usage, UsageRow};
-use palisade_types::{Caller, CompactSort, ShardId};
+use palisade_types::{Caller, CompactSort};
 
-use super::{CoreView, request};
-use crate::inbox::Event;
+use super::CoreView;
+use super::reads::Local;
 
 /// So many of the largest accounts have series.
 const LARGEST: usize = 20;
@@ -24,16 +24,9 @@ pub(super) struct Accounts {
 
 impl Accounts {
     /// Each page is one short turn of a core, and the accounts are sorted on another thread.
-    pub(super) async fn gather(cores: &[&CoreView], caller: &Arc<Caller>) -> Option<Accounts> {
+    pub(super) async fn gather(cores: Vec<&CoreView>, caller: &Arc<Caller>) -> Option<Accounts> {
         cores.first()?;
-        let shards: Vec<ShardId> = cores.iter().map(|core| core.shard).collect();
-        let ask = |shard, query| async move {
-            let core = cores.iter().find(|core| core.shard == shard).ok_or(())?;
-            request(core, |reply| Event::Read(Box::new((Arc::clone(caller), query)), reply))
-                .await
-                .map_err(drop)
-        };
-        let usage = read_usage(&shards, ask, |_| ()).await.ok()?;
+        let usage = views::usage(&Local { cores, caller: Some(caller) }, Counted::AtNode).await.ok()?;
         tokio::task::spawn_blocking(move || Accounts::of(&usage)).await.ok()
     }
 

@@ -2,8 +2,8 @@
 //!
 //! The health of a node is put together in three steps:
 //!
-//! 1. `Node::host_problems` lists what only the server knows: the progress of the start, credentials, connections and
-//!    settings.
+//! 1. `Node::host_problems` lists what only the server knows: the progress of the start, credentials, connections,
+//!    settings, and the problems of the workload.
 //! 2. `src/shard/src/health.rs` adds the problems of the shard and its cluster, and summarizes the list.
 //! 3. This module asks all shards concurrently, and reports the least healthy one.
 
@@ -12,6 +12,7 @@ use palisade_types::ShardId;
 use palisade_types::health::{Health, Reason, Trouble};
 use palisade_types::overview::Overview;
 use palisade_types::problem::{Problem, Severity};
+use palisade_types::report::{self, Sight};
 
 use super::evictions::blocks_evictions;
 use super::request;
@@ -35,9 +36,9 @@ impl ShardHealth {
         self.report.as_ref()?.overview.as_ref().filter(|it| it.is_from_leader())
     }
 
-    /// The problems of the whole cluster, or only those that this node sees if it may be cut off.
-    pub(super) fn known_problems(&self) -> &[Problem] {
-        self.overview().map_or(&self.health.problems, |it| &it.problems)
+    /// The whole cluster, or only the problems that this node sees if it may be cut off.
+    fn sight(&self) -> Sight<'_> {
+        self.overview().map_or(Sight::Partial(String::new(), &self.health.problems), Sight::Whole)
     }
 
     async fn of(core: CoreView) -> ShardHealth {
@@ -104,12 +105,27 @@ impl NodeHealth {
 
     /// The problems that `/readyz` mentions although the node is ready. Every rolling change of a setting passes through a
     /// difference, and holders need their nodes while new clients are refused.
-    pub(super) fn notices(&self) -> impl Iterator<Item = &Problem> {
-        let mut seen = std::collections::BTreeSet::new();
-        let all = self.each.iter().flat_map(ShardHealth::known_problems);
-        all.filter(move |it| {
-            (it.reason == Reason::Settings || it.severity == Severity::Refusing) && seen.insert(it.key())
-        })
+    pub(super) fn notices(&self) -> Vec<&Problem> {
+        let all = self.report().problems().into_iter().map(|(problem, _)| problem);
+        all.filter(|it| it.reason == Reason::Settings || it.severity == Severity::Refusing).collect()
+    }
+
+    pub(super) fn report(&self) -> report::Report<'_> {
+        let (shards, host) = self.each.first().map_or((1, None), |it| (it.core.shards, it.core.node));
+        report::Report {
+            shards,
+            sights: self.each.iter().map(|it| (it.core.shard, it.sight())).collect(),
+            host,
+        }
+    }
+
+    /// The shards whose state is current. An old state could show a deadlock or a missed run that never was.
+    pub(super) fn current(&self) -> Vec<&CoreView> {
+        self.each
+            .iter()
+            .filter(|it| it.report.is_some() && it.health.node.is_none())
+            .map(|it| &it.core)
+            .collect()
     }
 
     /// The node is as well as the worst of its shards.

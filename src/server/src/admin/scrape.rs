@@ -11,7 +11,7 @@ use palisade_listener::metrics::{Family, Reading, each, each_if_any, one, render
 use palisade_os::{build, clock, stdio};
 use palisade_types::findings::JobResult;
 use palisade_types::health::{Health, Reason};
-use palisade_types::{Caller, NodeId};
+use palisade_types::{Caller, Key, NodeId};
 use palisade_wire::VERSION_MAX;
 
 use super::accounts::Accounts;
@@ -20,7 +20,7 @@ use super::reads;
 use crate::heartbeat::Heartbeat;
 use crate::metrics::{DERIVED, STORED};
 use crate::tls::Guard;
-use crate::views::Cores;
+use crate::views::{Cores, Findings};
 
 /// When this process began to answer, in milliseconds since 1970.
 pub(super) static STARTED_MS: LazyLock<u64> = LazyLock::new(clock::wall_ms);
@@ -29,13 +29,13 @@ pub(super) static STARTED_MS: LazyLock<u64> = LazyLock::new(clock::wall_ms);
 pub(super) struct Scrape {
     node: NodeHealth,
     health: Health,
-    /// Absent if no shard could tell.
-    deadlocks: Option<reads::DeadlockCounts>,
+    /// Of each shard whose state is current.
+    findings: Vec<Findings>,
     /// The jobs that the scraper may read, and that have series.
     jobs: Vec<JobResult>,
     jobs_without_series: usize,
-    /// Absent if no shard could tell.
-    misses: Option<reads::Misses>,
+    /// The jobs with a missed run that the scraper may read.
+    missed: Vec<Key>,
     /// Absent if a shard did not answer.
     accounts: Option<Accounts>,
     now_ms: u64,
@@ -45,14 +45,13 @@ pub(super) struct Scrape {
 impl Scrape {
     pub(super) async fn gather(cores: &Cores, caller: &Arc<Caller>) -> Scrape {
         let node = NodeHealth::gather(cores).await;
-        let answering: Vec<_> = node.each.iter().filter(|shard| shard.report.is_some()).collect();
-        // The old state of a shard that is behind could show a deadlock or a missed run that never was.
-        let current = answering.iter().filter(|shard| shard.health.node.is_none());
-        let current: Vec<_> = current.map(|shard| &shard.core).collect();
-        let (deadlocks, misses) = (reads::deadlocks(&current).await, reads::misses(&current, caller).await);
-        let accounts = Accounts::gather(&current, caller).await;
-        let (mut jobs, mut jobs_without_series) = (Vec::new(), 0);
-        for shard in answering {
+        let findings = node.current().iter().map(|core| core.findings().clone()).collect();
+        let accounts = Accounts::gather(node.current(), caller).await;
+        let (mut jobs, mut jobs_without_series, mut missed) = (Vec::new(), 0, Vec::new());
+        for core in node.current() {
+            missed.extend(reads::missed_in(core, caller).await);
+        }
+        for shard in node.each.iter().filter(|shard| shard.report.is_some()) {
             let share = reads::jobs_of(&shard.core, caller).await;
             jobs.extend(share.items);
             jobs_without_series += share.left_out;
@@ -61,10 +60,10 @@ impl Scrape {
         Scrape {
             health: node.whole(),
             node,
-            deadlocks,
+            findings,
             jobs,
             jobs_without_series,
-            misses,
+            missed,
             accounts,
             now_ms: agreed_ms.unwrap_or_else(clock::wall_ms),
             guard: cores[0].guard(),
@@ -90,19 +89,25 @@ impl Scrape {
         let scopes = [("node", node), ("cluster", cluster), ("warning", warning)];
         each(scopes.into_iter().flat_map(|(scope, trouble)| {
             let current = trouble.as_ref().map(|it| it.reason);
-            Reason::ALL.iter().map(move |&reason| ([scope, reason.word()], u8::from(current == Some(reason))))
+            let reasons = Reason::ALL.iter().filter(|reason| !reason.is_of_workload());
+            reasons.map(move |&reason| ([scope, reason.word()], u8::from(current == Some(reason))))
         }))
     }
 
     fn problems(&self) -> Reading {
         let id = |node: Option<NodeId>| node.map_or(String::new(), |node| node.to_string());
-        let labels = self.node.each.iter().flat_map(|shard| {
-            shard.known_problems().iter().map(|it| {
+        let labels = self.node.report().problems().into_iter().flat_map(|(it, shards)| {
+            shards.into_iter().map(move |shard| {
                 let (node, peer) = (id(it.subject.node()), id(it.subject.peer()));
-                [shard.core.shard.to_string(), it.severity.word().into(), it.reason.word().into(), node, peer]
+                [shard.to_string(), it.severity.word().into(), it.reason.word().into(), node, peer]
             })
         });
         each(labels.collect::<BTreeSet<_>>().into_iter().map(|labels| (labels, 1)))
+    }
+
+    /// The sum over the shards, unless no shard could tell.
+    fn found(&self, count: fn(&Findings) -> u64) -> Reading {
+        one(self.findings.iter().map(count).reduce(|sum, next| sum + next)?)
     }
 
     fn per_job(&self, value: impl Fn(&JobResult) -> Option<u64>) -> Reading {
@@ -146,26 +151,26 @@ const ACTIVITY: &[Family<Scrape>] = families! {
     ///
     /// All keys in this node's shards count, even those that the scraper may not `read`. See
     /// [what to do](../on-call.md#holders-wait-for-each-other).
-    gauge "palisade_deadlocks" in state = |it| one(it.deadlocks?.certain);
+    gauge "palisade_deadlocks" in state = |it| it.found(|it| it.deadlocks.certain);
     /// Stalled cycles of waits whose holders may just be slow.
     ///
     /// The same keys count as for certain deadlocks. See [what to do](../on-call.md#possible-deadlocks).
-    gauge "palisade_possible_deadlocks" in state = |it| one(it.deadlocks?.possible);
+    gauge "palisade_possible_deadlocks" in state = |it| it.found(|it| it.deadlocks.possible);
     /// Possible deadlocks, except where the callers of one client seem to take turns at one key.
-    gauge "palisade_suspected_deadlocks" in state = |it| one(it.deadlocks?.suspected);
+    gauge "palisade_suspected_deadlocks" in state = |it| it.found(|it| it.deadlocks.suspected);
     /// 1 if the job counts as failed. A paused job never counts as failed.
     gauge "palisade_job_failed" {key} in jobs = |it| it.per_job(|job| Some(job.has_failed().into()));
     /// 1 for each job whose latest due slot was not started.
     ///
     /// The series exists only during the miss, for at most 500 such jobs of each shard.
     gauge "palisade_job_missed" {key} in jobs =
-        |it| each(it.misses.iter().flat_map(|misses| &misses.keys).map(|key| ([key.as_str()], 1)));
+        |it| each(it.missed.iter().map(|key| ([key.as_str()], 1)));
     /// Jobs whose latest due slot was not started.
     ///
     /// All jobs in this node's shards count, even those that the scraper may not `read`.
-    gauge "palisade_jobs_missed" in jobs = |it| one(it.misses.as_ref()?.missed);
+    gauge "palisade_jobs_missed" in jobs = |it| it.found(|it| it.misses.missed);
     /// Jobs whose schedule this node cannot check, for example because it lacks their time zone.
-    gauge "palisade_jobs_not_monitored" in jobs = |it| one(it.misses.as_ref()?.not_monitored);
+    gauge "palisade_jobs_not_monitored" in jobs = |it| it.found(|it| it.misses.not_monitored);
     /// Jobs that the scraper may `read`, but that have no series because their shard has more than 500 jobs.
     gauge "palisade_jobs_without_series" in jobs = |it| one(it.jobs_without_series);
     /// 1 if the job is paused.

@@ -1,7 +1,7 @@
 //! The messages of Raft, between the links and the group.
 
 use bytes::Bytes;
-use palisade_shard::{Actions, HealthReport, Profile, RejoinTokens, history, peer_codec};
+use palisade_shard::{Actions, HealthReport, MeterPage, Profile, RejoinTokens, history, peer_codec};
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
 use palisade_wire::Frame;
@@ -78,6 +78,15 @@ impl Cluster {
     /// The same for this node's settings.
     pub(crate) fn tell_settings(&mut self, shard: ShardId, profile: &Profile, sockets: &mut Sockets) {
         self.tell_all(sockets, |out| peer_codec::encode_settings(shard, profile, out));
+    }
+
+    /// The same for a page of this node's meters. A peer of protocol version 12 would close the link.
+    pub(crate) fn tell_meters(&mut self, shard: ShardId, page: &MeterPage, sockets: &mut Sockets) {
+        for (node, conn) in self.peers.admitted() {
+            if sockets.get(conn).is_some_and(|conn| conn.version >= 13) {
+                self.send(node, sockets, |out| peer_codec::encode_meters(shard, page, out));
+            }
+        }
     }
 
     /// Sends this node's report on its health to the peers.

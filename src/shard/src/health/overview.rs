@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use palisade_types::health::Health;
 use palisade_types::overview::{Load, MemberState, Overview};
 use palisade_types::problem::{Problem, Severity};
+use palisade_types::workload::Workload;
 use palisade_types::{MemberRecord, Suffrage, Time};
 
 use super::cluster::unreachable;
@@ -110,6 +111,14 @@ impl Shard {
         let mut load = machine.load(machine.stamp(clock_ms));
         load.clock_ms = clock_ms;
         load
+    }
+
+    /// What needs attention in this node's state, except what only a search can find. `None` if the state may be old.
+    pub fn workload(&self, now: Time) -> Option<Workload> {
+        let Load { quarantined, failed_jobs, .. } = self.load(now);
+        let conflicts = self.replica.machine.counts().resource_conflicts;
+        (self.replica.has_caught_up() && !self.replica.is_left_behind() && !self.replica.misses_leader())
+            .then_some(Workload { quarantined, conflicts, failed_jobs, ..Workload::default() })
     }
 
     /// How much is out of service in this node's state.

@@ -99,10 +99,10 @@ impl Shard {
         };
         let reply = match (allowed, &read.query) {
             (Err(refusal), _) => return self.replica.refuse(read.conn, read.id, refusal, out),
-            (_, Query::Usage { own, after, rows }) => Reply::Usage {
-                read: mark,
-                page: self.usage_page(now, read.conn, (*own, after.as_ref(), *rows)),
-            },
+            (_, Query::Usage { own, after, rows }) => {
+                let (page, peers) = self.usage_page(now, read.conn, (*own, after.as_ref(), *rows));
+                Reply::Usage { read: mark, page, peers: (!own).then_some(peers) }
+            }
             (_, &Query::Audit { after, skip, rows }) => {
                 self.watches.audit(&self.replica.machine, mark, after, skip, rows)
             }

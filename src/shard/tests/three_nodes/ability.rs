@@ -1,5 +1,6 @@
 //! Changes of members, transfers and the advice on restarts agree on which voters are able.
 
+use palisade_types::restart::RestartAdvice;
 use palisade_types::{MembersError, Mutant, Mutants};
 
 use super::members::{add, change, founded, operate};
@@ -112,7 +113,7 @@ fn neither_a_restart_nor_a_transfer_counts_on_a_voter_that_cannot_write() {
         c.exchange_health();
         let overview = c.nodes[leader].shard.overview().expect("members");
         assert_eq!(
-            [well, hurt].map(|at| overview.can_spare(&overview.members[at])),
+            [well, hurt].map(|at| overview.restart_advice(overview.members[at].node) == RestartAdvice::Safe),
             [false, fault != Fault::FullDisk]
         );
         let answer = c.ask(leader, transfer(term(&c, leader), Some(id(hurt))));

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use palisade_types::{AuditRow, ClusterIdentity, Revision, SHARDS_MAX, explain};
 
-use crate::queries::reads::Page;
+use crate::views::Page;
 
 /// A place in the audit of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

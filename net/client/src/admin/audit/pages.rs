@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use super::cursor::Mark;
 use crate::cluster::client::{Client, unexpected};
 use crate::errors::error::CallError;
-use crate::queries::reads::Page;
+use crate::views::Page;
 
 pub(super) struct Fetched {
     pub(super) cluster: ClusterIdentity,

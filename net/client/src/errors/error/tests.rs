@@ -117,6 +117,7 @@ fn calls() -> Vec<CallError> {
         CallError::Unavailable { waited: Duration::from_secs(1), last: "refused".into() },
         CallError::Name { what: "key", error: NameError::Empty },
         CallError::Beyond { asked: Revision(2), end: Revision(1) },
+        CallError::Namesakes { owner: "web".into(), sessions: Vec::new() },
         CallError::Stopped,
         CallError::StillRunning { keys: vec!["k".to_owned()] },
         CallError::Authentication(rejected()),
@@ -140,6 +141,7 @@ fn side_of_call(error: &CallError) -> bool {
         },
         CallError::Name { .. }
         | CallError::Beyond { .. }
+        | CallError::Namesakes { .. }
         | CallError::Authentication(_)
         | CallError::Config(_)
         | CallError::Stopped => FINAL,

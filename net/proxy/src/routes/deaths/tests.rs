@@ -1,10 +1,13 @@
 //! Which sessions a report ends, in a model of a cluster. `tests/process/proxy/deaths.rs` uses real nodes.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 
 use futures_util::FutureExt;
-use palisade_types::reply::ReadMark;
+use palisade_types::findings::SessionPart;
+use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::{Cause, Cursor, Refusal, SessionRow, SessionToken, ShardId};
+use palisade_wire::Query;
 use serde_json::{Value, json};
 
 use super::*;
@@ -36,47 +39,58 @@ struct Model {
     page_rows: usize,
     parts: BTreeMap<SessionId, Part>,
     refuses_lookups: bool,
-    reported: RefCell<BTreeSet<SessionId>>,
-    looked_up: RefCell<BTreeSet<ShardId>>,
+    reported: Mutex<BTreeSet<SessionId>>,
+    looked_up: Mutex<BTreeSet<ShardId>>,
     /// A shard that fails after so many more requests.
-    failing: Cell<Option<(ShardId, u32)>>,
+    failing: Mutex<Option<(ShardId, u32)>>,
 }
 
 fn id(shard: u32, opened: u64) -> SessionId {
     format!("{shard}-{opened}").parse().unwrap()
 }
 
-impl Cluster for &Model {
-    async fn shards(&self) -> Result<Vec<ShardId>, Problem> {
-        Ok((0..self.shards).map(|shard| id(shard, 1).shard).collect())
+impl Source for Model {
+    type Error = Problem;
+
+    async fn shards(&self) -> Result<u32, Problem> {
+        Ok(self.shards)
     }
 
-    async fn identity(&self) -> Result<ClusterIdentity, Problem> {
-        Ok(CLUSTER)
+    async fn reach(&self) -> Result<Vec<ShardId>, Problem> {
+        Ok((0..self.shards).map(ShardId).collect())
     }
 
-    async fn ask(&self, shard: ShardId, request: Request) -> Result<Reply, Problem> {
-        if let Some((_, left)) = self.failing.get().filter(|(failing, _)| *failing == shard) {
-            let left = left.checked_sub(1).ok_or_else(|| Problem::new(Code::Unavailable, "no leader"))?;
-            self.failing.set(Some((shard, left)));
-        }
-        match request {
-            Request::Read { consistency: Consistency::Linearizable, query } => self.answer(shard, query),
-            Request::Operate { act: OperatorAct::ReportDead { session }, .. } if session.shard == shard => {
-                if self.parts.get(&session).is_none_or(|part| part.state == State::Expired) {
-                    return Err(Refusal::SessionEnded { session, cause: Cause::Forgotten }.into());
-                }
-                self.reported.borrow_mut().insert(session);
-                Ok(Reply::OperatorDone { action: Default::default() })
-            }
-            other => panic!("{other:?}"),
-        }
+    async fn ask(&self, shard: Option<ShardId>, query: Query) -> Result<Reply, Problem> {
+        let shard = shard.expect("a report names each shard");
+        self.pass(shard).and_then(|()| self.answer(shard, query))
     }
 }
 
 impl Model {
     fn new(shards: u32) -> Model {
         Model { shards, page_rows: 2, ..Model::default() }
+    }
+
+    fn fail(&self, failing: Option<(ShardId, u32)>) {
+        *self.failing.lock().unwrap() = failing;
+    }
+
+    fn pass(&self, shard: ShardId) -> Result<(), Problem> {
+        if let Some((_, left)) =
+            self.failing.lock().unwrap().as_mut().filter(|(failing, _)| *failing == shard)
+        {
+            *left = left.checked_sub(1).ok_or_else(|| Problem::new(Code::Unavailable, "no leader"))?;
+        }
+        Ok(())
+    }
+
+    async fn end(&self, session: SessionId) -> Result<Revision, Problem> {
+        self.pass(session.shard)?;
+        if self.parts.get(&session).is_none_or(|part| part.state == State::Expired) {
+            return Err(Refusal::SessionEnded { session, cause: Cause::Forgotten }.into());
+        }
+        self.reported.lock().unwrap().insert(session);
+        Ok(Revision(0))
     }
 
     /// Parts that are opened at the same revision belong to one session.
@@ -86,8 +100,8 @@ impl Model {
 
     fn answer(&self, shard: ShardId, query: Query) -> Result<Reply, Problem> {
         let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(REVISION) };
-        let is_first = self.looked_up.borrow_mut().insert(shard);
-        let is_reported = |id| self.reported.borrow().contains(id);
+        let is_first = self.looked_up.lock().unwrap().insert(shard);
+        let is_reported = |id| self.reported.lock().unwrap().contains(id);
         let mut known = self.parts.iter().filter(|(id, part)| match part.state {
             _ if id.shard != shard => false,
             State::LastTrace => !is_reported(*id),
@@ -114,12 +128,14 @@ impl Model {
     fn report(&self, mut body: Value) -> Result<Vec<SessionId>, Code> {
         body["evidence"] = "test".into();
         let request = serde_json::from_str(&body.to_string()).unwrap();
-        let answer = report_dead(self, request).now_or_never().expect("the model never waits");
+        let answer = report((self, CLUSTER), |session| self.end(session), request)
+            .now_or_never()
+            .expect("the model never waits");
         answer.map(|Json(it)| it.ended.iter().map(|name| name.0).collect()).map_err(|problem| problem.code)
     }
 
     fn reported(&self) -> Vec<SessionId> {
-        self.reported.borrow().iter().copied().collect()
+        self.reported.lock().unwrap().iter().copied().collect()
     }
 
     /// The answer is as expected, and names exactly the sessions that have ended.
@@ -235,13 +251,13 @@ fn whenever_a_shard_fails_the_report_says_so_and_a_retry_ends_the_rest() {
         for state in [State::Live, State::LastTrace] {
             for failing in parts.iter().flat_map(|part| [(part.shard, 0), (part.shard, 1)]) {
                 let model = with_parts(&[state; 3]);
-                model.failing.set(Some(failing));
+                model.fail(Some(failing));
                 assert_eq!(
                     model.report(body.clone()),
                     Err(Code::Unavailable),
                     "{body} {state:?} {failing:?}"
                 );
-                model.failing.set(None);
+                model.fail(None);
                 assert!(model.report(body.clone()).is_ok(), "{body} {state:?} {failing:?}");
                 assert_eq!(model.reported(), parts, "{body} {state:?} {failing:?}");
             }
@@ -252,7 +268,7 @@ fn whenever_a_shard_fails_the_report_says_so_and_a_retry_ends_the_rest() {
 #[test]
 fn a_shard_that_is_down_does_not_keep_the_other_parts_alive() {
     let model = with_parts(&[State::Live; 3]);
-    model.failing.set(Some((ShardId(1), 0)));
+    model.fail(Some((ShardId(1), 0)));
     assert_eq!(model.report(json!({"session_id": "0-2"})), Err(Code::Unavailable));
     assert_eq!(model.reported(), [id(0, 2), id(2, 2)]);
 }

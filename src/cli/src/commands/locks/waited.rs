@@ -2,27 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use palisade_client::{Client, FoundLock, LockRow, Page};
+use palisade_client::views::{self, Role};
+use palisade_client::{Client, FoundLock, Key, LockRow, Page};
 use palisade_types::Explain;
 use palisade_types::limits::PAGE_ROWS_MAX;
 
 use super::LocksArgs;
 use crate::args::Global;
-use crate::commands::reads::{Listing, ask};
-use crate::commands::stored::roles_among;
+use crate::commands::reads::Listing;
 use crate::exit::Failure;
 use crate::output::row::{Brief, merged};
-use crate::output::stored::Role;
 use crate::output::{self, columns, remark, span};
 
 /// The keys with the longest waits, longest first.
 pub(super) async fn longest(global: &Global, client: &Client, args: &LocksArgs) -> Result<u8, Failure> {
     let mut listing = Listing::new(global, args.paging, columns::AWAITED_LOCKS);
     let rows = args.paging.limit.unwrap_or(u64::MAX).min(PAGE_ROWS_MAX.into()) as u32;
-    let page = ask!(args.how, client, longest_waits(&args.prefix, rows))?;
-    let mut by_key: Vec<LockRow> = page.rows.iter().map(|row| row.lock.clone()).collect();
-    by_key.sort_by(|a, b| a.key.cmp(&b.key));
-    show(&mut listing, &page, &roles_among(client, args.how, None, &by_key).await?)?;
+    let page = client.longest_waits(&args.prefix, rows).await?;
+    let locks: Vec<LockRow> = page.rows.iter().map(|row| row.lock.clone()).collect();
+    show(&mut listing, &page, &views::roles(client, None, &locks).await?)?;
     if page.more {
         remark("more keys may have waiters".hint("to list them all, use --waiting without --longest"));
         return Ok(0);
@@ -38,7 +36,7 @@ pub(super) async fn add(
 ) -> Result<Vec<FoundLock>, Failure> {
     let mut known = BTreeMap::new();
     if rows.len() > 1 {
-        let page = ask!(args.how, client, longest_waits(&args.prefix, PAGE_ROWS_MAX))?;
+        let page = client.longest_waits(&args.prefix, PAGE_ROWS_MAX).await?;
         known.extend(page.rows.into_iter().map(|row| (row.lock.key, row.waited_ms)));
     }
     let mut found = Vec::new();
@@ -46,7 +44,7 @@ pub(super) async fn add(
         let waited_ms = match known.get(&lock.key) {
             Some(waited_ms) => *waited_ms,
             None => {
-                let answer = ask!(args.how, client, describe(&lock.key))?;
+                let answer = client.describe(&lock.key).await?;
                 answer.value.waiters.first().map(|waiter| waiter.waited_ms)
             }
         };
@@ -58,7 +56,7 @@ pub(super) async fn add(
 pub(super) fn show(
     listing: &mut Listing,
     page: &Page<FoundLock>,
-    roles: &BTreeMap<String, Role>,
+    roles: &BTreeMap<Key, Role>,
 ) -> Result<bool, Failure> {
     let role = |row: &FoundLock| roles.get(row.lock.key.as_str()).copied().unwrap_or_default();
     let json = |row: &FoundLock| {

@@ -1,6 +1,6 @@
 //! `palisade status` for scripts: a line for each shard and endpoint.
 
-use palisade_client::{HostStatus, NodeStatus, TlsStatus};
+use palisade_client::{HostStatus, NodeStatus, Overview, TlsStatus};
 use palisade_server::status;
 use palisade_tls::expiry;
 use serde_json::{Map, Value};
@@ -93,8 +93,8 @@ rows! {
         deadlocks: Option<usize> = deadlocks.map(|[certain, _]| certain),
         possible_deadlocks: Option<usize> = deadlocks.map(|[_, possible]| possible),
         access_revision: Option<u64> = seen.access.map(|revision| revision.0),
-        summary: Option<String> = super::problems::summary(survey),
-        cluster_problems: Value = status::problems(&super::problems::of(survey)),
+        summary: Option<String> = survey.overview.as_ref().map(Overview::summary),
+        cluster_problems: Value = status::problems(survey.overview.as_ref().map_or(&survey.reported, |it| &it.problems)),
         ..host: Option<Map<String, Value>> = seen.host.as_ref().map(status::host_fields),
         ..health: Option<Map<String, Value>> = seen.health.as_ref().map(status::health_fields),
     }

@@ -1,19 +1,21 @@
 //! The list of problems that `palisade status` shows. The command is one more observer: it knows whom it cannot reach, and
 //! it carries the reports of nodes that cannot send them to the leader.
 
-use palisade_client::{Client, HealthStatus, Problem, Reason, Severity, ShardId, Subject};
-use palisade_types::problem::across_shards;
+use palisade_client::{Client, Problem, Reason, Severity, ShardId, Subject};
+use palisade_types::report::Report;
 use palisade_types::time::Span;
 use palisade_types::{Diagnostic, Explain};
 
 use crate::commands::each_shard::named;
-use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
+use crate::connect::endpoint_status::{self, Survey};
 use crate::connect::shards::{self, Access};
 use crate::exit::Failure;
 
 /// Adds what this command has seen to the overview. `outage` says why no lock can be taken, if the nodes confirm that.
 pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&Diagnostic>) {
-    let Some(overview) = &mut survey.overview else { return };
+    let Some(overview) = &mut survey.overview else {
+        return survey.reported = survey.seen.iter().flat_map(|seen| seen.problems()).collect();
+    };
     for (seen, node) in survey.seen.iter().filter_map(|seen| Some((seen, seen.node?))) {
         if let Some(links) = seen.host.as_ref().and_then(|host| host.links.as_ref()) {
             // A node's own answer is newer than the report that another node has from it.
@@ -58,27 +60,6 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&Diagnostic>) {
     overview.sort_problems();
 }
 
-/// The state of a shard in one line. What only this command has failed to do is not told as the cluster's state.
-pub(super) fn summary(survey: &Survey) -> Option<String> {
-    let overview = survey.overview.as_ref()?;
-    if survey.own_failure.is_some() && overview.sees_cluster() {
-        return Some(
-            "unknown: this client cannot take a lock, but no node has reported an outage".to_owned(),
-        );
-    }
-    let (up, all) = overview.voters();
-    let is_own = |it: &Problem| it.reason == Reason::Unreachable && it.seen_by.is_none();
-    let mut serious = overview.problems.iter().filter(|it| it.severity > Severity::Warning);
-    Some(match overview.verdict() {
-        HealthStatus::Degraded if up == all && overview.sees_cluster() && serious.all(is_own) => {
-            format!(
-                "degraded: {up} of {all} voters are up, but this client cannot reach all of them (unreachable)"
-            )
-        }
-        _ => overview.summary(),
-    })
-}
-
 /// Adds the differences between the serving shards. A node compares only the shards that it hosts.
 pub(super) async fn compare_shards(
     client: &Client,
@@ -107,19 +88,20 @@ pub(super) async fn compare_shards(
     Ok(())
 }
 
-/// The problems of a shard. A cluster that has not formed has no overview.
-pub(super) fn of(survey: &Survey) -> Vec<Problem> {
-    match &survey.overview {
-        Some(overview) => overview.problems.clone(),
-        None => survey.seen.iter().flat_map(EndpointStatus::problems).collect(),
+/// The report on these surveys, of some or all of so many shards.
+pub(super) fn report(shards: u32, surveys: &[Survey]) -> Report<'_> {
+    Report {
+        shards,
+        sights: surveys.iter().map(|survey| (survey.shard, survey.sight())).collect(),
+        host: None,
     }
 }
 
 /// A text for each problem of these shards, the worst first.
-pub(super) fn texts(shards: u32, surveys: &[Survey]) -> Vec<Diagnostic> {
-    let lists: Vec<_> = surveys.iter().map(|survey| (survey.shard, of(survey))).collect();
+pub(super) fn texts(report: &Report<'_>) -> Vec<Diagnostic> {
     let text = |(it, of): (&Problem, Vec<ShardId>)| {
-        let place = if of.len() == shards as usize { String::new() } else { format!("{}: ", named(&of)) };
+        let place =
+            if of.len() == report.shards as usize { String::new() } else { format!("{}: ", named(&of)) };
         let by = it.seen_by.filter(|_| !it.is_own()).map(|node| format!("seen by node {node}"));
         let time = (it.for_ms >= 1_000).then(|| format!("for {}", Span(it.for_ms)));
         let facts: Vec<String> = [it.reason.word().to_owned()].into_iter().chain(by).chain(time).collect();
@@ -128,5 +110,5 @@ pub(super) fn texts(shards: u32, surveys: &[Survey]) -> Vec<Diagnostic> {
         format!("{place}{}: {} [{}]", it.severity.word().replace('_', " "), it.cause(), facts.join(", "))
             .with_hints(hints)
     };
-    across_shards(lists.iter().map(|(shard, list)| (*shard, &list[..]))).into_iter().map(text).collect()
+    report.problems().into_iter().map(text).collect()
 }

@@ -5,23 +5,12 @@ use std::net::IpAddr;
 
 use palisade_client::{NodeId, RestartAdvice};
 use palisade_types::Explain;
+use palisade_types::report::Report;
 use palisade_types::shards::node_address;
 
 use crate::args::Global;
-use crate::connect::endpoint_status::Survey;
 use crate::exit::{self, Failure};
 use crate::output::{self, row::rows};
-
-pub(super) fn advice(shards: u32, surveys: &[Survey], node: NodeId) -> RestartAdvice {
-    let advice =
-        RestartAdvice::for_process(node, (0..shards as usize).map(|at| surveys.get(at)?.overview.as_ref()));
-    match surveys.iter().find_map(|survey| survey.own_failure.as_ref()) {
-        Some(why) if advice == RestartAdvice::Safe => {
-            RestartAdvice::Unknown(format!("this client cannot take a lock: {why}"))
-        }
-        _ => advice,
-    }
-}
 
 fn no_overview() -> RestartAdvice {
     RestartAdvice::Unknown("the endpoints have not given an overview of the whole cluster".into())
@@ -44,18 +33,17 @@ fn is_named(address: &str, name: &str) -> bool {
 }
 
 /// Answers `--may-restart`.
-pub(super) fn answer(global: &Global, shards: u32, surveys: &[Survey], name: &str) -> Result<u8, Failure> {
+pub(super) fn answer(global: &Global, report: &Report<'_>, name: &str) -> Result<u8, Failure> {
     let (name, mut nodes) = (name.trim(), BTreeSet::new());
-    for survey in surveys {
-        let members = survey.overview.iter().flat_map(|it| &it.members);
-        nodes.extend(members.filter_map(|it| {
+    for (shard, overview) in report.overviews() {
+        nodes.extend(overview.members.iter().filter_map(|it| {
             let is_meant =
-                name.parse() == Ok(it.node.0) || is_named(&node_address(&it.address, survey.shard)?, name);
+                name.parse() == Ok(it.node.0) || is_named(&node_address(&it.address, shard)?, name);
             is_meant.then_some(it.node)
         }));
     }
-    let knows_all = surveys.iter().flat_map(|it| &it.overview).filter(|it| it.is_from_leader()).count()
-        == shards as usize;
+    let knows_all =
+        report.overviews().filter(|(_, it)| it.is_from_leader()).count() == report.shards as usize;
     if nodes.len() > 1 || (nodes.is_empty() && knows_all) {
         let which = if nodes.is_empty() { "no member" } else { "several members" };
         return Err(Failure::usage(
@@ -64,7 +52,7 @@ pub(super) fn answer(global: &Global, shards: u32, surveys: &[Survey], name: &st
         ));
     }
     let node = nodes.first().copied();
-    let advice = node.map_or_else(no_overview, |node| advice(shards, surveys, node));
+    let advice = node.map_or_else(no_overview, |node| report.restart_advice(node));
     let named = format!("node {}", node.map_or(name.to_owned(), |node| node.to_string()));
     output::print(global, RestartJson::new(node, &advice), text(&named, &advice))?;
     Ok(match advice {

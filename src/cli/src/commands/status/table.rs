@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_client::{
-    ClusterReport, HealthStatus, MemberState, NodeId, NodeStatus, Overview, RestartAdvice, ShardId,
-};
+use palisade_client::{ClusterReport, MemberState, NodeId, NodeStatus, Overview, RestartAdvice, ShardId};
+use palisade_types::report::Report;
 use palisade_types::{CompactSort, Diagnostic, Explain};
 
 use super::lines::{host_texts, plain_links, recovery};
@@ -12,7 +11,7 @@ use super::{problems, restart};
 use crate::commands::access;
 use crate::commands::each_shard::named;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
-use crate::connect::shards::{grouped, told};
+use crate::connect::shards::told;
 use crate::exit::Failure;
 use crate::output::Output;
 use crate::output::table::{Table, WIDTH, wrap};
@@ -26,13 +25,15 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
         );
         all.into_iter().map(|text| text.to_string())
     };
-    let above = verdicts(shards, surveys)
+    let report = &problems::report(shards, surveys);
+    let above = report
+        .summary()
         .into_iter()
-        .chain(problems::texts(shards, surveys).into_iter().map(|text| format!("- {text}")));
+        .chain(problems::texts(report).into_iter().map(|text| format!("- {text}")));
     let skipped = usize::from(shards == 1);
     let rows = surveys.iter().flat_map(|survey| {
         rows_of(survey).into_iter().map(move |(node, cells)| {
-            let may = match node.map(|node| restart::advice(shards, surveys, node)) {
+            let may = match node.map(|node| report.restart_advice(node)) {
                 Some(RestartAdvice::Safe) => "yes",
                 Some(RestartAdvice::Unsafe(_)) => "no",
                 _ => "?",
@@ -48,7 +49,7 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
     let cluster =
         surveys.iter().find_map(|survey| Some(cluster_text(survey.cluster.as_ref()?, survey.newest())));
     let below = of_each(|survey| survey.seen.iter().flat_map(|seen| remarks(survey, seen)).collect())
-        .chain(restart_lines(shards, surveys))
+        .chain(restart_lines(report))
         .chain(partial_hosts(surveys))
         .chain(of_each(|survey| host_lines(survey).map(Diagnostic::from).collect()))
         .chain(access)
@@ -60,26 +61,6 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
     out.lines([String::new()].into_iter().chain(table).chain([String::new()]))?;
     below.into_iter().try_for_each(|text| paragraph(&mut out, &text))?;
     out.flush()
-}
-
-/// A line for each state that shards are in, the worst first.
-fn verdicts(shards: u32, surveys: &[Survey]) -> Vec<String> {
-    let mut surveys: Vec<&Survey> = surveys.iter().collect();
-    surveys.compact_sort_by_key(|survey| match survey.overview.as_ref().map(Overview::verdict) {
-        Some(HealthStatus::Healthy) => 2,
-        Some(HealthStatus::Degraded) => 1,
-        _ => 0,
-    });
-    let summary = |survey: &Survey| {
-        let answering = || format!("{} of {} endpoints answer", survey.answers().count(), survey.seen.len());
-        (survey.shard, problems::summary(survey).unwrap_or_else(answering))
-    };
-    let line = |(summary, of): (String, Vec<ShardId>)| match shards {
-        1 => summary,
-        _ if of.len() == shards as usize => format!("{summary} in all {shards} shards"),
-        _ => format!("{summary} in {}", named(&of)),
-    };
-    grouped(surveys.into_iter().map(summary)).into_iter().map(line).collect()
 }
 
 fn members(survey: &Survey) -> impl Iterator<Item = &MemberState> {
@@ -98,10 +79,10 @@ fn rows_of(survey: &Survey) -> Vec<(Option<NodeId>, Vec<String>)> {
 }
 
 /// Why the column `MAY RESTART` does not say yes, once for the nodes that share a reason.
-fn restart_lines(shards: u32, surveys: &[Survey]) -> impl Iterator<Item = String> {
+fn restart_lines(report: &Report<'_>) -> impl Iterator<Item = String> {
     let mut nodes: BTreeMap<RestartAdvice, BTreeSet<NodeId>> = BTreeMap::new();
-    for member in surveys.iter().flat_map(members) {
-        nodes.entry(restart::advice(shards, surveys, member.node)).or_default().insert(member.node);
+    for member in report.overviews().flat_map(|(_, it)| &it.members) {
+        nodes.entry(report.restart_advice(member.node)).or_default().insert(member.node);
     }
     nodes.remove(&RestartAdvice::Safe);
     nodes.into_iter().map(|(advice, nodes)| {

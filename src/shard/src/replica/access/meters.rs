@@ -17,6 +17,10 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// An account without connections keeps its refusals for so long, so that an operator sees short commands too.
 const REFUSALS_KEPT: Duration = Duration::from_secs(600);
 
+/// So many requests of a window count toward their owners one by one. With each further such number, a sample stands
+/// for one more request.
+const EXACT_REQUESTS: u64 = 1_000;
+
 /// The position of a [`Meter`]. It stays valid while the meter has a connection or a watch.
 pub(crate) type MeterId = usize;
 
@@ -48,25 +52,17 @@ impl Meter {
 pub(crate) struct Meters {
     all: Vec<Meter>,
     free: Vec<MeterId>,
-    by_name: BTreeMap<String, MeterId>,
-    by_prefix: BTreeMap<String, MeterId>,
-    by_address: BTreeMap<String, MeterId>,
+    /// For each kind of account.
+    by_name: [BTreeMap<String, MeterId>; AccountKind::ALL.len()],
+    /// The requests in the present window that may belong to an owner, and how many of them have been sampled.
+    owned: (u64, u64),
     /// When the present window began, and the one before.
     windows: [Time; 2],
 }
 
 impl Meters {
-    fn index(&self, kind: AccountKind) -> Option<&BTreeMap<String, MeterId>> {
-        match kind {
-            AccountKind::Name => Some(&self.by_name),
-            AccountKind::Prefix => Some(&self.by_prefix),
-            AccountKind::Address => Some(&self.by_address),
-            _ => None,
-        }
-    }
-
     pub(crate) fn find(&self, kind: AccountKind, name: &str) -> Option<MeterId> {
-        self.index(kind)?.get(name).copied()
+        self.by_name[kind as usize].get(name).copied()
     }
 
     /// A new meter that no account has, and that is never forgotten.
@@ -85,13 +81,22 @@ impl Meters {
             return id;
         }
         let id = self.unlisted();
-        let index = match kind {
-            AccountKind::Prefix => &mut self.by_prefix,
-            AccountKind::Address => &mut self.by_address,
-            _ => &mut self.by_name,
-        };
-        index.insert(name.into(), id);
+        self.by_name[kind as usize].insert(name.into(), id);
         id
+    }
+
+    /// Counts a request toward its owner tag. Finding the tag costs two lookups, so under load only a sample counts.
+    #[inline]
+    pub(crate) fn count_for_owner<'a>(&mut self, owner: impl FnOnce() -> Option<&'a str>) {
+        let (seen, sampled) = &mut self.owned;
+        *seen += 1;
+        let weight = *seen - *sampled;
+        if weight > *sampled / EXACT_REQUESTS {
+            *sampled = *seen;
+            if let Some(meter) = owner().map(|owner| self.of(AccountKind::Owner, owner)) {
+                self.all[meter].requests[0] += weight;
+            }
+        }
     }
 
     /// Starts a new window when it is time, and then forgets the accounts that have nothing to show.
@@ -104,9 +109,9 @@ impl Meters {
 
     #[cold]
     fn start_window(&mut self, now: Time) {
-        self.windows = [now, self.windows[0]];
-        let Meters { all, free, by_name, by_prefix, by_address, .. } = self;
-        for index in [by_name, by_prefix, by_address] {
+        (self.windows, self.owned) = ([now, self.windows[0]], (0, 0));
+        let Meters { all, free, by_name, .. } = self;
+        for index in by_name {
             index.retain(|_, id| {
                 let meter = &mut all[*id];
                 meter.requests = [0, meter.requests[0]];
@@ -127,7 +132,7 @@ impl Meters {
     /// A new policy starts all rates again, and may charge watches to other prefixes.
     pub(crate) fn reset_for_policy(&mut self) {
         self.all.iter_mut().for_each(|meter| meter.paced_until = Time::ZERO);
-        self.by_prefix.values().for_each(|id| self.all[*id].watches = 0);
+        self.by_name[AccountKind::Prefix as usize].values().for_each(|id| self.all[*id].watches = 0);
     }
 
     /// The accounts of one kind whose names begin with `prefix`, in order. The rows have no quotas.
@@ -139,8 +144,7 @@ impl Meters {
         after: Option<&str>,
     ) -> impl Iterator<Item = UsageRow> + use<'a> {
         let span_ms = millis(now.since(self.windows[1])).max(1_000);
-        let accounts = self.index(kind).map(|index| with_prefix(index, prefix, after));
-        accounts.into_iter().flatten().map(move |(name, id)| {
+        with_prefix(&self.by_name[kind as usize], prefix, after).map(move |(name, id)| {
             let (meter, mut row) = (&self.all[*id], UsageRow::new(Account::new(kind, name)));
             row.used[Quota::Watches] = Some(meter.watches);
             row.used[Quota::Connections] = Some(meter.connections).filter(|_| kind != AccountKind::Prefix);

@@ -1,6 +1,7 @@
 //! Who is on each connection, and what every node does with that: it judges reads and watches, and counts requests
 //! (`docs/internals/access.md`).
 
+mod exchange;
 mod meters;
 mod quotas;
 mod rates;
@@ -15,6 +16,9 @@ use palisade_types::access::{Document, Need, Rights, Verb};
 use palisade_types::usage::AccountKind;
 use palisade_types::{Caller, ConnId, Refusal, Time};
 
+use self::exchange::Exchange;
+pub use self::exchange::MeterPage;
+pub(crate) use self::exchange::take_page;
 use self::meters::{MeterId, Meters};
 pub(crate) use self::rates::Rates;
 pub use self::staleness::REVOKED_WITHIN;
@@ -42,6 +46,7 @@ pub(crate) struct Clients {
     /// The last connection that was asked for, and its place: requests come in runs.
     last: (ConnId, usize),
     pub(crate) meters: Meters,
+    pub(crate) exchange: Exchange,
     /// The policy by which the meters are charged.
     policy: Option<Arc<Document>>,
 }
@@ -65,7 +70,15 @@ impl Clients {
         let mut meters = Meters::default();
         let clients = Vec::from([Some(Client::new(Arc::new(Caller::anonymous()), meters.unlisted()))]);
         let places = Table::new(hash_seed);
-        Clients { places, clients, free: Vec::new(), last: (ConnId(0), 0), meters, policy: None }
+        Clients {
+            places,
+            clients,
+            free: Vec::new(),
+            last: (ConnId(0), 0),
+            meters,
+            exchange: Exchange::default(),
+            policy: None,
+        }
     }
 
     /// The meter of a caller's name. Without a policy, anonymous callers have one for each IP address.

@@ -93,6 +93,9 @@ impl Replica {
         if !matches!(request.permission(), Permission::None | Permission::ToEnd(..)) {
             let (client, meters) = self.clients.with_meters(conn);
             meters[client.meter].count_request();
+            if self.machine.access().is_none() {
+                meters.count_for_owner(|| Some(self.machine.session(request.session()?)?.owner?.as_str()));
+            }
         }
     }
 

@@ -42,9 +42,10 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
           runbook: docs/on-call.md#a-node-is-down
 
+      # Only a node's peers list its restarts, so the list misses a single node, and nodes that crash together.
       - alert: PalisadeNodeRestarting
         expr: changes(palisade_start_time_seconds[15m]) > 3
-        labels: {severity: warning}
+        labels: {severity: warning, reason: restarting}
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in 15 minutes."
           runbook: docs/on-call.md#a-node-is-down
@@ -104,30 +105,6 @@ groups:
           summary: "The proxy {{ $labels.instance }} cannot use the cluster. See the proxy's /readyz for the cause."
           runbook: docs/on-call.md#problems
 
-      - alert: PalisadeNodeNotReady
-        expr: min_over_time(palisade_node_ready[1m]) == 0
-        for: 3m
-        labels: {severity: warning}
-        annotations:
-          summary: "Clients cannot use {{ $labels.instance }}. See the node's /readyz for the cause."
-          runbook: docs/on-call.md#a-node-is-down
-
-      - alert: PalisadeDiskTrouble
-        expr: max by (job, instance) (max_over_time(palisade_disk_full[1m])) == 1
-        for: 2m
-        labels: {severity: warning, reason: disk_full}
-        annotations:
-          summary: "The disk of {{ $labels.instance }} is full."
-          runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
-
-      - alert: PalisadeDiskTrouble
-        expr: max by (job, instance) (max_over_time(palisade_disk_slow[1m])) == 1
-        for: 3m
-        labels: {severity: warning, reason: disk_slow}
-        annotations:
-          summary: "The disk of {{ $labels.instance }} is slow or stalled."
-          runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
-
       # Fires for three days. The node stores the time of the damage on disk, so a restart does not clear the alert.
       - alert: PalisadeDiskDamaged
         expr: >-
@@ -147,47 +124,20 @@ groups:
           summary: "A client has been waiting for a lock for {{ $value | humanizeDuration }}."
           runbook: docs/on-call.md#a-job-or-a-lock-is-stuck
 
-      - alert: PalisadeDeadlock
-        expr: max by (job) (palisade_deadlocks) > 0
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "Lock holders are deadlocked. Run `palisade status` to see the cycle and how to break it."
-          runbook: docs/on-call.md#holders-wait-for-each-other
-
-      - alert: PalisadePossibleDeadlock
-        expr: max by (job) (palisade_suspected_deadlocks) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Lock holders may be deadlocked. Run `palisade status` to see the cycle, and check its holders."
-          runbook: docs/on-call.md#possible-deadlocks
-
-      - alert: PalisadeQuarantine
-        expr: sum by (job) (max by (job, core) (palisade_locks_quarantined)) > 0
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "Locks in quarantine: {{ $value }}. They cannot be acquired until an operator releases them."
-          runbook: docs/on-call.md#a-lock-is-in-quarantine
-
       # Keep `for` longer than the delay between attempts. Fires until the failed slot or a newer slot succeeds.
+      # An alert without a key counts the jobs that have no series.
       - alert: PalisadeJobFailed
-        expr: max by (job, key) (palisade_job_failed) == 1
-        for: 15m
-        labels: {severity: critical}
-        annotations:
-          summary: "The job {{ $labels.key }} has failed, and has not succeeded since."
-          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
-
-      - alert: PalisadeOtherJobFailed
         expr: >-
-          max by (job) (sum by (job, instance) (palisade_jobs_failed) - (sum by (job, instance)
+          max by (job, key) (palisade_job_failed) == 1
+          or max by (job) (sum by (job, instance) (palisade_jobs_failed) - (sum by (job, instance)
           (palisade_job_failed) or 0 * sum by (job, instance) (palisade_jobs_failed))) > 0
         for: 15m
-        labels: {severity: warning}
+        labels:
+          severity: "{{ if $labels.key }}critical{{ else }}warning{{ end }}"
         annotations:
-          summary: "Failed jobs without their own metric series: {{ $value }}. Run `palisade jobs` to find them."
+          summary: >-
+            {{ if $labels.key }}The job {{ $labels.key }} has failed, and has not succeeded since.{{ else }}Other jobs
+            that have failed: {{ $value }}. Run `palisade jobs` to find them.{{ end }}
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
       # Fires until the missed slot or a newer slot starts. An alert without a key counts the jobs that have no series.
@@ -202,34 +152,6 @@ groups:
           summary: >-
             {{ if $labels.key }}The job {{ $labels.key }} was due, but no host has started it.{{ else }}Other jobs that
             were due but not started: {{ $value }}. Run `palisade jobs` to find them.{{ end }}
-          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
-
-      - alert: PalisadeJobNotMonitored
-        expr: max by (job) (palisade_jobs_not_monitored) > 0
-        for: 1h
-        labels: {severity: info}
-        annotations:
-          summary: "Jobs whose schedule a node cannot check: {{ $value }}. Their missed runs may not be reported."
-          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
-
-      - alert: PalisadeJobsWithoutSeries
-        expr: max by (job) (palisade_jobs_without_series) > 0
-        for: 1h
-        labels: {severity: info}
-        annotations:
-          summary: "Jobs without their own metric series: {{ $value }}. PalisadeJobOverdue cannot fire for them."
-          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
-
-      # This rule needs no stored schedule. Match your daily jobs here, and copy the rule for other periods.
-      # A job that has never succeeded is timed from its first run. A resumed job gets one period to run again.
-      - alert: PalisadeJobOverdue
-        expr: >-
-          time() - (max by (job, key) (palisade_job_last_success_timestamp_seconds{key=~".*(nightly|daily).*"})
-          or max by (job, key) (palisade_job_first_run_timestamp_seconds{key=~".*(nightly|daily).*"})) > 26 * 3600
-          unless max by (job, key) (max_over_time(palisade_job_paused[26h])) == 1
-        labels: {severity: critical}
-        annotations:
-          summary: "The job {{ $labels.key }} has not succeeded for {{ $value | humanizeDuration }}."
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
       - alert: PalisadeOutOfService
@@ -260,31 +182,6 @@ groups:
           summary: "A leader is at capacity, and keeps deferring {{ $value | humanizePercentage }} of its requests."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
-      - alert: PalisadeLastingKeysNearlyFull
-        expr: max by (job) (palisade_lasting_keys / palisade_lasting_keys_limit) > 0.8
-        for: 5m
-        labels: {severity: warning, limit: lasting-keys}
-        annotations:
-          summary: "The number of lasting keys has reached {{ $value | humanizePercentage }} of its limit."
-          runbook: docs/on-call.md#requests-are-refused-or-slow
-
-      - alert: PalisadeLastingKeysNearlyFull
-        expr: max by (job) (palisade_lasting_bytes / palisade_lasting_limit_bytes) > 0.8
-        for: 5m
-        labels: {severity: warning, limit: state-bytes}
-        annotations:
-          summary: "The size of the lasting keys has reached {{ $value | humanizePercentage }} of its limit."
-          runbook: docs/on-call.md#requests-are-refused-or-slow
-
-      # Nodes of earlier releases export only the whole size.
-      - alert: PalisadeStateNearlyFull
-        expr: max by (job) ((palisade_state_live_bytes or palisade_state_bytes) / palisade_state_limit_bytes) > 0.8
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "The cluster state has reached {{ $value | humanizePercentage }} of its size limit."
-          runbook: docs/on-call.md#requests-are-refused-or-slow
-
       # A target may have its own labels `account` and `kind`.
       - alert: PalisadeQuotaNearlyUsed
         expr: >-
@@ -307,45 +204,30 @@ groups:
           summary: "Sessions are expiring {{ $value | humanizeDuration }} late, so their locks are released late."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
+      # The list has only elections in quick succession. This rule also finds one election a minute.
       # Each election raises the term. Unlike a counter, the term persists across restarts.
       - alert: PalisadeLeaderUnstable
         expr: >-
           max by (job) (max by (job, core) (palisade_term)
           - min_over_time(max by (job, core) (palisade_term > 0)[15m:])) > 10
-        labels: {severity: warning}
+        labels: {severity: warning, reason: elections}
         annotations:
           summary: "The leader keeps changing."
           runbook: docs/on-call.md#the-leader-keeps-changing
 
-      - alert: PalisadeResourceConflict
-        expr: sum by (job) (max by (job, core) (palisade_resource_conflicts)) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Resources protected by several lock keys: {{ $value }}. Different keys do not exclude each other."
-          runbook: docs/on-call.md#two-keys-protect-one-resource
-
-      # Keep `for` longer than a rolling change of the settings takes.
-      - alert: PalisadeSettingsDiffer
-        expr: max by (job) (max_over_time(palisade_settings_differences[1m])) > 0
-        for: 30m
-        labels: {severity: warning}
-        annotations:
-          summary: "A setting that should be the same on all nodes differs. Run `palisade status` for details."
-          runbook: docs/on-call.md#the-settings-of-the-nodes-differ
-
+      # The list misses a disk that is too slow only between two scrapes.
       - alert: PalisadeHistoryStopped
-        expr: max by (job, instance) (max_over_time(palisade_history_stopped[1m]) > 0 or increase(palisade_history_dropped_total[3m]) > 0)
+        expr: max by (job, instance) (increase(palisade_history_dropped_total[3m])) > 0
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, reason: history}
         annotations:
-          summary: "{{ $labels.instance }} does not record who holds locks. Run `palisade status` for the reason."
+          summary: "The disk of {{ $labels.instance }} is too slow to record who holds locks."
           runbook: docs/on-call.md#a-node-records-no-history
 
       - alert: PalisadeCertificateExpiring
         expr: palisade_certificate_expires_seconds < clamp_max(palisade_certificate_lifetime_seconds / 5, 14 * 86400)
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, reason: certificate}
         annotations:
           summary: >-
             Certificate {{ or $labels.exported_name $labels.name }} on {{ $labels.instance }} expires in
@@ -355,7 +237,9 @@ groups:
       - alert: PalisadeCredentialsRefused
         expr: last_over_time(palisade_credential_files_refused[5m]) == 1
         for: 2m
-        labels: {severity: warning}
+        labels:
+          severity: warning
+          reason: '{{ if eq $labels.files "tokens" }}tokens{{ else }}certificate{{ end }}'
         annotations:
           summary: "{{ $labels.instance }} cannot use its new {{ $labels.files }}."
           runbook: docs/on-call.md#a-certificate-ends-or-is-refused
@@ -370,32 +254,46 @@ groups:
           summary: "{{ $labels.instance }} is dropping log lines because its stderr is not being read."
           runbook: docs/on-call.md#log-lines-are-lost
 
-      # Any other problem, including reasons that later releases add. Each `unless` leaves problems to a more specific
-      # alert while that alert is pending or firing, so keep these two rules last.
+      # The problems that no rule above reports, including reasons that later releases add. An alert with the label
+      # `reason` stands in for that reason, so keep these rules last. Brief refusals never get beyond pending above.
       - record: palisade:other_problem
         expr: >-
-          max by (job, reason, node, peer) (palisade:problem{severity!="down", reason!="settings"}
-          unless on (job, reason, node) ALERTS{alertname="PalisadeClientsRefused", alertstate="firing"}
-          unless (palisade:problem{severity="not_ready"} and on (job) ALERTS{alertname="PalisadeNodeNotReady"})
+          max by (job, reason, node, peer) (palisade:problem{severity!="down", reason!~"job_failed|job_missed"}
           unless (palisade:problem{severity!="warning", reason=~"unreachable|behind|degraded|starting|repair|no_leader"}
-          and on (job) ALERTS{alertname="PalisadeVoterMissing"})
-          unless (palisade:problem{reason=~"disk_(full|slow|stalled)"}
-          and on (job) ALERTS{alertname="PalisadeDiskTrouble"})
-          unless (palisade:problem{severity="warning", reason="limit", node=""}
-          and on (job) ALERTS{alertname=~"Palisade(State|LastingKeys)NearlyFull"})
-          unless (palisade:problem{reason=~"certificate|tokens"}
-          and on (job) ALERTS{alertname=~"Palisade(CertificateExpiring|CredentialsRefused)"})
-          unless (palisade:problem{reason="elections"} and on (job) ALERTS{alertname="PalisadeLeaderUnstable"})
-          unless (palisade:problem{reason="overload"} and on (job) ALERTS{alertname="PalisadeRequestsRefused"})
-          unless (palisade:problem{reason="history"} and on (job) ALERTS{alertname="PalisadeHistoryStopped"}))
+          and on (job) palisade:voters_missing > 0)
+          unless (palisade:problem{severity!="not_ready"} and on (job, reason) (ALERTS{alertname!="PalisadeProblem"}
+          unless ALERTS{alertname="PalisadeClientsRefused", alertstate="pending"})))
 
+      # One alert, with three delays. First, the locks that stay blocked until an operator acts.
       - alert: PalisadeProblem
-        expr: max_over_time(palisade:other_problem[1m])
-        for: 5m
-        labels: {severity: warning}
+        expr: palisade:other_problem{reason=~"deadlock|quarantine"}
+        for: 1m
+        labels:
+          severity: '{{ if eq $labels.reason "quarantine" }}critical{{ else }}warning{{ end }}'
         annotations:
-          summary: >-
+          summary: &problem >-
             {{ if $labels.peer }}The link between nodes {{ $labels.node }} and {{ $labels.peer }}
             {{- else if $labels.node }}Node {{ $labels.node }}{{ else }}The cluster{{ end }} has a problem
             ({{ $labels.reason }}). Run `palisade status` for details.
+          runbook: docs/on-call.md#problems
+
+      # Keep `for` longer than a rolling change of the settings takes.
+      - alert: PalisadeProblem
+        expr: max_over_time(palisade:other_problem{reason=~"settings|would_refuse|job_not_monitored"}[1m])
+        for: 30m
+        labels:
+          severity: '{{ if eq $labels.reason "job_not_monitored" }}info{{ else }}warning{{ end }}'
+        annotations:
+          summary: *problem
+          runbook: docs/on-call.md#problems
+
+      # All other reasons. A possible deadlock that comes and goes is only a slow holder, so it has no time range.
+      - alert: PalisadeProblem
+        expr: >-
+          palisade:other_problem{reason="possible_deadlock"} or max_over_time(palisade:other_problem
+          {reason!~"possible_deadlock|deadlock|quarantine|settings|would_refuse|job_not_monitored"}[1m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: *problem
           runbook: docs/on-call.md#problems

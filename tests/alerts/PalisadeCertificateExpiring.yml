@@ -12,7 +12,7 @@ tests:
       - alertname: PalisadeCertificateExpiring
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {job: palisade, instance: n1, name: "cn:a", severity: warning}
+          - exp_labels: {job: palisade, instance: n1, name: "cn:a", reason: certificate, severity: warning}
             exp_annotations:
               summary: Certificate cn:a on n1 expires in 10d 0h 0m 0s.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused
@@ -45,7 +45,7 @@ tests:
       - alertname: PalisadeCertificateExpiring
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {job: palisade, instance: n1, name: vm-1, exported_name: "cn:a", severity: warning}
+          - exp_labels: {job: palisade, instance: n1, name: vm-1, exported_name: "cn:a", reason: certificate, severity: warning}
             exp_annotations:
               summary: Certificate cn:a on n1 expires in 1m 0s.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused

@@ -12,21 +12,21 @@ tests:
       - alertname: PalisadeCredentialsRefused
         eval_time: 3m
         exp_alerts:
-          - exp_labels: {job: palisade, instance: n1, files: tokens, severity: warning}
+          - exp_labels: {job: palisade, instance: n1, files: tokens, reason: tokens, severity: warning}
             exp_annotations:
               summary: n1 cannot use its new tokens.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused
       - alertname: PalisadeCredentialsRefused
         eval_time: 30m
         exp_alerts:
-          - exp_labels: {job: palisade, instance: n1, files: tokens, severity: warning}
+          - exp_labels: {job: palisade, instance: n1, files: tokens, reason: tokens, severity: warning}
             exp_annotations:
               summary: n1 cannot use its new tokens.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused
       - alertname: PalisadeCredentialsRefused
         eval_time: 60m
         exp_alerts:
-          - exp_labels: {job: palisade, instance: n1, files: tokens, severity: warning}
+          - exp_labels: {job: palisade, instance: n1, files: tokens, reason: tokens, severity: warning}
             exp_annotations:
               summary: n1 cannot use its new tokens.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused

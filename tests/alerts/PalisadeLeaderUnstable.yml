@@ -1,20 +1,20 @@
 rule_files: [../../packaging/monitoring/alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: fires for one shard, although a node is cut off and sees no change
+  - name: fires for one election a minute in one shard, although a node is cut off and sees no change
     interval: 1m
     input_series:
       - series: 'palisade_term{job="palisade", instance="n1", core="0"}'
-        values: 1x9
+        values: 1x12
       - series: 'palisade_term{job="palisade", instance="n1", core="1"}'
-        values: 1+3x9
+        values: 1+1x12
       - series: 'palisade_term{job="palisade", instance="n2", core="1"}'
-        values: 1x9
+        values: 1x12
     alert_rule_test:
       - alertname: PalisadeLeaderUnstable
-        eval_time: 9m
+        eval_time: 12m
         exp_alerts:
-          - exp_labels: {job: palisade, severity: warning}
+          - exp_labels: {job: palisade, reason: elections, severity: warning}
             exp_annotations:
               summary: The leader keeps changing.
               runbook: docs/on-call.md#the-leader-keeps-changing

@@ -10,7 +10,7 @@ tests:
       - alertname: PalisadeNodeRestarting
         eval_time: 4m
         exp_alerts:
-          - exp_labels: {job: palisade, instance: n1, severity: warning}
+          - exp_labels: {job: palisade, instance: n1, reason: restarting, severity: warning}
             exp_annotations:
               summary: n1 has restarted 4 times in 15 minutes.
               runbook: docs/on-call.md#a-node-is-down

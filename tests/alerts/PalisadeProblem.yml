@@ -112,26 +112,20 @@ tests:
     input_series:
       - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="refusing", reason="credentials", node="1"}'
         values: 1x40
-      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="settings"}'
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="degraded", reason="restarting", node="2"}'
         values: 1x40
-      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="not_ready", reason="clock", node="1"}'
+      - series: 'palisade_start_time_seconds{job="palisade", instance="n2"}'
+        values: 0+15x40
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="degraded", reason="tokens", node="1"}'
         values: 1x40
-      - series: 'palisade_node_ready{job="palisade", instance="n1"}'
-        values: 0x40
-      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="disk_slow", node="1"}'
+      - series: 'palisade_credential_files_refused{job="palisade", instance="n1", files="tokens"}'
         values: 1x40
-      - series: 'palisade_disk_slow{job="palisade", instance="n1", core="0"}'
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="certificate", node="1"}'
         values: 1x40
-      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="limit"}'
-        values: 1x40
-      - series: 'palisade_state_bytes{job="palisade", instance="n1", core="0"}'
-        values: 9x40
-      - series: 'palisade_state_limit_bytes{job="palisade", instance="n1", core="0"}'
-        values: 10x40
-      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="tokens", node="1"}'
-        values: 1x40
-      - series: 'palisade_credential_files_refused{job="palisade", instance="n1"}'
-        values: 1x40
+      - series: 'palisade_certificate_expires_seconds{job="palisade", instance="n1"}'
+        values: 1000x40
+      - series: 'palisade_certificate_lifetime_seconds{job="palisade", instance="n1"}'
+        values: 9000x40
       - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="degraded", reason="elections"}'
         values: 1x40
       - series: 'palisade_term{job="palisade", instance="n1", core="0"}'
@@ -144,10 +138,112 @@ tests:
         values: 0+5x40
       - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="history", node="1"}'
         values: 1x40
-      - series: 'palisade_history_stopped{job="palisade", instance="n1", core="0"}'
+      - series: 'palisade_history_dropped_total{job="palisade", instance="n1", core="0"}'
+        values: 0+1x40
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="job_failed"}'
         values: 1x40
-    alert_rule_test:
-      - {alertname: PalisadeProblem, eval_time: 6m, exp_alerts: []}
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="job_missed"}'
+        values: 1x40
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertname="PalisadeProblem", alertstate="firing"}[10m])', eval_time: 10m, exp_samples: []}
+  - name: each reason has its delay and severity, and fires once for all nodes and shards
+    interval: 1m
+    input_series:
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="deadlock"}'
+        values: 1x31
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="quarantine"}'
+        values: 1x31
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="conflict"}'
+        values: 1x31
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="possible_deadlock"}'
+        values: 1x31
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="job_not_monitored"}'
+        values: 1x31
+      - series: 'palisade_problem{job="palisade", instance="n2", core="1", severity="warning", reason="quarantine"}'
+        values: 1x31
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="settings"}'
+        values: 1x31
+    promql_expr_test:
+      - expr: 'count by (reason, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 45s
+        exp_samples: []
+      - expr: 'count by (reason, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{reason="deadlock", severity="warning"}', value: 1}
+          - {labels: '{reason="quarantine", severity="critical"}', value: 1}
+      - expr: 'count by (reason, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{reason="deadlock", severity="warning"}', value: 1}
+          - {labels: '{reason="quarantine", severity="critical"}', value: 1}
+          - {labels: '{reason="conflict", severity="warning"}', value: 1}
+          - {labels: '{reason="possible_deadlock", severity="warning"}', value: 1}
+      - expr: 'count by (reason, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{reason="deadlock", severity="warning"}', value: 1}
+          - {labels: '{reason="quarantine", severity="critical"}', value: 1}
+          - {labels: '{reason="conflict", severity="warning"}', value: 1}
+          - {labels: '{reason="possible_deadlock", severity="warning"}', value: 1}
+          - {labels: '{reason="settings", severity="warning"}', value: 1}
+          - {labels: '{reason="job_not_monitored", severity="info"}', value: 1}
+  - name: fires for faults that come and go, or that miss scrapes
+    interval: 15s
+    input_series:
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="disk_slow", node="1"}'
+        values: 1 1 stale _ 1 1 stale _ 1 1 stale _ 1 1 stale _ 1 1 stale _ 1 1 stale _
+      - series: 'palisade_problem{job="palisade", instance="n2", core="0", severity="not_ready", reason="behind", node="2"}'
+        values: 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="history", node="1"}'
+        values: 1x9 stale 1x10
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="degraded", reason="disk_full", node="3"}'
+        values: 1x20
+    promql_expr_test:
+      - expr: 'count by (reason, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{reason="disk_slow", node="1", severity="warning"}', value: 1}
+          - {labels: '{reason="behind", node="2", severity="warning"}', value: 1}
+          - {labels: '{reason="history", node="1", severity="warning"}', value: 1}
+          - {labels: '{reason="disk_full", node="3", severity="warning"}', value: 1}
+  - name: fires for a node that is not ready, although its certificate already has an alert
+    interval: 15s
+    input_series:
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="not_ready", reason="certificate", node="1"}'
+        values: 1x24
+      - series: 'palisade_certificate_expires_seconds{job="palisade", instance="n1"}'
+        values: 0x24
+      - series: 'palisade_certificate_lifetime_seconds{job="palisade", instance="n1"}'
+        values: 9000x24
+    promql_expr_test:
+      - expr: 'count by (reason, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{reason="certificate", severity="warning"}', value: 1}
+          - {labels: '{reason="certificate", node="1", severity="warning"}', value: 1}
+  - name: no rule fires for a brief quarantine, one slow write, or waits that keep timing out
+    interval: 15s
+    input_series:
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="quarantine"}'
+        values: 1x2 stale
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="disk_slow", node="1"}'
+        values: 1x2 stale
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="deadlock"}'
+        values: 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="possible_deadlock"}'
+        values: 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale 1 1 1 stale
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[7m])', eval_time: 7m, exp_samples: []}
+  - name: no rule fires for a rolling change of the tokens that takes 20 minutes
+    interval: 1m
+    input_series:
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="settings"}'
+        values: 1x20 stale
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="would_refuse", node="3"}'
+        values: 1x20 stale
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[35m])', eval_time: 35m, exp_samples: []}
   - name: no rule fires while five pods get new settings, each down for 20 s with pauses of 30 s
     interval: 15s
     input_series:
@@ -199,8 +295,6 @@ tests:
         values: stale _x21 1 stale _x17
       - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="warning", reason="settings"}'
         values: _x10 1x12 stale
-      - series: 'palisade_settings_differences{job="palisade", instance="n1", core="0"}'
-        values: 0x9 1x12 0x18
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[10m])', eval_time: 10m, exp_samples: []}
   - name: blames only the dead node if each target has its own label `node`

@@ -17,21 +17,19 @@ fn disks_that_hang_or_are_full_fire_their_alerts() {
     let Some(machines) = Machines::start("") else { return };
     let cluster = &machines.cluster;
     let prometheus = Prometheus::start(cluster, None);
-    let at = |node| format!(r#"instance="127.0.0.1:{}""#, cluster.port(node) + 100);
     let [hangs, full] = followers(cluster);
 
-    // A follower that is left behind has no warning about its disk in its health status.
     machines.disk(hangs).hang("wal-");
     cluster.prints("palisade lock --advisory k -- true");
-    prometheus.until_fired("DiskTrouble", &format!(r#"{}, reason="disk_slow""#, at(hangs)));
-    prometheus.until_fired("NodeNotReady", &at(hangs));
+    prometheus.until_problem("disk_stalled", Some(hangs));
+    prometheus.until_fired("VoterMissing", "");
     machines.disk(hangs).heal();
 
     // More than half of a log file is written, so the next one is needed.
     machines.disk(full).fail(Rule::every(&[Call::Change], Fault::NoSpace).of("wal-"));
     let note = format!("palisade note set {}", "x".repeat(16_000));
     cluster.prints(&format!("palisade lock --advisory k -- sh -c 'for n in $(seq 40); do {note}; done'"));
-    prometheus.until_fired("DiskTrouble", &format!(r#"{}, reason="disk_full""#, at(full)));
+    prometheus.until_problem("disk_full", Some(full));
     machines.disk(full).heal();
 
     // No expiry can be committed.

@@ -178,20 +178,20 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
         "JobFailed",
         "LongWait",
         "NodeDown",
-        "Quarantine",
+        "Problem",
         "VoterMissing",
     ];
     expected.iter().for_each(|name| prometheus.until_fired(name, ""));
-    let mut fired = prometheus.fired();
-    // One failed job may fire several of the rules about jobs.
-    fired.retain(|name| !name.contains("Job") || name == "PalisadeJobFailed");
-    assert_eq!(fired, BTreeSet::from(expected.map(|name| format!("Palisade{name}"))));
+    assert_eq!(prometheus.fired(), BTreeSet::from(expected.map(|name| format!("Palisade{name}"))));
+    prometheus.until_fired("Problem", r#"reason="quarantine", severity="critical""#);
+    let repeated = r#"ALERTS{alertname="PalisadeProblem", alertstate="firing", reason!="quarantine"}[1h]"#;
+    assert_eq!(prometheus.series(repeated), Vec::<Value>::new());
     prometheus.until_fired("JobFailed", r#"key="nightly""#);
 
     damage_first_batch(&cluster, first);
     cluster.prints(&format!("sed -i '1i admin_port_values = true' node-{first}/palisade.toml"));
     cluster.start_node(first);
-    prometheus.until_fired("SettingsDiffer", "");
+    prometheus.until_problem("settings", None);
     prometheus.until_fired("DiskDamaged", &format!(r#"instance="127.0.0.1:{}""#, cluster.port(first) + 100));
     drop(other);
     the_other_node_crashes_and_vanishes(&cluster, &prometheus);
@@ -277,14 +277,13 @@ fn clients_and_operators_misbehave(cluster: &Cluster, prometheus: &Prometheus) {
     let transfers = cluster.spawn("sh -c 'while :; do palisade transfer; sleep 0.5; done'");
     prometheus.until_fired("LeaderUnstable", "");
     drop(transfers);
-    prometheus.until_fired("ResourceConflict", "");
+    prometheus.until_problem("conflict", None);
     let _deadlock = cluster.spawn("palisade lock --advisory twice -- palisade lock --advisory twice -- true");
-    prometheus.until_fired("Deadlock", "");
+    prometheus.until_problem("deadlock", None);
     let mut large = cluster.spawn(&format!("palisade put --ttl 5m large {}", "x".repeat(16_000)));
     large.line();
     cluster.prints("palisade set lasting v; palisade limits set state-bytes=16KiB lasting-keys=1");
     let _refused = cluster.spawn("sh -c 'while :; do palisade lock --advisory more -- true; sleep 1; done'");
-    prometheus.until_fired("StateNearlyFull", "");
-    prometheus.until_fired("LastingKeysNearlyFull", "");
+    prometheus.until_fired("ClientsRefused", r#"reason="limit""#);
     prometheus.until_fired("RequestsRefused", "");
 }

@@ -94,6 +94,12 @@ impl Prometheus {
         ));
     }
 
+    /// The same for `PalisadeProblem` with this reason, and for this node or else the whole cluster.
+    pub(crate) fn until_problem(&self, reason: &str, node: Option<u16>) {
+        let node = node.map(|node| node.to_string()).unwrap_or_default();
+        self.until_fired("Problem", &format!(r#"reason="{reason}", node="{node}""#));
+    }
+
     /// All that have fired since the start.
     pub(crate) fn fired(&self) -> BTreeSet<String> {
         let series = self.series(r#"max_over_time(ALERTS{alertstate="firing"}[1h])"#);

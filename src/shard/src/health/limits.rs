@@ -11,7 +11,7 @@ use palisade_types::usage::{NearLimit, Quota};
 
 use crate::shard::Shard;
 
-/// Above this share of a limit, there is a warning. The alert rules have the same threshold.
+/// Above this share of a limit, there is a warning.
 const NEAR_LIMIT_PERCENT: u64 = 80;
 /// The state counts as full when it has no room for a session with one lock, and for their names.
 const ROOM_BYTES: u64 = SESSION_COST + KEY_COST + CLAIM_COST + 512;

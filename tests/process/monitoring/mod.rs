@@ -5,6 +5,7 @@ mod alerts;
 mod history;
 mod history_kept;
 pub(crate) mod on_call;
+mod one_answer;
 mod page;
 mod record;
 mod timings;

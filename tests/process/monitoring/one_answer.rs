@@ -18,8 +18,7 @@ const TOKENS: &str = r#"tls = "accept"
 tls_certificate = "../node/tls.crt"
 tls_key = "../node/tls.key"
 tls_authorities = "../node/ca.crt"
-tokens = "../tokens"
-admins = ["anonymous"]"#;
+tokens = "../tokens""#;
 
 const POLICY: &str = r#"allow = [
     { who = ["anonymous"], may = ["lock", "put", "read", "operate", "members", "access"], keys = [""] },

@@ -127,7 +127,10 @@ impl Site {
         };
         let caused = all.iter().filter(|(reason, ..)| !INCIDENTAL.contains(&&**reason)).cloned().collect();
         same("the admin port", &caused, &self.expected)?;
-        same("the metric", &exported(&self.admin().get("/metrics").text), &all)?;
+        // A node without a leader may just be cut off, so its metrics name its broken links, and blame no other node.
+        let is_alone = all.contains(&problem("no_leader", "not_ready", Some(self.shown)));
+        let own = all.iter().filter(|(reason, ..)| !(is_alone && reason == "unreachable")).cloned().collect();
+        same("the metric", &exported(&self.admin().get("/metrics").text), &own)?;
         same("the HTTP API", &overview(self.proxy.tcp()), &all)?;
         if let Some(browser) = &mut self.browser {
             let text = browser.sees("#problems", &[]);

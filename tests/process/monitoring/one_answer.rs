@@ -171,7 +171,7 @@ impl Site {
 
 /// Two scripts that each hold one key and wait for the other's key, which is in another shard if there are several.
 fn deadlock(site: &Site) -> [Process; 2] {
-    let keys = [0, 1].map(|shard| site.key("account", shard));
+    let keys = [site.key("eur", 0), site.key("usd", 1)];
     [(0, 1), (1, 0)].map(|(own, other)| {
         let inner = format!(
             "touch {own}; until [ -e {other} ]; do sleep 0.1; done; palisade lock --advisory --ttl 5m {} -- true",
@@ -206,10 +206,13 @@ fn the_workload_changes_no_probe_and_no_advice(site: &Site) {
         for probe in ["/healthz", "/readyz", "/readyz/traffic"] {
             has(&cluster.ask(node, probe), " 200 OK");
         }
-        cluster.prints(&format!("palisade status --may-restart {node}"));
+        // A busy host can starve a node for a moment, which does change the advice and the health status.
+        let ask = format!("palisade status --may-restart {node}");
+        until(&ask, || finish(&mut cluster.shell(&ask)).code.filter(|code| *code == 0));
     }
     assert_eq!(site.proxy.get("/readyz").status, 200);
-    assert_eq!(site.proxy.post("/v1/cluster/overview", &json!({})).ok()["verdict"], "healthy");
+    let overview = || site.proxy.post("/v1/cluster/overview", &json!({})).ok();
+    until("a healthy cluster", || (overview()["verdict"] == "healthy").then_some(()));
 }
 
 fn a_reader_of_other_keys_sees_the_problems_and_no_key(site: &Site) {

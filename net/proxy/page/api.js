@@ -10,21 +10,22 @@
  *   name: string, verdict: string, summary: string, trouble?: string, node: number, members: Member[],
  *   sees_cluster: boolean, problems: HealthProblem[],
  *   clock_ms: number, commands: number, sessions: number, held: number, waiters: number, longest_wait_ms: number,
- *   quarantined: number, failed_jobs: number, timed: number, timed_us: number,
+ *   failed_jobs: number, timed: number, timed_us: number,
  * }} Glance
  * @typedef {{ shard: number, overview?: Glance, unknown?: string }} Shard
  * @typedef {Glance & { shards?: Shard[] }} Overview
  * @typedef {{ session_id: string, owner?: string }} Owned
  * @typedef {Owned & { epoch: string, shared: boolean, held_ms: number, standing: string }} Holder
- * @typedef {{ key: string, class: string, holding: number, holder?: Holder, waiting: number, waited_ms?: number,
+ * @typedef {{ key: string, epoch: string, holding: number, holder?: Holder, waiting: number, waited_ms?: number,
  *   matched?: { session_id: string, owner: string, waits: boolean } }} Lock
  * @typedef {{ resource: string, count: number, keys: string[] }} Resource
  * @typedef {{ slot: string, state: string, status?: number, tries: number, epoch: string, owner?: string, ago_ms: number }} Run
  * @typedef {{ by: string, reason: string, ago_ms: number }} Out
- * @typedef {{ key: string, newest: Run, success?: Run, failure?: Run, paused?: Out, waiting: number }} Job
  * @typedef {{ slot: string, state: string, time: string, killed?: string, unkillable?: string }} Slot
- * @typedef {{ key: string, schedule?: { expression: string, zone?: string }, not_monitored?: string, next_due?: string,
- *   missed?: Slot, recent: Slot[] }} Report
+ * @typedef {{
+ *   key: string, newest?: Run, success?: Run, failure?: Run, paused?: Out, waiting?: number, missed?: Slot, recent?: Slot[],
+ *   schedule?: { expression: string, zone?: string }, not_monitored?: string, next_due?: string,
+ * }} Job
  * @typedef {{ key: string, size: number, held: number, waiting: number, drained?: (Out & { place: number })[] }} Pool
  * @typedef {{ action: string, what: string, key?: string, session_id?: string, nodes: number[], by: string,
  *   place?: number, reason: string, ago_ms: number }} Act
@@ -45,17 +46,18 @@
  * @typedef {Value & {
  *   class?: string, resource?: string, epoch: string, holding: number, holders: Holder[], waiting: number,
  *   waiters: (Owned & { shared: boolean, waited_ms: number })[], transitions: Transition[],
- * }} Description
+ *   role: string, note?: Value, job?: Job, slots: Run[], pool?: Pool, places: Lock[], place_of?: Pool,
+ * }} KeyView
  * @typedef {{
  *   session_id: string, lives: boolean, cause?: string, quarantined: boolean,
- *   claims: { key: string, epoch?: string, for_ms: number }[], keys: string[],
+ *   claims: { key: string, epoch?: string, for_ms: number }[], keys: string[], nested_waits?: Wait[],
  * }} Part
+ * @typedef {{ shard: number, code: string, why: string }} Unread
  * @typedef {Omit<Part, "session_id" | "lives"> & {
- *   details?: { ttl_ms: number, incarnation?: string }, owner?: string, nested_waits?: Wait[],
- *   other_parts?: { items: Part[], unknown: { shard: number, why: string }[] },
+ *   details?: { ttl_ms: number, incarnation?: string }, owner?: string, other_parts?: { items: Part[], unknown: Unread[] },
  * }} Session
  * @typedef {{ kind: string, account: string, used: Record<string, number | undefined>, quotas: Record<string, number | undefined>, refusals: number }} Account
- * @typedef {Page<Account> & { complete: boolean, nodes: number[], largest_users: { limit: string, quota: string, user: Account }[] }} Usage
+ * @typedef {Page<Account> & { complete: boolean, nodes: number[], missing: number[], largest_users: { limit: string, quota: string, user: Account }[] }} Usage
  */
 
 /**
@@ -70,105 +72,118 @@
 
 /**
  * @typedef {{
- *   "cluster/overview": Overview, "locks/find": Page<Lock>, "locks/describe": Description, "jobs/results": Page<Job>,
- *   "jobs/reports": Page<Report>,
- *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
- *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>, "keys/search": Step<Item>,
- *   "locks/search": Step<Lock>, "locks/list": Page<Lock>, "resources/list": Page<Resource>,
+ *   "locks/find": Page<Lock>, "locks/view": KeyView, "locks/search": Step<Lock>, "keys/search": Step<Item>,
+ *   "jobs/results": Page<Job>, "jobs/reports": Page<Job>, "jobs/runs": Page<Run>, "pools/list": Page<Pool>,
+ *   "acts/list": Page<Act>, "sessions/describe": Session, "keys/get": { item?: Item }, "resources/list": Page<Resource>,
  *   "deadlocks/list": Page<Deadlock> & { possible: Deadlock[] }, "usage/list": Usage,
  *   "locks/why": { steps: WhyStep[], deadlock?: Deadlock, possible_deadlock?: Deadlock, more: boolean },
  *   "locks/history": Page<Tenure> & { next?: string, gaps: Gap[], unlisted: number, node: number },
  * }} Answers
  */
 
-const PATIENCE_MS = 4000;
-const REMEMBERED_MAX = 200;
-const ALWAYS_STALE = new Set(["cluster/overview", "usage/list"]);
+/** A node that hangs must show in the banner within 5 s. */
+const OVERVIEW_PATIENCE_MS = 3000;
+const BATCH_PATIENCE_MS = 20_000;
 
-/**
- * The answers to reads that are not repeated in every renewal.
- * @type {Map<string, { answer: any, at: number }>}
- */
-const remembered = new Map();
+/** The newest overview. No view is made before there is one. */
+export let /** @type {Overview} */ cluster;
+/** What was refused for lack of rights. It is not asked for again, because refusals are charged to the caller. */
+export let refusals = /** @type {Map<string, any>} */ (new Map());
 
-/** Why there is no answer. Its `code` is that of the API, `silent`, or `no_route`. */
+const /** @type {object[]} */ unsent = [];
+let /** @type {Promise<any[]>} */ answers;
+let reads = new AbortController();
+
+/** Why there is no answer. Its `code` is that of the API, or `silent`. */
 export class Problem extends Error {
-  /**
-   * @param {string} code
-   * @param {string} detail
-   */
-  constructor(code, detail) {
+  /** @param {{ code: string, detail: string }} body */
+  constructor({ code, detail }) {
     super(detail);
+    this.isRefusal = ["unauthenticated", "not_allowed", "foreign_origin"].includes(code);
     this.code = code;
   }
 }
 
-/** @param {Problem} problem Whether a view is better left out than explained: this caller may not see it. */
-export function isAbsent(problem) {
-  return problem.code === "not_allowed";
+export function forgetRefusals() {
+  refusals = new Map();
+}
+
+/** Ends the reads that are under way. The signal tells when the same happens to the next ones. */
+export function abandonReads() {
+  reads.abort();
+  reads = new AbortController();
+  return reads.signal;
 }
 
 /**
- * The shards that have given their word. The only one has no number.
- * @param {Overview} cluster
+ * The shards that have given their overview. The only one has no number.
  * @returns {{ shard?: number, overview: Glance }[]}
  */
-export function answering(cluster) {
+export function answering() {
   return cluster.shards?.flatMap(({ shard, overview }) => (overview ? [{ shard, overview }] : [])) ?? [{ overview: cluster }];
 }
 
 /**
- * What keeps a list to those. It would otherwise wait for a dead shard, and fail.
- * @param {Overview} cluster
+ * @param {string} path
+ * @param {object} body
+ * @param {AbortSignal} signal
  */
-export function within(cluster) {
-  return { shards: cluster.shards && answering(cluster).map(({ shard }) => shard) };
-}
-
-/** @param {string} token It stays in this tab, until that is closed. */
-export function useToken(token) {
-  sessionStorage.setItem("token", token);
-  remembered.clear();
-}
-
-/**
- * @template {keyof Answers} P
- * @param {P} path
- * @param {object} fields
- * @returns {Promise<Answers[P] | Problem>}
- */
-export async function read(path, fields = {}) {
+async function post(path, body, signal) {
   const token = sessionStorage.getItem("token");
-  if (token && !/^[!-~]+$/.test(token)) return new Problem("unauthenticated", "Invalid token. A token contains only printable ASCII characters, without spaces.");
+  if (token && !/^[!-~]+$/.test(token)) return new Problem({ code: "unauthenticated", detail: "Invalid token. A token contains only printable ASCII characters, without spaces." });
   try {
-    const response = await fetch(`v1/${path}`, {
-      method: "POST",
-      headers: token ? { Authorization: `Bearer ${token}` } : {},
-      body: JSON.stringify(ALWAYS_STALE.has(path) ? fields : { ...fields, consistency: "stale" }),
-      signal: AbortSignal.timeout(PATIENCE_MS),
-    });
-    if (response.status === 404) return new Problem("no_route", `${location.host} does not serve /v1/${path}.`);
-    const body = await response.json();
-    return response.ok ? body : new Problem(body.code, body.detail);
+    const response = await fetch(path, { method: "POST", headers: token ? { Authorization: `Bearer ${token}` } : {}, body: JSON.stringify(body), signal });
+    return response.ok ? await response.json() : new Problem(await response.json());
   } catch {
-    return new Problem("silent", `${location.host} is not responding.`);
+    return new Problem({ code: "silent", detail: `${location.host} is not responding.` });
   }
 }
 
 /**
- * A read that costs the cluster more than others. Its answer is used again for so long.
+ * @param {string} id
+ * @param {() => Promise<any>} ask
+ */
+async function unlessRefused(id, ask) {
+  // A refusal that arrives after the token has changed goes to the map that was forgotten.
+  const known = refusals;
+  const answer = known.get(id) ?? (await ask());
+  if (answer instanceof Problem && answer.isRefusal) known.set(id, answer);
+  return answer;
+}
+
+/** @returns {Promise<Problem | undefined>} Why `cluster` could not be brought up to date. */
+export async function readOverview() {
+  const answer = await unlessRefused("overview", () => post("v1/cluster/overview", {}, AbortSignal.timeout(OVERVIEW_PATIENCE_MS)));
+  if (answer instanceof Problem) return answer;
+  cluster = answer;
+}
+
+async function sendBatch() {
+  const signal = AbortSignal.any([reads.signal, AbortSignal.timeout(BATCH_PATIENCE_MS)]);
+  const batch = await post("v1/batch", { calls: unsent.splice(0) }, signal);
+  if (batch instanceof Problem) throw batch;
+  return batch.answers;
+}
+
+/**
+ * The reads that a view starts before it awaits any of them go in one request. If that request fails, they all throw.
  * @template {keyof Answers} P
- * @param {number} everyMs
  * @param {P} path
  * @param {object} fields
  * @returns {Promise<Answers[P] | Problem>}
  */
-export async function seldom(everyMs, path, fields) {
-  const id = JSON.stringify([path, fields]);
-  const known = remembered.get(id);
-  if (known && performance.now() - known.at < everyMs) return known.answer;
-  const answer = await read(path, fields);
-  if (remembered.size >= REMEMBERED_MAX) remembered.clear();
-  remembered.set(id, { answer, at: performance.now() });
-  return answer;
+export function read(path, fields) {
+  const call = { path: `/v1/${path}`, body: path === "usage/list" ? fields : { ...fields, consistency: "stale" } };
+  return unlessRefused(JSON.stringify(call), async () => {
+    const at = unsent.push(call) - 1;
+    if (at === 0) answers = Promise.resolve().then(sendBatch);
+    const { status, body } = (await answers)[at];
+    return status === 200 ? body : new Problem(body);
+  });
 }
+
+/**
+ * Reads a list from the shards that answer. It would otherwise wait for a dead shard, and fail.
+ * @type {typeof read}
+ */
+export const list = (path, fields) => read(path, { ...fields, shards: cluster.shards && answering().map(({ shard }) => shard) });

@@ -1,10 +1,10 @@
 // Rates and levels of the last two minutes, from the overviews that this page has seen.
 
-import { answering } from "./api.js";
+import { answering, cluster } from "./api.js";
 import { element, tag } from "./dom.js";
 import { count, span } from "./parts.js";
 
-/** @import { Glance, Overview } from "./api.js" */
+/** @import { Glance } from "./api.js" */
 /** @typedef {{ at: number, rate: number, latency?: number, held: number, waiters: number, sessions: number }} Sample */
 
 const WINDOW_MS = 120_000;
@@ -19,10 +19,9 @@ let samples = [];
  */
 const before = new Map();
 
-/** @param {Overview} cluster */
-export function record(cluster) {
+export function record() {
   let [isNews, rate, timed, timedUs] = [false, 0, 0, 0];
-  for (const { shard, overview: now } of answering(cluster)) {
+  for (const { shard, overview: now } of answering()) {
     const then = before.get(shard);
     // The counters of two nodes cannot be compared, nor those of two starts of one.
     if (then?.node === now.node && now.clock_ms > then.clock_ms && now.timed >= then.timed) {
@@ -56,19 +55,18 @@ function chart(of) {
   return element("svg.chart", box, paths);
 }
 
-/** @param {Overview} now */
-export function charts(now) {
+export function charts() {
   const rate = samples.at(-1)?.rate;
   const latency = samples.findLast((sample) => sample.latency !== undefined)?.latency;
-  const longest = now.waiters > 0 ? `, longest ${span(now.longest_wait_ms)}` : "";
+  const longest = cluster.waiters > 0 ? `, longest ${span(cluster.longest_wait_ms)}` : "";
   /** @type {[string, string, (sample: Sample) => number | undefined][]} */
   const all = [
     ["Commands per second", rate === undefined ? "–" : count(Math.round(rate)), (it) => it.rate],
     ["Mean command latency", latency === undefined ? "–" : `${latency.toFixed(1)} ms`, (it) => it.latency],
     // A session counts once in each shard that it uses.
-    [now.shards ? "Session parts" : "Sessions", count(now.sessions), (it) => it.sessions],
-    ["Held", count(now.held), (it) => it.held],
-    [`Waiting${longest}`, count(now.waiters), (it) => it.waiters],
+    [cluster.shards ? "Session parts" : "Sessions", count(cluster.sessions), (it) => it.sessions],
+    ["Held", count(cluster.held), (it) => it.held],
+    [`Waiting${longest}`, count(cluster.waiters), (it) => it.waiters],
   ];
   return tag("div.tiles", all.map(([name, value, of]) => tag("div", tag("div.aside", name), tag("b", value), chart(of))));
 }

@@ -1,12 +1,14 @@
 // The verdict on the cluster, its problems, its members, and its shards. The server decides all of these.
 
-import { Problem } from "./api.js";
-import { tag } from "./dom.js";
-import { badge, count, section, span, table } from "./parts.js";
+import { cluster } from "./api.js";
+import { element, tag } from "./dom.js";
+import { address, badge, count, named, section, span, table, tryAgain } from "./parts.js";
 
-/** @import { Glance, HealthProblem, Member, Overview, Shard } from "./api.js" */
+/** @import { Glance, HealthProblem, Member, Problem, Shard } from "./api.js" */
 
 const SHARDS_NAMED = 4;
+/** The problems of the workload. A list shows the keys behind each. */
+const LISTED = ["deadlock", "possible_deadlock", "quarantine", "conflict", "job_failed", "job_missed", "job_not_monitored"];
 const ADVICE = {
   safe: { tone: "good", text: "Safe to restart now." },
   unsafe: { tone: "bad", text: "Do not restart." },
@@ -18,75 +20,52 @@ function sentence(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/**
- * @param {number} number
- * @param {string} one
- * @param {string} many
- */
-function counted(number, one, many) {
-  return number > 0 && badge("bad", `${count(number)} ${number === 1 ? one : many}`);
+/** @param {string[]} reasons */
+export function hasProblem(...reasons) {
+  return cluster.problems.some(({ reason }) => reasons.includes(reason));
 }
 
-/** @param {Shard[]} shards */
-function named(shards) {
-  return `${shards.length === 1 ? "shard" : "shards"} ${shards.map(({ shard }) => shard).join(", ")}`;
-}
-
-/** @param {Overview} cluster */
-function unknown(cluster) {
-  return cluster.shards?.filter(({ overview }) => !overview) ?? [];
-}
-
-/** @param {Glance} glance */
-export function healthWord({ sees_cluster, verdict }) {
-  return sees_cluster ? verdict : "unknown";
+/** @param {(shard: Shard) => unknown} isSuch */
+function shardsThat(isSuch) {
+  return cluster.shards?.filter(isSuch).map(({ shard }) => shard) ?? [];
 }
 
 /** @param {Glance} glance Green means that no problem is listed. */
-function toneOf(glance) {
-  const word = healthWord(glance);
-  return word === "healthy" && glance.problems.length ? "warn" : word;
+function toneOf({ sees_cluster, verdict, problems }) {
+  if (!sees_cluster) return "unknown";
+  return verdict === "healthy" && problems.length > 0 ? "warn" : verdict;
 }
 
-/** @param {Overview | Problem} cluster */
-export function verdict(cluster) {
-  if (cluster instanceof Problem) {
-    const isRefused = ["unauthenticated", "not_allowed", "foreign_origin"].includes(cluster.code);
-    const title = isRefused ? "Access denied" : "Health status unavailable: try another node";
-    return tag("div.verdict.unknown", tag("h1", title), tag("p", sentence(cluster.message)), !isRefused && tag("p", "The data below is out of date."));
-  }
+/** @param {Problem} failure Why there is no overview. */
+export function noVerdict({ isRefusal, message }) {
+  const title = isRefusal ? "Access denied" : "Health status unavailable: try another node";
+  return tag("div.verdict.unknown", tag("h1", title), isRefusal && tryAgain(), tag("p", sentence(message)));
+}
+
+export function verdict() {
+  const unknown = shardsThat(({ overview }) => !overview);
   return tag(
     `div.verdict.${toneOf(cluster)}`,
     tag("h1", sentence(cluster.summary)),
-    counted(cluster.failed_jobs, "job has failed", "jobs have failed"),
-    counted(cluster.quarantined, "lock is in quarantine", "locks are in quarantine"),
-    !cluster.sees_cluster && tag("p", "The other nodes may still be serving, so open this page on another node. The data below may be out of date."),
+    !cluster.sees_cluster && tag("p", "The other nodes may still be serving, so open this page on another node."),
     cluster.sees_cluster && cluster.trouble !== undefined && tag("p", `Locks cannot be acquired${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
-    unknown(cluster).length > 0 && tag("p", `The counts and lists on this page do not include ${named(unknown(cluster))}.`),
+    unknown.length > 0 && tag("p", `The counts and lists on this page do not include ${named("shard", unknown)}.`),
   );
 }
 
-/**
- * @param {Overview} cluster
- * @param {(problem: HealthProblem) => Element | false} largestUser
- */
-export function problems(cluster, largestUser) {
-  return cluster.problems.map((problem) => {
-    const { severity, reason, shard, seen_by, for_ms, text, hint } = problem;
-    const where = shard === undefined ? "" : ` in shard ${shard}`;
-    const observer = seen_by === undefined ? "" : ` by node ${seen_by}`;
-    return tag(
-      "li",
-      badge(["warning", "degraded"].includes(severity) ? "warn" : "bad", severity.replaceAll("_", " ")),
-      tag(
-        "div",
-        tag("p", tag("b", sentence(text))),
-        largestUser(problem),
-        hint !== undefined && tag("p", `Hint: ${hint}`),
-        tag("p.aside", tag("code", reason), `${where}, seen${observer} ${for_ms < 1000 ? "just now" : `for ${span(for_ms)}`}`),
-      ),
-    );
-  });
+/** @param {HealthProblem} problem Its badge links to its cause. */
+export function problemRow({ severity, reason, shard, node, seen_by, for_ms, text, hint }) {
+  const href = LISTED.includes(reason) ? address("problem", reason) : reason === "limit" ? address("usage", "") : address("node", `${node ?? ""}`);
+  const [word, tone] = [severity.replaceAll("_", " "), ["warning", "degraded"].includes(severity) ? "warn" : "bad"];
+  const where = shard === undefined ? "" : ` in shard ${shard}`;
+  const observer = seen_by === undefined ? "" : ` by node ${seen_by}`;
+  return tag(
+    href === location.hash ? "li.current" : "li",
+    element(`a.badge.${tone}`, { href, "aria-label": `${word}: ${text}` }, word),
+    tag("b", sentence(text)),
+    tag("p.aside", tag("code", reason), `${where}, seen${observer} ${for_ms < 1000 ? "just now" : `for ${span(for_ms)}`}`),
+    hint !== undefined && tag("p", `Hint: ${hint}`),
+  );
 }
 
 /** @param {Member} member */
@@ -99,34 +78,23 @@ function advice({ restart = "unknown", restart_why, leads }) {
   ];
 }
 
-/**
- * The shards in which a node is such a member.
- * @param {Overview} cluster
- * @param {number} node
- * @param {(member: Member) => boolean} isSuch
- */
-function shardsWith(cluster, node, isSuch) {
-  return cluster.shards?.filter(({ overview }) => overview?.members.some((it) => it.node === node && isSuch(it))) ?? [];
-}
-
-/**
- * @param {Overview} cluster
- * @param {Member} member
- */
-function stateOf(cluster, { node, trouble, leads, votes }) {
+/** @param {Member} member */
+function stateOf({ node, trouble, leads, votes }) {
+  const shardsWhere = (/** @type {(member: Member) => boolean} */ isSuch) =>
+    shardsThat(({ overview }) => overview?.members.some((it) => it.node === node && isSuch(it)));
   if (!cluster.sees_cluster) return badge("plain", "unknown");
-  if (trouble !== undefined) return shardsWith(cluster, node, (it) => it.trouble === undefined).length > 0 ? badge("warn", "partly down") : badge("bad", "down");
+  if (trouble !== undefined) return shardsWhere((it) => it.trouble === undefined).length > 0 ? badge("warn", "partly down") : badge("bad", "down");
   if (!leads) return badge("plain", votes ? "follower" : "learner");
   if (!cluster.shards) return badge("good", "leader");
-  const led = shardsWith(cluster, node, (it) => it.leads);
-  return badge("good", led.length > SHARDS_NAMED ? `leads ${led.length} shards` : `leads ${named(led)}`);
+  const led = shardsWhere((it) => it.leads);
+  return badge("good", led.length > SHARDS_NAMED ? `leads ${led.length} shards` : `leads ${named("shard", led)}`);
 }
 
-/** @param {Overview} cluster */
-export function members(cluster) {
+export function members() {
   const card = (/** @type {Member} */ member) => {
-    const title = tag("div.title", tag("b", `Node ${member.node}`), stateOf(cluster, member));
-    return tag("li", title, tag("div.name.aside", member.address), tag("div.advice", advice(member)));
+    const title = tag("div.title", tag("b", `Node ${member.node}`), stateOf(member));
+    const name = location.hash === address("node", `${member.node}`) ? "li.current" : "li";
+    return tag(name, title, tag("div.name.aside", member.address), tag("div.advice", advice(member)));
   };
   return tag("ul.members", cluster.members.map(card));
 }

@@ -1,6 +1,6 @@
 // Makes elements, and brings the page up to date. What comes from the cluster only ever becomes a text or an attribute.
 
-/** @typedef {Node | string | number | false | undefined} Child */
+/** @typedef {Node | string | number | boolean | undefined} Child */
 
 const SVG = new Set(["svg", "path", "rect"]);
 
@@ -16,7 +16,7 @@ export function element(name, attributes, ...children) {
   if (classes.length > 0) made.setAttribute("class", classes.join(" "));
   for (const [attribute, value] of Object.entries(attributes)) made.setAttribute(attribute, String(value));
   for (const child of children.flat()) {
-    if (child !== false && child !== undefined) made.append(typeof child === "number" ? String(child) : child);
+    if (typeof child !== "boolean" && child !== undefined) made.append(typeof child === "number" ? String(child) : child);
   }
   return made;
 }
@@ -39,29 +39,40 @@ export function withClass(classes, made) {
   return made;
 }
 
+/** @param {Node | null} node What a link leads to, or the text of a command. */
+function targetOf(node) {
+  return node instanceof Element ? (node.getAttribute("href") ?? node.getAttribute("data-copy")) : null;
+}
+
 /**
- * Gives a node these children. It keeps the nodes that it has, so that focus and selection outlast each renewal.
+ * Gives an element these children. The focus stays with its link or command, even if that has moved.
+ * @param {Element} parent
+ * @param {Child[]} children One that is absent keeps its position, so that the others keep their selection when it appears.
+ */
+export function show(parent, children) {
+  const focused = document.activeElement;
+  patch(parent, children.map((child) => (child instanceof Node ? child : new Text())));
+  if (focused?.isConnected || !targetOf(focused)) return;
+  const moved = [...parent.querySelectorAll("a"), ...parent.querySelectorAll("button")].find((it) => targetOf(it) === targetOf(focused));
+  moved?.focus({ preventScroll: true });
+}
+
+/**
+ * Keeps the nodes that are there, so that a selection outlasts each refresh. A link or a command never turns into another.
  * @param {Node} parent
  * @param {Node[]} wanted
  */
-export function patch(parent, wanted) {
+function patch(parent, wanted) {
   const present = [...parent.childNodes];
   for (const [at, next] of wanted.entries()) {
     const old = present[at];
     if (!old) parent.appendChild(next);
-    else if (old.nodeName !== next.nodeName) old.replaceWith(next);
-    else if (old instanceof Element && next instanceof Element) update(old, next);
-    else if (old.nodeValue !== next.nodeValue) old.nodeValue = next.nodeValue;
+    else if (old.nodeName !== next.nodeName || targetOf(old) !== targetOf(next)) old.replaceWith(next);
+    else if (old instanceof Element && next instanceof Element) {
+      for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name);
+      for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+      patch(old, [...next.childNodes]);
+    } else if (old.nodeValue !== next.nodeValue) old.nodeValue = next.nodeValue;
   }
   for (const old of present.slice(wanted.length)) old.remove();
-}
-
-/**
- * @param {Element} old
- * @param {Element} next
- */
-function update(old, next) {
-  for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name);
-  for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  patch(old, [...next.childNodes]);
 }

@@ -1,20 +1,17 @@
 // Who held a key earlier, from the nodes' records. They are read from disk, so they are shown only when asked for.
 
-import { Problem, seldom } from "./api.js";
+import { Problem, read } from "./api.js";
 import { element, tag } from "./dom.js";
-import { listing, position } from "./pages.js";
+import { listing, paged } from "./pages.js";
 import { address, attributed, badge, causeText, count, ending, keyLink, section, span, stacked, who } from "./parts.js";
 
-/** @import { Gap, Tenure } from "./api.js" */
+/** @import { Answers, Tenure } from "./api.js" */
 /** @import { Sheet } from "./pages.js" */
 
 const TITLE = "History";
 const ROWS = 25;
-const EVERY_MS = 5000;
 /** The status of a run that exceeded `--max-time`. */
 const TIMED_OUT = 124;
-/** Each request reads a bounded part of the record. A page ends after so many, even without rows. */
-const REQUESTS_MAX = 20;
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
 
@@ -58,10 +55,10 @@ function question(key, at) {
   return element(
     "form.question",
     { "data-key": key },
-    tag("label", "Who held this key at ", element("input", { type: "datetime-local", name: "at", required: "", value })),
+    tag("label", "Who held this key at ", element("input", { type: "datetime-local", name: "at", required: "", autocomplete: "off", value })),
     tag("button", "Show"),
     at !== "latest" && element("a", { href: `${address("key", key)}?at=latest` }, "All holders, newest first"),
-    typeof at === "number" && ambiguity(key, at),
+    typeof at === "number" && [ambiguity(key, at), tag("p.aside", `Holders in the minute from ${moment(at)}:`)],
   );
 }
 
@@ -78,39 +75,24 @@ export function answerTo(form) {
   return `${address("key", form.dataset.key ?? "")}?at=${at}`;
 }
 
-/**
- * @param {Gap} gap
- * @param {number} node
- */
-function gapLine({ from_ms, until_ms, why }, node) {
-  const when = from_ms === undefined ? `before ${moment(until_ms)}` : `from ${moment(from_ms)} to ${moment(until_ms)}`;
-  if (why === "thinned") return `Grants that ended ${when} may be missing, because grants of busy keys were deleted to make room.`;
-  return `Node ${node} has no record of grants that ended ${when}, because ${GAPS[why] ?? why}. No other node has supplied these grants.`;
+/** @param {Answers["locks/history"]} page */
+function omissions({ gaps, node, unlisted }) {
+  const lines = gaps.map(({ from_ms, until_ms, why }) => {
+    const when = from_ms === undefined ? `before ${moment(until_ms)}` : `from ${moment(from_ms)} to ${moment(until_ms)}`;
+    if (why === "thinned") return `Grants that ended ${when} may be missing, because grants of busy keys were deleted to make room.`;
+    return `Node ${node} has no record of grants that ended ${when}, because ${GAPS[why] ?? why}. Try another node.`;
+  });
+  return [...lines, unlisted > 0 && `${count(unlisted)} current holders are not listed.`];
 }
 
 /**
  * @param {string} key
  * @param {number | "latest"} at
- * @returns {Promise<Sheet<Tenure> | Problem>}
  */
-async function sheetOf(key, at) {
-  const { number, after } = position(TITLE);
+export function readHistory(key, at) {
   const period = at === "latest" ? {} : { since_ms: at, until_ms: at + MINUTE_MS - 1 };
-  /** @type {[Tenure[], Set<string>]} */
-  const [items, notes] = [[], new Set()];
-  for (let [next, requests] = [after, 1]; ; requests++) {
-    const page = await seldom(EVERY_MS, "locks/history", { key, ...period, after: next, limit: ROWS - items.length });
-    if (page instanceof Problem) return page;
-    items.push(...page.items);
-    for (const gap of page.gaps) notes.add(gapLine(gap, page.node));
-    if (page.unlisted > 0) notes.add(`${count(page.unlisted)} current holders are not listed.`);
-    next = page.more ? page.next : undefined;
-    if (next !== undefined && items.length < ROWS) {
-      if (requests < REQUESTS_MAX) continue;
-      notes.add("Only part of the history has been read. Select Next to continue.");
-    }
-    return { items, number, next, note: tag("div", [...notes].map((note) => tag("p.problem", note))) };
-  }
+  const ask = (/** @type {object} */ range) => read("locks/history", { key, ...period, ...range });
+  return paged(TITLE, ask, { rows: ROWS, notes: (pages) => pages.flatMap(omissions) });
 }
 
 /** @param {Tenure} tenure */
@@ -145,10 +127,10 @@ function endOf(it) {
  * @param {string} key
  * @param {boolean} isPool
  * @param {number | "latest" | undefined} at The beginning of the minute that is asked for.
+ * @param {Sheet<Tenure> | Problem | false} sheet
  */
-export async function history(key, isPool, at) {
-  if (at === undefined) return section(TITLE, question(key, at));
-  const sheet = await sheetOf(key, at);
+export function history(key, isPool, at, sheet) {
+  if (!sheet) return section(TITLE, question(key, at));
   return listing(TITLE, sheet, at === "latest" ? "No holders are recorded." : "No holders are recorded for that minute.", {
     Holder: (it) => tag("div", who(it), tag("div.aside", [it.name, it.address].filter(Boolean).join(" from "))),
     ...(isPool && { Place: (/** @type {Tenure} */ it) => keyLink(it.key) }),

@@ -1,19 +1,18 @@
 // One key: who has it since when, who waits, who had it before and why that ended, and what an operator can do.
 
-import { Problem, read, within } from "./api.js";
+import { Problem, read } from "./api.js";
 import { element, tag } from "./dom.js";
-import { history } from "./history.js";
-import { jobState, nextDue, strip } from "./jobs.js";
-import { ROWS } from "./lists.js";
-import { hasRows, listing, paged, sliced } from "./pages.js";
+import { history, readHistory } from "./history.js";
+import { jobFacts, slotsOf } from "./jobs.js";
+import { ROWS, listing, paged, position, sliced } from "./pages.js";
 import * as parts from "./parts.js";
 import { placeCommand, placesOf, poolCommands } from "./pool.js";
-import { why } from "./waits.js";
+import { canReadWaits, why } from "./waits.js";
 
-/** @import { Answers, Description, Item, Job, Overview, Pool, Report, Run, Transition } from "./api.js" */
+/** @import { Item, Job, KeyView, Pool, Transition } from "./api.js" */
 /** @typedef {{ session_id: string, epoch: string, began?: number, grant?: Transition, end?: Transition }} Tenure */
 
-const { badge, count, section, since, span, who } = parts;
+const { badge, command, count, section, since, span, who } = parts;
 
 /** The most beginnings and ends of grants that a key's record keeps. */
 const TRANSITIONS_KEPT = 8;
@@ -34,7 +33,7 @@ function tenures(transitions) {
 
 /**
  * @param {Tenure} tenure
- * @param {Description["holders"]} holders
+ * @param {KeyView["holders"]} holders
  */
 function ending({ grant, end, epoch }, holders) {
   if (end) return parts.ending(end);
@@ -42,7 +41,7 @@ function ending({ grant, end, epoch }, holders) {
   return isKept ? parts.attributed(badge("bad", "in quarantine"), grant ?? {}) : badge("good", "still held");
 }
 
-/** @param {Description} key */
+/** @param {KeyView} key */
 function timeline({ transitions, holders }) {
   const whole = Math.max(...transitions.map((it) => it.ago_ms), 1);
   const bar = (/** @type {Tenure} */ { began = whole, end }) => {
@@ -63,14 +62,12 @@ function timeline({ transitions, holders }) {
 }
 
 /**
- * @param {Overview} cluster
  * @param {string} name
- * @param {Description} key
- * @param {Run | undefined} run If the key is a job's, the run that has failed or else the newest.
+ * @param {KeyView} key
  */
-function interventions(cluster, name, { holders, epoch }, run) {
+function interventions(name, { holders, epoch, job }) {
   const [holder, words] = [holders.find((it) => it.standing === "quarantined") ?? holders[0], parts.keyWords(name)];
-  const command = parts.command.bind(undefined, cluster);
+  const run = job?.failure ?? job?.newest;
   if (!holder) {
     const again = run && run.state !== "done" && `once --key=${parts.quoted(name)} --slot=${parts.quoted(run.slot)} --tries ${run.tries + 1}`;
     const forget = run ? "If the job is no longer used, delete its record. Completed slots could then run again:" : "If the key is no longer used, delete its record:";
@@ -92,14 +89,13 @@ function interventions(cluster, name, { holders, epoch }, run) {
   ];
 }
 
-/**
- * @param {Overview} cluster
- * @param {Job} job
- */
-function jobCommand(cluster, { key, paused }) {
-  return paused
-    ? parts.command(cluster, "Resume the job:", `job resume ${parts.keyWords(key)}`)
-    : parts.command(cluster, "Pause the job. A run in progress can finish:", `job pause --reason 'why' ${parts.keyWords(key)}`);
+/** @param {Job} job */
+function jobCommands({ key, newest, paused, missed }) {
+  const words = parts.keyWords(key);
+  return [
+    paused ? command("Resume the job:", `job resume ${words}`) : newest && command("Pause the job. A run in progress can finish:", `job pause --reason 'why' ${words}`),
+    (missed || !newest) && command("If the job no longer runs, stop expecting it:", `job expect --none ${words}`),
+  ];
 }
 
 /**
@@ -114,7 +110,7 @@ function described(title, first, all) {
   return sliced(title, ROWS, first, note);
 }
 
-/** @param {Description} key */
+/** @param {KeyView} key */
 function holdersOf({ holders, holding }) {
   return listing("Holders", described("Holders", holders, holding), "This key has no holders.", {
     Holder: (holder) => parts.holderOf(holder, 1),
@@ -123,7 +119,7 @@ function holdersOf({ holders, holding }) {
   });
 }
 
-/** @param {Description} key */
+/** @param {KeyView} key */
 function queueOf({ waiters, waiting }) {
   const queue = listing("Queue", described("Queue", waiters, waiting), "This key has no waiters.", {
     Waiter: who,
@@ -139,131 +135,75 @@ function itemView(item) {
   return section(item.lasting ? "Lasting key" : "Ephemeral key", parts.facts(facts));
 }
 
-/**
- * @param {Overview} cluster
- * @param {Report} report
- */
-function forgetCommand(cluster, { key }) {
-  return parts.command(cluster, "If the job no longer runs, stop expecting it:", `job expect --none ${parts.keyWords(key)}`);
-}
-
-/** @param {Report} report */
-function scheduleOf(report) {
-  const { schedule, recent } = report;
-  const killed = recent.find((it) => it.killed !== undefined);
-  return {
-    Schedule: schedule && parts.stacked(tag("span.name", schedule.expression), schedule.zone),
-    "Next due": report.not_monitored === undefined ? nextDue(report) : `not monitored: ${report.not_monitored}`,
-    "Recent slots": strip(report),
-    Killed: killed && parts.stacked(tag("span.name", killed.killed), `after the command of slot ${killed.slot} had ended`),
-  };
-}
-
-/**
- * @param {string} name
- * @returns {Promise<Element | false>}
- */
-async function slotsOf(name) {
-  const slots = await paged("Slots", ROWS, (range) => read("jobs/runs", { key: name, ...range }), (run) => run.epoch);
-  return hasRows(slots) && listing("Slots", slots, "", {
-    Slot: (run) => tag("span.name", run.slot),
-    Result: parts.result,
-    Host: (run) => tag("span.name", run.owner),
-    Time: (run) => (run.state === "running" ? since : parts.when)(run.ago_ms),
-  });
-}
-
-/**
- * The job or the pool that has this key. It is the first of those with that prefix.
- * @template {"jobs/results" | "jobs/reports" | "pools/list"} P
- * @param {Overview} cluster
- * @param {P} path
- * @param {string} key
- * @returns {Promise<Answers[P]["items"][number] | undefined>}
- */
-async function exactly(cluster, path, key) {
-  const page = await read(path, { prefix: key, limit: 1, ...within(cluster) });
-  return page instanceof Problem || page.items[0]?.key !== key ? undefined : page.items[0];
-}
-
-/**
- * @param {Description} key
- * @param {Job | undefined} job
- * @param {Pool | undefined} pool
- */
-function kindOf(key, job, pool) {
+/** @param {KeyView} key */
+function kindOf({ role, pool, class: kind }) {
   if (pool) return `pool of ${count(pool.size)}`;
-  if (job) return "job";
-  return key.class === "election" ? "election" : `${key.class} lock`;
+  if (role === "job") return role;
+  return kind === "election" ? kind : `${kind} lock`;
 }
 
 /**
- * If the key is a place of a pool: the facts about that, and the command that drains or returns it.
- * @param {Overview} cluster
+ * The facts about a place of a pool, and the command that drains or returns it.
  * @param {string} name
+ * @param {Pool} pool
  */
-async function asPlace(cluster, name) {
-  const [, key, digits] = /^(.+)#(0|[1-9]\d{0,3})$/.exec(name) ?? [];
-  const pool = key === undefined ? undefined : await exactly(cluster, "pools/list", key);
-  const [place, out] = [Number(digits), pool?.drained?.find((it) => it.place === Number(digits))];
-  if (!pool || (place >= pool.size && !out)) return undefined;
+function asPlace(name, pool) {
+  const place = Number(name.slice(pool.key.length + 1));
+  const out = pool.drained?.find((it) => it.place === place);
   return {
     facts: { Kind: tag("span", `place ${place} of `, parts.keyLink(pool.key)), Status: out && parts.outOfService("drained", out) },
-    command: placeCommand(cluster, pool, place),
+    command: placeCommand(pool, place),
   };
 }
 
 /**
- * @param {Overview} cluster
  * @param {string} name
  * @param {number | "latest" | undefined} at What the history is asked for.
  */
-export async function keyView(cluster, name, at) {
+export async function keyView(name, at) {
   const title = tag("h2.subject", tag("span.name", name));
-  const key = await read("locks/describe", { key: name });
+  const [key, put, chain, runs, past] = await Promise.all([
+    read("locks/view", { key: name }),
+    read("keys/get", { key: name }),
+    canReadWaits() && read("locks/why", { key: name }),
+    position("Slots").number > 0 && paged("Slots", (range) => read("jobs/runs", { key: name, ...range }), { cursor: "epoch" }),
+    at !== undefined && readHistory(name, at),
+  ]);
   if (key instanceof Problem) return [title, parts.trouble(key)];
-  const put = await read("keys/get", { key: name });
-  const item = put instanceof Problem ? undefined : put.item;
-  const stored = item && itemView(item);
-  const place = await asPlace(cluster, name);
-  const report = await exactly(cluster, "jobs/reports", name);
-  if (key.class === undefined && report) {
-    const facts = parts.facts({ Kind: "job", State: jobState({ key: name, report }), ...scheduleOf(report) });
-    return [title, facts, stored, section("Operator commands", forgetCommand(cluster, report))];
+  const { job, pool, note } = key;
+  const stored = put instanceof Problem ? undefined : put.item && itemView(put.item);
+  const place = key.place_of && asPlace(name, key.place_of);
+  const slots = job && slotsOf(job, key.slots, runs);
+  if (key.class === undefined && job) {
+    return [title, parts.facts({ Kind: "job", ...jobFacts(job) }), slots, stored, section("Operator commands", jobCommands(job))];
   }
   if (key.class === undefined) {
     // It may be a key with a value that this port does not show.
     const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no current record of this key.");
     // The history outlasts a lock's record.
-    const past = !stored && (await history(name, false, at));
-    return [title, stored ?? (place ? parts.facts(place.facts) : absent), past, place && section("Operator commands", place.command)];
+    const earlier = (past || !stored) && history(name, false, at, past);
+    return [title, stored ?? (place ? parts.facts(place.facts) : absent), earlier, place && section("Operator commands", place.command)];
   }
-
-  const job = await exactly(cluster, "jobs/results", name);
-  const pool = await exactly(cluster, "pools/list", name);
-  const noted = await read("notes/get", { key: name });
-  const note = noted instanceof Problem ? undefined : noted.note;
   // A place cannot be retired by itself.
-  const own = !(place && key.holding === 0) && interventions(cluster, name, key, job?.failure ?? job?.newest);
+  const own = !(place && key.holding === 0) && interventions(name, key);
   return [
     title,
     parts.facts({
-      Kind: kindOf(key, job, pool),
+      Kind: kindOf(key),
       ...place?.facts,
-      State: job && jobState({ key: name, job, report }),
-      ...(report && scheduleOf(report)),
+      ...(job && jobFacts(job)),
       Protects: key.resource && tag("span.name", key.resource),
       "Last epoch": key.epoch,
       "Leader's value": (key.value ?? key.value_hex) !== undefined && parts.valueOf(key),
       Note: note && parts.valueOf(note),
     }),
-    key.class !== "election" && key.holding + key.waiting > 0 && (await why(cluster, name)),
-    pool ? await placesOf(cluster, pool) : holdersOf(key),
+    key.class !== "election" && chain && why(name, chain),
+    pool ? placesOf(pool, key.places) : holdersOf(key),
     queueOf(key),
-    job && (await slotsOf(name)),
+    slots,
     !pool && timeline(key),
-    await history(name, pool !== undefined, at),
+    history(name, pool !== undefined, at, past),
     stored,
-    section("Operator commands", pool ? poolCommands(cluster, pool) : own, place?.command, job && jobCommand(cluster, job), report?.missed && forgetCommand(cluster, report)),
+    section("Operator commands", pool ? poolCommands(pool) : own, place?.command, job && jobCommands(job)),
   ];
 }

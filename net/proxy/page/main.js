@@ -1,77 +1,116 @@
-// Chooses the view by the address, renews it every second, and answers the keyboard.
+// Keeps the page true with two loops, and answers the keyboard. One loop reads the overview, and never waits for the
+// other, which reads the view that the address names.
 
-import { Problem, read, useToken } from "./api.js";
-import { record } from "./charts.js";
-import { healthWord, problems, verdict } from "./cluster.js";
-import { element, patch } from "./dom.js";
+import { Problem, abandonReads, cluster, forgetRefusals, readOverview } from "./api.js";
+import { charts, record } from "./charts.js";
+import { members, noVerdict, problemRow, shards, verdict } from "./cluster.js";
+import { show, tag } from "./dom.js";
 import { answerTo } from "./history.js";
-import { home } from "./home.js";
+import { causeView, home } from "./home.js";
 import { keyView } from "./key.js";
 import { rewind, turn } from "./pages.js";
 import { address } from "./parts.js";
-import { keepRenewing, renewSoon } from "./renewal.js";
-import { found, searchAgain } from "./search.js";
+import { found } from "./search.js";
 import { sessionView } from "./session.js";
-import { largestUsers, usageView } from "./usage.js";
+import { usageView } from "./usage.js";
 
-/** @import { Overview } from "./api.js" */
+const EVERY_MS = 1000;
+/** A view rests so many times as long as it took to read, which limits what an open page costs the cluster. */
+const REST_FACTOR = 3;
+const REST_MAX_MS = 10_000;
+const OLD_MS = 5000;
 
-/** @param {string} id */
-function byId(id) {
-  return /** @type {HTMLInputElement} */ (document.getElementById(id));
-}
+/** Why the last overview, or the last view, could not be read. */
+let /** @type {Problem | undefined} */ noOverview, /** @type {Problem | undefined} */ noView;
+let [overviewAt, viewAt, timer, isChecking] = [0, Date.now(), 0, false];
 
-/** @param {string} text An address may have been typed. */
-function decoded(text) {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text;
-  }
-}
+const byId = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (document.getElementById(id));
 
 /**
- * @param {string} hash
+ * @param {string} hash It may have been typed.
  * @returns {{ view?: string, name: string, at?: number | "latest" }}
  */
 function parsed(hash) {
-  const [, view, name = "", at] = /^#\/(key|session|find|usage)\/(.*?)(?:\?at=(latest|\d{1,14}))?$/.exec(hash) ?? [];
-  return { view, name: decoded(name), at: at === "latest" || at === undefined ? at : Number(at) };
-}
-
-/**
- * @param {Overview} cluster
- * @param {string} hash
- */
-function viewOf(cluster, hash) {
-  const { view, name, at } = parsed(hash);
-  if (view === "key") return keyView(cluster, name, at);
-  if (view === "session") return sessionView(cluster, name);
-  if (view === "usage") return usageView(cluster, name);
-  return view === "find" ? found(cluster, name) : home(cluster);
-}
-
-function showSearchText() {
-  const { view, name } = parsed(location.hash);
-  if (view === "find") byId("text").value = name;
-}
-
-async function renew() {
-  const [hash, answer] = [location.hash, await read("cluster/overview")];
-  const [cluster, code] = answer instanceof Problem ? [undefined, answer.code] : [answer, ""];
-  if (cluster) record(cluster);
-  patch(byId("verdict"), [verdict(answer)]);
-  patch(byId("problems"), cluster ? problems(cluster, await largestUsers(cluster)) : []);
-  byId("login").hidden = code !== "unauthenticated" && code !== "not_allowed";
-  byId("name").textContent = cluster?.name ?? "";
-  document.title = cluster ? `${cluster.name} is ${healthWord(cluster)} · Palisade` : "Palisade";
-  // What was last seen stays, and looks old.
-  byId("view").classList.toggle("old", !cluster);
-  if (cluster) {
-    const views = await viewOf(cluster, hash);
-    // A section that is absent keeps its position, so that the others keep their focus and selection when it appears.
-    if (hash === location.hash) patch(byId("view"), views.map((view) => (view instanceof Element ? view : element("div", { hidden: "" }))));
+  const [, view, name = "", at] = /^#\/(key|session|find|usage|problem|node)\/(.*?)(?:\?at=(latest|\d{1,14}))?$/.exec(hash) ?? [];
+  try {
+    return { view, name: decodeURIComponent(name), at: at === "latest" || at === undefined ? at : Number(at) };
+  } catch {
+    return { view, name };
   }
+}
+
+async function readView() {
+  const { view, name, at } = parsed(location.hash);
+  if (view === "key") return keyView(name, at);
+  if (view === "session") return sessionView(name);
+  if (view === "find") return found(name);
+  if (view === "usage") return usageView(name);
+  if (view === "problem") return causeView(name);
+  return view === "node" ? [] : home();
+}
+
+/** What was last seen stays. If it may be out of date, it fades, and a bar that never scrolls away says why. */
+function markAge() {
+  if (!cluster) return;
+  const isCutOff = !cluster.sees_cluster || (cluster.verdict === "down" && !cluster.shards);
+  const isLate = Date.now() - viewAt > OLD_MS && `It was read at ${new Date(viewAt).toLocaleTimeString("en-GB")}.`;
+  const why = (noOverview ?? noView)?.message ?? (isCutOff ? `The cluster's status is ${cluster.summary}.` : isLate);
+  show(byId("stale"), [why && tag("p", `The data on this page may be out of date. ${why}`)]);
+  byId("view").classList.toggle("old", why !== false);
+  byId("nodes").classList.toggle("old", noOverview !== undefined || Date.now() - overviewAt > OLD_MS);
+}
+
+function showHealth() {
+  const { view } = parsed(location.hash);
+  const problems = noOverview ? [] : cluster.problems;
+  show(byId("verdict"), [noOverview ? noVerdict(noOverview) : verdict()]);
+  show(byId("problems"), problems.map(problemRow));
+  byId("login").hidden = !noOverview?.isRefusal || noOverview.code === "foreign_origin";
+  byId("name").textContent = cluster?.name ?? "";
+  // A narrow tab shows only the beginning of its title.
+  document.title = `${problems.length > 0 ? `(${problems.length}) ` : ""}${document.querySelector("h1")?.textContent} · ${cluster?.name ?? "Palisade"}`;
+  show(byId("nodes"), cluster && (!view || view === "node") ? [members(), charts(), cluster.shards && shards(cluster.shards)] : []);
+  markAge();
+}
+
+/** It also runs in a hidden tab, whose title is still seen. */
+async function checkHealth() {
+  markAge();
+  if (isChecking) return;
+  const before = !noOverview && cluster?.summary;
+  isChecking = true;
+  noOverview = await readOverview();
+  isChecking = false;
+  if (!noOverview) record();
+  overviewAt = Date.now();
+  showHealth();
+  // Which reads a view makes depends on the problems, and on the shards that answer.
+  if (!noOverview && cluster.summary !== before) void refresh();
+}
+
+/** A call replaces the one that is under way, so an answer to an earlier address is never shown. */
+async function refresh() {
+  clearTimeout(timer);
+  const [signal, began] = [abandonReads(), Date.now()];
+  if (!cluster || noOverview || document.hidden) return;
+  const sections = await readView().catch((error) => (error instanceof Problem ? error : reportError(error)));
+  if (signal.aborted) return;
+  noView = sections instanceof Problem ? sections : undefined;
+  if (Array.isArray(sections)) {
+    show(byId("view"), sections);
+    byId("view").classList.remove("asking");
+    viewAt = began;
+  }
+  markAge();
+  const rest = Math.min(Math.max((Date.now() - began) * REST_FACTOR, EVERY_MS), REST_MAX_MS);
+  timer = setTimeout(refresh, noView ? EVERY_MS : rest);
+}
+
+/** The user has navigated, has signed in, or has asked to try again. */
+function askAgain() {
+  forgetRefusals();
+  void checkHealth();
+  void refresh();
 }
 
 /** @param {HTMLElement} button */
@@ -82,28 +121,37 @@ async function copy(button) {
   button.textContent = (await written) ? "Copied" : "Ctrl-C";
 }
 
+function showSearchText() {
+  const { view, name } = parsed(location.hash);
+  if (view === "find") byId("text").value = name;
+}
+
 addEventListener("hashchange", ({ oldURL }) => {
   const [before, now] = [parsed(new URL(oldURL).hash), parsed(location.hash)];
-  // A question to the history is answered where it was asked.
+  // A question to the history is answered where it was asked. Until then, the earlier answer is hidden.
+  byId("view").classList.add("asking");
+  byId("view").querySelector("form")?.reset();
   if (before.view !== now.view || before.name !== now.name) {
-    if (document.activeElement !== byId("text")) byId("view").focus({ preventScroll: true });
-    for (const form of byId("view").querySelectorAll("form")) form.reset();
+    show(byId("view"), []);
+    viewAt = Date.now();
+    byId("main").focus({ preventScroll: true });
     scrollTo(0, 0);
   }
+  if (cluster) showHealth();
   showSearchText();
-  renewSoon();
+  askAgain();
 });
-addEventListener("visibilitychange", renewSoon);
+addEventListener("visibilitychange", () => Promise.all([checkHealth(), refresh()]));
 addEventListener("click", ({ target }) => {
   if (!(target instanceof HTMLButtonElement)) return;
-  if ("copy" in target.dataset) return void copy(target);
-  if ("again" in target.dataset) searchAgain();
+  if ("copy" in target.dataset) void copy(target);
+  if ("again" in target.dataset) askAgain();
   if ("list" in target.dataset) {
     turn(target.dataset);
     const list = target.closest("section");
     if (list && list.getBoundingClientRect().top < 0) list.scrollIntoView();
+    void refresh();
   }
-  renewSoon();
 });
 addEventListener("keydown", (event) => {
   if (event.key === "/" && !(event.target instanceof HTMLInputElement)) {
@@ -112,24 +160,20 @@ addEventListener("keydown", (event) => {
     byId("text").focus();
   }
 });
-byId("search").addEventListener("submit", (event) => {
+addEventListener("submit", (event) => {
   event.preventDefault();
-  location.hash = address("find", byId("text").value.trim());
-  rewind(location.hash);
-  searchAgain();
-  renewSoon();
-});
-byId("view").addEventListener("submit", (event) => {
-  event.preventDefault();
-  if (event.target instanceof HTMLFormElement) location.hash = answerTo(event.target);
-});
-byId("login").addEventListener("submit", (event) => {
-  event.preventDefault();
-  useToken(byId("token").value.trim());
-  byId("token").value = "";
-  searchAgain();
-  renewSoon();
+  const [form, before] = [/** @type {HTMLFormElement} */ (event.target), location.hash];
+  if (form.id === "login") {
+    // The token stays in this tab, until that is closed.
+    sessionStorage.setItem("token", byId("token").value.trim());
+    form.reset();
+  } else {
+    location.hash = form.id === "search" ? address("find", byId("text").value.trim()) : answerTo(form);
+    rewind(location.hash);
+  }
+  if (location.hash === before) askAgain();
 });
 byId("zone").textContent = `Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`;
 showSearchText();
-void keepRenewing(renew);
+void checkHealth();
+setInterval(checkHealth, EVERY_MS);

@@ -15,6 +15,8 @@ import { count, section, table, trouble } from "./parts.js";
  * @typedef {{ items: T[], number: number, next?: string, last?: number, note?: Child, isCut?: boolean }} Sheet
  */
 
+/** The rows of a list that shares its view with others. */
+export const ROWS = 10;
 /** The most rows that one read returns. */
 export const LIMIT_MAX = 1000;
 const TRAILS_MAX = 100;
@@ -26,10 +28,7 @@ const TRAILS_MAX = 100;
  */
 const trails = new Map();
 
-/** @param {string} title */
-function idOf(title) {
-  return `${location.hash} ${title}`;
-}
+const idOf = (/** @type {string} */ title) => `${location.hash} ${title}`;
 
 /** @param {string} title */
 export function position(title) {
@@ -50,26 +49,28 @@ export function rewind(hash) {
 }
 
 /**
- * The page of a list that has a cursor. An answer can be short, as at the end of a prefix that the caller may read.
- * @template T
+ * The page of a list that has a cursor. An answer can be short, as in a search, or at the end of a prefix that the caller
+ * may read. The page then takes further requests, and ends after the last of them, even without rows.
+ * @template {{ items: any[], more?: boolean, next?: string }} A
  * @param {string} title
- * @param {number} rows
- * @param {(range: { after?: string, limit: number }) => Promise<Page<T> | Problem>} ask
- * @param {(item: T) => string} cursorOf
- * @returns {Promise<Sheet<T> | Problem>}
+ * @param {(range: { after?: string, limit: number }) => Promise<A | Problem>} ask
+ * @param {{ cursor?: string, rows?: number, requests?: number, notes?: (answers: A[]) => Child[] }} how The `cursor` is a
+ * field of the last item, unless the answer has a `next`.
+ * @returns {Promise<Sheet<A["items"][number]> | Problem>}
  */
-export async function paged(title, rows, ask, cursorOf) {
+export async function paged(title, ask, { cursor = "key", rows = ROWS, requests = 20, notes = () => [] }) {
   const { number, after } = position(title);
-  /** @type {T[]} */
-  const items = [];
-  for (let next = after; ; ) {
-    const page = await ask({ after: next, limit: rows - items.length });
-    if (page instanceof Problem) return page;
-    items.push(...page.items);
-    const last = page.items.at(-1);
-    next = page.more && last !== undefined ? cursorOf(last) : undefined;
-    if (next === undefined || items.length >= rows) return { items, number, next };
-  }
+  const [items, answers] = /** @type {[any[], A[]]} */ ([[], []]);
+  let next = after;
+  do {
+    const answer = await ask({ after: next, limit: rows - items.length });
+    if (answer instanceof Problem) return answer;
+    items.push(...answer.items);
+    answers.push(answer);
+    next = answer.more === false ? undefined : (answer.next ?? (answer.more && items.at(-1)?.[cursor]));
+  } while (next !== undefined && items.length < rows && answers.length < requests);
+  const rest = next !== undefined && items.length < rows && "Only a part has been searched. Select Next to continue.";
+  return { items, number, next, note: tag("div", [...new Set(notes(answers)), rest].map((note) => note && tag("p.problem", note))) };
 }
 
 /**

@@ -1,8 +1,9 @@
 // What the views are made of: times, links, tables, and commands to copy.
 
+import { cluster } from "./api.js";
 import { element, tag } from "./dom.js";
 
-/** @import { Ended, Holder, Item, Out, Overview, Owned, Problem, Run, Value } from "./api.js" */
+/** @import { Ended, Holder, Item, Out, Owned, Problem, Run, Value } from "./api.js" */
 /** @import { Child } from "./dom.js" */
 
 /** @type {Record<string, string>} */
@@ -21,6 +22,15 @@ export function causeText(cause) {
 /** @param {number} number */
 export function count(number) {
   return number.toLocaleString("en");
+}
+
+/**
+ * `shard 2`, or `shards 1, 3`.
+ * @param {string} noun
+ * @param {number[]} numbers
+ */
+export function named(noun, numbers) {
+  return `${noun}${numbers.length === 1 ? "" : "s"} ${numbers.join(", ")}`;
 }
 
 const NATURAL = new Intl.Collator("en", { numeric: true });
@@ -81,7 +91,7 @@ export function badge(tone, text) {
 }
 
 /**
- * @param {"key" | "session" | "find" | "usage"} view
+ * @param {"key" | "session" | "find" | "usage" | "problem" | "node"} view
  * @param {string} name
  */
 export function address(view, name) {
@@ -171,18 +181,16 @@ export function quoted(word) {
 }
 
 /**
- * A command for this cluster, to copy.
- * @param {Overview} cluster
+ * A command for this cluster, to copy. It names every member, so that it still works when the page's node has died.
  * @param {string} purpose
  * @param {string} words
  */
-export function command(cluster, purpose, words) {
-  // Shards may be on different hosts, and the endpoints must name a host of each.
-  const endpoints = cluster.members.filter(({ node }) => cluster.shards || node === cluster.node).map(({ address }) => address);
+export function command(purpose, words) {
+  const endpoints = cluster.members.map(({ address }) => address);
   const line = `palisade ${endpoints.length > 0 ? `--endpoints ${quoted(endpoints.join(","))} ` : ""}${words}`;
   const button = element("button", { type: "button", "data-copy": line, "aria-label": `Copy: ${purpose}` }, "Copy");
   // A line must not end behind the dashes of an option.
-  const code = tag("code", line.split(/(?<= )/).map((word) => tag("span", word)));
+  const code = element("code", { "data-copy": line }, line.split(/(?<= )/).map((word) => tag("span", word)));
   return tag("div.command", tag("p", purpose), tag("div", code, button));
 }
 
@@ -220,9 +228,12 @@ export function section(title, ...children) {
   return element("section", { "aria-label": title }, tag("h2", title), ...children);
 }
 
+/** A refresh does not repeat a read that was refused. This button does. */
+export const tryAgain = () => element("button", { type: "button", "data-again": "" }, "Try again");
+
 /** @param {Problem} problem A missing right is never shown as an empty list. */
 export function trouble(problem) {
-  return tag("p.problem", problem.code === "not_allowed" ? problem.message : `Cannot load this data: ${problem.message}`);
+  return tag("p.problem", problem.isRefusal ? [problem.message, " ", tryAgain()] : `Cannot load this data: ${problem.message}`);
 }
 
 /** @param {Record<string, Child>} all Those without a value are left out. */

@@ -1,17 +1,15 @@
 // Who uses how much of the resources that all clients share.
 
-import { Problem, seldom, within } from "./api.js";
+import { Problem, list } from "./api.js";
 import { element, tag } from "./dom.js";
 import { leading, listing } from "./pages.js";
-import { address, badge, count, stacked } from "./parts.js";
+import { address, badge, count, named, stacked } from "./parts.js";
 
-/** @import { Account, HealthProblem, Overview, Usage } from "./api.js" */
+/** @import { Account, Usage } from "./api.js" */
 /** @import { Columns } from "./parts.js" */
 
 const TITLE = "Usage";
 const ROWS = 20;
-/** Each read goes through all accounts. */
-const EVERY_MS = 5000;
 /** Above this share of a quota, the use stands out. The alert rule has the same threshold. */
 const NEAR = 0.8;
 const QUOTAS = {
@@ -30,15 +28,21 @@ function nameOf({ kind, account }) {
   return [kind !== "name" && `${kind} `, tag("span.name", account)];
 }
 
+/** @param {number} number */
+function bytes(number) {
+  const power = Math.min(Math.floor(Math.log2(number || 1) / 10), 4);
+  return `${count(Math.round((number / 1024 ** power) * 10) / 10)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
 /**
  * @param {Account} account
  * @param {string} quota
  */
 function amount({ used, quotas }, quota) {
-  const [inUse, most] = [used[quota], quotas[quota]];
-  if (most === undefined) return inUse !== undefined && count(inUse);
-  const text = count(inUse ?? 0);
-  return stacked((inUse ?? 0) > most * NEAR ? badge((inUse ?? 0) < most ? "warn" : "bad", text) : text, `of ${count(most)}`);
+  const [inUse, most, format] = [used[quota], quotas[quota], quota === "bytes" ? bytes : count];
+  if (most === undefined) return inUse !== undefined && format(inUse);
+  const text = format(inUse ?? 0);
+  return stacked((inUse ?? 0) > most * NEAR ? badge((inUse ?? 0) < most ? "warn" : "bad", text) : text, `of ${format(most)}`);
 }
 
 /** @type {Columns<Account>} */
@@ -49,46 +53,27 @@ const COLUMNS = {
 };
 
 /** @param {Usage} usage */
-function scope({ nodes, complete }) {
-  const where = `${nodes.length === 1 ? "node" : "nodes"} ${nodes.join(", ")}`;
+function scope({ nodes, missing, complete, largest_users }) {
   return tag(
-    "p.aside",
-    !complete && "Only your own accounts are shown. To see all accounts, you need the permission to read all keys, and the node needs a leader. ",
-    `Watches, connections, requests and refusals are those of ${where}. To cover all nodes, run `,
-    tag("code", "palisade usage"),
-    ".",
+    "div",
+    largest_users.map(({ limit, quota, user }) => tag("p.problem", "Largest user: ", element("a", { href: address("usage", quota) }, nameOf(user)), ` (${limit})`)),
+    !complete && tag("p.aside", "Only your own accounts are shown. To see all accounts, you need the permission to read all keys, and the node needs a leader."),
+    tag("p.aside", `Watches, connections, requests and refusals are those of ${named("node", nodes)}.`),
+    missing.length > 0 && tag("p.problem", `The counts of ${named("node", missing)} are missing.`),
   );
 }
 
-/**
- * @param {Overview} cluster
- * @param {string} order A quota, or else the accounts that are closest to any quota come first.
- */
-export async function usageView(cluster, order) {
+/** @param {string} order A quota, or else the accounts that are closest to any quota come first. */
+export async function usageView(order) {
   const by = Object.hasOwn(QUOTAS, order) ? order : undefined;
   const choice = (/** @type {[string, string]} */ [quota, title]) =>
     quota === (by ?? "") ? tag("b", title) : element("a", { href: address("usage", quota) }, title);
   const choices = Object.entries({ "": "Share of a quota", ...QUOTAS }).flatMap((entry) => [" · ", choice(entry)]);
   const intro = tag("div", tag("p", "Sort by: ", choices.slice(1)));
   const ask = async (/** @type {number} */ limit) => {
-    const usage = await seldom(EVERY_MS, "usage/list", { by, limit, ...within(cluster) });
+    const usage = await list("usage/list", { by, limit });
     if (!(usage instanceof Problem)) intro.append(scope(usage));
     return usage;
   };
   return [listing(TITLE, await leading(TITLE, ROWS, ask, "To see all accounts, run palisade usage --all."), "Nothing is in use.", COLUMNS, intro)];
-}
-
-/**
- * Returns a function that names the largest user of a problem's limit. The problem's own text names nobody, because every
- * client may read it.
- * @param {Overview} cluster
- */
-export async function largestUsers(cluster) {
-  const isNear = cluster.problems.some(({ reason }) => reason === "limit");
-  const usage = isNear ? await seldom(EVERY_MS, "usage/list", { limit: 1, ...within(cluster) }) : undefined;
-  return (/** @type {HealthProblem} */ { node, text }) => {
-    if (!usage || usage instanceof Problem || (node !== undefined && !usage.nodes.includes(node))) return false;
-    const found = usage.largest_users.find(({ limit }) => text.includes(limit));
-    return found !== undefined && tag("p", "Largest user: ", element("a", { href: address("usage", found.quota) }, nameOf(found.user)));
-  };
 }

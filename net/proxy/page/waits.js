@@ -1,24 +1,24 @@
 // Who waits for whom: deadlocks, and the chain of holders behind a key. These reads examine all waits of the cluster.
 
-import { Problem, isAbsent, seldom, within } from "./api.js";
+import { Problem, cluster, list } from "./api.js";
+import { hasProblem } from "./cluster.js";
 import { tag, withClass } from "./dom.js";
-import { ROWS } from "./lists.js";
-import { listing, pager, sliced } from "./pages.js";
-import { badge, command, count, keyLink, section, sessionLink, span, trouble, who } from "./parts.js";
+import { ROWS, pager, sliced } from "./pages.js";
+import { badge, command, count, keyLink, section, sessionLink, span, trouble } from "./parts.js";
 
-/** @import { Blocker, Deadlock, Overview, Part, Wait, WhyStep } from "./api.js" */
+/** @import { Answers, Blocker, Deadlock, Wait, WhyStep } from "./api.js" */
 
-const DEADLOCKS_EVERY_MS = 3000;
-const CHAINS_EVERY_MS = 5000;
 const DEADLOCKS_A_PAGE = 3;
 /** So many holders of a key, and waits of a holder, are shown in a chain. */
 const BRANCHES = 5;
 
-/**
- * @param {Overview} cluster
- * @param {Deadlock} deadlock
- */
-function cycle(cluster, { links, for_ms, command: line }) {
+/** A read of all waits would wait for a dead shard, and so would the whole view. */
+export function canReadWaits() {
+  return cluster.trouble === undefined || !cluster.shards?.some(({ overview }) => !overview);
+}
+
+/** @param {Deadlock} deadlock */
+function cycle({ links, for_ms, command: line }) {
   const link = (/** @type {Deadlock["links"][number]} */ it) =>
     tag("li", sessionLink(it), " holds ", keyLink(it.key), line ? " and waits for " : " and may be waiting for ", keyLink(it.awaits), " ", tag("span.aside", `for ${span(it.waited_ms)}`));
   if (!line) {
@@ -34,26 +34,23 @@ function cycle(cluster, { links, for_ms, command: line }) {
     tag("p", `${links.length === 1 ? "This holder has been waiting for itself" : `These ${count(links.length)} holders have been waiting for each other`} for ${span(for_ms)}:`),
     tag("ol.chain.bad", links.map(link)),
     tag("p", "The safest way out is to stop one of these processes, and to wait for its TTL."),
-    command(cluster, "This command ends the deadlock by taking a lock away. The old holder may keep running without the lock:", line.replace(/^palisade /, "")),
+    command("This command ends the deadlock by taking a lock away. The old holder may keep running without the lock:", line.replace(/^palisade /, "")),
   );
 }
 
-/**
- * A section for the certain deadlocks, and one for the possible deadlocks.
- * @param {Overview} cluster
- */
-export async function deadlocks(cluster) {
-  if (cluster.waiters === 0) return [];
-  const page = await seldom(DEADLOCKS_EVERY_MS, "deadlocks/list", within(cluster));
-  if (page instanceof Problem) return [!isAbsent(page) && section("Deadlocks", trouble(page))];
+/** A section for the certain deadlocks, and one for the possible deadlocks. */
+export async function deadlocks() {
+  if (!hasProblem("deadlock", "possible_deadlock")) return [];
+  const page = await list("deadlocks/list", {});
+  if (page instanceof Problem) return [section("Deadlocks", trouble(page))];
   const note = () => page.more && tag("p.aside", "Some deadlocks may not be listed, because not all waits could be examined.");
   const box = (/** @type {string} */ noun, /** @type {string} */ tone, /** @type {Deadlock[]} */ items) => {
     if (items.length === 0) return false;
     const title = `${noun}s`;
     const sheet = sliced(title, DEADLOCKS_A_PAGE, items);
-    const all = section(title, sheet.items.map((it) => cycle(cluster, it)), note(), pager(title, sheet));
+    const all = section(title, sheet.items.map(cycle), note(), pager(title, sheet));
     all.firstElementChild?.replaceChildren(items.length === 1 ? noun : `${count(items.length)} ${title.toLowerCase()}`);
-    return withClass(`alarm.${tone}.urgent`, all);
+    return withClass(`alarm.${tone}.first`, all);
   };
   const boxes = [box("Deadlock", "bad", page.items), box("Possible deadlock", "warn", page.possible)];
   return boxes.some(Boolean) ? boxes : [page.more && section("Deadlocks", note())];
@@ -95,13 +92,12 @@ function stepOf({ key, waiting, holders }, subject, isComplete) {
 
 /**
  * The chain from a key to the holders that wait for no lock. It is left out while nobody in it waits.
- * @param {Overview} cluster
  * @param {string} key
+ * @param {Answers["locks/why"] | Problem} answer
  */
-export async function why(cluster, key) {
-  if (cluster.waiters === 0) return false;
-  const [title, answer] = ["Who waits for whom", await seldom(CHAINS_EVERY_MS, "locks/why", { key })];
-  if (answer instanceof Problem) return !isAbsent(answer) && section(title, trouble(answer));
+export function why(key, answer) {
+  const title = "Who waits for whom";
+  if (answer instanceof Problem) return !answer.isRefusal && section(title, trouble(answer));
   const { steps, deadlock, possible_deadlock: possible, more } = answer;
   if (!steps.some((step) => step.waiting > 0)) return false;
   const sheet = sliced(title, ROWS, steps);
@@ -113,33 +109,8 @@ export async function why(cluster, key) {
   );
   return tag(
     "div.stack",
-    deadlock && withClass("alarm.bad", section("Deadlock", cycle(cluster, deadlock))),
-    possible && withClass("alarm.warn", section("Possible deadlock", cycle(cluster, possible))),
+    deadlock && withClass("alarm.bad", section("Deadlock", cycle(deadlock))),
+    possible && withClass("alarm.warn", section("Possible deadlock", cycle(possible))),
     chain,
   );
-}
-
-/**
- * What the commands await that run under a session's locks. Each of them has a session of its own.
- * @param {Overview} cluster
- * @param {Part[]} parts
- */
-export async function nestedWaits(cluster, parts) {
-  if (cluster.waiters === 0) return false;
-  const title = "Nested commands waiting";
-  /** @type {Map<string, Wait>} */
-  const found = new Map();
-  for (const { session_id, claims } of parts) {
-    if (claims.every((claim) => claim.epoch === undefined)) continue;
-    const part = await seldom(CHAINS_EVERY_MS, "sessions/describe", { session_id, nested: true });
-    if (part instanceof Problem) return !isAbsent(part) && section(title, trouble(part));
-    // A command that runs under locks in two shards is listed by both parts.
-    for (const wait of part.nested_waits ?? []) found.set(`${wait.session_id} ${wait.key}`, wait);
-  }
-  const waits = [...found.values()];
-  return waits.length > 0 && listing(title, sliced(title, ROWS, waits), "", {
-    Key: (wait) => keyLink(wait.key),
-    Waiter: who,
-    "Wait time": (wait) => span(wait.waited_ms),
-  });
 }

@@ -36,7 +36,6 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/pages.js", SCRIPT, include_str!("../page/pages.js")),
     ("/page/parts.js", SCRIPT, include_str!("../page/parts.js")),
     ("/page/pool.js", SCRIPT, include_str!("../page/pool.js")),
-    ("/page/renewal.js", SCRIPT, include_str!("../page/renewal.js")),
     ("/page/search.js", SCRIPT, include_str!("../page/search.js")),
     ("/page/session.js", SCRIPT, include_str!("../page/session.js")),
     ("/page/usage.js", SCRIPT, include_str!("../page/usage.js")),

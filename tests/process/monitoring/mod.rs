@@ -7,6 +7,7 @@ mod history_kept;
 pub(crate) mod on_call;
 mod one_answer;
 mod page;
+mod page_truth;
 mod record;
 mod timings;
 mod usage;

@@ -50,7 +50,7 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     cluster.signal_node(dying, Signal::STOP);
     browser.sees("h1", &["Degraded: 2 of 3 voters are up"]);
     browser.sees("#problems", &[&format!("Node {dying} does not answer"), "degraded", "seen by node"]);
-    browser.sees("#verdict", &["1 job has failed", "1 lock is in quarantine"]);
+    browser.sees("#problems", &["job_failed", "quarantine"]);
     cluster.kill_node(dying);
     assert_eq!(browser.sees(".members", &["down", "majority"]).matches("Do not restart").count(), 2);
 
@@ -146,7 +146,7 @@ fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did()
     let mut browser = Browser::start(&cluster.path("browser"));
     browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
     browser.sees(
-        "main > :first-child",
+        "#view > :first-child",
         &[
             "Deadlock",
             "ledger holds eur and waits for usd",
@@ -160,7 +160,7 @@ fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did()
     browser.sees(&section("Nested commands waiting"), &["usd"]);
 
     browser.value("location.hash = ''");
-    let taken = if browser.sees("main > :first-child code", &["force-release"]).contains("eur") {
+    let taken = if browser.sees("#view > :first-child code", &["force-release"]).contains("eur") {
         "eur"
     } else {
         "usd"
@@ -253,7 +253,8 @@ fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
     };
     client("once ours/job --slot s -- true");
     client("once theirs/job --slot s -- true");
-    let rules = "[[allow]]\nwho = [\"token:*\"]\nmay = [\"read\"]\nkeys = [\"ours/\"]\n";
+    let rules = "[[allow]]\nwho = [\"token:*\"]\nmay = [\"read\"]\nkeys = [\"ours/\"]\n\
+        [[limit]]\nwho = [\"token:*\"]\nbytes = 3145728\n";
     std::fs::write(dir.path().join("access.toml"), rules).expect("a file");
     client("access apply access.toml");
 
@@ -268,6 +269,14 @@ fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
         assert!(!page.contains("theirs"), "{page}");
         has(&browser.sees(&section("Operator actions"), &[]), "lacks the permission");
         browser.sees(&section("Locks with waiters"), &["None that you have permission to read"]);
+        // A refusal is charged to the token, so it is only repeated on request.
+        let asks_for_acts = |batch: &Vec<String>| batch.iter().any(|path| path == "/v1/acts/list");
+        assert!(!browser.batches(2).iter().any(asks_for_acts));
+        browser.tabs_to(&format!("{} button", section("Operator actions")));
+        browser.presses("Enter");
+        until("another attempt", || browser.has_sent("/v1/acts/list").then_some(()));
+        browser.go("usage", "");
+        browser.sees(&section("Usage"), &["of 3 MiB"]);
         browser.value("location.hash = '#/find/job'");
         let found = browser.sees(&section("Keys"), &["ours/job"]);
         assert!(!found.contains("theirs"), "{found}");

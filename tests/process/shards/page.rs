@@ -7,7 +7,7 @@ use super::http::{four_shards, keys};
 use crate::proxy::kit::Proxy;
 use crate::support::browser::{Browser, section};
 use crate::support::night::is_installed;
-use crate::support::{Cluster, half_the_host, until};
+use crate::support::{Cluster, half_the_host};
 
 const ACQUIRE: &str = "/v1/locks/acquire";
 const LOCKS: usize = 10_000;
@@ -47,10 +47,6 @@ fn queue(proxy: &Proxy, key: &str, open: &Value) {
     assert_eq!(answer.status, 202, "{}", answer.json());
 }
 
-fn go(browser: &mut Browser, view: &str, name: &str) {
-    browser.value(&format!("location.hash = '#/{view}/' + encodeURIComponent({})", json!(name)));
-}
-
 /// The first cells of a list, once it shows this page.
 fn first_cells(browser: &mut Browser, title: &str, page: usize) -> Vec<String> {
     browser.sees(&format!("{} nav", section(title)), &[&format!("Page {page}")]);
@@ -63,7 +59,6 @@ fn first_cells(browser: &mut Browser, title: &str, page: usize) -> Vec<String> {
 fn all_pages(browser: &mut Browser, title: &str) -> Vec<String> {
     let (next, mut all) = (json!(format!("{} button[data-after]", section(title))), Vec::new());
     for page in 1.. {
-        until("the search is over", || (!browser.sees(&section(title), &[]).contains("Still")).then_some(()));
         all.extend(first_cells(browser, title, page));
         if browser
             .value(&format!("(document.querySelector({next})?.click(), !document.querySelector({next}))"))
@@ -122,6 +117,11 @@ fn among_ten_thousand_locks_all_can_be_found_and_no_view_is_wider_than_a_phone()
     browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
     browser.sees(&section("Resource conflicts"), &[&longest, &format!("{long}1"), &format!("{long}2")]);
     browser.sees(".members", &["leads shard"]);
+    // One request has the whole page, with the operator actions of each shard.
+    for batch in browser.batches(2) {
+        assert_eq!(batch.iter().filter(|path| *path == "/v1/acts/list").count(), 4);
+        assert!(batch.iter().any(|path| path == "/v1/pools/list"), "{batch:?}");
+    }
     assert_eq!(all_pages(&mut browser, "Locks with waiters").len(), 14);
 
     browser.presses("/");
@@ -131,12 +131,12 @@ fn among_ten_thousand_locks_all_can_be_found_and_no_view_is_wider_than_a_phone()
         (9_900..LOCKS).map(|n| format!("tenants/{:02}/invoice-run-{n}", n % 50)).collect();
     wanted.sort();
     assert_eq!(all_pages(&mut browser, "Keys"), wanted);
-    go(&mut browser, "find", "ledger-close");
+    browser.go("find", "ledger-close");
     browser.sees(&section("Keys"), &[&held, &awaited, "1: ledger-close"]);
-    go(&mut browser, "session", first["session_id"].as_str().expect("a session"));
+    browser.go("session", first["session_id"].as_str().expect("a session"));
     browser.sees(&section("Held locks"), &[&held]);
     browser.sees(&section("Waiting for"), &[&awaited]);
-    go(&mut browser, "key", "gpus");
+    browser.go("key", "gpus");
     browser.sees(&section("Places"), &[]);
     assert_eq!(all_pages(&mut browser, "Places"), (0..30).map(|n| format!("gpus#{n}")).collect::<Vec<_>>());
 
@@ -148,7 +148,7 @@ fn among_ten_thousand_locks_all_can_be_found_and_no_view_is_wider_than_a_phone()
         ("", String::new(), "Resource conflicts"),
     ];
     for (view, name, title) in views {
-        go(&mut browser, view, &name);
+        browser.go(view, &name);
         browser.sees(&section(title), &[]);
         for width in [1280, 800, PHONE] {
             browser.set_width(width);

@@ -26,6 +26,8 @@ pub(crate) struct Browser {
     calls: u64,
     /// Exceptions of scripts, and what the content security policy has refused.
     pub(crate) errors: Vec<Value>,
+    /// The reads that the page has sent, oldest first.
+    posts: Vec<Value>,
 }
 
 impl Browser {
@@ -34,7 +36,8 @@ impl Browser {
         command.args(["-c", START, "sh"]).arg(profile).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("a shell");
         let answers = BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut browser = Browser { child, answers, tab: Value::Null, calls: 0, errors: Vec::new() };
+        let mut browser =
+            Browser { child, answers, tab: Value::Null, calls: 0, errors: Vec::new(), posts: Vec::new() };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }))["targetId"].clone();
         browser.tab = browser.call("Target.attachToTarget", json!({ "targetId": target, "flatten": true }))["sessionId"].clone();
         browser.call("Runtime.enable", json!({}));
@@ -66,12 +69,21 @@ impl Browser {
                 || message["params"]["entry"]["source"] == "security"
             {
                 self.errors.push(message);
+            } else if message["method"] == "Network.requestWillBeSent"
+                && let Some(body) = message["params"]["request"]["postData"].as_str()
+            {
+                self.posts.push(serde_json::from_str(body).expect("JSON"));
             }
         }
     }
 
     pub(crate) fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({ "url": url }));
+    }
+
+    /// Goes to another view of the page that is open.
+    pub(crate) fn go(&mut self, view: &str, name: &str) {
+        self.value(&format!("location.hash = '#/{view}/' + encodeURIComponent({})", json!(name)));
     }
 
     pub(crate) fn value(&mut self, expression: &str) -> Value {
@@ -86,6 +98,56 @@ impl Browser {
             let text = self.value(&expression).as_str()?.to_owned();
             words.iter().all(|word| text.contains(word)).then_some(text)
         })
+    }
+
+    /// Waits until the expression is true.
+    #[track_caller]
+    pub(crate) fn until(&mut self, expression: &str) {
+        until(expression, || (self.value(expression) == true).then_some(()));
+    }
+
+    /// Presses `Tab` until such an element has the focus.
+    #[track_caller]
+    pub(crate) fn tabs_to(&mut self, selector: &str) {
+        self.sees(selector, &[]);
+        let is_there = format!("document.activeElement.matches({})", json!(selector));
+        until(&format!("the focus on {selector}"), || {
+            self.presses("Tab");
+            (self.value(&is_there) == true).then_some(())
+        });
+    }
+
+    /// The paths in each of the next `count` batches that the page sends.
+    pub(crate) fn batches(&mut self, count: usize) -> Vec<Vec<String>> {
+        self.call("Network.enable", json!({}));
+        self.posts.clear();
+        let path = |call: &Value| call["path"].as_str().expect("a path").to_owned();
+        until("the page's requests", || {
+            // Events are only read during a call.
+            self.value("0");
+            let all = self.posts.iter().filter_map(|post| post["calls"].as_array()).take(count);
+            let all: Vec<Vec<String>> = all.map(|calls| calls.iter().map(path).collect()).collect();
+            (all.len() == count).then_some(all)
+        })
+    }
+
+    /// Whether a batch has had this path since [`Browser::batches`] was last called.
+    pub(crate) fn has_sent(&mut self, path: &str) -> bool {
+        self.value("0");
+        self.posts
+            .iter()
+            .filter_map(|post| post["calls"].as_array())
+            .flatten()
+            .any(|call| call["path"] == path)
+    }
+
+    /// While `is_held`, no batch is answered, as if the cluster were slow.
+    pub(crate) fn hold_batches(&mut self, is_held: bool) {
+        if is_held {
+            self.call("Fetch.enable", json!({ "patterns": [{ "urlPattern": "*/v1/batch" }] }));
+        } else {
+            self.call("Fetch.disable", json!({}));
+        }
     }
 
     /// Presses `/`, `Tab` or `Enter`.

@@ -103,7 +103,7 @@ async function refresh() {
   }
   markAge();
   const rest = Math.min(Math.max((Date.now() - began) * REST_FACTOR, EVERY_MS), REST_MAX_MS);
-  timer = setTimeout(refresh, noView ? EVERY_MS : rest);
+  if (!noView?.isRefusal) timer = setTimeout(refresh, noView ? EVERY_MS : rest);
 }
 
 /** The user has navigated, has signed in, or has asked to try again. */

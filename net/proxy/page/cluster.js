@@ -7,7 +7,7 @@ import { address, badge, count, named, section, span, table, tryAgain } from "./
 /** @import { Glance, HealthProblem, Member, Problem, Shard } from "./api.js" */
 
 const SHARDS_NAMED = 4;
-/** The problems of the workload. A list shows the keys behind each. */
+/** The problems of the workload. A list shows the keys behind each, which replaces the hint. */
 const LISTED = ["deadlock", "possible_deadlock", "quarantine", "conflict", "job_failed", "job_missed", "job_not_monitored"];
 const ADVICE = {
   safe: { tone: "good", text: "Safe to restart now." },
@@ -64,7 +64,7 @@ export function problemRow({ severity, reason, shard, node, seen_by, for_ms, tex
     element(`a.badge.${tone}`, { href, "aria-label": `${word}: ${text}` }, word),
     tag("b", sentence(text)),
     tag("p.aside", tag("code", reason), `${where}, seen${observer} ${for_ms < 1000 ? "just now" : `for ${span(for_ms)}`}`),
-    hint !== undefined && tag("p", `Hint: ${hint}`),
+    hint !== undefined && !LISTED.includes(reason) && tag("p", `Hint: ${hint}`),
   );
 }
 

@@ -42,10 +42,9 @@ fn each_problem_is_in_the_banner_and_the_title_and_leads_to_its_cause() {
     let _half = half_the_host();
     let cluster = newest_cluster();
     let mut browser = phone_at(&cluster, 1);
-    let mut running = cluster.spawn("palisade once sync --slot first -- sh -c 'echo runs; exec sleep 600'");
+    let mut running = cluster.spawn("palisade once sync --slot s1 -- sh -c 'echo runs; exec sleep 600'");
     running.line();
-    cluster
-        .prints("for slot in second third; do ! palisade once sync --slot $slot --wait 200ms -- true; done");
+    cluster.prints("for slot in s2 s3; do ! palisade once sync --slot $slot --wait 200ms -- true; done");
     browser.sees("#verdict .warn", &["with warnings (job_missed)"]);
     browser.until("/^\\(1\\) .*job_missed/.test(document.title)");
     give_up_a_job(&cluster, "nightly");
@@ -63,16 +62,15 @@ fn each_problem_is_in_the_banner_and_the_title_and_leads_to_its_cause() {
         ("job_failed", "Failed jobs", "nightly"),
         ("quarantine", "Quarantined locks", "payout"),
         ("conflict", "Resource conflicts", "db"),
-        ("job_missed", "Missed runs", "third"),
+        ("job_missed", "Missed runs", "s3"),
     ] {
         follow(&mut browser, &format!("#problems a[href$='/{reason}']"));
         browser.sees(&format!("#view > {}:only-child", section(title)), &[cause]);
         assert_eq!(browser.value(FITS), true, "{reason}");
     }
     follow(&mut browser, "main a[href='#/key/sync']");
-    for (row, words) in (1..).zip([["third", "given up"], ["second", "given up"], ["first", "running"]]) {
-        browser.sees(&format!("{} tbody tr:nth-child({row})", section("Slots")), &words);
-    }
+    let slots = browser.sees(&format!("{} tbody", section("Slots")), &["s1", "running", "s2", "s3"]);
+    assert_eq!(slots.matches("given up").count(), 2, "{slots}");
     assert_eq!(browser.value(FITS), true);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

@@ -160,9 +160,9 @@ fn the_web_ui_lists_the_accounts_and_names_the_largest_user_as_text() {
     cluster.prints("palisade limits set sessions=7");
     let mut browser = Browser::start(&cluster.path("browser"));
     browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
-    browser.sees("#problems", &["number of sessions", &format!("Largest user: owner {MARKUP}")]);
+    browser.sees("#problems", &["number of sessions"]);
     browser.value("document.querySelector('#problems a').click()");
-    browser.sees(&section("Usage"), &["modest", "those of node 1"]);
+    browser.sees(&section("Usage"), &["modest", "nodes 1, 2, 3", &format!("Largest user: owner {MARKUP}")]);
     browser.sees("tbody tr", &[MARKUP, "5"]);
     assert_eq!(browser.value("document.images.length"), 1);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);

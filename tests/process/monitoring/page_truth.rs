@@ -137,8 +137,9 @@ fn a_page_shows_one_moment_and_a_selection_never_moves_to_another_target() {
     let mut browser = phone_at(&cluster, 1);
     browser.go("key", "k");
     browser.sees(&section("Who waits for whom"), &["held by first"]);
+    // The holders and the chain come in one request. This port has refused to show the key's value.
     for batch in browser.batches(2) {
-        assert_eq!(batch, ["/v1/locks/view", "/v1/keys/get", "/v1/locks/why"]);
+        assert_eq!(batch, ["/v1/locks/view", "/v1/locks/why"]);
     }
 
     // While the target stays, so do the focus and the selection.

@@ -279,7 +279,7 @@ fn the_page_shows_every_shard_and_loads_without_one() {
     let mut browser = Browser::start(&cluster.path("browser"));
     let page_of = |cluster: &Cluster, node| format!("http://127.0.0.1:{}/", cluster.port(node) + 100);
     browser.open(&page_of(&cluster, 1));
-    browser.sees("#verdict", &["Healthy: all voters of 4 shards are up"]);
+    browser.sees("#verdict", &["Healthy: 3 of 3 voters are up in all 4 shards"]);
     assert_eq!(browser.sees("section[aria-label='Shards']", &["3 of 3"]).matches("healthy").count(), 4);
     browser.sees(".members", &["leads"]);
     for node in 1..=3 {
@@ -289,13 +289,16 @@ fn the_page_shows_every_shard_and_loads_without_one() {
     browser.sees("section[aria-label='Operator actions']", &["force-release", "shard 3", key]);
 
     take_away(&mut cluster, 2, &[3]);
-    browser.sees("#verdict", &["Degraded: shard 2 of 4"]);
+    browser.sees("#verdict", &["Degraded: 2 of 3 voters are up in shard 2"]);
     browser.sees("#problems", &["3 does not answer", "in shard 2"]);
     browser.sees(".members", &["partly down", "Do not restart", "majority"]);
     browser.open(&page_of(&cluster, 3));
     browser.sees(
         "#verdict",
-        &["Healthy: shards 0, 1, 3 of 4; this node lacks shard 2", "this page do not include shard 2"],
+        &[
+            "Healthy: 3 of 3 voters are up in shards 0,1,3; this node lacks shard 2",
+            "this page do not include shard 2",
+        ],
     );
     assert!(!browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]).contains(&keys[2]));
     let pool = proxy.post("/v1/locks/describe", &json!({"key": keys[0]})).ok();
@@ -305,7 +308,7 @@ fn the_page_shows_every_shard_and_loads_without_one() {
 
     take_away(&mut cluster, 2, &[1, 2]);
     browser.open(&format!("http://{}/", proxy.address));
-    browser.sees("#verdict", &["Down", "shard 2 of 4", "Locks cannot be acquired in shard 2"]);
+    browser.sees("#verdict", &["Down", "Locks cannot be acquired in shard 2"]);
     browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

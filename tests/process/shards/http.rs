@@ -308,7 +308,7 @@ fn the_page_shows_every_shard_and_loads_without_one() {
 
     take_away(&mut cluster, 2, &[1, 2]);
     browser.open(&format!("http://{}/", proxy.address));
-    browser.sees("#verdict", &["Down", "Locks cannot be acquired in shard 2"]);
+    browser.sees(".verdict.down", &["no node answers in shard 2", "Locks cannot be acquired in shard 2"]);
     browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

@@ -33,7 +33,10 @@ impl Ingress {
             return Err(Problem::new(Code::HeadTooLarge, detail));
         }
         if let Some(origin) = headers.get(header::ORIGIN) {
-            precheck_page(origin.to_str().unwrap_or_default(), headers, only_reads)
+            if !only_reads {
+                return Err(not_for_pages());
+            }
+            precheck_page(origin.to_str().unwrap_or_default(), headers)
                 .map_err(|detail| Problem::new(Code::ForeignOrigin, detail).because("origin"))?;
         }
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
@@ -68,9 +71,14 @@ impl Ingress {
     }
 }
 
-/// Passes only the reads of the proxy's own page. A browser sets `X-Forwarded-Host` for no page of another origin,
+pub(crate) fn not_for_pages() -> Problem {
+    let detail = "web pages cannot call this endpoint".hint("send the request without an Origin header");
+    Problem::new(Code::ForeignOrigin, detail).because("origin")
+}
+
+/// Passes only the proxy's own page. A browser sets `X-Forwarded-Host` for no page of another origin,
 /// because nothing here answers its preflight request.
-fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<(), Diagnostic> {
+fn precheck_page(origin: &str, headers: &HeaderMap) -> Result<(), Diagnostic> {
     // Each further load balancer appends a name.
     let named = |name| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
     let is_called = |authority: &str| {
@@ -80,9 +88,6 @@ fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<
             .any(|host| host.eq_ignore_ascii_case(authority))
     };
     match origin.split_once("://").filter(|(_, authority)| is_called(authority)) {
-        _ if !only_reads => {
-            Err("web pages cannot call this endpoint".hint("send the request without an Origin header"))
-        }
         None => {
             Err("the Origin header does not match the Host header, and other websites cannot call this API"
                 .hint(

@@ -17,7 +17,7 @@ use crate::operation::{Handle, Handling, Operation};
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
-use crate::routes::health;
+use crate::routes::{batch, health};
 use crate::shared::Shared;
 use crate::{body, echo, page, pin, routes};
 
@@ -132,10 +132,9 @@ async fn target<'a>(
     head: &Parts,
 ) -> Result<Target<'a>, Problem> {
     let file = page::file(&head.method, head.uri.path());
-    origin.ingress.precheck(
-        &head.headers,
-        file.is_some() || operation.is_some_and(|operation| operation.read.is_some()),
-    )?;
+    // A batch checks each of its calls.
+    let is_for_page = |operation: &Operation| operation.read.is_some() || operation.path == batch::PATH;
+    origin.ingress.precheck(&head.headers, file.is_some() || operation.is_some_and(is_for_page))?;
     if origin.ingress.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
         return Err(Problem::new(Code::BadRequest, "this port requires TLS".hint("use https://"))
             .because("needs_tls"));

@@ -64,8 +64,7 @@ fn the_administration_port_only_reads_and_only_for_its_own_page() {
         ("locks/list", &format!("{stale} -H 'Origin: http://127.0.0.1:1'"), 403),
         ("locks/acquire", r#"-d '{"key": "k", "advisory": true}'"#, 404),
         ("sessions/open", "-d {}", 404),
-        // Clients then send their reads one by one.
-        ("batch", "-d {}", 404),
+        ("batch", "-d {} -H 'Origin: http://127.0.0.1:1'", 403),
     ] {
         assert_eq!(post(&cluster, 1, path, options).0, status, "{path} {options}");
     }

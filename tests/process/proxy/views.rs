@@ -53,6 +53,19 @@ fn each_kind_of_key_has_one_view() {
     }
     assert_eq!(view("noted")["note"]["value"], "secret");
     a_batch_at_the_admin_port_only_reads_and_hides_values(&cluster);
+    a_batch_from_a_web_page_only_reads(&proxy);
+}
+
+fn a_batch_from_a_web_page_only_reads(proxy: &Proxy) {
+    let calls = batch([
+        ("/v1/locks/list", json!({})),
+        ("/v1/sessions/open", json!({})),
+        ("/v1/locks/acquire", json!({"key": "k", "advisory": true})),
+    ]);
+    let refused = json!({"status": 403, "body": {"code": "foreign_origin"}});
+    let answers = proxy.tcp().with("Origin: http://localhost").post("/v1/batch", &calls).ok();
+    includes(&answers, json!({"answers": [{"status": 200}, refused, refused]}));
+    proxy.tcp().with("Origin: https://example.org").post("/v1/batch", &calls).is(403, "foreign_origin");
 }
 
 fn a_batch_at_the_admin_port_only_reads_and_hides_values(cluster: &Cluster) {

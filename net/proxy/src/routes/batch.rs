@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::http::StatusCode;
+use axum::http::header::ORIGIN;
 use axum::response::Response;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesOrdered, StreamExt};
@@ -19,6 +20,7 @@ use crate::body;
 use crate::call::Call;
 use crate::fields::Object;
 use crate::operation::{Handling, Operation};
+use crate::precheck;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 
@@ -148,6 +150,9 @@ impl Running {
             )
         };
         let operation = operation.ok_or_else(no_path)?;
+        if operation.read.is_none() && self.call.headers.contains_key(ORIGIN) {
+            return Err(precheck::not_for_pages());
+        }
         let alone = || {
             Problem::bad_field(
                 "path",

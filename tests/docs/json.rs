@@ -83,8 +83,8 @@ fn members<'a>(lines: &[&'a str], indent: &str) -> Vec<(&'a str, String)> {
     members
 }
 
-/// Reads the types in `rows!` and `objects!`, and those that derive `Serialize`. Types that are also deserialized are not output,
-/// except the events that the demo's workers send it.
+/// Reads the types in `rows!` and `objects!`, and those that derive `Serialize`. Types that are also deserialized are
+/// not output, except the events that the demo's workers send it.
 fn parse_file(file: &str, rows: &mut Vec<Row>) {
     let text = read(file);
     let lines: Vec<&str> = text.lines().collect();

@@ -66,7 +66,7 @@ fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
     has(&cluster.prints("palisade describe sync"), "job expect sync --none");
     has(&cluster.prints("palisade describe never"), "next due");
     for node in 1..=3 {
-        assert_eq!(cluster.metric(node, "palisade_jobs_missed"), 3);
+        until("the metric", || (cluster.metric(node, "palisade_jobs_missed") == 3).then_some(()));
         has(&cluster.ask(node, "/metrics"), "\npalisade_job_missed{key=\"sync\"} 1\n");
     }
     let mut browser = Browser::start(&cluster.path("browser"));
@@ -146,7 +146,8 @@ fn a_wrong_schedule_is_refused_and_one_that_cannot_be_checked_says_so() {
     }
     assert_eq!(cluster.prints("TZ=JST-9 palisade once j --schedule @daily -- echo ran"), "ran");
     has(&cluster.prints("palisade jobs"), "; not monitored");
-    assert_eq!(cluster.metric(cluster.leader_of("j"), "palisade_jobs_not_monitored"), 1);
+    let not_monitored = || cluster.metric(cluster.leader_of("j"), "palisade_jobs_not_monitored");
+    until("the metric", || (not_monitored() == 1).then_some(()));
     // This schedule is too long to store.
     let minutes = ["0"; 300].join(",");
     assert_eq!(

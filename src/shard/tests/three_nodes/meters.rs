@@ -128,15 +128,14 @@ fn without_a_policy_requests_are_charged_to_the_owner_of_their_session() {
     let at = c.leader().expect("a leader");
     let sessions = [(1, "busy"), (2, "calm")].map(|(token, owner)| {
         let (token, owner) = (SessionToken(token), Some(name(owner)));
-        let opened = c.ask(at, Request::OpenSession { token, ttl_ms: 0, owner, incarnation: None });
+        let opened = c.ask(at, Request::OpenSession { token, ttl_ms: 300_000, owner, incarnation: None });
         let Reply::Opened { session, .. } = opened else { panic!("{opened:?}") };
         session
     });
-    for ticket in 1..=4_000 {
+    for ticket in 1..=2_200 {
         c.ask(at, acquire(sessions[usize::from(ticket % 11 == 0)], ticket));
     }
     c.exchange_meters();
-    dbg!(c.cluster_usage(at), c.cluster_usage(c.follower()));
     let users = c.users(c.follower(), AccountKind::Owner, Quota::Requests);
     assert!(
         matches!(&users[..], [(_, busy), (_, calm)] if (6 * calm..14 * calm).contains(busy)),

@@ -57,5 +57,6 @@ fn every_cycle_counts_for_an_alert_and_taking_turns_does_not(row: &Row) {
             .all(|key| list.contains(&format!(r#""awaits":"{key}""#)))
             .then_some(())
     });
-    assert_eq!(row.metric("palisade_deadlocks") + row.metric("palisade_suspected_deadlocks"), 2);
+    let counted = || row.metric("palisade_deadlocks") + row.metric("palisade_suspected_deadlocks");
+    until("both cycles are counted", || (counted() == 2).then_some(()));
 }

@@ -25,13 +25,11 @@ mod audit_cursor;
 mod handle;
 
 /// What `audit_cursor` imports from its own crate.
-mod queries {
-    pub(crate) mod reads {
-        pub(crate) struct Page<T> {
-            pub(crate) rows: Vec<T>,
-            pub(crate) more: bool,
-            pub(crate) read: palisade_types::reply::ReadMark,
-        }
+mod views {
+    pub(crate) struct Page<T> {
+        pub(crate) rows: Vec<T>,
+        pub(crate) more: bool,
+        pub(crate) read: palisade_types::reply::ReadMark,
     }
 }
 

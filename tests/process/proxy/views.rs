@@ -10,7 +10,7 @@ use crate::support::night::{give_up_a_job, holder, waiter};
 use crate::support::{Cluster, one_cluster, until};
 
 fn admin_port(cluster: &Cluster) -> Caller<TcpStream> {
-    Caller::on(TcpStream::connect(("127.0.0.1", cluster.port(2) + 100)).unwrap())
+    Caller::on(TcpStream::connect(("127.0.0.1", cluster.port(2) + 100)).expect("the admin port"))
 }
 
 #[test]

@@ -21,7 +21,8 @@ impl Cluster {
             let bytes = Bytes::from(bytes);
             for to in (0..self.nodes.len()).filter(|to| *to != from) {
                 if !self.cut.contains(&(from, to)) {
-                    let (_, input) = peer_codec::decode_input(NodeId(from as u32 + 1), &bytes).unwrap();
+                    let (_, input) =
+                        peer_codec::decode_input(NodeId(from as u32 + 1), &bytes).expect("a page");
                     self.turn(to, Some(input));
                 }
             }
@@ -46,7 +47,7 @@ impl Cluster {
     fn users(&mut self, at: usize, kind: AccountKind, quota: Quota) -> Vec<(String, u64)> {
         let usage = self.cluster_usage(at);
         let rows = usage.rows().filter(|row| row.account.kind == kind && row.used[quota] > Some(0));
-        rows.map(|row| (row.account.name.clone(), row.used[quota].unwrap())).collect()
+        rows.map(|row| (row.account.name.clone(), row.used[quota].unwrap_or(0))).collect()
     }
 
     /// Opens a watch at one node, as a caller of this name.

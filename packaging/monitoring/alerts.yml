@@ -259,14 +259,14 @@ groups:
       - record: palisade:other_problem
         expr: >-
           max by (job, reason, node, peer) (palisade:problem{severity!="down", reason!~"job_failed|job_missed"}
-          unless (palisade:problem{severity!="warning", reason=~"unreachable|behind|degraded|starting|repair|no_leader"}
-          and on (job) palisade:voters_missing > 0)
+          unless (palisade:problem{severity!~"warning|not_ready",
+          reason=~"unreachable|behind|degraded|starting|repair|no_leader"} and on (job) palisade:voters_missing > 0)
           unless (palisade:problem{severity!="not_ready"} and on (job, reason) (ALERTS{alertname!="PalisadeProblem"}
           unless ALERTS{alertname="PalisadeClientsRefused", alertstate="pending"})))
 
-      # One alert, with three delays. First, the locks that stay blocked until an operator acts.
+      # One alert, with three delays. First, what stays blocked until an operator acts.
       - alert: PalisadeProblem
-        expr: palisade:other_problem{reason=~"deadlock|quarantine"}
+        expr: palisade:other_problem{reason=~"deadlock|quarantine|disk_full"}
         for: 1m
         labels:
           severity: '{{ if eq $labels.reason "quarantine" }}critical{{ else }}warning{{ end }}'
@@ -291,7 +291,7 @@ groups:
       - alert: PalisadeProblem
         expr: >-
           palisade:other_problem{reason="possible_deadlock"} or max_over_time(palisade:other_problem
-          {reason!~"possible_deadlock|deadlock|quarantine|settings|would_refuse|job_not_monitored"}[1m])
+          {reason!~"possible_deadlock|deadlock|quarantine|disk_full|settings|would_refuse|job_not_monitored"}[1m])
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -82,7 +82,7 @@ tests:
             exp_annotations:
               summary: "Node 1 has a problem (credentials). Run `palisade status` for details."
               runbook: docs/on-call.md#problems
-  - name: does not blame the working nodes when one node is cut off
+  - name: names a node that is cut off, and not the working nodes
     interval: 15s
     input_series:
       - series: 'palisade_voters{job="palisade", instance="n1", core="0"}'
@@ -106,7 +106,13 @@ tests:
       - series: 'palisade_problem{job="palisade", instance="n3", core="0", severity="down", reason="no_leader"}'
         values: 1x40
     alert_rule_test:
-      - {alertname: PalisadeProblem, eval_time: 6m, exp_alerts: []}
+      - alertname: PalisadeProblem
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: palisade, reason: no_leader, node: "3", severity: warning}
+            exp_annotations:
+              summary: "Node 3 has a problem (no_leader). Run `palisade status` for details."
+              runbook: docs/on-call.md#problems
   - name: is silent for problems that have their own alert
     interval: 15s
     input_series:
@@ -200,6 +206,9 @@ tests:
       - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="degraded", reason="disk_full", node="3"}'
         values: 1x20
     promql_expr_test:
+      - expr: 'count by (reason) (ALERTS{alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{labels: '{reason="disk_full"}', value: 1}]
       - expr: 'count by (reason, node, severity) (ALERTS{alertstate="firing"})'
         eval_time: 5m
         exp_samples:

@@ -125,6 +125,11 @@ impl Overview {
 
     /// The health status in one line, such as `degraded: 2 of 3 voters are up`.
     pub fn summary(&self) -> String {
+        self.summary_naming(|_| true)
+    }
+
+    /// The same line, which names only these reasons.
+    pub(crate) fn summary_naming(&self, is_named: impl Fn(Reason) -> bool) -> String {
         if !self.sees_cluster() {
             let node = self.node;
             return format!(
@@ -146,7 +151,7 @@ impl Overview {
             {
                 ", but this client cannot reach all of them (unreachable)".into()
             }
-            _ => headline(&self.problems),
+            _ => headline(self.problems.iter().filter(|it| is_named(it.reason))),
         };
         format!("{}: {up} of {all} voters {are} up{rest}", verdict.word())
     }
@@ -260,12 +265,8 @@ impl Overview {
 }
 
 /// The end of a summary, which says what the worst of these problems mean for clients, and names their reasons.
-fn headline(problems: &[Problem]) -> String {
-    let Some(worst) = problems.iter().map(|it| it.severity).max() else { return String::new() };
-    let mut reasons: Vec<_> =
-        problems.iter().filter(|it| it.severity == worst).map(|it| it.reason.word()).collect();
-    reasons.sort_unstable();
-    reasons.dedup();
+fn headline<'a>(problems: impl Iterator<Item = &'a Problem> + Clone) -> String {
+    let Some(worst) = problems.clone().map(|it| it.severity).max() else { return String::new() };
     let meaning = match worst {
         Severity::Warning => "with warnings",
         Severity::Degraded => "but the cluster tolerates fewer failures",
@@ -273,5 +274,13 @@ fn headline(problems: &[Problem]) -> String {
         Severity::Refusing => "but some clients are refused",
         Severity::Down => "and nothing can be locked",
     };
-    format!(", {meaning} ({})", reasons.join(", "))
+    format!(", {meaning} ({})", reasons(problems.filter(|it| it.severity == worst)))
+}
+
+/// Each reason once, in alphabetical order.
+pub(crate) fn reasons<'a>(problems: impl Iterator<Item = &'a Problem>) -> String {
+    let mut reasons: Vec<_> = problems.map(|it| it.reason.word()).collect();
+    reasons.sort_unstable();
+    reasons.dedup();
+    reasons.join(", ")
 }

@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::base::ids::{NodeId, ShardId};
-use crate::cluster::overview::{HealthStatus, Overview};
+use crate::cluster::health::Reason;
+use crate::cluster::overview::{HealthStatus, Overview, reasons};
 use crate::cluster::problem::{Problem, Subject};
 use crate::cluster::restart::RestartAdvice;
 use crate::cluster::shard_differences::{grouped, named};
@@ -55,11 +56,13 @@ impl<'a> Report<'a> {
         self.sights.iter().map(|(_, sight)| self.status_of(sight)).max().unwrap_or(HealthStatus::Down)
     }
 
-    /// A line for each state that shards are in, the worst first.
+    /// A line for each state that shards are in, the worst first. Each shard has other keys, so with several shards
+    /// the workload's warnings have a line of their own, and do not tell the shards apart.
     pub fn summary(&self) -> Vec<String> {
+        let is_apart = |reason: Reason| self.shards > 1 && reason.is_of_workload();
         let mut states = grouped(self.sights.iter().map(|(shard, sight)| {
             let summary = match sight {
-                Sight::Whole(overview) => overview.summary(),
+                Sight::Whole(overview) => overview.summary_naming(|reason| !is_apart(reason)),
                 Sight::Partial(summary, _) => summary.clone(),
             };
             (*shard, (self.status_of(sight), summary))
@@ -72,7 +75,9 @@ impl<'a> Report<'a> {
         };
         let lacking: Vec<_> = all_shards(self.shards).filter(|it| self.is_elsewhere(*it)).collect();
         let lacks = (!lacking.is_empty()).then(|| format!("this node lacks {}", named(&lacking)));
-        states.into_iter().map(line).chain(lacks).collect()
+        let apart = reasons(self.problems().into_iter().map(|(it, _)| it).filter(|it| is_apart(it.reason)));
+        let workload = (!apart.is_empty()).then(|| format!("locks or jobs need attention ({apart})"));
+        states.into_iter().map(line).chain(workload).chain(lacks).collect()
     }
 
     fn is_elsewhere(&self, shard: ShardId) -> bool {
@@ -125,7 +130,7 @@ mod tests {
 
     use super::*;
     use crate::Name;
-    use crate::cluster::health::{Health, Reason};
+    use crate::cluster::health::Health;
     use crate::cluster::overview::MemberState;
     use crate::cluster::problem::Severity;
     use crate::cluster::workload::Workload;
@@ -201,6 +206,29 @@ mod tests {
         let overviews = [Some(seen), overview("vvv")];
         assert_eq!(report(&overviews).restart_advice(NodeId(1)), RestartAdvice::Unknown("cut off".into()));
         assert!(report(&overviews).summary()[0].starts_with("unknown: this client"));
+    }
+
+    #[test]
+    fn shards_whose_workloads_differ_share_one_line() {
+        let none = Workload::default();
+        let workloads =
+            [Workload { missed_jobs: 1, ..none }, Workload { deadlocks: 1, missed_jobs: 2, ..none }, none];
+        let overviews = workloads.map(|workload| {
+            let mut seen = overview("vvv")?;
+            seen.problems.extend(workload.problems());
+            Some(seen)
+        });
+        assert_eq!(
+            report(&overviews).summary(),
+            [
+                "healthy: 3 of 3 voters are up in all 3 shards",
+                "locks or jobs need attention (deadlock, job_missed)"
+            ]
+        );
+        assert_eq!(
+            report(&overviews[..1]).summary(),
+            ["healthy: 3 of 3 voters are up, with warnings (job_missed)"]
+        );
     }
 
     #[test]

@@ -26,7 +26,10 @@ pub struct Workload {
 impl Workload {
     /// A warning for each kind that occurs. It names no key, because not every reader may see every key.
     pub fn problems(self) -> impl Iterator<Item = Problem> {
-        let (cycles, jobs) = ("`palisade status` shows the holders", "`palisade jobs` lists the jobs");
+        let (cycles, jobs) = (
+            "`palisade status` shows the holders, if you may read all their keys",
+            "`palisade jobs` lists the jobs",
+        );
         let kinds = [
             (
                 Reason::Deadlock,

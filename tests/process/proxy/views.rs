@@ -13,6 +13,11 @@ fn admin_port(cluster: &Cluster) -> Caller<TcpStream> {
     Caller::on(TcpStream::connect(("127.0.0.1", cluster.port(2) + 100)).expect("the admin port"))
 }
 
+/// An admin port serves no other reads.
+fn stale(key: &str) -> Value {
+    json!({"key": key, "consistency": "stale"})
+}
+
 #[test]
 fn each_kind_of_key_has_one_view() {
     let _one = one_cluster();
@@ -38,11 +43,12 @@ fn each_kind_of_key_has_one_view() {
         ("never", json!({"role": "job", "class": null, "job": {"newest": null}, "slots": []})),
         ("noted", json!({"role": "lock", "holding": 0, "resource": "r"})),
         ("unknown", json!({"role": "lock", "class": null, "epoch": "0"})),
+        // A job's key only begins with this one.
+        ("fail", json!({"role": "lock", "job": null})),
     ] {
         let (served, printed) = (view(key), cluster.object(&format!("describe {key}")));
         includes(&served, expected.clone());
-        let mut at_node = admin_port(&cluster);
-        includes(&at_node.post("/v1/locks/view", &json!({"key": key})).ok(), expected);
+        includes(&admin_port(&cluster).post("/v1/locks/view", &stale(key)).ok(), expected);
         let facts = |it: &Value| {
             let rows = |list: &str| it[list].as_array().into_iter().flatten();
             let owners = ["holders", "waiters", "transitions"]
@@ -70,8 +76,8 @@ fn a_batch_from_a_web_page_only_reads(proxy: &Proxy) {
 
 fn a_batch_at_the_admin_port_only_reads_and_hides_values(cluster: &Cluster) {
     let calls = batch([
-        ("/v1/locks/view", json!({"key": "noted"})),
-        ("/v1/notes/get", json!({"key": "noted"})),
+        ("/v1/locks/view", stale("noted")),
+        ("/v1/notes/get", stale("noted")),
         ("/v1/locks/describe", json!({})),
         ("/v1/sessions/open", json!({})),
         ("/v1/batch", json!({})),

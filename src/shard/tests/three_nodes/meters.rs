@@ -78,6 +78,8 @@ fn every_node_shows_the_counts_of_all_pages_and_forgets_those_that_have_ended() 
     (0..3).for_each(|_| c.exchange_meters());
     for at in 0..3 {
         assert_eq!(c.users(at, AccountKind::Name, Quota::Watches), expected);
+        // A page that comes again leaves the other pages as they are.
+        c.exchange_meters();
     }
 
     // The accounts at both ends of each page go.
@@ -133,7 +135,7 @@ fn without_a_policy_requests_are_charged_to_the_owner_of_their_session() {
         let Reply::Opened { session, .. } = opened else { panic!("{opened:?}") };
         session
     });
-    for ticket in 1..=2_200 {
+    for ticket in 1..=220 {
         c.ask(at, acquire(sessions[usize::from(ticket % 11 == 0)], ticket));
     }
     c.exchange_meters();

@@ -176,6 +176,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn under_load_a_sample_of_the_requests_gives_each_owner_its_share() {
+        let (mut meters, mut rng, mut lookups) = (Meters::default(), palisade_types::Rng::new(1), 0);
+        for _ in 0..200_000 {
+            let owner = if rng.below(10) == 0 { "calm" } else { "busy" };
+            meters.count_for_owner(|| {
+                lookups += 1;
+                Some(owner)
+            });
+        }
+        let [busy, calm] = ["busy", "calm"].map(|owner| {
+            let meter = meters.of(AccountKind::Owner, owner);
+            meters[meter].requests[0]
+        });
+        assert!(busy.abs_diff(180_000) < 5_000 && calm.abs_diff(20_000) < 5_000, "{busy} {calm}");
+        assert!(lookups < 10_000, "{lookups}");
+    }
+
+    #[test]
     fn a_meter_is_forgotten_once_it_has_nothing_to_show_and_its_place_starts_empty() {
         let mut meters = Meters::default();
         let [connected, watched, refused, asked] =

@@ -193,8 +193,8 @@ pub(crate) enum Verb {
     /// read all keys, you see only your own accounts.
     ///
     /// `3/10` means that 3 are in use, and the quota is 10. STORED counts notes, jobs, pools and lasting keys. A quota
-    /// applies to each node and shard separately, so the command asks all of them and shows the highest use. REFUSED is
-    /// the total of all nodes.
+    /// applies to each node and shard separately, so the command shows the highest use. REFUSED is the total of all
+    /// nodes.
     Usage(UsageArgs),
     /// List protected resources and their conflicts.
     ///

@@ -136,7 +136,7 @@ fn decode(r: &mut Reader<'_>) -> Result<Option<BatchHeader>, DecodeError> {
         first: LogIndex(r.u64()?),
         last: LogIndex(r.u64()?),
         last_term: Term(r.u64()?),
-        truncate_after: Some(LogIndex(r.u64()?)).filter(|_| flags & FLAG_TRUNCATE != 0),
+        truncate_after: (flags & FLAG_TRUNCATE != 0).then_some(LogIndex(r.u64()?)),
         restart,
         durable_upto: r.u64()?,
         commit_hint: LogIndex(r.u64()?),

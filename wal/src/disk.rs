@@ -535,7 +535,7 @@ impl Image {
             let pages = (end - self.len).div_ceil(PAGE_U64);
             self.len += rng.between(0, pages) * PAGE_U64;
         }
-        for (number, chunk) in (offset / PAGE_U64..).zip(bytes.chunks_exact(PAGE)) {
+        for (number, chunk) in (offset / PAGE_U64..).zip(bytes.as_chunks::<PAGE>().0) {
             if (number + 1) * PAGE_U64 > self.len {
                 break;
             }
@@ -552,7 +552,7 @@ impl Image {
 
 /// Keeps, loses or garbles each sector of a page on its own.
 fn mix(rng: &mut Rng, harm: Harm, page: &mut [u8; PAGE], new: &[u8]) {
-    for (old, new) in page.chunks_exact_mut(SECTOR).zip(new.chunks_exact(SECTOR)) {
+    for (old, new) in page.as_chunks_mut::<SECTOR>().0.iter_mut().zip(new.as_chunks::<SECTOR>().0) {
         match rng.below(10) {
             0..=3 => {}
             9 if harm == Harm::Power => old.copy_from_slice(&garble(rng, new)),

@@ -629,7 +629,9 @@ impl Wal {
 /// sequence keep segments apart even if a caller repeats a seed.
 fn draw_salt(salts: &mut Rng, number: u64, seq: u64) -> u128 {
     let mut bytes = [0; 32];
-    for (chunk, word) in bytes.chunks_exact_mut(8).zip([salts.next_u64(), salts.next_u64(), number, seq]) {
+    for (chunk, word) in
+        bytes.as_chunks_mut::<8>().0.iter_mut().zip([salts.next_u64(), salts.next_u64(), number, seq])
+    {
         chunk.copy_from_slice(&word.to_le_bytes());
     }
     hash128(&bytes)

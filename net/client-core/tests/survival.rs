@@ -69,7 +69,7 @@ impl Cluster {
             Fate::CutOff => None,
             _ if self.w.now >= since => Some(leader),
             // Some have noticed that node 1 leads no more.
-            _ => Some(1).filter(|_| asked != 1 && since.since(self.w.now) > Duration::from_millis(700)),
+            _ => (asked != 1 && since.since(self.w.now) > Duration::from_millis(700)).then_some(1),
         }
     }
 

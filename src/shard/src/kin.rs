@@ -70,7 +70,7 @@ mod tests {
         let is = |address: &str, serving: Option<u64>, birth: u64| {
             let mut kin = PeerExtras::default();
             (kin.address, kin.serving) = (address.into(), serving.map(Revision));
-            is_successor(&kin, "one.prod:7400", Some(Revision(birth)).filter(|_| birth > 0))
+            is_successor(&kin, "one.prod:7400", (birth > 0).then_some(Revision(birth)))
         };
         assert!(is("one.prod:7400", Some(90), 80) && is("ONE.prod:7400", Some(90), 80));
         assert!(!is("one.drill:7400", Some(90), 80) && !is("one.prod:7401", Some(90), 80));

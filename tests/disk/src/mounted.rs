@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
-    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    InitFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
+    SecurityContext, SetAttr, WriteFlags,
 };
 use palisade_types::Rng;
 
@@ -22,7 +23,7 @@ use crate::tree::{Kind, Tree, errno};
 const KEPT: Duration = Duration::ZERO;
 /// How the kernel treats a file that is opened so: without its page cache in any case. What is opened with O_DIRECT goes
 /// without it anyway; asking for that once more (FOPEN_DIRECT_IO) makes Linux 6.18 put the rest of a short write of a
-/// ring where the write began. Nor is FUSE_ASYNC_DIO asked for: it makes an error of each short write.
+/// ring where the write began.
 fn opened(flags: i32) -> FopenFlags {
     if flags & libc::O_DIRECT == 0 { FopenFlags::FOPEN_DIRECT_IO } else { FopenFlags::empty() }
 }
@@ -217,6 +218,12 @@ impl Mounted {
 }
 
 impl Filesystem for Mounted {
+    /// FUSE_ASYNC_DIO would make an error of each short write.
+    fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
+        Ok(())
+    }
+
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         entry(reply, self.0.powered(|s| s.attributes(s.tree.lookup(parent.0, name)?)));
     }
@@ -232,23 +239,14 @@ impl Filesystem for Mounted {
         &self,
         _: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
         let set = |s: &mut State| {
-            mode.map_or(Ok(()), |mode| s.tree.set_mode(ino.0, mode))?;
-            size.map_or(Ok(()), |size| s.set_len(ino.0, size))?;
+            changes.mode.map_or(Ok(()), |mode| s.tree.set_mode(ino.0, mode.bits().into()))?;
+            changes.size.map_or(Ok(()), |size| s.set_len(ino.0, size))?;
             s.attributes(ino.0)
         };
         match self.0.powered(set) {
@@ -257,8 +255,18 @@ impl Filesystem for Mounted {
         }
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, reply: ReplyEntry) {
-        entry(reply, self.0.powered(|s| s.create(parent.0, name, mode, true)));
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        entry(reply, self.0.powered(|s| s.create(parent.0, name, mode.bits().into(), true)));
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -277,6 +285,7 @@ impl Filesystem for Mounted {
         newparent: INodeNo,
         newname: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let renamed = |s: &mut State| {
@@ -289,7 +298,7 @@ impl Filesystem for Mounted {
         answer(reply, self.0.powered(renamed));
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, ino: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
         match self.0.powered(|s| s.tree.open(ino.0)) {
             Ok(()) => reply.opened(FileHandle(0), opened(flags.0)),
             Err(e) => reply.error(e),
@@ -301,18 +310,23 @@ impl Filesystem for Mounted {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
-        flags: i32,
+        mode: Mode,
+        _: Mode,
+        flags: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let created = |s: &mut State| {
-            let attributes = s.create(parent.0, name, mode, false)?;
+            let attributes = s.create(parent.0, name, mode.bits().into(), false)?;
             s.tree.open(attributes.ino.0)?;
             Ok(attributes)
         };
         match self.0.powered(created) {
-            Ok(attributes) => reply.created(&KEPT, &attributes, Generation(0), FileHandle(0), opened(flags)),
+            Ok(attributes) => {
+                reply.created(&KEPT, &attributes, Generation(0), FileHandle(0), opened(flags.0))
+            }
             Err(e) => reply.error(e),
         }
     }
@@ -426,12 +440,12 @@ impl Filesystem for Mounted {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let allocated = |s: &mut State| {
             s.strike_node(Call::Allocate, ino.0)?;
-            match mode {
+            match mode.bits() {
                 0 => {
                     let len = s.tree.content(ino.0)?.len().max(offset + length);
                     s.set_len(ino.0, len)

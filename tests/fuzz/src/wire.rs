@@ -92,7 +92,7 @@ pub(crate) fn peer_messages() -> Vec<Vec<u8>> {
         id.encode(&mut Writer(&mut message));
         seeds.push([&message, rest].concat());
     }
-    for two in state::blocks(&state::after(ShardId(0), 0)).chunks_exact(2) {
+    for two in state::blocks(&state::after(ShardId(0), 0)).as_chunks::<2>().0 {
         let mut append = plain(13, 56);
         Writer(&mut append).u32(2);
         two.iter().for_each(|block| append.extend_from_slice(block.bytes()));

@@ -196,8 +196,8 @@ impl FromStr for Cursor {
         if !text.is_ascii() || !text.len().is_multiple_of(2) || text.len() > 2 * CURSOR_BYTES_MAX {
             return Err(CursorError);
         }
-        let digits = text.as_bytes().chunks_exact(2);
-        let byte = |pair: &[u8]| u8::from_str_radix(core::str::from_utf8(pair).ok()?, 16).ok();
+        let digits = text.as_bytes().as_chunks::<2>().0.iter();
+        let byte = |pair: &[u8; 2]| u8::from_str_radix(core::str::from_utf8(pair).ok()?, 16).ok();
         let bytes: Option<Vec<u8>> = digits.map(byte).collect();
         let bytes = bytes.ok_or(CursorError)?;
         let mut r = Reader::new(&bytes);

@@ -220,7 +220,7 @@ mod tests {
         let reached = |from: NodeId| nodes().map(|it| it.0).filter(move |to| !cuts.contains(&(from.0, to.0)));
         let reaches: Vec<Vec<_>> = nodes().map(|(node, _)| reached(node).collect()).collect();
         let members = nodes().zip(&reaches).map(|((node, letter), reaches)| {
-            let reaches = Some(&reaches[..]).filter(|_| !"ox".contains(letter));
+            let reaches = (!"ox".contains(letter)).then_some(&reaches[..]);
             Member::new(node, letter != 'l', letter != 'x', reaches, &problems)
         });
         match step.check(NodeId(1), &members.collect::<Vec<_>>()) {

@@ -49,7 +49,7 @@ impl FromStr for Signature {
             return Err(SignatureError);
         }
         let mut bytes = [0; SIGNATURE_BYTES];
-        for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(text.as_chunks::<2>().0) {
             *byte = digit(pair[0])? << 4 | digit(pair[1])?;
         }
         Ok(Signature(bytes))

@@ -150,7 +150,7 @@ fn a_snapshot_does_not_wait_for_blocks_that_have_no_room_but_does_wait_for_a_tru
         run.disk.set_quota(None);
         let id = run.hand_snapshot(run.log[blocks - 1].edge(), 1);
         run.settle();
-        assert_eq!((run.wal.durable(), run.wal.snapshot()), (4, Some(id).filter(|_| !truncates)));
+        assert_eq!((run.wal.durable(), run.wal.snapshot()), (4, (!truncates).then_some(id)));
         let found = run.recovered();
         assert_eq!((found.snapshot, found.tail.last().0), (run.wal.snapshot(), blocks.max(4) as u64));
         run.pass(1000);

@@ -113,7 +113,7 @@ impl Claim {
 
     /// The part and the ticket of a claim that holds its key.
     pub(super) fn held(&self) -> Option<(PartId, Ticket)> {
-        Some((self.part, self.ticket?)).filter(|_| self.phase == Phase::Held)
+        (self.phase == Phase::Held).then_some((self.part, self.ticket?))
     }
 
     pub(super) fn awaits_answer(&self) -> bool {

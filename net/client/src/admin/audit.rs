@@ -144,6 +144,7 @@ impl Client {
     }
 }
 
+#[allow(clippy::result_large_err, reason = "see `AuditError`")]
 impl Audit {
     /// Returns the next row, and a cursor that resumes after that row.
     ///

@@ -119,7 +119,7 @@ impl From<JobRecord> for JobReport {
         slots.compact_sort_by(|a, b| Reverse(a.time_ms).cmp(&Reverse(b.time_ms)));
         slots.truncate(SLOTS_SHOWN);
         let (next_due_ms, not_monitored) = match verdict {
-            Some(Ok(verdict)) => (Some(verdict.next_due).filter(|_| !record.is_paused), None),
+            Some(Ok(verdict)) => ((!record.is_paused).then_some(verdict.next_due), None),
             verdict => (None, verdict.and_then(Result::err)),
         };
         let JobRecord { key, now_ms, expectation, .. } = record;
@@ -186,7 +186,7 @@ fn check(record: &JobRecord, schedule: &JobSchedule) -> Result<Verdict, Diagnost
     let times = timetable::around(schedule, now, schedule.grace_ms.unwrap_or(0))?;
     let early = times.windows(2).map(|pair| (pair[1] - pair[0]) / 2).fold(EARLY_MS, u64::min);
     let interval = |at: u64| times.partition_point(|due| *due <= at + early);
-    let own_start = |run: &RunTimes| Some(run.first_ms).filter(|_| !is_backfill(run, record));
+    let own_start = |run: &RunTimes| (!is_backfill(run, record)).then_some(run.first_ms);
     let mut taken: BTreeSet<usize> = record.runs.iter().filter_map(own_start).map(interval).collect();
     let usual_lag = usual_lag(record);
     let start = |run: &RunTimes| {

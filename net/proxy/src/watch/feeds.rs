@@ -157,7 +157,8 @@ impl Watcher {
         self.has_lost_listing = false;
         // Callers take a change with an `id` for the end of all that they may be told again.
         let has_id = self.partial.is_empty() || entry.kind != Kind::Change;
-        Some(events::with_id(entry, Some(&*self.known.insert(upto)).filter(|_| has_id)))
+        let known = &*self.known.insert(upto);
+        Some(events::with_id(entry, has_id.then_some(known)))
     }
 
     fn begin_anew(&mut self, why: Listing) {

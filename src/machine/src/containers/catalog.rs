@@ -89,7 +89,7 @@ pub(crate) fn spread(hash: u32) -> u64 {
 }
 
 #[inline]
-pub(crate) fn hash_name(hasher: FixedState, name: &[u8]) -> u32 {
+pub(crate) fn hash_name(hasher: &FixedState, name: &[u8]) -> u32 {
     let mut hash = hasher.build_hasher();
     hash.write(name);
     hash.finish() as u32
@@ -116,7 +116,7 @@ impl Catalog {
 
     #[inline]
     pub(crate) fn hash(&self, name: &[u8]) -> u32 {
-        hash_name(self.hasher, name)
+        hash_name(&self.hasher, name)
     }
 
     #[inline]

@@ -103,7 +103,7 @@ impl Machine {
             };
             more += bytes;
             more_lasting += if is_lasting { bytes } else { 0 };
-            let owner = Some(writer).filter(|_| !is_lasting);
+            let owner = (!is_lasting).then_some(writer);
             let is_added = present.is_none_or(|present| !is_lasting && present.session != session.opened);
             if is_added {
                 added.push((owner, key, if is_lasting { Use::Kept } else { Use::Key }, 1));

@@ -18,7 +18,7 @@ pub(super) fn pieces<'a>(pattern: &'a str, name: &'a str) -> Option<Vec<(&'a str
                 let piece = found.strip_prefix(&wanted[..from])?.strip_suffix(&wanted[to + 1..])?;
                 all.push((
                     &wanted[from..=to],
-                    Some(piece).filter(|_| !piece.is_empty() && name != "anonymous")?,
+                    (!piece.is_empty() && name != "anonymous").then_some(piece)?,
                 ));
             }
             None if wanted == found => {}

@@ -188,8 +188,8 @@ impl Locks {
         Locks {
             records: Slab::new(),
             histories: Slab::new(),
-            by_key: Catalog::new(hasher),
-            by_resource: Catalog::new(hasher),
+            by_key: Catalog::new(hasher.clone()),
+            by_resource: Catalog::new(hasher.clone()),
             packed: Packed::new(hasher, idle_keys),
             idle: Rank::ALL.map(|_| Idle::new()),
             idle_bytes: [0; Rank::ALL.len()],

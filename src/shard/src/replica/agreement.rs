@@ -145,7 +145,7 @@ impl Agreement {
     #[inline]
     pub(crate) fn note(&mut self, effect: &Effect) {
         let mut bytes = [0; 40];
-        for (to, number) in bytes.chunks_exact_mut(8).zip(numbers(effect)) {
+        for (to, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(numbers(effect)) {
             to.copy_from_slice(&number.to_le_bytes());
         }
         self.words.extend_from_slice(&bytes);

@@ -111,7 +111,7 @@ fn waiters_that_live_are_granted_in_order_after_a_wait_of_many_ttls() {
     assert_eq!(node.pushes, [], "30 TTLs later nobody was dropped or let in");
     for (epoch, pair) in (2..).zip(sessions.windows(2)) {
         node.ask(Request::Release { session: pair[0], ticket: Ticket(1) });
-        let told: Vec<_> = node.pushes.drain(..).collect();
+        let told = std::mem::take(&mut node.pushes);
         let [(_, Push::Granted { session, fence, .. })] = &told[..] else { panic!("{told:?}") };
         assert_eq!((*session, fence.epoch().0), (pair[1], epoch));
     }

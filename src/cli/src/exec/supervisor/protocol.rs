@@ -92,7 +92,7 @@ fn moment(steady: u64, boot: u64) -> Moment {
 
 fn frame(kind: u8, numbers: [u64; NUMBERS]) -> [u8; FRAME] {
     let mut bytes = [kind; FRAME];
-    for (place, number) in bytes[1..].chunks_exact_mut(8).zip(numbers) {
+    for (place, number) in bytes[1..].as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
         place.copy_from_slice(&number.to_le_bytes());
     }
     bytes

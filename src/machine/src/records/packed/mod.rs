@@ -68,7 +68,7 @@ impl Packed {
 
     #[inline]
     pub(crate) fn find(&self, by: By, name: &[u8]) -> Option<Position> {
-        self.lookup(by, hash_name(self.hasher, name), name)
+        self.lookup(by, hash_name(&self.hasher, name), name)
     }
 
     #[inline]
@@ -78,7 +78,7 @@ impl Packed {
 
     #[inline]
     pub(crate) fn hashes(&self, key: &str, registered: Option<&str>) -> Hashes {
-        let hash = |name: &str| hash_name(self.hasher, name.as_bytes());
+        let hash = |name: &str| hash_name(&self.hasher, name.as_bytes());
         [Some(hash(key)), registered.map(hash)]
     }
 
@@ -171,7 +171,7 @@ impl Packed {
     }
 
     fn unindex(&mut self, at: Position, by: By) {
-        let hash = hash_name(self.hasher, self.name(at, by));
+        let hash = hash_name(&self.hasher, self.name(at, by));
         self.numbers[by as usize].remove(hash, self.pages[at.page].rows()[at.row].number);
         self.counts[by as usize] -= 1;
     }

@@ -147,7 +147,7 @@ impl Meters {
         with_prefix(&self.by_name[kind as usize], prefix, after).map(move |(name, id)| {
             let (meter, mut row) = (&self.all[*id], UsageRow::new(Account::new(kind, name)));
             row.used[Quota::Watches] = Some(meter.watches);
-            row.used[Quota::Connections] = Some(meter.connections).filter(|_| kind != AccountKind::Prefix);
+            row.used[Quota::Connections] = (kind != AccountKind::Prefix).then_some(meter.connections);
             row.used[Quota::Requests] = Some((meter.requests.iter().sum::<u64>() * 1_000).div_ceil(span_ms));
             row.other_names = meter.caller.as_ref().map_or_else(Vec::new, |it| it.names()[1..].into());
             row.refusals = meter.refusals;

@@ -132,7 +132,7 @@ async fn target<'a>(
     head: &Parts,
 ) -> Result<Target<'a>, Problem> {
     let file = page::file(&head.method, head.uri.path());
-    // A batch checks each of its calls.
+    // A batch checks that all its calls are reads.
     let is_for_page = |operation: &Operation| operation.read.is_some() || operation.path == batch::PATH;
     origin.ingress.precheck(&head.headers, file.is_some() || operation.is_some_and(is_for_page))?;
     if origin.ingress.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {

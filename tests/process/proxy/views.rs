@@ -63,27 +63,26 @@ fn each_kind_of_key_has_one_view() {
 }
 
 fn a_batch_from_a_web_page_only_reads(proxy: &Proxy) {
-    let calls = batch([
-        ("/v1/locks/list", json!({})),
-        ("/v1/sessions/open", json!({})),
-        ("/v1/locks/acquire", json!({"key": "k", "advisory": true})),
-    ]);
-    let refused = json!({"status": 403, "body": {"code": "foreign_origin"}});
-    let answers = proxy.tcp().with("Origin: http://localhost").post("/v1/batch", &calls).ok();
-    includes(&answers, json!({"answers": [{"status": 200}, refused, refused]}));
-    proxy.tcp().with("Origin: https://example.org").post("/v1/batch", &calls).is(403, "foreign_origin");
+    let from =
+        |origin: &str, calls: &Value| proxy.tcp().with(&format!("Origin: {origin}")).post("/v1/batch", calls);
+    let read = ("/v1/locks/list", json!({}));
+    let reads = batch([read.clone()]);
+    includes(&from("http://localhost", &reads).ok(), json!({"answers": [{"status": 200}]}));
+    from("https://example.org", &reads).is(403, "foreign_origin");
+    from("http://localhost", &batch([read, ("/v1/sessions/open", json!({}))])).is(403, "foreign_origin");
 }
 
 fn a_batch_at_the_admin_port_only_reads_and_hides_values(cluster: &Cluster) {
-    let calls = batch([
+    let reads = [
         ("/v1/locks/view", stale("noted")),
         ("/v1/notes/get", stale("noted")),
         ("/v1/locks/describe", json!({})),
-        ("/v1/sessions/open", json!({})),
-        ("/v1/batch", json!({})),
-    ]);
-    let answer = admin_port(cluster).post("/v1/batch", &calls);
-    let answers = answer.ok()["answers"].as_array().expect("answers").clone();
-    assert_eq!(answers.iter().map(|it| &it["status"]).collect::<Vec<_>>(), [200, 403, 400, 404, 404]);
+    ];
+    let answer = admin_port(cluster).post("/v1/batch", &batch(reads.clone()));
+    includes(&answer.ok(), json!({"answers": [{"status": 200}, {"status": 403}, {"status": 400}]}));
     assert!(!answer.text.contains("secret"), "{}", answer.text);
+    for other in ["/v1/sessions/open", "/v1/batch"] {
+        let calls = batch(reads.iter().cloned().chain([(other, json!({}))]));
+        assert_eq!(admin_port(cluster).post("/v1/batch", &calls).status, 404);
+    }
 }

@@ -90,9 +90,9 @@ pub(crate) async fn of_reads(
     let (calls, read_bytes) = (parse(body)?, AtomicUsize::new(0));
     let other =
         || Problem::new(Code::NoPath, "a node's admin port serves only reads".hint("use the HTTP API"));
-    let started: Vec<_> = calls.iter().map(|Object(call)| read(&call.path, call.body())).collect();
-    let answers = started.into_iter().map(|started| async {
-        let part = async { counted(started.ok_or_else(other)??.await?, &read_bytes) };
+    let started: Option<Vec<_>> = calls.iter().map(|Object(call)| read(&call.path, call.body())).collect();
+    let answers = started.ok_or_else(other)?.into_iter().map(|started| async {
+        let part = async { counted(started?.await?, &read_bytes) };
         part.await.unwrap_or_else(|problem| Part::new(problem.code.status(), &problem))
     });
     Ok(Answers(join_all(answers).await).respond())
@@ -110,6 +110,11 @@ fn counted(part: Part, read_bytes: &AtomicUsize) -> Result<Part, Problem> {
 
 async fn batch(find: Find, batch: Call, body: Vec<u8>) -> Result<Answers, Problem> {
     let calls = parse(&body)?;
+    let is_read =
+        |Object(call): &Object<BatchedCall<'_>>| find(&call.path).is_some_and(|it| it.read.is_some());
+    if batch.headers.contains_key(ORIGIN) && !calls.iter().all(is_read) {
+        return Err(precheck::not_for_pages());
+    }
     let batch = Running { call: batch, began: Instant::now(), read_bytes: AtomicUsize::new(0) };
     let mut groups = FuturesOrdered::new();
     for group in calls.chunks(CALLS_PER_WAKER) {
@@ -150,9 +155,6 @@ impl Running {
             )
         };
         let operation = operation.ok_or_else(no_path)?;
-        if operation.read.is_none() && self.call.headers.contains_key(ORIGIN) {
-            return Err(precheck::not_for_pages());
-        }
         let alone = || {
             Problem::bad_field(
                 "path",

@@ -58,7 +58,7 @@ impl Ledger {
 pub(crate) async fn work(session: Session, worker: usize, ledger: &Ledger) {
     let mut pace = tokio::time::interval(PERIOD);
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    for cycle in 0_u64.. {
+    for cycle in 0..u64::MAX {
         pace.tick().await;
         let key = format!("worker-{worker}/{}", cycle % 8);
         let guard = session.advisory(&key).acquire().await.expect("the session lives through every failover");

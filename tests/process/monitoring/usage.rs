@@ -128,7 +128,8 @@ fn a_near_limit_names_its_largest_user_and_a_silent_node_is_only_a_warning() {
     let [hanging, dead] = followers(&cluster);
     cluster.signal_node(hanging, Signal::STOP);
     cluster.kill_node(dead);
-    let missing = format!("the counts of nodes {} and {} are missing", hanging.min(dead), hanging.max(dead));
+    let missing =
+        format!("the counts of node {} and node {} are missing", hanging.min(dead), hanging.max(dead));
     let end = until("the warning", || {
         let end = finish(&mut cluster.shell("palisade usage --by sessions"));
         assert_eq!(end.code, Some(0), "{}", end.stderr);

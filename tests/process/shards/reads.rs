@@ -286,10 +286,7 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
 
     // Without `operate` no token is given out, and only the runner of a job can be reported.
     let (session, _guards) = spread(&client, "other", &[1, 2]);
-    has(
-        &fails(&cluster, &format!("palisade sessions {}", session.id()), 0),
-        "the other shards cannot be checked",
-    );
+    has(&fails(&cluster, &format!("palisade sessions {}", session.id()), 0), ",3 cannot be checked");
     cluster.ends(&format!("palisade report-dead --session {} --evidence e", session.id()), 77, "operate");
     let mut runner =
         cluster.spawn("palisade once job --slot s -- sh -c 'echo $PALISADE_SESSION; exec sleep 600'");

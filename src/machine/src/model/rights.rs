@@ -16,10 +16,7 @@ pub(super) fn pieces<'a>(pattern: &'a str, name: &'a str) -> Option<Vec<(&'a str
         match wanted.find(['{', '*']).zip(wanted.rfind(['}', '*'])) {
             Some((from, to)) => {
                 let piece = found.strip_prefix(&wanted[..from])?.strip_suffix(&wanted[to + 1..])?;
-                all.push((
-                    &wanted[from..=to],
-                    (!piece.is_empty() && name != "anonymous").then_some(piece)?,
-                ));
+                all.push((&wanted[from..=to], (!piece.is_empty() && name != "anonymous").then_some(piece)?));
             }
             None if wanted == found => {}
             None => return None,

@@ -1,4 +1,4 @@
-# The checks are in .ci/. This file only gives them what they need: Debian, root, Rust and micromamba.
+# The checks are in .ci/. This file only gives them what they need: Debian, root, the languages and micromamba.
 name: CI
 
 on:
@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests use io_uring, namespaces, FUSE, loop devices and runc. They need an init process to reap orphans.
       options: --privileged --init
     env:
@@ -38,6 +38,27 @@ jobs:
           # The upgrade tests build the last release from the history.
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - name: Install Maven
+        env:
+          VERSION: 3.10.3
+          RELEASES: https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven
+        run: |
+          curl -fsS "$RELEASES/$VERSION/apache-maven-$VERSION-bin.tar.gz" | tar -xz -C /opt
+          echo "/opt/apache-maven-$VERSION/bin" >>"$GITHUB_PATH"
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -46,7 +67,7 @@ jobs:
         uses: actions/cache@v4
         with:
           path: ~/.cache/palisade-ci
-          key: tools-${{ env.SCRIPT }}-${{ hashFiles('.ci/prepare', 'tests/upgrade/rust-driver.rs', 'net/**/requirements*.txt', 'site/requirements.txt') }}
+          key: tools-${{ env.SCRIPT }}-${{ hashFiles('.ci/prepare', '.python-version', 'tests/upgrade/rust-driver.rs', 'net/**/requirements*.txt', 'site/requirements.txt') }}
       - name: Cache the Maven artifacts and Go modules
         uses: actions/cache@v4
         with:
@@ -60,7 +81,7 @@ jobs:
           path: |
             /usr/local/cargo/registry
             target
-          key: rust-1.95-${{ env.SCRIPT }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          key: rust-1.100-${{ env.SCRIPT }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: '"$SCRIPT"'
       - if: ${{ !cancelled() && env.SCRIPT == '.ci/long' }}
         run: .ci/long advisories

@@ -71,8 +71,8 @@ impl Language {
     fn has_tools(self) -> bool {
         match self {
             Language::PythonSync | Language::PythonAio => is_installed(
-                &["python3", "-c", "import sys; sys.exit(sys.version_info < (3, 10))"],
-                "Python 3.10",
+                &["python3", "-c", "import sys; sys.exit(sys.version_info < (3, 14))"],
+                "Python 3.14",
             ),
             Language::Node => {
                 let compiler = in_tree("node_modules/typescript");

@@ -52,10 +52,6 @@ fn the_tests_of_the_go_client_pass() {
 fn the_tests_of_the_java_client_pass() {
     let mut tests = java(&in_tree("."), "palisade.test.Tests");
     tests.current_dir(in_tree("net/java"));
-    tests.envs(
-        std::env::vars_os()
-            .filter(|(name, _)| name == "PALISADE_TEST_JAVA21" || name == "PALISADE_TEST_JAVA25"),
-    );
     pass_against_a_cluster(Language::Java, tests);
 }
 

@@ -14,17 +14,18 @@
   </licenses>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- With a fixed time for their entries, the same source and JDK give the same jars. -->
     <project.build.outputTimestamp>1980-02-01T00:00:00Z</project.build.outputTimestamp>
     <maven.compiler.parameters>true</maven.compiler.parameters>
     <!-- The jar is compiled against the oldest supported version. -->
     <boot.version>3.5.16</boot.version>
-    <boot4.version>4.2.0</boot4.version>
-    <shedlock.version>7.9.0</shedlock.version>
+    <boot4.version>4.2.1</boot4.version>
+    <shedlock.version>7.12.0</shedlock.version>
     <!-- This artifact's auto-configuration does not start on Boot 3. -->
     <test.excluded>spring-boot-health</test.excluded>
+    <test.virtual>false</test.virtual>
   </properties>
 
   <dependencyManagement>
@@ -127,12 +128,25 @@
     <testOutputDirectory>${project.build.directory}/test-classes-${boot.version}</testOutputDirectory>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution><goals><goal>enforce</goal></goals></execution>
+        </executions>
+        <configuration>
+          <rules>
+            <requireJavaVersion><version>${maven.compiler.release}</version></requireJavaVersion>
+            <requireMavenVersion><version>3.10</version></requireMavenVersion>
+          </rules>
+        </configuration>
+      </plugin>
+      <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.1</version>
+        <version>3.16.0</version>
         <configuration>
           <!-- Spring's own classes refer to annotations that are not on the class path. -->
           <compilerArgs><arg>-Xlint:all,-classfile</arg></compilerArgs>
@@ -140,16 +154,17 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <failIfNoTests>true</failIfNoTests>
+          <systemPropertyVariables><test.virtual>${test.virtual}</test.virtual></systemPropertyVariables>
           <classpathDependencyExcludes>org.springframework.boot:${test.excluded}</classpathDependencyExcludes>
         </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <archive>
             <manifestEntries>
@@ -161,19 +176,20 @@
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>
-        <version>3.1.4</version>
+        <version>3.2.0</version>
       </plugin>
     </plugins>
   </build>
 
   <profiles>
-    <!-- Tests the classes of an earlier build on Spring Boot 4, without compiling them again. -->
+    <!-- Tests the classes of an earlier build on Spring Boot 4 and virtual threads, without compiling them again. -->
     <profile>
       <id>boot4</id>
       <properties>
         <boot.version>${boot4.version}</boot.version>
         <maven.main.skip>true</maven.main.skip>
         <test.excluded>none</test.excluded>
+        <test.virtual>true</test.virtual>
       </properties>
     </profile>
     <!-- Adds the jars with the sources and the Javadoc. -->
@@ -183,7 +199,7 @@
         <plugins>
           <plugin>
             <artifactId>maven-source-plugin</artifactId>
-            <version>3.3.1</version>
+            <version>3.5.0</version>
             <executions>
               <execution><goals><goal>jar-no-fork</goal></goals></execution>
             </executions>

@@ -17,7 +17,7 @@ from support import until
 
 from deployment import MINIMUM_HOLD, PERIOD, TTL, Deployment, on_palisade, on_postgres
 
-VERSIONS = {"boot3": {"boot": "3.5.16", "shedlock": "7.9.0"}, "boot4": {"boot": "4.2.0", "shedlock": "7.9.0"}}
+VERSIONS = {"boot3": {"boot": "3.5.16", "shedlock": "7.12.0"}, "boot4": {"boot": "4.2.1", "shedlock": "7.12.0"}}
 # What the victim holds when a fault begins.
 HELD = ("job", "busy-order", "leader")
 # In periods. A lock that becomes free just after a trigger costs one period. The second period covers the age of the

@@ -15,7 +15,7 @@
         <dependency>
           <groupId>org.redisson</groupId>
           <artifactId>redisson</artifactId>
-          <version>4.8.0</version>
+          <version>4.9.0</version>
         </dependency>
       </dependencies>
     </profile>
@@ -25,7 +25,7 @@
         <dependency>
           <groupId>io.etcd</groupId>
           <artifactId>jetcd-core</artifactId>
-          <version>0.8.5</version>
+          <version>0.8.7</version>
         </dependency>
       </dependencies>
     </profile>

@@ -10,8 +10,12 @@
   <groupId>test</groupId>
   <artifactId>workers</artifactId>
   <dependencies>
-    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-core</artifactId></dependency>
-    <dependency><groupId>org.apache.httpcomponents.core5</groupId><artifactId>httpcore5</artifactId></dependency>
+    <dependency>
+      <groupId>tools.jackson.core</groupId><artifactId>jackson-core</artifactId><version>3.3.1</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.httpcomponents.core5</groupId><artifactId>httpcore5</artifactId><version>5.5.1</version>
+    </dependency>
     <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId></dependency>
     <dependency><groupId>org.mariadb.jdbc</groupId><artifactId>mariadb-java-client</artifactId></dependency>
     <dependency>
@@ -21,13 +25,13 @@
       <groupId>org.springframework.integration</groupId><artifactId>spring-integration-core</artifactId>
     </dependency>
     <dependency>
-      <groupId>net.javacrumbs.shedlock</groupId><artifactId>shedlock-core</artifactId><version>7.9.0</version>
+      <groupId>net.javacrumbs.shedlock</groupId><artifactId>shedlock-core</artifactId><version>7.12.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId><artifactId>spring-boot-actuator-autoconfigure</artifactId>
     </dependency>
     <dependency>
-      <groupId>org.springframework.boot</groupId><artifactId>spring-boot-health</artifactId><version>4.2.0</version>
+      <groupId>org.springframework.boot</groupId><artifactId>spring-boot-health</artifactId><version>4.2.1</version>
     </dependency>
   </dependencies>
 </project>

@@ -58,7 +58,7 @@ final class Attempt {
 
     /** Takes a connection in the place of the present one. */
     private boolean use(Connection next) {
-        if (connection != null && Mutex.isVirtualThread()) {
+        if (connection != null && Thread.currentThread().isVirtual()) {
             hub.tell(connection::close); // The socket's monitor is shared with the thread that reads it.
         } else if (connection != null) {
             connection.close();

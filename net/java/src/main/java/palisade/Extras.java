@@ -38,7 +38,7 @@ final class Extras {
     /** The fields must not refer to their owner, which could then never be collected. */
     static <R extends Record> R attach(R owner, Record fields) {
         // The queue has a lock, so it is left to platform threads, which decode every response.
-        while (!Mutex.isVirtualThread() && COLLECTED.poll() instanceof Attachment collected) {
+        while (!Thread.currentThread().isVirtual() && COLLECTED.poll() instanceof Attachment collected) {
             ATTACHED.remove(collected.id);
         }
         var attachment = new Attachment(owner, fields);

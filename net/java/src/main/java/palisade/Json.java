@@ -1,12 +1,5 @@
 package palisade;
 
-import com.fasterxml.jackson.core.JsonFactory;
-import com.fasterxml.jackson.core.JsonFactoryBuilder;
-import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.core.JsonToken;
-import com.fasterxml.jackson.core.StreamReadConstraints;
-import com.fasterxml.jackson.core.io.JsonStringEncoder;
-import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -14,6 +7,13 @@ import java.util.HexFormat;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import tools.jackson.core.JacksonException;
+import tools.jackson.core.JsonParser;
+import tools.jackson.core.JsonToken;
+import tools.jackson.core.ObjectReadContext;
+import tools.jackson.core.StreamReadConstraints;
+import tools.jackson.core.io.JsonStringEncoder;
+import tools.jackson.core.json.JsonFactory;
 
 /**
  * A JSON value. An accessor throws {@link Mismatch} for a value of another type. Null is the same as an absent member.
@@ -24,7 +24,7 @@ record Json(Object value) {
     static final Json ABSENT = new Json(null);
 
     /** Interning would take a lock that all threads share, which {@link Mutex} warns of. */
-    private static final JsonFactory FACTORY = new JsonFactoryBuilder().disable(JsonFactory.Feature.INTERN_FIELD_NAMES)
+    private static final JsonFactory FACTORY = JsonFactory.builder().disable(JsonFactory.Feature.INTERN_PROPERTY_NAMES)
             .disable(JsonFactory.Feature.CHARSET_DETECTION)
             .streamReadConstraints(StreamReadConstraints.builder().maxNestingDepth(32).build()).build();
 
@@ -48,17 +48,17 @@ record Json(Object value) {
     }
 
     static Json parse(byte[] bytes) {
-        try (var parser = FACTORY.createParser(bytes)) {
+        try (var parser = FACTORY.createParser(ObjectReadContext.empty(), bytes)) {
             require(parser.nextToken() != null);
             Object value = read(parser);
             require(parser.nextToken() == null);
             return new Json(value);
-        } catch (IOException e) {
+        } catch (JacksonException e) {
             throw new Mismatch();
         }
     }
 
-    private static Object read(JsonParser parser) throws IOException {
+    private static Object read(JsonParser parser) {
         return switch (parser.currentToken()) {
             case START_OBJECT -> {
                 var members = new LinkedHashMap<String, Object>();
@@ -74,7 +74,7 @@ record Json(Object value) {
                 }
                 yield items;
             }
-            case VALUE_STRING -> parser.getText();
+            case VALUE_STRING -> parser.getString();
             case VALUE_NUMBER_INT -> parser.getNumberType() == JsonParser.NumberType.BIG_INTEGER
                     ? (Object) parser.getDoubleValue() : (Object) parser.getLongValue();
             case VALUE_NUMBER_FLOAT -> parser.getDoubleValue();

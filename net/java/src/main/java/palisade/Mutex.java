@@ -9,7 +9,7 @@ import java.util.concurrent.locks.ReentrantLock;
  *
  * <p>A plain lock or monitor can wake a virtual thread that cannot run, and all other threads then stay queued behind
  * that thread. The two kinds of thread therefore queue separately. Code under the mutex must not wait for a monitor,
- * because since Java 24 that wait costs a virtual thread its carrier.
+ * because that wait costs a virtual thread its carrier.
  */
 final class Mutex {
     /** The holder is about to finish or has lost its CPU. In both cases, a yield costs less than a sleep. */
@@ -22,7 +22,7 @@ final class Mutex {
     private Sleeper firstWoken;
     private Sleeper lastWoken;
 
-    /** Queues threads at its monitor, which before Java 24 also keeps a virtual thread on its carrier. */
+    /** Queues threads of one kind at its monitor. */
     private final class Gate {
         private final AtomicReference<Thread> first = new AtomicReference<>();
 
@@ -96,18 +96,14 @@ final class Mutex {
 
     void lock() {
         for (int tries = 0; !lock.tryLock(); tries++) {
+            boolean isVirtual = Thread.currentThread().isVirtual();
             // A virtual thread that yields may not get a carrier again.
-            if (tries == YIELDS_MAX || isVirtualThread()) {
-                (isVirtualThread() ? virtualGate : platformGate).acquire();
+            if (tries == YIELDS_MAX || isVirtual) {
+                (isVirtual ? virtualGate : platformGate).acquire();
                 return;
             }
             Thread.yield();
         }
-    }
-
-    /** Java 17 lacks {@code Thread.isVirtual}. */
-    static boolean isVirtualThread() {
-        return Thread.currentThread().getClass().getName().equals("java.lang.VirtualThread");
     }
 
     void unlock() {

@@ -243,7 +243,7 @@ final class ClosingTests {
 
     void aLeaderCanExitAlthoughAHookClosesIt() throws Exception {
         Suite.need("PALISADE_URL");
-        Suite.launch("java", ExitingLeader.class);
+        Suite.launch(ExitingLeader.class);
     }
 
     void aJobThatClosesItsClientDoesNotWaitForALeaderAndIsDone() throws Exception {

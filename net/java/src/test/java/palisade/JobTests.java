@@ -317,7 +317,7 @@ final class JobTests {
     void aJobThatExitsWithZeroIsNotDone() throws Exception {
         try (var client = Suite.client()) {
             String key = Suite.prefix();
-            Suite.launch(ProcessHandle.current().info().command().orElseThrow(), Exiting.class, "-Dkey=" + key);
+            Suite.launch(Exiting.class, "-Dkey=" + key);
             check(client.once(Job.of(key, "v1"), run -> { }), "the job counts as done");
         }
     }

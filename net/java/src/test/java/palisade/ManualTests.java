@@ -65,10 +65,10 @@ final class ManualTests {
         }
     }
 
-    /** These versions lack classes that the client uses, and come first on the class path. */
+    /** Older versions of the client's libraries come first on the class path. */
     private static void checkBesideOtherVersions(Path folder, String url) throws Exception {
         has(shell(folder, url, """
-                for library in com.fasterxml.jackson.core:jackson-core:2.12.7 \\
+                for library in tools.jackson.core:jackson-core:3.0.0 \\
                         org.apache.httpcomponents.core5:httpcore5:5.0.4; do
                     mvn -B -q dependency:copy -Dartifact=$library -DoutputDirectory=others
                 done

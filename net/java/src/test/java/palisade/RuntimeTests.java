@@ -11,7 +11,6 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -20,14 +19,10 @@ import java.util.concurrent.atomic.AtomicInteger;
 final class RuntimeTests {
     private static final LockOptions ADVISORY = LockOptions.advisory();
 
-    /** Some of the threads wait inside {@code synchronized}, and so occupy all carriers. */
+    /** Far more threads than carriers take locks, some of them inside {@code synchronized}. */
     static final class VirtualThreads {
         public static void main(String[] arguments) throws Exception {
-            if (Runtime.version().feature() < 21) {
-                System.out.println("too old");
-                return;
-            }
-            var pool = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            var pool = Executors.newVirtualThreadPerTaskExecutor();
             try (var client = client(); var kept = client.lock(Suite.prefix(), ADVISORY)) {
                 var calls = new ArrayList<Callable<Boolean>>();
                 for (int i = 0; i < 500; i++) {
@@ -53,11 +48,7 @@ final class RuntimeTests {
     /** A virtual thread queues for the client's lock, and then finds its only carrier busy. */
     static final class BusyCarrier {
         public static void main(String[] arguments) throws Exception {
-            if (Runtime.version().feature() < 25) {
-                System.out.println("too old");
-                return;
-            }
-            var pool = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            var pool = Executors.newVirtualThreadPerTaskExecutor();
             var hub = new Hub(null);
             var isBusy = new CompletableFuture<Void>();
             var hasQueued = new CompletableFuture<Void>();
@@ -94,24 +85,17 @@ final class RuntimeTests {
         };
     }
 
-    private static void launchOn(int version, Class<?> main, int carriers) throws Exception {
+    private static void launchOn(int carriers, Class<?> main) throws Exception {
         Suite.need("PALISADE_URL");
-        String variable = "PALISADE_TEST_JAVA" + version;
-        String named = System.getenv(variable);
-        if (Suite.launch(named != null ? named : "java", main,
-                "-Djdk.virtualThreadScheduler.parallelism=" + carriers).contains("too old")) {
-            check(named == null, named + " is older than Java " + version);
-            throw new Suite.Skipped("Java " + version + " in " + variable + " or PATH");
-        }
+        Suite.launch(main, "-Djdk.virtualThreadScheduler.parallelism=" + carriers);
     }
 
     void virtualThreadsWithoutACarrierDoNotStallTheClient() throws Exception {
-        launchOn(21, VirtualThreads.class, 2);
+        launchOn(2, VirtualThreads.class);
     }
 
     void virtualThreadsThatLoseTheirCarrierInAMonitorDoNotStallTheClient() throws Exception {
-        launchOn(25, BusyCarrier.class, 1);
-        launchOn(25, VirtualThreads.class, 2);
+        launchOn(1, BusyCarrier.class);
     }
 
     void aHoldIsCheckedWithoutTheClientsLock() throws Exception {

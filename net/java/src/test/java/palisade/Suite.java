@@ -3,6 +3,7 @@ package palisade;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
@@ -129,7 +130,8 @@ public final class Suite {
     }
 
     /** Runs a class in a JVM of its own, which must succeed. */
-    static String launch(String java, Class<?> main, String... options) throws Exception {
+    static String launch(Class<?> main, String... options) throws Exception {
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
         var line = new ArrayList<>(List.of(java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"));
         line.addAll(List.of(options));
         line.addAll(List.of("-cp", System.getProperty("java.class.path"), main.getName()));

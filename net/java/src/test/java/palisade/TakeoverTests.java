@@ -240,6 +240,6 @@ final class TakeoverTests {
 
     void aRuntimeWithoutJdbcCanTakeOver() throws Exception {
         Suite.need("PALISADE_URL");
-        has(Suite.launch("java", Program.class, "--limit-modules=java.base"), "cannot take over with the fence");
+        has(Suite.launch(Program.class, "--limit-modules=java.base"), "cannot take over with the fence");
     }
 }

@@ -44,7 +44,7 @@ final class TlsTests {
     }
 
     void aWrongTrustStorePasswordIsNotAnOutage() throws Exception {
-        has(Suite.launch("java", FirstRead.class, "-Djavax.net.ssl.trustStore=" + newStore("dns:localhost"),
+        has(Suite.launch(FirstRead.class, "-Djavax.net.ssl.trustStore=" + newStore("dns:localhost"),
                 "-Djavax.net.ssl.trustStorePassword=wrong"), "PalisadeException: cannot use the JVM's trust store");
     }
 

@@ -56,7 +56,7 @@ final class LocalLock {
         if (isNext(waiters, thread)) {
             calledAt = null;
             pause = isHeld ? pause : 0;
-        } else if (!isHeld && !isVirtual(thread) && isNext(platformWaiters, thread)) {
+        } else if (!isHeld && !thread.isVirtual() && isNext(platformWaiters, thread)) {
             pause = Math.max(calledAt + GRACE_NANOS - System.nanoTime(), 0);
         }
         isHeld |= pause == 0;
@@ -65,7 +65,7 @@ final class LocalLock {
 
     private long takeOrQueue(Thread thread) {
         long pause = take(thread);
-        if (pause > 0 && waiters.add(thread) && !isVirtual(thread)) {
+        if (pause > 0 && waiters.add(thread) && !thread.isVirtual()) {
             platformWaiters.add(thread);
         }
         return pause;
@@ -94,10 +94,5 @@ final class LocalLock {
 
     private static Thread first(Set<Thread> queue) {
         return queue.isEmpty() ? null : queue.iterator().next();
-    }
-
-    /** Java 17 lacks {@code Thread.isVirtual}. */
-    private static boolean isVirtual(Thread thread) {
-        return thread.getClass().getName().equals("java.lang.VirtualThread");
     }
 }

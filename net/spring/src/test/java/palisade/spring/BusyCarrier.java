@@ -6,7 +6,6 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import org.springframework.core.task.VirtualThreadTaskExecutor;
 import palisade.TestCluster;
 
 /** A program for a JVM with one carrier. It hangs if platform threads depend on a virtual thread that only waits. */
@@ -14,12 +13,6 @@ final class BusyCarrier {
     private static volatile boolean isDone;
 
     private BusyCarrier() { }
-
-    private static Thread virtual(Runnable work) {
-        var thread = new VirtualThreadTaskExecutor().getVirtualThreadFactory().newThread(work);
-        thread.start();
-        return thread;
-    }
 
     private static Thread waiting(Thread thread) {
         while (thread.getState() == Thread.State.RUNNABLE) {
@@ -30,7 +23,7 @@ final class BusyCarrier {
 
     private static void occupyCarrier() {
         var isBusy = new CompletableFuture<Void>();
-        virtual(() -> {
+        Thread.startVirtualThread(() -> {
             isBusy.complete(null);
             while (!isDone) {
                 Thread.onSpinWait();
@@ -51,14 +44,13 @@ final class BusyCarrier {
             failure.printStackTrace();
             Runtime.getRuntime().halt(1);
         });
-        assertTrue(Runtime.version().feature() >= 25);
         var registry = new PalisadeLockRegistry(TestCluster.attach(arguments[0]).client(), arguments[1]);
         var shared = registry.obtain("shared");
         shared.lock();
-        var nextForKey = waiting(virtual(cycle(shared)));
+        var nextForKey = waiting(Thread.startVirtualThread(cycle(shared)));
         var platform = new Thread(cycle(registry.obtain("platform")));
         var nextForTable = registry.table.mutex.get(() -> {
-            var queued = waiting(virtual(cycle(registry.obtain("virtual"))));
+            var queued = waiting(Thread.startVirtualThread(cycle(registry.obtain("virtual"))));
             occupyCarrier();
             platform.start();
             waiting(platform);

@@ -136,11 +136,11 @@ abstract class NodeTest {
         ClockProvider.setClock(Clock.fixed(ClockProvider.now().plus(time), ZoneOffset.UTC));
     }
 
-    /** Uses a virtual thread if the JVM has them. */
+    /** Uses a virtual thread in the profile boot4, so that the two runs of the tests cover both kinds of thread. */
     static <T> Future<T> aside(Callable<T> work) {
         var executor = new SimpleAsyncTaskExecutor();
         executor.setDaemon(true);
-        executor.setVirtualThreads(Runtime.version().feature() >= 21);
+        executor.setVirtualThreads(Boolean.getBoolean("test.virtual"));
         return executor.submit(work);
     }
 

@@ -3,7 +3,6 @@ package palisade.spring;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -11,7 +10,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.regex.Pattern;
@@ -21,8 +19,7 @@ import org.junit.jupiter.api.Test;
 final class ThreadsTest extends NodeTest {
     @Test
     void aVirtualThreadThatWaitsWithoutACarrierStallsNoPlatformThread() throws Exception {
-        String java = System.getenv("PALISADE_TEST_JAVA25");
-        assumeTrue(java != null, "needs Java 25 in PALISADE_TEST_JAVA25");
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
         var command = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-Djdk.virtualThreadScheduler.parallelism=1",
                 "-cp", System.getProperty("java.class.path"), BusyCarrier.class.getName(), cluster.url(), prefix);
         command.environment().keySet().removeIf(name -> name.startsWith("PALISADE_"));
@@ -83,7 +80,7 @@ final class ThreadsTest extends NodeTest {
             return null;
         })).toList();
         workers.subList(0, 4).forEach(worker -> Threads.daemon("test", worker).start());
-        workers.subList(4, 8).forEach(worker -> aside(Executors.callable(worker)));
+        workers.subList(4, 8).forEach(Thread::startVirtualThread);
         for (var worker : workers) {
             worker.get();
         }

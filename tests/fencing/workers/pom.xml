@@ -9,6 +9,10 @@
   </parent>
   <groupId>test</groupId>
   <artifactId>workers</artifactId>
+  <properties>
+    <postgresql.version>42.7.15</postgresql.version>
+    <mariadb.version>4.0.0</mariadb.version>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>tools.jackson.core</groupId><artifactId>jackson-core</artifactId><version>3.3.1</version>

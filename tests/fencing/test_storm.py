@@ -219,7 +219,7 @@ def bank(request, stack, kind, is_protected):
         server = stack.enter_context(Mysql(kind))
         name = mysql_accounts(server, is_protected)
         connection, url = stack.enter_context(server.connect(database=name)), f"mysql://root@{server.address}/{name}"
-        jdbc_url = f"jdbc:mariadb://{server.address}/{name}?user=root"
+        jdbc_url = f"jdbc:mariadb://{server.address}/{name}?user=root&sslMode=disable"
     return connection, {"DATABASE_URL": url, "JDBC_URL": jdbc_url}
 
 

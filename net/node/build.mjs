@@ -1,8 +1,8 @@
 // Compiles the client twice: `dist` has ES modules, and `dist/cjs` has CommonJS.
 //
 // One process must get one copy, or `instanceof` fails for errors. So the `exports` of package.json give the ES modules
-// only to loaders that use them for both `import` and `require`: Node from 20.19 and 22.12, and bundlers. All others,
-// such as Jest, get CommonJS for both, and TypeScript always gets its declarations.
+// only to loaders that use them for both `import` and `require`: Node and bundlers. All others, such as Jest, get
+// CommonJS for both, and TypeScript always gets its declarations.
 
 import { spawnSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";

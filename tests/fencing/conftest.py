@@ -52,7 +52,7 @@ def project(tmp_path_factory):
     libraries = [*ROOT.glob("net/java/src/main/java/palisade/*.java"), *ROOT.glob("net/spring/src/main/**/*.java")]
     sources = [*folder.glob("*.java"), *libraries]
     for program, *arguments in (
-        ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund", "pg@8.13.1"],
+        ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund", "pg@8.23.1"],
         ["go", "mod", "edit", f"-replace=palisade.invalid/palisade={ROOT}/net/go"],
         ["go", "build", "-o", "go-worker"],
         ["mvn", "-B", "-q", "dependency:copy-dependencies", "-DoutputDirectory=jars"],

@@ -75,8 +75,8 @@ export class LockHolder {
       return ignore;
     };
     const until = Math.max(deadline, now() + EARLIER_CALL_MS);
-    let end = ignore;
-    const all: Promise<unknown> = Promise.all([earlier, new Promise<void>((resolve) => (end = resolve))]).then(
+    const { promise: ended, resolve: end } = Promise.withResolvers<void>();
+    const all: Promise<unknown> = Promise.all([earlier, ended]).then(
       () => this.#calls.get(key) === all && this.#calls.delete(key),
     );
     this.#calls.set(key, all);

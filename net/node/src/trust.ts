@@ -3,7 +3,7 @@
 import { isIP } from "node:net";
 import tls from "node:tls";
 
-/** Every certificate is trusted as an issuer. Before 20.18 and 22.9, Node trusts only a chain that ends at a root. */
+/** Every certificate is trusted as an issuer. By default, Node trusts only a chain that ends at a root. */
 export function contextOf(authorities: string): tls.SecureContext {
   return tls.createSecureContext({ ca: authorities, allowPartialTrustChain: true });
 }

@@ -40,8 +40,8 @@ function callerOf(name) {
 
 /** Returns a function that listens to the signal of a lock for `told`. */
 function teller(name, then) {
-  let tell;
-  told.set(name, new Promise((resolve) => (tell = resolve)));
+  const { promise, resolve: tell } = Promise.withResolvers();
+  told.set(name, promise);
   return ({ signal }) => (signal.aborted ? tell() : signal.addEventListener("abort", () => (tell(), then?.())));
 }
 

@@ -22,8 +22,8 @@ const BOTH = `const required = createRequire(import.meta.url)("palisade-client")
 const EXPORTS =
   "BusyError,Client,ConflictError,GivenUpError,LostError,PalisadeError,RefusedError,TakeoverError,UnavailableError," +
   "mayHaveBeenApplied";
-/** With this, Node cannot `require` an ES module, as before 20.19. */
-const OLDER_NODE = process.features.require_module ? ["--no-experimental-require-module"] : [];
+/** With this, Node gets the CommonJS build, as Jest does. */
+const COMMONJS_BUILD = ["--no-require-module"];
 
 const npmInstall = (cwd, ...sources) => run("npm", ["install", "--prefer-offline", "--no-audit", ...sources], { cwd });
 const example = (word) => examples("js").find((code) => code.includes(word));
@@ -51,7 +51,7 @@ async function install(t, project, source) {
   writeFileSync(join(project, "both.mjs"), imports + BOTH);
   const testing = (imports + BOTH).replaceAll("palisade-client", "palisade-client/testing");
   writeFileSync(join(project, "testing.mjs"), testing);
-  for (const flags of [[], OLDER_NODE]) {
+  for (const flags of [[], COMMONJS_BUILD]) {
     for (const file of ["use.mjs", "use.cjs"]) assert.equal(await node(...flags, file), "k@1/1");
     assert.equal(await node(...flags, "both.mjs"), EXPORTS);
     assert.equal(await node(...flags, "testing.mjs"), "attach,startCluster");
@@ -91,7 +91,7 @@ async function compiles(project, node) {
   const env = `declare const process: { env: Record<string, string | undefined> };`;
   writeFileSync(join(project, "typed.mts"), examples("ts")[0] + env + everywhere + mixed);
   const flags = "--strict --exactOptionalPropertyTypes --target es2022 --module node16 typed.mts typed.cts";
-  await node(join(ROOT, "node_modules/typescript/bin/tsc"), ...flags.split(" "));
+  await node("node_modules/typescript/bin/tsc", ...flags.split(" "));
   assert.equal(await node("typed.mjs"), "write with the fence k@1/1");
 }
 
@@ -182,8 +182,9 @@ test("the tarball of a fresh clone holds only the client, and works from modules
   const pack = ["pack", "--silent", "--prefer-offline", "--pack-destination", project];
   const tarball = await run("npm", pack, { cwd: clone });
   const node = await install(t, project, `./${tarball}`);
+  await npmInstall(project, "typescript@7.1.2");
   await t.test("and from TypeScript, with its strictest settings", () => compiles(project, node));
-  await npmInstall(project, "jest@29.7.0", "esbuild@0.25.0", "pg@8.13.1");
+  await npmInstall(project, "jest@30.5.2", "esbuild@0.28.2", "pg@8.23.1");
   await t.test("and in Jest, with fake timers", () => passesInJest(project, node));
   await t.test("and in a bundle", () => bundles(project, node));
   await t.test("and in the manual's service, whose stale write is rejected", (t) => fencesPostgres(t, project));

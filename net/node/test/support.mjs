@@ -23,8 +23,8 @@ export const times = (length, make) => Array.from({ length }, (_, n) => make(n))
 
 /** A promise that the test fulfils with `open`. */
 export function gate() {
-  let open;
-  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+  const { promise, resolve } = Promise.withResolvers();
+  return Object.assign(promise, { open: resolve });
 }
 
 export function clientOf(t, options) {

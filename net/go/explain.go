@@ -174,7 +174,7 @@ func (e *explainer) fences(key string, certain, possible []*Grant) (fences []str
 func (w *waiter) tell() bool {
 	s, ps := w.session, w.session.client.proxies
 	filler := slices.Repeat([]string{fillerFence}, explainFencesMax-len(w.holding))
-	content := &fields{Key: ref(text(w.key)), Holding: slices.Concat(w.holding, filler)}
+	content := &fields{Key: new(text(w.key)), Holding: slices.Concat(w.holding, filler)}
 	c := s.newCall(request{path: "/v1/waits/explain", ticket: w.ticket, fields: content})
 	route, _, _ := (&flight{ps: ps, calls: []*call{c}}).next()
 	if route == nil {

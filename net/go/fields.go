@@ -51,8 +51,6 @@ type change struct {
 	Delete    bool `json:"delete,omitempty"`
 }
 
-func ref[T any](v T) *T { return &v }
-
 // A text is a string from the program. It fails to encode unless it is UTF-8, because package json would silently
 // replace the invalid bytes, and so name another key.
 type text string

@@ -67,7 +67,7 @@ func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[*Leader, err
 			if isFirst, shown = false, present; present.Epoch == 0 {
 				return nil, isNew
 			}
-			return ref(present), isNew
+			return new(present), isNew
 		}
 		showCurrent(ctx, c, Selector{Key: key}, apply, look, yield)
 	}

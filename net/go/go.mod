@@ -1,3 +1,3 @@
 module palisade.invalid/palisade
 
-go 1.23
+go 1.27

@@ -38,7 +38,7 @@ func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] 
 
 // list reads pages for as long as they have the same revision.
 func (r Reader) list(ctx context.Context, prefix string) (items []Item, err error) {
-	list := request{path: "/v1/keys/list", fields: &fields{Prefix: ref(text(prefix))}, isList: true}
+	list := request{path: "/v1/keys/list", fields: &fields{Prefix: new(text(prefix))}, isList: true}
 	canWatch := true
 	for page, err := range pages(ctx, r, list, func(w wireItem) string { return w.Key }) {
 		if err != nil {

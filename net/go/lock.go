@@ -177,7 +177,7 @@ func (c *Client) CampaignWith(
 		return nil, err
 	}
 	grant, err := c.obtain(ctx, wish{
-		path: campaignPath, key: key, fields: &fields{Key: ref(text(key)), value: valueOf(value)},
+		path: campaignPath, key: key, fields: &fields{Key: new(text(key)), value: valueOf(value)},
 		queues: !options.NoWait, until: endOfWait(options.Wait), stopping: c.blocks.signal,
 	})
 	if err != nil {

@@ -159,7 +159,7 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot slot, w wish) (*Gr
 		tries = 1
 	}
 	for {
-		w.fields = &fields{Key: ref(text(job.Key)), Slot: text(slot.name), Tries: tries}
+		w.fields = &fields{Key: new(text(job.Key)), Slot: text(slot.name), Tries: tries}
 		if slot.zone != "" {
 			w.fields.Schedule, w.fields.Zone = text(job.Schedule), text(slot.zone)
 		}
@@ -225,7 +225,7 @@ func (c *Client) record(ctx context.Context, g *Grant, b *block, status int, sto
 // withdrawRun ends a claim for a job whose grant an outage or a close may have swallowed. A release alone would count
 // that grant as an attempt. The cluster refuses the result if the claim holds nothing.
 func (s *session) withdrawRun(ticket uint64) {
-	content := &fields{Holds: ticket, Status: ref(1), Stopped: ref(true)}
+	content := &fields{Holds: ticket, Status: new(1), Stopped: new(true)}
 	stop := s.newCall(request{path: finishPath, fields: content, ticket: s.tickets.Add(1)})
 	s.abandoned.releaseAfterLapse(stop, s.newRelease(ticket))
 	s.forget(ticket)

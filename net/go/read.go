@@ -302,7 +302,7 @@ func notFound(err error, what, key string) error {
 
 // keyed returns a request about one key.
 func keyed(path, key string) request {
-	return request{path: path, fields: &fields{Key: ref(text(key))}, key: key}
+	return request{path: path, fields: &fields{Key: new(text(key))}, key: key}
 }
 
 // read sends a read with the other calls of its shard, or with the lists. A stale read needs no leader, so it must not
@@ -317,7 +317,7 @@ func read[T any](ctx context.Context, reader Reader, r request) (none T, err err
 			return none, err
 		}
 	}
-	r.fields.Consistency, r.isRead, r.isHasty = ref(text(reader.consistency)), true, true
+	r.fields.Consistency, r.isRead, r.isHasty = new(text(reader.consistency)), true, true
 	return askFor[T](ctx, c.proxies, in, r)
 }
 
@@ -331,7 +331,7 @@ type listPage[T any] struct {
 func pages[T any](ctx context.Context, r Reader, list request, name func(T) string) iter.Seq2[listPage[T], error] {
 	return func(yield func(listPage[T], error) bool) {
 		next := list
-		next.fields = ref(*list.fields) // The iterator can run again.
+		next.fields = new(*list.fields) // The iterator can run again.
 		for next.fields.Limit = 1000; ; {
 			page, err := read[listPage[T]](ctx, r, next)
 			if !yield(page, err) || err != nil || !page.More {

@@ -76,7 +76,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 // Set replaces the value of the ephemeral key. The value can be at most 16 KiB. The error matches [ErrLost] if the
 // registration has been lost.
 func (r *Registration) Set(ctx context.Context, value string) error {
-	return r.writeWhileValid(ctx, "/v1/keys/put", &fields{Key: ref(text(r.Key)), value: valueOf(value)})
+	return r.writeWhileValid(ctx, "/v1/keys/put", &fields{Key: new(text(r.Key)), value: valueOf(value)})
 }
 
 // Delete ends the registration's context, removes the key, and waits for the cluster's confirmation as

@@ -213,7 +213,7 @@ type opening struct {
 
 func (s *session) open(at shard) error {
 	c := s.client
-	content := &fields{Secret: s.family.secret, TTLMs: c.ttl.Milliseconds(), Owner: text(c.owner), Key: ref(text(s.key))}
+	content := &fields{Secret: s.family.secret, TTLMs: c.ttl.Milliseconds(), Owner: text(c.owner), Key: new(text(s.key))}
 	r := request{path: openPath, fields: content, isHasty: true, lease: s.leaseLeft}
 	answer, err := askFor[opening](s.ctx, c.proxies, nil, r)
 	if err != nil {

@@ -154,12 +154,12 @@ func (w *watch) run(ctx context.Context, ps *proxies) error {
 func (w *watch) request() request {
 	r := keyed(watchPath, w.selector.Key)
 	if w.selector.Key == "" {
-		r.fields = &fields{Prefix: ref(text(w.selector.Prefix))}
+		r.fields = &fields{Prefix: new(text(w.selector.Prefix))}
 	}
 	if w.cursor != "" {
 		r.fields.Cursor = text(w.cursor)
 	} else if w.listsAt == Linearizable {
-		r.fields.Consistency = ref(text(Linearizable))
+		r.fields.Consistency = new(text(Linearizable))
 	}
 	r.isOptional = w.listsAt != ""
 	return r

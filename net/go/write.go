@@ -104,10 +104,10 @@ func (w Write) request(held []Held) (request, error) {
 			return r, errors.New("palisade: IfHeld is nil; hint: pass a lock, a leadership, a run or a Fence")
 		}
 		fence, _ := h.fence()
-		guards = append(guards, guard{Fence: ref(text(fence))})
+		guards = append(guards, guard{Fence: new(text(fence))})
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.IfRevision)) {
-		guards = append(guards, guard{Key: ref(text(key)), Modified: ref(w.IfRevision[key])})
+		guards = append(guards, guard{Key: new(text(key)), Modified: new(w.IfRevision[key])})
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.Set)) {
 		changes = append(changes, change{Key: text(key), value: valueOf(w.Set[key])})

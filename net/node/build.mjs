@@ -24,7 +24,8 @@ run(TSC, "-p", path("tsconfig.json"));
 run(TSC, "-p", path("tsconfig.cjs.json"));
 writeFileSync(path("dist/cjs/package.json"), '{ "type": "commonjs" }\n');
 for (const [name, module] of Object.entries({ import: "index", "import-testing": "testing" })) {
-  for (const ending of ["mjs", "d.mts"]) {
-    writeFileSync(path(`dist/cjs/${name}.${ending}`), `export * from "./${module}.js";\n`);
-  }
+  // `export *` would also export the names `__esModule` and `module.exports`.
+  const names = Object.keys(await import(`./dist/${module}.js`)).join(", ");
+  writeFileSync(path(`dist/cjs/${name}.mjs`), `export { ${names} } from "./${module}.js";\n`);
+  writeFileSync(path(`dist/cjs/${name}.d.mts`), `export * from "./${module}.js";\n`);
 }

@@ -15,9 +15,9 @@ import { examples, folder, granted, mock, ROOT, run } from "./support.mjs";
 
 const POSTGRES = "/usr/lib/postgresql";
 const USE = `new Client().lock("k", { advisory: true }, (lock) => console.log(lock.fence));`;
-/** Prints the exports, and marks any that differ between `require` and `import`. `__esModule` is the compiler's. */
+/** Prints the exports, and marks any that differ between `require` and `import`. */
 const BOTH = `const required = createRequire(import.meta.url)("palisade-client");
-  const names = Object.keys({ ...required, ...imported }).filter((name) => name !== "__esModule").sort();
+  const names = Object.keys({ ...required, ...imported }).sort();
   console.log(names.map((name) => (required[name] === imported[name] ? name : name + " differs")).join());`;
 const EXPORTS =
   "BusyError,Client,ConflictError,GivenUpError,LostError,PalisadeError,RefusedError,TakeoverError,UnavailableError," +

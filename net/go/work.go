@@ -22,9 +22,8 @@ func (c leaseContext) Err() error {
 	return c.Context.Err()
 }
 
-// Value is how older releases of [context.Cause] ask.
 func (c leaseContext) Value(key any) any {
-	if c.check(); key == (grantsKey{}) {
+	if key == (grantsKey{}) {
 		return c.grants
 	}
 	return c.Context.Value(key)

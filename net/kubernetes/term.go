@@ -173,9 +173,3 @@ func (c checkedContext) Err() error {
 	c.check()
 	return c.Context.Err()
 }
-
-// Value is how older releases of [context.Cause] ask.
-func (c checkedContext) Value(key any) any {
-	c.check()
-	return c.Context.Value(key)
-}

@@ -1,6 +1,6 @@
 module palisade.invalid/palisadelock/testdata/oldest
 
-go 1.23.0
+go 1.27.0
 
 require (
 	k8s.io/client-go v0.32.3

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import functools
+import sys
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from ._claim import Claim
 from ._futures import ReturnedFuture, is_future
 from ._io import BLOCKING, Io, run
+
+if TYPE_CHECKING:
+    from inspect import Signature
 
 F = TypeVar("F", bound=Callable[..., object])
 T = TypeVar("T")
@@ -25,6 +29,17 @@ class Deferred(TypeError):
 
 def _name(function: object) -> str:
     return getattr(function, "__qualname__", repr(function))
+
+
+def signature_of(function: Callable[..., object], follow_wrapped: bool = True) -> Signature:
+    """From Python 3.14, an annotation may name what is not defined yet, such as the class of a method."""
+    import inspect
+
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function, follow_wrapped=follow_wrapped)
 
 
 def check_function(function: Callable[..., object], is_async: bool) -> None:
@@ -118,16 +133,14 @@ class JobFunction(Generic[T]):
     @functools.cached_property
     def is_method(self) -> bool:
         """Whether the run is the second argument, as for a method or a bound task of Celery."""
-        import inspect
-
-        names = list(inspect.signature(self._function).parameters)
+        names = list(signature_of(self._function).parameters)
         return bool(names) and (names[0] in ("self", "cls") or names[1:2] == ["run"])
 
     def posed_by(self, wrapper: F) -> F:
         """Gives the wrapper the function's name, and its signature without the run, which frameworks read."""
         import inspect
 
-        signature = inspect.signature(self._function)
+        signature = signature_of(self._function)
         parameters, at = list(signature.parameters.values()), int(self.is_method)
         if len(parameters) <= at or parameters[at].kind > inspect.Parameter.VAR_POSITIONAL:
             raise TypeError(_USAGE)
@@ -154,12 +167,10 @@ class JobFunction(Generic[T]):
         return lambda claim, run: awaited(io, claim, self._function, call(run), must_succeed=True)
 
     def _call(self, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool) -> Callable[[object], T]:
-        import inspect
-
         before, after = args[:is_method], args[is_method:]
         try:
             # A decorator may supply arguments, so only the outermost signature counts.
-            inspect.signature(self._function, follow_wrapped=False).bind(*before, None, *after, **kwargs)
+            signature_of(self._function, follow_wrapped=False).bind(*before, None, *after, **kwargs)
         except ValueError:  # Some functions of C have no signature.
             pass
         except TypeError as error:

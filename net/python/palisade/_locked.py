@@ -9,6 +9,7 @@ from contextvars import ContextVar
 from typing import Any, Generic, TypeVar, Union
 
 from ._errors import quoted
+from ._functions import signature_of
 
 L = TypeVar("L")
 
@@ -64,10 +65,9 @@ class BaseLocked(Generic[L]):
 def _namer(name: Name, function: Callable[..., object]) -> Callable[[Arguments], str]:
     if not isinstance(name, str):
         return lambda call: _computed(name, call)
-    import inspect
     import string
 
-    signature = inspect.signature(function)
+    signature = signature_of(function)
     formatter = string.Formatter()
     fields = [field for _, field, _, _ in formatter.parse(name) if field is not None]
     for field in fields:

@@ -2,6 +2,7 @@ import gc
 import inspect
 import pickle
 import queue
+import sys
 import threading
 import unittest
 from unittest import mock
@@ -154,6 +155,32 @@ class Jobs(WithCluster, unittest.TestCase):
         self.assertEqual(str(inspect.signature(backup.handle)), "(path)")
         self.assertRaises(TypeError, backup.handle)
         self.assertEqual(backup.handle("p"), (backup, "a", "p"))
+
+    @unittest.skipIf(sys.version_info < (3, 14), "annotations are evaluated when a function is defined")
+    def test_a_decorated_function_may_name_types_that_are_not_defined(self):
+        source = """
+            import asyncio, inspect, palisade, typing
+            if typing.TYPE_CHECKING:
+                from decimal import Decimal
+
+            class Account:
+                @palisade.locked(KEY + "/{amount}", advisory=True)
+                def pay(self, amount: Decimal) -> Account:
+                    return palisade.current_lock().key.removeprefix(KEY)
+
+                @palisade.once(KEY, slot="a")
+                def bill(self, run: palisade.Run, amount: Decimal) -> Account:
+                    return run.slot
+
+                @palisade.aio.once(KEY, slot="b")
+                async def close(self, run: palisade.aio.Run, heir: Account):
+                    return run.slot
+
+            account = Account()
+            print(account.pay(1), account.bill(2), asyncio.run(account.close(account)))
+            print(*inspect.signature(account.bill).parameters, typing.get_type_hints(Account.close)["heir"] is Account)
+        """
+        self.assertEqual(self.output(self.script(source)), "/1 a b\namount True\n")
 
     def test_an_exception_is_a_failed_try_but_ctrl_c_is_none(self):
         def fail(run, error):

@@ -47,7 +47,10 @@ def original(module: str, name: str) -> Any:
             return sys.modules[patcher].get_original(module, name)
         except AttributeError:
             return None
-    return getattr(sys.modules[patcher].original(module) if patcher else sys.modules[module], name, None)
+    if patcher:
+        return getattr(sys.modules[patcher].original(module), name, None)
+    # With the lazy imports of Python 3.15, the caller's `import` may not have loaded the module yet.
+    return getattr(sys.modules.get(module) or import_module(module), name, None)
 
 
 def _is_own_thread() -> bool:

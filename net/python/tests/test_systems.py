@@ -1,4 +1,4 @@
-"""The client without the functions that macOS or Windows lacks. These tests only imitate those systems."""
+"""The client with lazy imports, and without the functions that macOS or Windows lacks. These systems are imitated."""
 
 import textwrap
 import unittest
@@ -71,3 +71,11 @@ class Systems(WithCluster, unittest.TestCase):
 
     def test_threads_and_tasks_work_without_what_windows_lacks(self):
         self.run_on(WINDOWS)
+
+    def test_a_lock_works_if_all_imports_are_lazy(self):
+        source = """
+            import palisade
+            with palisade.Client(ttl=3600).lock(KEY, advisory=True) as lock:
+                print(lock.valid)
+        """
+        self.assertEqual(self.output(self.script(source, PYTHON_LAZY_IMPORTS="all")), "True\n")

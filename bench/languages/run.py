@@ -113,7 +113,7 @@ def post(url: str) -> Any:
         return json.load(answer)
 
 
-def stop(process: "subprocess.Popen[str]") -> None:
+def stop(process: subprocess.Popen[str]) -> None:
     process.terminate()
     try:
         process.wait(10)
@@ -148,7 +148,7 @@ class Stage:
         while time.monotonic() < end and all(process.poll() is None for process in self.started):
             try:
                 return find()
-            except (OSError, KeyError, StopIteration):
+            except OSError, KeyError, StopIteration:
                 time.sleep(0.1)
         sys.exit(f"{what} did not start. The servers' log ends with:\n{self.log.read_text()[-2000:]}")
 

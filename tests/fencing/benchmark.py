@@ -67,7 +67,7 @@ def main() -> None:
         for workload in WORKLOADS:
             ways = [prepared(server, stack, sql, workload) for sql in (None, migration("postgres"), OF_015)]
             rounds = [[measure() for measure in ways] for _ in range(ROUNDS)]
-            plain, fenced, released = map(statistics.median, zip(*rounds))
+            plain, fenced, released = map(statistics.median, zip(*rounds, strict=True))
             print(f"| {workload} | {plain:,.0f} | {fenced:,.0f} | {fenced / plain:.2f} | {released:,.0f} |", flush=True)
 
 

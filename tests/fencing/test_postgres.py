@@ -202,7 +202,7 @@ def test_the_floors_of_another_schema_never_count(db, postgres):
 @pytest.mark.parametrize("roles", ["owner owner", "app other"])
 def test_each_tenant_has_its_own_floors(empty, roles, caplog):
     empty.execute(f"GRANT CREATE ON DATABASE {empty.name} TO app, other; GRANT SELECT ON report TO PUBLIC")
-    for epoch, role in zip((2, 1), roles.split()):
+    for epoch, role in zip((2, 1), roles.split(), strict=True):
         tenant = empty.connect(role)
         tenant.execute(f'CREATE SCHEMA "T {epoch}"; SET search_path = "T {epoch}"; CREATE TABLE report (body text)')
         palisade.sql.create_tables(tenant)
@@ -226,7 +226,7 @@ def test_transactions_of_current_holders_neither_wait_nor_abort(db, level):
     take_over(db, "k@1/1")
     db.execute("ANALYZE; SET lock_timeout = 1")
     for fences in ("k@1/1 k@1/1 k@2/1", "a@1/1 b@1/1 c@1/1", "a@2/2 b@2/2 c@2/2"):
-        for connection, fence in zip(connections, fences.split()):
+        for connection, fence in zip(connections, fences.split(), strict=True):
             take_over(db, fence)
             connection.execute(f"BEGIN ISOLATION LEVEL {level}; SET LOCAL lock_timeout = 1")
             connection.execute("SELECT palisade_admit(%s)", [fence])

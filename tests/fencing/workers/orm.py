@@ -45,7 +45,7 @@ def django():
             loaded = [Account.objects.get(id=account) for account in accounts]
             say("read")
             with transaction.atomic():
-                for account, change in zip(loaded, (-1, 1)):
+                for account, change in zip(loaded, (-1, 1), strict=True):
                     account.balance += change
                     account.save()
                     say("writing")
@@ -80,7 +80,7 @@ def sqlalchemy():
             if ON_MYSQL:
                 session.commit()
             say("read")
-            for account, change in zip(loaded, (-1, 1)):
+            for account, change in zip(loaded, (-1, 1), strict=True):
                 account.balance += change
                 session.flush()
                 say("writing")

@@ -21,7 +21,7 @@ def postgres(name, *accounts):
     db = psycopg.connect(prepare_threshold=None, autocommit=True)
     keys, balances = {f"account/{account}": f"account/{account}" for account in accounts}, {}
     with db, client.lock_all(keys, fence_at=db):
-        for account, change in zip(accounts, (-1, 1)):
+        for account, change in zip(accounts, (-1, 1), strict=True):
             balances[account] = (
                 db.execute("SELECT balance FROM account WHERE id = %s", [account]).fetchone()[0] + change
             )
@@ -46,7 +46,7 @@ def mysql(name, *accounts):
 
     with db, db.cursor() as cursor, client.lock_all(keys, fence_at=take_over) as locks:
         fences = "\n".join(locks.fences.values())
-        for account, change in zip(accounts, (-1, 1)):
+        for account, change in zip(accounts, (-1, 1), strict=True):
             cursor.execute("SELECT balance FROM account WHERE id = %s", [account])
             balances[account] = cursor.fetchone()[0] + change
         db.commit()

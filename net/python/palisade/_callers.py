@@ -154,7 +154,10 @@ class _ExitOfBlock:
             # `ExitStack` asks the class. A stack that is dropped keeps its lock, as an object that is dropped does.
             leave = functools.partial(self._method, _block=block)
         else:
-            block.watch(leave := functools.partial(self._method, manager, _block=block))
+            leave = functools.partial(self._method, manager, _block=block)
+            # From Python 3.15, `ExitStack` has `inspect` bind the method, just as a `with` statement would.
+            if sys._getframe(1).f_globals.get("__name__") not in ("inspect", "contextlib"):
+                block.watch(leave)
         _entering.set(weakref.ref(block))
         return leave
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import _thread
 from collections.abc import Callable
 
 from ._errors import OtherCluster
 from ._io import NEVER, now
+from ._mutex import Mutex
 from ._routes import Url
 from ._runtime import ERROR, log
 
@@ -31,7 +31,7 @@ class Cluster:
         # The other cluster that a URL names, and since when.
         self._others: dict[Url, tuple[str, float]] = {}
         self._reported: set[Url] = set()
-        self._mutex = _thread.RLock()
+        self._mutex = Mutex()
 
     @property
     def header(self) -> str:

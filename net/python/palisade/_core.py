@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import _thread
 import os
 import weakref
 from collections.abc import Callable, Iterator
@@ -18,6 +17,7 @@ from ._io import BLOCKING, Io, Signal, now, run
 from ._lanes import LISTS, Call
 from ._local_queue import LocalQueues
 from ._max_hold import MaxHolds
+from ._mutex import Mutex
 from ._proxies import Proxies, Terms
 from ._records import Json, ResourceConflict
 from ._runtime import WARNING, Worker, log, spawn_for_application
@@ -40,7 +40,7 @@ class Core:
         self.proxies = Proxies(settings)
         self.shards = Shards(self.proxies, weakref.ref(self))
         # Re-entrant, because a signal handler may call the client.
-        self.mutex = _thread.RLock()
+        self.mutex = Mutex()
         self.closer = Closer(self.proxies, self.shards.sessions, self.mutex)
         self.closing, self.stopping, self.closed = self.closer.closing, self.closer.stopping, self.closer.closed
         self.queues = LocalQueues()

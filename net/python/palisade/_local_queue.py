@@ -6,11 +6,11 @@ Consecutive readers all send their claims, because they share one turn.
 
 from __future__ import annotations
 
-import _thread
 from collections import OrderedDict
 from collections.abc import Callable
 
 from ._io import NEVER, Bell, Io, Loop, now
+from ._mutex import Mutex
 
 # How many claims wait in the cluster for one key, so that the next holder is there when the key is released.
 AHEAD = 2
@@ -60,7 +60,7 @@ class LocalQueues:
     def __init__(self) -> None:
         self._lines: dict[object, _Line] = {}
         # Re-entrant, because a signal handler or the garbage collector may end a claim.
-        self._mutex = _thread.RLock()
+        self._mutex = Mutex()
 
     def join(self, place: Place, io: Io) -> bool:
         """Says whether the claim is behind another one of this client."""

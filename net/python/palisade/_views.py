@@ -9,6 +9,7 @@ from typing import Generic, TypeVar
 
 from ._core import Core
 from ._io import BLOCKING, NEVER, Io, Signal, run
+from ._mutex import Mutex
 from ._records import Event, Leader
 from ._runtime import original, spawn
 from ._watch import OF_KEYS, Stream, WholeRevisions
@@ -29,7 +30,7 @@ class _Mirror(Generic[T]):
         self.pid = os.getpid()
         # It never shows half a listing or write, and is None until the first listing has ended.
         self.state: dict[str, T] | None = None
-        self.mutex = original("_thread", "allocate_lock")()
+        self.mutex = Mutex()
         # Ends the thread. The reader that takes the error starts the next thread.
         self.error: Exception | None = None
         # Is replaced and then set when there is news.

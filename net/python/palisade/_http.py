@@ -9,7 +9,7 @@ from __future__ import annotations
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from io import BytesIO
 from socket import socket
-from typing import cast
+from typing import Any, cast
 
 from ._errors import Failure, Malformed, NotHttp, Unanswered
 
@@ -54,6 +54,11 @@ class _Wire:
     flush = close
 
 
+class _Response(HTTPResponse):
+    # If an interrupt ends the constructor early, the finalizer still reads this. Python 3.13 prints its errors.
+    fp: Any = None
+
+
 class Exchange:
     """The bytes of a request, and its response as far as that has arrived."""
 
@@ -65,7 +70,7 @@ class Exchange:
         self.request = self._wire.sent
         self.status = 0
         self.done = self.reusable = False
-        self._response = HTTPResponse(writer.sock)
+        self._response = _Response(writer.sock)
         self._unparsed = b""
 
     def header(self, name: str) -> str:
@@ -112,7 +117,7 @@ class Exchange:
         except HTTPException as error:
             raise Malformed(f"the response is malformed ({type(error).__name__})") from None
         if response.status < 200:
-            self._response = HTTPResponse(cast(socket, self._wire))
+            self._response = _Response(cast(socket, self._wire))
         else:
             self.status, self.done = response.status, response.isclosed() or response.length == 0
         return body

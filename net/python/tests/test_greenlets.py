@@ -7,7 +7,10 @@ from .support import WithCluster, need, operate
 
 PATCHES = {
     "gevent": "from gevent import monkey, spawn; monkey.patch_all(); result = lambda greenlet: greenlet.get()",
-    "eventlet": "from eventlet import monkey_patch, spawn; monkey_patch(); result = lambda greenlet: greenlet.wait()",
+    # From Python 3.14, the patch complains of a lock in the standard library, even in an empty program.
+    "eventlet": "import contextlib, io; from eventlet import monkey_patch, spawn\n"
+    "with contextlib.redirect_stderr(io.StringIO()): monkey_patch()\n"
+    "result = lambda greenlet: greenlet.wait()",
 }
 
 

@@ -217,6 +217,16 @@ class Fork(WithCluster, unittest.TestCase):
         self.assertEqual(self.output(self.script(source)), "True\n")
         self.until_claims(0, 0)
 
+    def test_a_child_of_the_fork_server_releases_at_its_exit(self):
+        source = """
+            import multiprocessing
+
+            work = f"import palisade; print(palisade.Client(ttl=3600).lock({KEY!r}, advisory=True).acquire())"
+            multiprocessing.get_context("forkserver").Process(target=exec, args=(work, {})).start()
+        """
+        self.assertEqual(self.output(self.script(source)), "True\n")
+        self.until_claims(0, 0)
+
     def test_a_child_keeps_no_tie_alive(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)

@@ -53,7 +53,7 @@ class Connection:
         self.reader, self.writer, self.headers = reader, writer, headers
 
     @classmethod
-    async def open(cls) -> "Connection":
+    async def open(cls) -> Connection:
         headers = f"Host: {URL.netloc}\r\nContent-Type: application/json\r\n"
         if TLS:
             headers += f"Authorization: Bearer {Path(os.environ['PALISADE_TOKEN_FILE']).read_text().strip()}\r\n"
@@ -151,7 +151,7 @@ async def gate() -> None:
         try:
             while await read_message(reader):
                 writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
-        except (asyncio.IncompleteReadError, asyncio.CancelledError):
+        except asyncio.IncompleteReadError, asyncio.CancelledError:
             writer.close()
 
     async def caller(number: int) -> None:

@@ -205,13 +205,24 @@ class _Psycopg2(Psycopg):
         return before
 
 
+def reopen_transaction(connection: Any) -> None:
+    """With autocommit=False, sqlite3 relies on an open transaction, but begins none after a trigger's rollback."""
+    if getattr(connection, "autocommit", None) is False and not connection.in_transaction:
+        connection.execute("BEGIN")
+
+
 class _Sqlite(Database):
     """During a block, an authorizer puts commits off until the end. `executescript` and pandas commit unasked."""
 
     is_sqlite = True
 
     def run(self, statement: str, parameters: Sequence[object] | None = None) -> Any:
-        return super().run(statement.replace("%s", "?") if parameters else statement, parameters or ())
+        try:
+            return super().run(statement.replace("%s", "?") if parameters else statement, parameters or ())
+        except Exception:
+            with suppress(Exception):
+                reopen_transaction(self.connection)
+            raise
 
     def cursor(self) -> Any:
         cursor = self.connection.cursor()
@@ -226,11 +237,14 @@ class _Sqlite(Database):
     @contextmanager
     def transaction(self, check: Callable[[], object]) -> Iterator[Any]:
         connection, level = self.connection, self.connection.isolation_level
+        autocommit = getattr(connection, "autocommit", None)
         # With autocommit=False, sqlite3 always has a transaction open.
-        by_statements = getattr(connection, "autocommit", None) is not False
+        by_statements = autocommit is not False
+        reopen_transaction(connection)
 
         def end(how: str) -> None:
             if not by_statements:
+                reopen_transaction(connection)
                 getattr(connection, how)()
             elif connection.in_transaction:
                 self.run(how)
@@ -245,6 +259,9 @@ class _Sqlite(Database):
             check()
             # If an error ends the transaction, the next write then asks the authorizer for a BEGIN.
             connection.isolation_level = level or ""
+            if autocommit is True:
+                # Otherwise `rollback()` would do nothing, and the changes would be committed.
+                connection.autocommit = import_module("sqlite3").LEGACY_TRANSACTION_CONTROL
             with self.one_transaction() as endings, closing(connection.cursor()) as cursor:
                 yield cursor
             self.run(_UNMARK)
@@ -256,6 +273,8 @@ class _Sqlite(Database):
         finally:
             with suppress(Exception):
                 connection.isolation_level = level
+                if autocommit is True:
+                    connection.autocommit = True
 
     @contextmanager
     def one_transaction(self) -> Iterator[set[str]]:

@@ -205,6 +205,19 @@ class Sqlite(Recipe, unittest.TestCase):
     def engines(self, alchemy):
         return [alchemy.create_engine(f"sqlite:///{self.path}")]
 
+    def test_a_block_and_a_refusal_leave_the_connection_in_its_mode(self):
+        def mode():
+            return getattr(connection, "autocommit", None), connection.isolation_level, connection.in_transaction
+
+        for connection in self.each_connection():
+            before = mode()
+            self.write(connection, "k@1/1", "current")
+            self.assertEqual(mode(), before)
+            self.take_over("k@2/2")
+            self.assertRaises(palisade.Superseded, self.write, connection, "k@1/1", "late")
+            self.assertEqual(mode(), before)
+            connection.rollback()
+
     def test_the_floors_of_the_last_release_are_kept(self):
         with closing(self.connect()) as db:
             db.executescript((ROOT.parents[1] / "tests/fencing/released-0.1.5-sqlite.sql").read_text())

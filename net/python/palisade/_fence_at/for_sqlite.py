@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import closing, suppress
 from typing import Any
 
+from .._databases import reopen_transaction
 from .._records import Fence
 from .target import Target, takeover, too_early
 
@@ -19,10 +20,12 @@ class SqliteTarget(Target):
         if connection.in_transaction and getattr(connection, "autocommit", None) is not False:
             raise too_early()
         try:
+            reopen_transaction(connection)
             insert_takeovers(connection, fences, cluster)
             connection.commit()
         except BaseException:
             with suppress(Exception):
+                reopen_transaction(connection)
                 connection.rollback()
             raise
 

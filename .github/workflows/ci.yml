@@ -40,7 +40,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version-file: .python-version
+          python-version: "3.15"
       - uses: actions/setup-go@v6
         with:
           go-version: "1.27"

@@ -30,7 +30,7 @@ pub(super) fn deploy_repeatedly(kind: &str, start: impl Fn(&str) -> Driver, fiel
             continue;
         }
         let (mut close, mut how, mut is_whole) = (None, "return", true);
-        for item in 0..ITEMS {
+        for (item, grants) in field.items.iter().enumerate() {
             let asked =
                 client.ask("lock", json!({ "key": key_of(item), "quarantine": true, "timeout_ms": 3000 }));
             close = close.or_else(|| (close_at == 2 * item).then(|| client.ask("close", json!({}))));
@@ -42,7 +42,7 @@ pub(super) fn deploy_repeatedly(kind: &str, start: impl Fn(&str) -> Driver, fiel
                         (job.clone(), lock.epoch(), lock.sent, lock.received);
                     std::thread::sleep(Duration::from_millis(random.below(100)));
                     let believed_until = Some(Instant::now());
-                    locked(&field.items[item]).push(Grant {
+                    locked(grants).push(Grant {
                         worker,
                         epoch,
                         is_shared: false,

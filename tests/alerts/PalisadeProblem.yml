@@ -113,6 +113,19 @@ tests:
             exp_annotations:
               summary: "Node 3 has a problem (no_leader). Run `palisade status` for details."
               runbook: docs/on-call.md#problems
+  - name: is silent for a dead voter, which has its own alert
+    interval: 15s
+    input_series:
+      - series: 'palisade_voters{job="palisade", instance="n1", core="0"}'
+        values: 3x40
+      - series: 'palisade_voters_up{job="palisade", instance="n1", core="0"}'
+        values: 2x40
+      - series: 'palisade_sees_cluster{job="palisade", instance="n1", core="0"}'
+        values: 1x40
+      - series: 'palisade_problem{job="palisade", instance="n1", core="0", severity="degraded", reason="unreachable", node="3"}'
+        values: 1x40
+    alert_rule_test:
+      - {alertname: PalisadeProblem, eval_time: 6m, exp_alerts: []}
   - name: is silent for problems that have their own alert
     interval: 15s
     input_series:

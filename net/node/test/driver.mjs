@@ -2,7 +2,6 @@
 
 import { EventEmitter, once } from "node:events";
 import process from "node:process";
-import { createInterface } from "node:readline";
 import { isDeepStrictEqual } from "node:util";
 
 // The driver also runs on released libraries, which lack some names.
@@ -268,7 +267,17 @@ async function answer(command) {
   }
 }
 
-for await (const line of createInterface({ input: process.stdin })) {
+/** `node:readline` would also end a line at U+2028, which a JSON string may contain. */
+async function* linesOf(stream) {
+  let rest = "";
+  for await (const chunk of stream.setEncoding("utf8")) {
+    const lines = (rest + chunk).split("\n");
+    rest = lines.pop();
+    yield* lines;
+  }
+}
+
+for await (const line of linesOf(process.stdin)) {
   const command = Object.fromEntries(Object.entries(JSON.parse(line)).filter(([, value]) => value !== null));
   answer(command).then((result) => process.stdout.write(`${JSON.stringify({ id: command.id, ...result })}\n`));
 }

@@ -87,8 +87,6 @@ class Exchange:
             self.done = True
             return b""
         data, body = self._unparsed + data, []
-        if not (self.status or b"HTTP/1.".startswith(data[:7])):
-            raise NotHttp("the server does not speak HTTP")
         self._wire.received = received = BytesIO(data)
         while not self.done and (part := self._step()) is not None:
             body.append(part)
@@ -105,6 +103,8 @@ class Exchange:
         """Parses the head or a piece of the body. The parser cannot pause, so a step that lacks bytes is undone."""
         response, body = self._response, b""
         state, position = vars(response).copy(), self._wire.received.tell()
+        if not (self.status or b"HTTP/1.".startswith(self._wire.received.getvalue()[position : position + 7])):
+            raise NotHttp("the server does not speak HTTP")
         try:
             if self.status:
                 body = response.read1(HEAD_MAX)

@@ -38,6 +38,11 @@ class Responses(unittest.TestCase):
             if framing != "close":
                 self.assertIsNone(read([data[: draw.randrange(len(data))]]), data)
 
+    def test_what_follows_an_interim_response_must_be_http_wherever_it_is_cut(self):
+        data = b"HTTP/1.1 103 Early Hints\r\n\r\n HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+        for cut in range(len(data)):
+            self.assertIsNone(read([data[:cut], data[cut:]]), cut)
+
     def test_a_connection_is_kept_only_if_the_next_answer_can_be_told_apart(self):
         for data, reusable in [
             (b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\na", True),

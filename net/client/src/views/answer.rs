@@ -11,7 +11,7 @@ pub struct Answer<T> {
     pub read: ReadMark,
 }
 
-/// One page of a listing, such as [`Client::locks`].
+/// One page of a listing, such as [`crate::Client::locks`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
     /// The rows, in order. The next page starts after the last row.

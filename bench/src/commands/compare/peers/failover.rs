@@ -55,7 +55,7 @@ pub(super) async fn persist(
     take: impl AsyncFn(u64) -> Result<(), PeerError>,
     leave: impl AsyncFn(u64) -> Result<(), PeerError>,
 ) -> Result<(), PeerError> {
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         if let Ok(Ok(())) = tokio::time::timeout(TRY, take(number)).await {
             pulse.granted().await;
             // A lock that stays is in nobody's way.

@@ -10,6 +10,7 @@ import schemathesis
 HANDLE = re.compile(r"[0-9]{1,9}-[0-9]{1,19}\.[0-9a-fA-F]{32}")
 CLUSTER = re.compile(r"[0-9a-fA-F]{16}|[0-9a-fA-F]{32}(-[0-9a-fA-F]{16})?")
 FENCE = re.compile(r".+(@|%40)[0-9]{1,19}/[0-9]{1,19}")
+NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f]{1,512}")
 CURSOR = re.compile(r"(01[0-9a-f]{16})[0-4][0-9a-f]00([0-9a-f]{24}){1,64}")
 
 
@@ -38,11 +39,20 @@ def before_call(_: schemathesis.HookContext, case: schemathesis.Case, options: d
         body["wait_ms"] = 1
     if case.operation.path == "/v1/keys/write":
         make_coherent(body)
+    if case.operation.path == "/v1/jobs/once":
+        drop_schedule(body)
     if isinstance(body.get("holding"), list):
         body["holding"] = [possible_fence(fence) for fence in body["holding"]]
     # A handle that was made up meets only 410.
     if isinstance(body.get("session"), str) and HANDLE.fullmatch(body["session"]):
         body["session"] = requests.post(f"{url}/v1/sessions/open", timeout=30).json()["session"]
+
+
+def drop_schedule(claim: dict[str, Any]) -> None:
+    """No schema says which names are schedules or zones, or that the two go together."""
+    for field in ("schedule", "zone"):
+        if isinstance(text := claim.get(field), str) and NAME.fullmatch(text):
+            del claim[field]
 
 
 def possible_fence(fence: object) -> object:

@@ -39,7 +39,7 @@ fn sets_of_the_same_keys_in_any_order_never_wait_for_each_other_in_a_circle() {
     let cluster = Cluster::start();
     let endpoints = cluster.endpoints();
     let inside = Mutex::new(());
-    let last = Mutex::new(Vec::new());
+    let (first, last) = (std::sync::OnceLock::new(), Mutex::new(Vec::new()));
     let work = |seed: u64| {
         let (_client, session) = open(&endpoints);
         let mut rng = palisade_types::Rng::new(seed);
@@ -51,6 +51,7 @@ fn sets_of_the_same_keys_in_any_order_never_wait_for_each_other_in_a_circle() {
             let epochs: Vec<u64> = set.fences().map(|fence| fence.epoch().0).collect();
             let mut last = last.lock().expect("nobody panics here");
             assert!(last.iter().zip(&epochs).all(|(before, now)| before < now), "{last:?}, then {epochs:?}");
+            first.get_or_init(|| epochs.clone());
             *last = epochs;
             drop((alone, last));
             if round % 2 == 0 { drop(set) } else { set.release().expect("released") }
@@ -62,7 +63,8 @@ fn sets_of_the_same_keys_in_any_order_never_wait_for_each_other_in_a_circle() {
             scope.spawn(move || work(seed));
         }
     });
-    let all = last.into_inner().expect("nobody panicked");
+    let (first, last) = (first.get().expect("a grant"), last.into_inner().expect("nobody panicked"));
+    let all: Vec<u64> = first.iter().zip(last).map(|(first, last)| last - first + 1).collect();
     assert_eq!(all, [CLIENTS * ROUNDS as u64; KEYS.len()], "every key was granted once a set");
 }
 

@@ -27,6 +27,8 @@ fn schemathesis_finds_nothing() {
     }
     let _half = half_the_host();
     let (cluster, root) = (super::cluster(), Path::new(env!("CARGO_MANIFEST_DIR")));
+    // The schema has the longest TTL that any cluster can allow.
+    cluster.prints("palisade limits set ttl-max=1h");
     let proxy = Proxy::start(&cluster, "a", "");
     let (mut run, files) = (program("schemathesis"), root.join("net/proxy/schemathesis"));
     run.env("SCHEMATHESIS_HOOKS", files.join("hooks.py"));

@@ -14,7 +14,6 @@ for_each_client!(
     a_pinned_client_passes_over_another_cluster_and_says_so,
     a_client_without_a_pin_stays_with_its_first_cluster_while_that_is_down,
     an_answer_that_names_another_cluster_counts_for_nothing,
-    a_ttl_above_the_limit_of_a_new_cluster_fails_a_wait_without_a_timeout,
 );
 
 for_each_client!(
@@ -22,6 +21,7 @@ for_each_client!(
     urls_of_two_clusters_fail_every_call_until_they_agree,
     a_hung_url_fails_no_call_that_does_not_wait,
     a_client_with_a_pin_or_one_address_makes_no_check,
+    a_ttl_above_the_limit_of_a_new_cluster_fails_a_wait_without_a_timeout,
 );
 
 /// Longer than a client waits before it follows a restore.

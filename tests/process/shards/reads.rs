@@ -286,7 +286,11 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
 
     // Without `operate` no token is given out, and only the runner of a job can be reported.
     let (session, _guards) = spread(&client, "other", &[1, 2]);
-    has(&fails(&cluster, &format!("palisade sessions {}", session.id()), 0), ",3 cannot be checked");
+    let others = ["1,2,3", "0,2,3", "0,1,3", "0,1,2"][session.id().shard.0 as usize];
+    has(
+        &fails(&cluster, &format!("palisade sessions {}", session.id()), 0),
+        &format!("the session's keys in shards {others} cannot be checked"),
+    );
     cluster.ends(&format!("palisade report-dead --session {} --evidence e", session.id()), 77, "operate");
     let mut runner =
         cluster.spawn("palisade once job --slot s -- sh -c 'echo $PALISADE_SESSION; exec sleep 600'");

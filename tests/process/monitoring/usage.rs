@@ -128,14 +128,15 @@ fn a_near_limit_names_its_largest_user_and_a_silent_node_is_only_a_warning() {
     let [hanging, dead] = followers(&cluster);
     cluster.signal_node(hanging, Signal::STOP);
     cluster.kill_node(dead);
-    let missing =
-        format!("the counts of node {} and node {} are missing", hanging.min(dead), hanging.max(dead));
-    let end = until("the warning", || {
-        let end = finish(&mut cluster.shell("palisade usage --by sessions"));
-        assert_eq!(end.code, Some(0), "{}", end.stderr);
-        end.stderr.contains(&missing).then_some(end)
-    });
-    assert!(end.stdout.starts_with(&format!("owner {MARKUP:?}: sessions 5, ")), "{}", end.stdout);
+    let end = finish(&mut cluster.shell("palisade usage --by sessions"));
+    assert!(
+        end.code == Some(0) && end.stdout.starts_with(&format!("owner {MARKUP:?}: sessions 5, ")),
+        "{}",
+        end.stderr
+    );
+    for node in [hanging, dead] {
+        has(&end.stderr, &format!("the counts of the node at {} are missing", cluster.endpoint(node)));
+    }
 }
 
 #[test]

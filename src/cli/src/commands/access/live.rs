@@ -9,7 +9,7 @@ use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::{Explain, Name};
 
 use crate::args::Global;
-use crate::commands::usage;
+use crate::commands::usage::nodes;
 use crate::connect::advice;
 use crate::output::remark;
 
@@ -26,12 +26,10 @@ pub(super) struct Live {
 /// Returns `None` after saying why the names are unknown.
 pub(super) async fn names(global: &Global, client: &Client) -> Option<Vec<Live>> {
     let within = global.timeout.min(SEARCH_TIME);
-    if let Ok(Ok(usage)) = tokio::time::timeout(within, usage::read(client)).await
+    if let Ok((usage, warnings)) = nodes::ask_all(global, client, within).await
         && usage.is_complete()
     {
-        if !global.json {
-            usage::say_missing(client, &usage);
-        }
+        warnings.iter().filter(|_| !global.json).for_each(|text| remark(text.context("warning")));
         return Some(of_accounts(&usage));
     }
     let why = match tokio::time::timeout(within, of_sessions(client)).await {

@@ -1,12 +1,13 @@
 //! `palisade usage`: who uses how much of the resources that all clients share.
 
+pub(super) mod nodes;
 mod text;
 
 use clap::Args;
 use palisade_client::views::{self, Counted};
-use palisade_client::{CallError, Client, Quota, Usage};
+use palisade_client::{Client, Quota, Usage};
 use palisade_proxy::AccountRow;
-use palisade_types::{Explain, doubt};
+use palisade_types::Explain;
 
 use crate::args::Global;
 use crate::connect;
@@ -41,30 +42,9 @@ fn quota(text: &str) -> Result<Quota, String> {
     })
 }
 
-/// The accounts of the whole cluster, from any node.
-pub(super) async fn read(client: &Client) -> Result<Usage, CallError> {
-    views::usage(&client.read_stale().into_client(), Counted::InCluster).await
-}
-
-/// Warns if the counts lack some members. A node of the previous release counts only its own clients.
-pub(super) fn say_missing(client: &Client, usage: &Usage) {
-    if !usage.missing().is_empty() {
-        remark(format!(
-            "warning: the counts of {} are missing",
-            doubt::named(usage.missing().iter().copied())
-        ));
-    } else if client.known_cluster().is_some_and(|known| known.addresses.len() > usage.nodes().len()) {
-        remark(format!(
-            "warning: only the counts of {} are known",
-            doubt::named(usage.nodes().iter().copied())
-        ));
-    }
-}
-
 pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let usage = read(&client).await?;
-    say_missing(&client, &usage);
+    let (usage, warnings) = nodes::ask_all(global, &connect::client(global)?, global.timeout).await?;
+    warnings.iter().for_each(|text| remark(text.context("warning")));
     let mut rows = usage.select(args.account.as_deref(), args.by);
     let (found, most) = (rows.len(), usize::try_from(args.limit).unwrap_or(usize::MAX));
     rows.truncate(if args.all { found } else { most });
@@ -94,7 +74,7 @@ pub(crate) async fn run(global: &Global, args: &UsageArgs) -> Result<u8, Failure
 /// Names the largest user of each limit that is nearly reached, for a command that has just shown such a limit. That
 /// command has already said which nodes do not answer.
 pub(super) async fn say_largest_users(client: &Client) {
-    if let Ok(usage) = read(client).await {
+    if let Ok(usage) = views::usage(&client.read_stale().into_client(), Counted::InCluster).await {
         say_largest_users_of(&usage);
     }
 }

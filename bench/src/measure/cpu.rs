@@ -1,5 +1,5 @@
 //! Who used the machine's CPU in a window: the servers, this process, the kernel's own threads on
-//! their behalf (completion of disk blocks), and whoever else shared the machine.
+//! their behalf (completion of disk blocks), and whoever else shared the machine. Also what the servers wrote.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -41,6 +41,7 @@ impl Sampler {
             .iter()
             .flat_map(|&pid| threads(pid).map(move |(id, name, ns)| ((pid, id), (name, ns))))
             .collect();
+        let written = pids.iter().filter_map(|&pid| Some((pid, written(pid)?))).collect();
         let own = process(std::process::id()).map_or(0, |p| p.ticks);
         let stat = fs::read_to_string("/proc/stat").map_err(|e| BenchError::io("/proc/stat", e))?;
         let machine = Machine::parse(&stat)
@@ -50,6 +51,7 @@ impl Sampler {
             servers,
             consensus,
             threads,
+            written,
             own,
             machine,
             kernel: kernel_threads(),
@@ -67,6 +69,8 @@ pub(crate) struct Sample {
     consensus: BTreeMap<(u32, u32), u64>,
     /// The name and the nanoseconds of every thread, by server and thread.
     threads: BTreeMap<(u32, u32), (String, u64)>,
+    /// The bytes that each server has sent to disks.
+    written: BTreeMap<u32, u64>,
     own: u64,
     machine: Machine,
     kernel: BTreeMap<u32, u64>,
@@ -120,11 +124,13 @@ impl Sample {
         for ((shard, _), seconds) in self.consensus_until(later) {
             busiest.entry(shard).and_modify(|most| *most = most.max(seconds)).or_insert(seconds);
         }
+        let written = |(pid, bytes): (&u32, &u64)| bytes.saturating_sub(*self.written.get(pid).unwrap_or(&0));
         Usage {
             seconds: later.at.duration_since(self.at).as_secs_f64(),
             servers: (!later.servers.is_empty()).then(|| grown(&self.servers, &later.servers)),
             consensus: busiest.into_values().reduce(|all, one| all + one),
             threads: self.threads_until(later),
+            written: later.written.iter().map(written).max(),
             own: seconds(later.own.saturating_sub(self.own)),
             kernel: grown(&self.kernel, &later.kernel),
             busy: seconds(later.machine.busy.saturating_sub(self.machine.busy)),
@@ -153,6 +159,8 @@ pub(crate) struct Usage {
     pub(crate) consensus: Option<f64>,
     /// By the threads of each server, under their names. The busiest server comes first.
     pub(crate) threads: Vec<BTreeMap<String, f64>>,
+    /// The bytes that one server sent to disks, if the kernel counts them. It is the server that wrote most.
+    pub(crate) written: Option<u64>,
     /// By this process.
     pub(crate) own: f64,
     /// By the threads of the kernel.
@@ -171,6 +179,16 @@ impl Usage {
     pub(crate) fn others_cores(&self) -> Option<f64> {
         let known = self.servers? + self.own + self.kernel;
         Some(((self.busy - known) / self.seconds).max(0.0))
+    }
+
+    /// How many cores the busiest server used.
+    pub(crate) fn node_cores(&self) -> Option<f64> {
+        Some(self.threads.first()?.values().sum::<f64>() / self.seconds)
+    }
+
+    /// How many MB a second the server wrote that wrote most.
+    pub(crate) fn node_mb_per_s(&self) -> Option<f64> {
+        Some(self.written? as f64 / 1e6 / self.seconds)
     }
 
     /// How many cores the hypervisor took.
@@ -218,6 +236,11 @@ impl Stat {
 
 fn process(pid: u32) -> Option<Stat> {
     Stat::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+fn written(pid: u32) -> Option<u64> {
+    let io = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
+    io.lines().find_map(|line| line.strip_prefix("write_bytes: "))?.parse().ok()
 }
 
 /// The threads of a process: id, name, and nanoseconds of CPU so far.
@@ -315,6 +338,7 @@ mod tests {
             servers: servers.iter().copied().collect(),
             consensus: servers.iter().map(|&(pid, ticks)| ((0, pid), ticks * 5_000_000)).collect(),
             threads: BTreeMap::new(),
+            written: servers.iter().map(|&(pid, ticks)| (pid, ticks * 100_000)).collect(),
             own,
             machine: Machine { busy, steal },
             kernel: kernel.iter().copied().collect(),
@@ -335,6 +359,7 @@ mod tests {
                 servers: Some(1.4),
                 consensus: Some(0.5),
                 threads: Vec::new(),
+                written: Some(10_000_000),
                 own: 0.2,
                 kernel: 0.05,
                 busy: 3.0,
@@ -344,6 +369,7 @@ mod tests {
         );
         assert!((usage.others_cores().unwrap() - 0.675).abs() < 1e-9);
         assert!((usage.steal_cores() - 0.25).abs() < 1e-9);
+        assert_eq!(usage.node_mb_per_s(), Some(5.0));
     }
 
     #[test]
@@ -363,7 +389,9 @@ mod tests {
         before.threads = [thread(1, 1, "main", 8)].into();
         after.threads =
             [thread(1, 1, "main", 9), thread(2, 3, "iou-wrk-2", 1), thread(2, 4, "iou-wrk-5", 2)].into();
+        after.at = before.at + std::time::Duration::from_secs(4);
         assert_eq!(format!("{:?}", before.until(&after).threads), r#"[{"io_uring": 3.0}, {"main": 1.0}]"#);
+        assert_eq!(before.until(&after).node_cores(), Some(0.75));
     }
 
     #[test]
@@ -381,6 +409,7 @@ mod tests {
             servers: Some(1.0),
             consensus: None,
             threads: Vec::new(),
+            written: None,
             own: 0.5,
             kernel: 0.0,
             busy: 1.4,
@@ -393,6 +422,6 @@ mod tests {
     #[test]
     fn this_process_can_be_sampled() {
         let sample = Sampler::new(&[std::process::id()]).sample().unwrap();
-        assert_eq!((sample.servers.len(), sample.consensus.len()), (1, 1));
+        assert_eq!((sample.servers.len(), sample.consensus.len(), sample.written.len()), (1, 1, 1));
     }
 }

@@ -1,4 +1,4 @@
-//! `curve`: the latency of each system against the rate that it is offered, on new keys.
+//! `curve`: the latency, disk writes and CPU time of each system against the rate that it is offered, on new keys.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,19 +7,27 @@ use clap::Args;
 
 use super::presets::Arrangement;
 use super::systems::{System, SystemError};
-use super::{LAYOUT, Peer, Stage, results};
+use super::{Peer, Stage, results};
 use crate::cluster::DataDir;
 use crate::commands::counted_seconds;
 use crate::commands::load::Workload;
 use crate::driver::Mix;
 use crate::error::Result;
-use crate::measure::Histogram;
 use crate::measure::floor::Floor;
 use crate::plot::{self, Panel, Scale};
-use crate::report::{latency_ms, quantile_ms};
+use crate::report::{Report, latency_ms, report};
 
 /// A system that completes less than this share of a rate is offered no higher rate.
 const KEPT_UP: f64 = 0.95;
+const LAYOUT: &str = "  {offered:8} offered {operations_per_s:8.0}/s  p50 {p50_ms:ms}  p99 {p99_ms:ms}  \
+    a node: {node_mb_per_s:.1} MB/s written, {node_cores:.2} cores  others {others_cores:.2} cores  \
+    stolen {steal_cores:.2}";
+/// The title and the figure of each panel.
+const PANELS: [(&str, &str); 3] = [
+    ("Median time to acquire, ms", "p50_ms"),
+    ("99th percentile, ms", "p99_ms"),
+    ("Disk writes of the busiest node, MB/s", "node_mb_per_s"),
+];
 
 #[derive(Args, Clone, Debug)]
 #[command(mut_arg("peers", |peers| peers.default_value("etcd,redis")))]
@@ -28,7 +36,7 @@ pub(crate) struct Options {
     stage: Stage,
     /// Cycles a second. A system stops at the lowest rate that it cannot hold.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
-    #[arg(default_value = "1000,2000,5000,10000,20000,50000,100000,200000")]
+    #[arg(default_value = "300,1000,3000,10000,20000,50000,100000,200000")]
     rates: Vec<u64>,
     /// Seconds that are counted at each rate, after a warm-up of a tenth of that.
     #[arg(long, default_value = "10", value_parser = counted_seconds)]
@@ -38,8 +46,8 @@ pub(crate) struct Options {
     plot: Option<PathBuf>,
 }
 
-/// The latency at each offered rate.
-type Curve = Vec<(u64, Histogram)>;
+/// The figures at each offered rate.
+type Curve = Vec<Report>;
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     // A file that cannot be written must not cost a whole run.
@@ -56,13 +64,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let curve = measure(&options, system.as_ref(), dir.below(&format!("curve-{}", std::process::id())));
         curves.push((system.name(), curve?));
     }
-    let panels =
-        [("Median time to acquire, ms", 0.5), ("99th percentile, ms", 0.99)].map(|(title, quantile)| {
-            let point =
-                |(rate, latency): &(u64, Histogram)| Some((*rate as f64, quantile_ms(latency, quantile)?));
-            let lines = curves.iter().map(|(name, curve)| (*name, curve.iter().filter_map(point).collect()));
-            Panel { title, scale: Scale::Log, lines: lines.collect(), shaded: Vec::new() }
-        });
+    let panels = PANELS.map(|(title, figure)| {
+        let point = |figures: &Report| figures.number("offered").zip(figures.number(figure));
+        let lines = curves.iter().map(|(name, curve)| (*name, curve.iter().filter_map(point).collect()));
+        Panel { title, scale: Scale::Log, lines: lines.collect(), shaded: Vec::new() }
+    });
     plot::write(options.plot.as_deref(), "Offered cycles a second", Scale::Log, &panels)
 }
 
@@ -76,9 +82,11 @@ fn measure(options: &Options, system: &dyn System, dir: DataDir) -> Result<Curve
         let workload = Workload { fenced: true, new_keys: true, rate: Some(rate), ..cycles };
         let measured = live.running.measure(&workload, Arrangement::Leader)?;
         live.idlers.check()?;
-        println!("  {rate:>8} offered {}", results::figures(&measured).text(LAYOUT));
+        let figures = results::figures(&measured).and(latency_ms(&measured.latency));
+        let figures = figures.and(report! { "offered": rate });
+        println!("{}", figures.text(LAYOUT));
         let has_kept_up = measured.per_second() >= KEPT_UP * rate as f64;
-        curve.push((rate, measured.latency));
+        curve.push(figures);
         if !has_kept_up {
             break;
         }

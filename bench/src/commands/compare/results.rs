@@ -41,6 +41,8 @@ pub(super) fn figures(measured: &Measured) -> Report {
         "p99_us": measured.quantile_us(0.99),
         "server_cpu_us_per_op": measured.cpu_us(measured.usage.servers),
         "generator_cpu_us_per_op": measured.cpu_us(measured.usage.own),
+        "node_cores": measured.usage.node_cores(),
+        "node_mb_per_s": measured.usage.node_mb_per_s(),
         "others_cores": measured.usage.others_cores(),
         "steal_cores": measured.usage.steal_cores(),
     }

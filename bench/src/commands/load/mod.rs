@@ -226,6 +226,7 @@ mod tests {
             servers,
             consensus,
             threads: Vec::new(),
+            written: None,
             own: 0.002,
             kernel: 0.001,
             busy: 0.02,

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 )
 
 const restMax = time.Minute // A longer Retry-After would keep a released lock held for that long.
@@ -127,8 +126,7 @@ func receive(response *http.Response, a *attempt) (answer reply, err error) {
 			return answer, err
 		}
 	}
-	// Package json would silently replace invalid bytes in a key or a value.
-	if !utf8.Valid(body) || !answer.readBody(r, status, body) {
+	if !answer.readBody(r, status, body) {
 		return answer, unreal(status)
 	}
 	return answer, needEcho(isEchoed, status)

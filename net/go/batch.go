@@ -152,9 +152,12 @@ func requestFor(calls []*call) *request {
 		return &calls[0].request
 	}
 	// The bodies are only joined, because package json would scan each of them again.
-	const usualSize = 224 // Of a call.
 	batch := &request{path: batchPath, parts: make([]*request, len(calls))}
-	body := append(make([]byte, 0, usualSize*len(calls)), `{"calls":[`...)
+	size := 0
+	for _, c := range calls {
+		size += c.size()
+	}
+	body := append(make([]byte, 0, size), `{"calls":[`...)
 	for i, c := range calls {
 		batch.parts[i] = &c.request
 		body = append(append(body, `{"path":"`...), c.path...)

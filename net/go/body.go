@@ -3,7 +3,8 @@ package palisade
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"net/http"
 	"slices"
 	"strconv"
@@ -39,12 +40,14 @@ func (answer *reply) readBody(r *request, status int, body []byte) bool {
 		answer.result = wire.Revision
 		return err == nil && hasMembers(body, "revision")
 	case clusterIDPath:
-		var wire struct{ Cluster string }
+		var wire struct {
+			Cluster string `json:"cluster"`
+		}
 		err := json.Unmarshal(body, &wire)
 		answer.result = wire.Cluster
 		return err == nil && isHex(wire.Cluster, idDigits)
 	}
-	return json.Valid(body)
+	return jsontext.Value(body).IsValid()
 }
 
 // readMembers are the members that the answer to a read must have, besides those of all reads.
@@ -56,7 +59,7 @@ var readMembers = map[string]string{
 
 // hasMembers tells whether an object has all of the names, which are separated by spaces, and none of them is null.
 func hasMembers(object []byte, names string) bool {
-	var members map[string]*json.RawMessage
+	var members map[string]*jsontext.Value
 	isMissing := func(name string) bool { return members[name] == nil }
 	return json.Unmarshal(object, &members) == nil && !slices.ContainsFunc(strings.Fields(names), isMissing)
 }
@@ -103,7 +106,7 @@ func (answer *reply) readBatch(r *request, body []byte) bool {
 	if !slices.ContainsFunc(r.parts, isOther) && readParts(answer, r, body, (*reply).readTicket) {
 		return true
 	}
-	return readParts(answer, r, body, func(part *reply, r *request, status int, body *json.RawMessage) bool {
+	return readParts(answer, r, body, func(part *reply, r *request, status int, body *jsontext.Value) bool {
 		return part.readBody(r, status, *body)
 	})
 }
@@ -185,20 +188,20 @@ type claimAnswer struct {
 
 // A wireClaim is the answer to a claim, or to its release.
 type wireClaim struct {
-	Outcome   string          `json:"outcome"`
-	State     claimState      `json:"state"`
-	Ticket    uint64          `json:"ticket"`
-	Key       string          `json:"key"`
-	Fence     string          `json:"fence"`
-	Epoch     *uint64         `json:"epoch,string"`
-	Barrier   uint64          `json:"barrier,string"`
-	Signature string          `json:"signature"`
-	Place     *int            `json:"place"`
-	Of        int             `json:"of"`
-	Note      *wireNote       `json:"note"`
-	Holder    *Holder         `json:"holder"`
-	Run       *SlotRun        `json:"run"`
-	Conflict  json.RawMessage `json:"conflict"` // Only a warning, so a malformed one does not cost the grant.
+	Outcome   string         `json:"outcome"`
+	State     claimState     `json:"state"`
+	Ticket    uint64         `json:"ticket"`
+	Key       string         `json:"key"`
+	Fence     string         `json:"fence"`
+	Epoch     *uint64        `json:"epoch,string"`
+	Barrier   uint64         `json:"barrier,string"`
+	Signature string         `json:"signature"`
+	Place     *int           `json:"place"`
+	Of        int            `json:"of"`
+	Note      *wireNote      `json:"note"`
+	Holder    *Holder        `json:"holder"`
+	Run       *SlotRun       `json:"run"`
+	Conflict  jsontext.Value `json:"conflict"` // Only a warning, so a malformed one does not cost the grant.
 }
 
 // answerTo returns nil unless this is a real answer to the claim.

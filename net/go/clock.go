@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -38,8 +39,37 @@ var (
 func sinceStart() time.Duration {
 	stepped.mu.Lock()
 	defer stepped.mu.Unlock()
+	return stepped.read(readClocks())
+}
+
+// readClocks returns how far the two clocks of package time have moved since the start.
+func readClocks() (monotonic, wall time.Duration) {
 	now := time.Now()
-	return stepped.read(now.Sub(started), now.Round(0).Sub(started.Round(0)))
+	return now.Sub(started), time.Duration(now.UnixNano() - started.UnixNano())
+}
+
+// A cachedClock spares most readings of a slow clock that counts a suspend. A suspend moves the wall clock, so the fast
+// clocks of package time serve for as long as neither of them has moved by cacheTime. A result can be that much too
+// high, which is a small part of the margin of a lease.
+type cachedClock struct {
+	slow func() time.Duration
+	last atomic.Pointer[clockReading]
+}
+
+type clockReading struct{ monotonic, wall, slow time.Duration }
+
+const cacheTime = time.Millisecond
+
+func (c *cachedClock) read(monotonic, wall time.Duration) time.Duration {
+	if last := c.last.Load(); last != nil {
+		passed, moved := monotonic-last.monotonic, wall-last.wall
+		if min(passed, moved) >= 0 && max(passed, moved) < cacheTime {
+			return last.slow + passed
+		}
+	}
+	reading := &clockReading{monotonic, wall, c.slow()}
+	c.last.Store(reading)
+	return reading.slow
 }
 
 // sleep tells whether the time passed before ctx ended.

@@ -8,51 +8,50 @@ import (
 
 // fields are the members of a request's body that depend on its path. A field is a pointer if its zero value is sent.
 type fields struct {
-	Slot     text  `json:"slot,omitempty"`
-	Tries    int   `json:"tries,omitempty"`
-	Schedule text  `json:"schedule,omitempty"`
-	Zone     text  `json:"zone,omitempty"`
-	Time     int64 `json:"time,omitempty"`
+	Slot     text  `json:"slot,omitzero"`
+	Tries    int   `json:"tries,omitzero"`
+	Schedule text  `json:"schedule,omitzero"`
+	Zone     text  `json:"zone,omitzero"`
+	Time     int64 `json:"time,omitzero"`
 
-	Key *text `json:"key,omitempty"`
+	Key *text `json:"key,omitzero"`
 	value
 
-	Holds   uint64   `json:"holds,omitempty"`
-	Status  *int     `json:"status,omitempty"`
-	Stopped *bool    `json:"stopped,omitempty"`
+	Holds   uint64   `json:"holds,omitzero"`
+	Status  *int     `json:"status,omitzero"`
+	Stopped *bool    `json:"stopped,omitzero"`
 	Holding []string `json:"holding,omitempty"`
 	Guards  []guard  `json:"guards,omitempty"`
 	Changes []change `json:"changes,omitempty"`
 
-	Prefix      *text `json:"prefix,omitempty"`
-	After       text  `json:"after,omitempty"`
-	Limit       int   `json:"limit,omitempty"`
-	Cursor      text  `json:"cursor,omitempty"`
-	Consistency *text `json:"consistency,omitempty"`
+	Prefix      *text `json:"prefix,omitzero"`
+	After       text  `json:"after,omitzero"`
+	Limit       int   `json:"limit,omitzero"`
+	Cursor      text  `json:"cursor,omitzero"`
+	Consistency *text `json:"consistency,omitzero"`
 
-	Secret string `json:"secret,omitempty"`
-	TTLMs  int64  `json:"ttl_ms,omitempty"`
-	Owner  text   `json:"owner,omitempty"`
-	Epoch  uint64 `json:"epoch,omitempty,string"`
-	Reason string `json:"reason,omitempty"`
+	Secret string `json:"secret,omitzero"`
+	TTLMs  int64  `json:"ttl_ms,omitzero"`
+	Owner  text   `json:"owner,omitzero"`
+	Epoch  uint64 `json:"epoch,omitzero,string"`
+	Reason string `json:"reason,omitzero"`
 }
 
 // A guard has either a fence, or a key and its revision.
 type guard struct {
-	Fence    *text   `json:"fence,omitempty"`
-	Key      *text   `json:"key,omitempty"`
-	Modified *uint64 `json:"modified,omitempty,string"`
+	Fence    *text   `json:"fence,omitzero"`
+	Key      *text   `json:"key,omitzero"`
+	Modified *uint64 `json:"modified,omitzero,string"`
 }
 
 type change struct {
 	Key text `json:"key"`
 	value
-	Ephemeral bool `json:"ephemeral,omitempty"`
-	Delete    bool `json:"delete,omitempty"`
+	Ephemeral bool `json:"ephemeral,omitzero"`
+	Delete    bool `json:"delete,omitzero"`
 }
 
-// A text is a string from the program. It fails to encode unless it is UTF-8, because package json would silently
-// replace the invalid bytes, and so name another key.
+// A text is a string from the program. It fails to encode unless it is UTF-8, with an error that shows the string.
 type text string
 
 func (t text) check() error {
@@ -66,8 +65,8 @@ func (t text) MarshalText() ([]byte, error) { return []byte(t), t.check() }
 
 // A value is bytes, which need not be UTF-8.
 type value struct {
-	Value *string `json:"value,omitempty"`
-	Hex   string  `json:"value_hex,omitempty"`
+	Value *string `json:"value,omitzero"`
+	Hex   string  `json:"value_hex,omitzero"`
 }
 
 func valueOf(bytes string) value {

@@ -1,9 +1,8 @@
 package palisade
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
+	"encoding/json/v2"
 	"errors"
 	"net/http"
 	"time"
@@ -79,10 +78,10 @@ func decode[T any](body []byte) (any, error) {
 func (r *request) encode() error {
 	// Package json pays for each field that it omits, so locks and releases do without the long type fields.
 	type common struct {
-		Session  string   `json:"session,omitempty"`
-		Ticket   uint64   `json:"ticket,omitempty"`
-		Overheld bool     `json:"overheld,omitempty"`
-		WaitMs   int64    `json:"wait_ms,omitempty"`
+		Session  string   `json:"session,omitzero"`
+		Ticket   uint64   `json:"ticket,omitzero"`
+		Overheld bool     `json:"overheld,omitzero"`
+		WaitMs   int64    `json:"wait_ms,omitzero"`
 		Tickets  []uint64 `json:"tickets,omitempty"`
 	}
 	rest := &common{Ticket: r.ticket, Overheld: r.isOverheld, WaitMs: r.wait.Milliseconds()}
@@ -96,11 +95,11 @@ func (r *request) encode() error {
 	if o := r.options; o != nil {
 		body = &struct {
 			Key        string `json:"key"` // inSession has checked it.
-			Resource   text   `json:"resource,omitempty"`
-			Advisory   bool   `json:"advisory,omitempty"`
-			Shared     bool   `json:"shared,omitempty"`
-			Of         int    `json:"of,omitempty"`
-			Quarantine bool   `json:"quarantine,omitempty"`
+			Resource   text   `json:"resource,omitzero"`
+			Advisory   bool   `json:"advisory,omitzero"`
+			Shared     bool   `json:"shared,omitzero"`
+			Of         int    `json:"of,omitzero"`
+			Quarantine bool   `json:"quarantine,omitzero"`
 			*common
 		}{r.key, text(o.Resource), o.Advisory, o.Shared, o.Of, o.Quarantine, rest}
 	} else if r.fields != nil {
@@ -109,14 +108,9 @@ func (r *request) encode() error {
 			*common
 		}{r.fields, rest}
 	}
-	var encoded bytes.Buffer
-	encoder := json.NewEncoder(&encoded)
-	encoder.SetEscapeHTML(false) // Or a value could take six times its size.
-	if err := encoder.Encode(body); err != nil {
-		return cmp.Or(errors.Unwrap(err), err)
-	}
-	r.body = bytes.TrimSpace(encoded.Bytes())
-	return nil
+	var err error
+	r.body, err = json.Marshal(body)
+	return cmp.Or(errors.Unwrap(err), err)
 }
 
 // size is at least the number of bytes that a call adds to a batch.

@@ -140,3 +140,21 @@ func TestTheSteppedClockCountsASuspendAndNeverGoesBack(t *testing.T) {
 	equal(t, clock.read(2*time.Second, -time.Hour), 2*time.Second)
 	equal(t, clock.read(3*time.Second, -time.Hour+61*time.Second), 63*time.Second)
 }
+
+func TestTheCachedClockAsksTheSlowClockWheneverASuspendCouldHaveHappened(t *testing.T) {
+	const soon = cacheTime / 4
+	for _, test := range []struct{ monotonic, wall, slept time.Duration }{
+		{soon, soon, 0},
+		{soon, soon + time.Minute, time.Minute},
+		{soon, soon - time.Hour, time.Minute},
+		{cacheTime, soon, time.Minute},
+		{-soon, soon, time.Minute},
+	} {
+		slow, readings := time.Hour, 0
+		clock := cachedClock{slow: func() time.Duration { readings++; return slow }}
+		equal(t, clock.read(time.Second, time.Second), slow)
+		slow += test.monotonic + test.slept
+		equal(t, clock.read(time.Second+test.monotonic, time.Second+test.wall), slow)
+		equal(t, readings == 1, test.slept == 0)
+	}
+}

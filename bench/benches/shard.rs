@@ -7,6 +7,7 @@
 //!     valgrind --tool=callgrind --toggle-collect='*Server*::turn' --zero-before='*::fixed_cycles' BINARY --fixed
 //!
 //! With `--named` as well, the client has a certificate's name. With `--rights`, a document of 100 rules is also in force.
+//! With `--quotas`, that document also sets every quota, for the name and for each of 100 prefixes.
 //!
 //! With `--accounts` it prints what the accounts of many names cost in memory, and how long it takes to read them all.
 
@@ -98,6 +99,18 @@ fn is_asked(flag: &str) -> bool {
     std::env::args().any(|word| word == flag)
 }
 
+/// The quotas are so high that the load reaches none.
+fn all_quotas(name: String) -> Vec<Limit> {
+    let (mut of_prefix, most) = (Limit::default(), Some(10_000_000));
+    let bounds = &mut of_prefix.bounds;
+    (bounds.keys, bounds.waiters, bounds.watches, bounds.requests_per_second) = (most, most, most, most);
+    bounds.bytes = Some(1 << 30);
+    let mut all = vec![of_prefix; 101];
+    (all[100].who, all[100].bounds.sessions, all[100].bounds.connections) = (vec![name], most, most);
+    (0..100).for_each(|team| all[team].prefix = Some(format!("bench-0123abcd-{team}-")));
+    all
+}
+
 fn boot(now: Time) -> Shard {
     let identity = Identity {
         cluster: ClusterId(7),
@@ -150,7 +163,8 @@ impl Server {
     /// Names the client and applies a document, as far as the arguments ask for it.
     fn introduce(&mut self) {
         let who = |team| format!("uri:spiffe://prod/team-{team}");
-        if is_asked("--named") || is_asked("--rights") {
+        let has_document = is_asked("--rights") || is_asked("--quotas");
+        if is_asked("--named") || has_document {
             let caller =
                 Caller::new(Name::new(&who(0)).into_iter().collect(), Name::new("10.0.0.1:40000").ok());
             let input = Input::Identified { conn: CONN, caller: Arc::new(caller.expect("one name")) };
@@ -158,11 +172,12 @@ impl Server {
             // The cluster's version rises.
             self.turn(Vec::new(), BETWEEN_TURNS);
         }
-        if is_asked("--rights") {
+        if has_document {
             let rule = |team| {
                 Rule::new(&[who(team)], &[Verb::Lock, Verb::Read], &[format!("bench-0123abcd-{team}-")])
             };
-            let document = Document::new((0..100).rev().map(rule).collect(), Vec::new()).expect("a document");
+            let limits = if is_asked("--quotas") { all_quotas(who(0)) } else { Vec::new() };
+            let document = Document::new((0..100).rev().map(rule).collect(), limits).expect("a document");
             self.turn(
                 vec![Request::SetAccess { document: Arc::new(document), if_revision: None }],
                 BETWEEN_TURNS,

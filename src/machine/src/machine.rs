@@ -513,6 +513,11 @@ impl Machine {
         })
     }
 
+    /// Whether a live session has this claim open.
+    pub fn has_claim(&self, session: SessionId, ticket: Ticket) -> bool {
+        self.find_session(session).is_some_and(|slot| self.sessions.records[slot].open.find(ticket).is_some())
+    }
+
     /// Whether an open claim is a job's. Its turn may only be an offer, which a repeat of its request takes.
     pub fn is_job(&self, session: SessionId, ticket: Ticket) -> bool {
         let claim = self.find_session(session).and_then(|slot| self.sessions.records[slot].open.find(ticket));

@@ -4,6 +4,7 @@
 
 use alloc::format;
 mod codec;
+mod heads;
 mod origin;
 mod overruled;
 mod pattern;
@@ -23,6 +24,7 @@ pub use overruled::{OVERRULED_BYTES_MAX, Overruled};
 pub use rights::{Ask, Need, Prefixes, Rights};
 pub use tokens::{StoredToken, StoredTokens};
 
+use self::heads::Heads;
 use self::prefix_limit::LimitedPrefix;
 use crate::api::caller::Caller;
 use crate::base::diagnostic::Diagnostic;
@@ -235,6 +237,8 @@ pub struct Document {
     limits: Vec<Limit>,
     /// The limits that have a prefix.
     prefixed: Vec<Prefixed>,
+    /// The heads of those prefixes.
+    heads: Heads,
     tokens: Option<Arc<StoredTokens>>,
     origin: Origin,
 }
@@ -244,8 +248,6 @@ struct Prefixed {
     /// The position of the limit.
     at: usize,
     prefix: LimitedPrefix,
-    /// An earlier limit may name the same account.
-    may_repeat: bool,
 }
 
 impl Document {
@@ -261,16 +263,17 @@ impl Document {
         for (at, limit) in limits.iter().enumerate() {
             pattern::check_limit(limit, &defined).map_err(|why| DocumentError::Limit(at + 1, why))?;
         }
-        let mut prefixed: Vec<Prefixed> = Vec::new();
-        for (at, limit) in limits.iter().enumerate().take(DOCUMENT_BYTES_MAX) {
-            if let Some(prefix) = limit.prefix.as_deref().map(|prefix| LimitedPrefix::new(prefix, &defined)) {
-                let may_repeat = prefixed.iter().any(|earlier| earlier.prefix.may_equal(&prefix));
-                prefixed.push(Prefixed { at, prefix, may_repeat });
-            }
-        }
-        let document = Document { rules, limits, prefixed, tokens: None, origin: Origin::default() };
+        let prefixed = |(at, limit): (usize, &Limit)| {
+            Some(Prefixed { at, prefix: LimitedPrefix::new(limit.prefix.as_deref()?, &defined) })
+        };
+        let prefixed = limits.iter().enumerate().filter_map(prefixed).collect();
+        let (heads, origin) = Default::default();
+        let document = Document { rules, limits, prefixed, heads, tokens: None, origin };
         match document.counted_bytes().len() {
-            0..=DOCUMENT_BYTES_MAX => Ok(document),
+            0..=DOCUMENT_BYTES_MAX => {
+                let heads = Vec::from_iter(document.prefixed.iter().map(|it| it.prefix.head.as_str()));
+                Ok(Document { heads: Heads::new(&heads), ..document })
+            }
             bytes => Err(DocumentError::TooLarge(bytes)),
         }
     }
@@ -309,18 +312,21 @@ impl Document {
 
     /// Returns the limits whose prefixes cover `key`. Each item has the limit's index, prefix and quotas. The prefix has
     /// its placeholders filled in.
+    #[inline]
     pub fn limits_over<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (usize, &'a str, Bounds)> {
-        self.prefixed
-            .iter()
-            .filter_map(move |it| Some((it.at, self.account(it, key)?, self.limits[it.at].bounds)))
+        let candidates = self.heads.over(key).iter().map(|&n| &self.prefixed[n]);
+        candidates.filter_map(move |it| Some((it.at, self.account(it, key)?, self.limits[it.at].bounds)))
     }
 
     /// The prefixes to which `key` is charged, each once.
+    #[inline]
     pub fn accounts_over<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        self.prefixed.iter().enumerate().filter_map(move |(n, it)| {
-            let account = self.account(it, key)?;
-            let is_named = |earlier| self.account(earlier, key) == Some(account);
-            (!it.may_repeat || !self.prefixed[..n].iter().any(is_named)).then_some(account)
+        let candidates = self.heads.over(key);
+        let account = move |&n: &usize| self.account(&self.prefixed[n], key);
+        candidates.iter().enumerate().filter_map(move |(nth, n)| {
+            // All accounts are beginnings of the key, so their lengths tell them apart.
+            account(n)
+                .filter(|own| candidates[..nth].iter().filter_map(account).all(|it| it.len() != own.len()))
         })
     }
 

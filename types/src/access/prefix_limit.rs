@@ -25,15 +25,10 @@ impl LimitedPrefix {
         !self.tails.is_empty()
     }
 
-    /// Whether the two can match the same beginning of a key.
-    pub(super) fn may_equal(&self, other: &LimitedPrefix) -> bool {
-        self.head == other.head || self.has_placeholder() || other.has_placeholder()
-    }
-
-    /// The beginning of `key` that matches, which names the account.
+    /// The beginning of `key` that matches, which names the account. The key must begin with the head.
     #[inline]
     pub(super) fn of<'a>(&self, key: &'a str) -> Option<&'a str> {
-        let mut rest = key.strip_prefix(self.head.as_str())?;
+        let mut rest = key.get(self.head.len()..)?;
         for tail in &self.tails {
             let slash = rest.find('/')?;
             let value_len = slash.checked_sub(usize::from(tail.starts_with('}'))).filter(|len| *len > 0)?;

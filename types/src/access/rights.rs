@@ -70,7 +70,7 @@ impl Prefixes {
 
 /// Every acquire asks this. Prefixes are short, and two overlapping words cost less than a call of `memcmp`.
 #[inline(always)]
-fn begins_with(key: &[u8], prefix: &[u8]) -> bool {
+pub(super) fn begins_with(key: &[u8], prefix: &[u8]) -> bool {
     #[inline(always)]
     fn ends_equal<const N: usize>(a: &[u8], b: &[u8]) -> bool {
         a.first_chunk::<N>() == b.first_chunk() && a.last_chunk::<N>() == b.last_chunk()

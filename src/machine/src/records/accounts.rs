@@ -103,12 +103,12 @@ impl Accounts {
         usage[Use::Bytes as usize] += sign * charge.bytes;
     }
 
-    pub(crate) fn of_session(&self, session: Slot) -> Usage {
-        self.entries[self.charges[session as usize].account as usize].usage
+    pub(crate) fn of_session(&self, session: Slot) -> &Usage {
+        &self.entries[self.charges[session as usize].account as usize].usage
     }
 
-    pub(crate) fn of_name(&self, name: &Name) -> Option<Usage> {
-        Some(self.entries[*self.by_name.get(name)? as usize].usage)
+    pub(crate) fn of_name(&self, name: &Name) -> Option<&Usage> {
+        Some(&self.entries[*self.by_name.get(name)? as usize].usage)
     }
 
     /// The accounts of names or of owner tags that begin with `prefix`, in order.

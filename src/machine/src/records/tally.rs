@@ -44,18 +44,12 @@ impl Use {
         }
     }
 
-    /// The refusal of `more`, if that exceeds the bound. `used` is only asked if there is a bound.
+    /// The bound that `more` would exceed. `used` is only asked if there is a bound.
     #[inline]
-    fn over(
-        self,
-        more: u64,
-        bounds: Bounds,
-        (kind, account): (AccountKind, &str),
-        used: impl FnOnce() -> Option<Usage>,
-    ) -> Option<Refusal> {
+    fn over<'a>(self, more: u64, bounds: &Bounds, used: impl FnOnce() -> Option<&'a Usage>) -> Option<u64> {
         let bound = bounds.get(self.quota())?;
         let used = used().map_or(0, |usage| usage[self as usize].cast_unsigned());
-        (used.saturating_add(more) > bound).then(|| self.quota().exceeded(kind, account, bound))
+        (used.saturating_add(more) > bound).then_some(bound)
     }
 }
 
@@ -105,17 +99,19 @@ impl Access {
     /// Why a name may not have one more session.
     pub(crate) fn over_sessions(&self, name: &Name, bounds: Bounds, is_cleanup: bool) -> Option<Refusal> {
         let used = || self.accounts.of_name(name);
-        let refusal = Use::Session.over(1, bounds, (AccountKind::Name, name), used)?;
+        let bound = Use::Session.over(1, &bounds, used)?;
         let cleanups = used().map_or(0, |usage| usage[Use::Cleanup as usize]);
         let has_room = cleanups < bounds.sessions?.min(CLEANUP_SESSIONS_MAX).into();
-        (!is_cleanup || !has_room).then_some(refusal)
+        (!is_cleanup || !has_room).then(|| Quota::Sessions.exceeded(AccountKind::Name, name, bound))
     }
 
     /// Why the prefixes of a key may not have `more`.
+    #[inline]
     pub(crate) fn over_prefix(&self, key: &str, what: Use, more: u64) -> Option<Refusal> {
         let Tally { document, by_prefix } = self.tally.as_deref().filter(|_| more > 0)?;
         document.limits_over(key).find_map(|(_, prefix, bounds)| {
-            what.over(more, bounds, (AccountKind::Prefix, prefix), || by_prefix.get(prefix).copied())
+            let bound = what.over(more, &bounds, || by_prefix.get(prefix))?;
+            Some(what.quota().exceeded(AccountKind::Prefix, prefix, bound))
         })
     }
 
@@ -123,9 +119,7 @@ impl Access {
     pub(crate) fn prefixes_without_room<'a>(&'a self, key: &'a str, more: u64) -> Vec<&'a str> {
         let Some(Tally { document, by_prefix }) = self.tally.as_deref() else { return Vec::new() };
         let full = document.limits_over(key).filter(|&(_, prefix, bounds)| {
-            Use::Bytes
-                .over(more, bounds, (AccountKind::Prefix, prefix), || by_prefix.get(prefix).copied())
-                .is_some()
+            Use::Bytes.over(more, &bounds, || by_prefix.get(prefix)).is_some()
         });
         full.map(|(_, prefix, _)| prefix).collect()
     }
@@ -136,14 +130,18 @@ impl Access {
     }
 
     /// Why the name of a session, or the prefixes of its key, may not have `more`.
+    #[inline]
     pub(crate) fn over_bounds(&mut self, session: Slot, key: &str, what: Use, more: u64) -> Option<Refusal> {
         if more == 0 {
             return None;
         }
         let bounds = self.rights_of(session)?.bounds();
-        let name = (AccountKind::Name, self.caller_of(session).name().as_str());
-        what.over(more, bounds, name, || Some(self.accounts.of_session(session)))
-            .or_else(|| self.over_prefix(key, what, more))
+        match what.over(more, &bounds, || Some(self.accounts.of_session(session))) {
+            Some(bound) => {
+                Some(what.quota().exceeded(AccountKind::Name, self.caller_of(session).name(), bound))
+            }
+            None => self.over_prefix(key, what, more),
+        }
     }
 
     /// The same for several additions that come together. A lasting key has no session.

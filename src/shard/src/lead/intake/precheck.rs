@@ -61,14 +61,16 @@ impl Lead {
         let Some(in_force) = replica.machine.access() else { return Ok(()) };
         // Nearly all requests are these two. The connection's rights are in the cache, and the session's are not.
         let passes = match request {
-            Request::Release { .. } => true,
-            Request::Acquire { key, .. } => {
+            Request::Release { session, ticket } => {
+                !replica.limits_rates() || replica.machine.has_claim(*session, *ticket)
+            }
+            Request::Acquire { key, .. } if !replica.limits_rates() => {
                 let client = replica.clients.get(conn);
                 !client.is_early && client.party.rights(in_force).keys(Verb::Lock).covers(key)
             }
             _ => false,
         };
-        if passes && !replica.limits_rates() {
+        if passes {
             return Ok(());
         }
         match self.precheck_closely(replica, conn, proof, request) {
@@ -101,7 +103,7 @@ impl Lead {
                     return Ok(());
                 }
             }
-            Permission::ToEnd(session, ticket) if machine.claim(session, ticket).is_some() => return Ok(()),
+            Permission::ToEnd(session, ticket) if machine.has_claim(session, ticket) => return Ok(()),
             Permission::ToEnd(..) => {}
             Permission::OfCaller(need) => {
                 party.must(in_force, need)?;
@@ -140,7 +142,8 @@ impl Lead {
         ask: Ask<'a>,
     ) -> Result<Counted<'a>, Refusal> {
         self.must_own(replica, conn, proof, session)?;
-        if replica.machine.owner_of(session).is_none() && !replica.clients.caller(conn).is_anonymous() {
+        let is_named = !replica.clients.get(conn).party.caller().is_anonymous();
+        if is_named && replica.machine.owner_of(session).is_none() {
             // Attaching it again takes it over.
             return Err(Refusal::NotAttached { session });
         }

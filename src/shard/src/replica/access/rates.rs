@@ -36,7 +36,7 @@ impl Rates {
 
 /// When a meter's requests would be over, after so many more. No request weighs more than a second, or it would never pass.
 fn after(now: Time, meter: &Meter, rate: u32, weight: u32) -> Time {
-    now.max(meter.paced_until) + SECOND / rate * weight.min(rate)
+    now.max(meter.paced_until) + Duration::from_nanos((1_000_000_000 / rate * weight.min(rate)).into())
 }
 
 impl Replica {

@@ -139,10 +139,9 @@ pub struct Config {
     pub scrub_interval: Duration,
     /// Sockets served in one turn of the loop: the knob between latency of the log and throughput.
     pub clients_per_turn: usize,
-    /// Under load a batch is sealed so long after the one before (up to twice as long where the disk
-    /// is slow), or …
+    /// Under load, batches are this far apart on average (further where the disk is slow), unless …
     pub batch_gap: Duration,
-    /// … once it holds so many commands, whichever comes first. At light load it is sealed at once.
+    /// … they hold so many commands.
     pub batch_commands: u32,
     /// Watches served at once; more are refused with `QuotaExceeded`.
     pub watches_max: usize,

@@ -64,11 +64,10 @@ pub struct ShardConfig {
     pub stall_min: Duration,
     /// Under load a block is sealed once it holds so many commands …
     pub block_commands: u32,
-    /// … or so long after the last one, whichever comes first; up to twice as long where the disk
-    /// is slow (three times what a block takes to become durable).
+    /// … or when the budget has a block, which it gains so often. It gains less on a slow disk.
     pub block_gap: Duration,
-    /// While so long would gather fewer commands than this, the load is light. A block is then sealed at
-    /// once if it comes from a lone caller, or passes a lock to a waiter.
+    /// While fewer commands than this are unanswered at a time, the load is light. A block is then sealed at
+    /// once if it comes from a busy session, or passes a lock to a waiter.
     pub light_commands: u32,
     /// No further block is applied in a turn once so many commands were.
     pub commands_per_turn: u32,
@@ -150,8 +149,8 @@ impl ShardConfig {
             ages_every: Duration::from_millis(250),
             stall_min,
             block_commands: 512,
-            block_gap: Duration::from_micros(2_500),
-            light_commands: 64,
+            block_gap: Duration::from_micros(625),
+            light_commands: 128,
             commands_per_turn: 1_024,
             snapshot_bytes: 64 << 20,
             snapshot_hold_bytes: 512 << 20,

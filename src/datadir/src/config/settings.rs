@@ -194,11 +194,11 @@ settings! {
     /// reduce latency, or raise it for more throughput.
     clients_per_turn: usize = 48, Latency, Cluster, Range(1, 1_024),
         "# The number of client sockets to serve in one iteration of the event loop.";
-    /// The minimum time between two writes to the log under load. Lower this value to reduce latency, or raise it to
-    /// save CPU.
-    batch_gap_us: u64 = 2_500, Latency, Cluster, Time(0, 100_000),
-        "# Under load, a log batch closes after this time (up to twice as long on a slow",
-        "# disk) or this many commands. Higher values save CPU but add latency.";
+    /// The mean time between two writes to the log under load. Lower this value to reduce latency, or raise it to
+    /// save CPU time and disk writes.
+    batch_gap_us: u64 = 625, Latency, Cluster, Time(0, 100_000),
+        "# Under load, log batches are this far apart on average, unless they reach this",
+        "# many commands. Higher values save CPU time and disk writes, but add latency.";
     /// A batch that reaches this many commands is written without waiting for `batch_gap_us`.
     batch_commands: usize = 512, Latency, Cluster, Range(1, COMMANDS_MAX as i64);
 

@@ -46,6 +46,7 @@ use self::sessions::socket_drains::Drains;
 use self::sessions::tokens::Tokens;
 use crate::action::{Actions, Deposal, Note};
 use crate::replica::Replica;
+use crate::replica::pace::Urgency;
 use crate::replica::queries::Read;
 
 /// How often a leader looks at its backlog of sweeps.
@@ -61,10 +62,8 @@ pub(crate) struct Lead {
     open_origins: Vec<Origin>,
     /// When the first command joined the open block.
     opened_at: Time,
-    /// Every command of the open block is an acquire that will join a queue behind other waiters. True while it is empty.
-    block_has_only_waiters: bool,
-    /// The load is light, and the open block releases a lock that somebody waits for.
-    block_passes_lock: bool,
+    /// That of the open block. It is the lowest while the block is empty.
+    urgency: Urgency,
     /// The end of the last block that was sealed, or of the log when the leadership began.
     proposed: LogIndex,
     /// What this leader has put into the open block by itself.
@@ -120,8 +119,7 @@ impl Lead {
             open: BlockBuilder::new(),
             open_origins: Vec::new(),
             opened_at: replica.seen,
-            block_has_only_waiters: true,
-            block_passes_lock: false,
+            urgency: Urgency::Waiter,
             proposed: replica.raft.status().last,
             own: Own::default(),
             early: EarlyRequests::new(),
@@ -274,7 +272,7 @@ impl Lead {
             next = next.min(replica.seen);
         }
         if !self.open.is_empty() && replica.raft.takes_proposals() && !self.leaps.is_awaited {
-            next = next.min(replica.pace.next().max(self.disks_ready_at(replica)));
+            next = next.min(replica.pace.due(self.urgency).max(self.disks_ready_at(replica)));
         }
         next
     }

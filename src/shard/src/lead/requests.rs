@@ -21,6 +21,7 @@ use crate::lead::sessions::callers::{delegated, on_record};
 use crate::refusals::bad;
 use crate::replica::Replica;
 use crate::replica::continuity::Facts;
+use crate::replica::pace::Urgency;
 
 const NO_RESOURCE: &str = "a fenced acquire must name the resource that it protects";
 
@@ -111,11 +112,9 @@ impl Lead {
                     on_death,
                     registers,
                 };
-                let had_only_waiters = self.block_has_only_waiters;
-                self.submit(replica, command, origin, priority)?;
-                // Behind other waiters it is not next in line, so nobody gains if its block is sealed early.
-                self.block_has_only_waiters = had_only_waiters && wait && replica.machine.is_awaited(key);
-                Ok(())
+                let queues = self.urgency < Urgency::Usual && wait && replica.machine.is_awaited(key);
+                let urgency = if queues { Urgency::Waiter } else { Urgency::Usual };
+                self.submit_with(urgency, replica, command, origin, priority)
             }
             Request::Campaign { session, ticket, key, value, wait } => {
                 let (wait, wait_until) = until(arrived, wait);
@@ -135,9 +134,12 @@ impl Lead {
                 self.submit(replica, CommandRef::ReleaseOverheld { session, ticket }, origin, priority)
             }
             Request::Release { session, ticket } => {
-                self.block_passes_lock |=
-                    replica.pace.is_light() && replica.machine.blocks_others(session, ticket);
-                self.submit(replica, CommandRef::Release { session, ticket }, origin, priority)
+                let urgency = match replica.pace.is_light() {
+                    true if replica.machine.blocks_others(session, ticket) => Urgency::HandOver,
+                    true => Urgency::Release,
+                    false => Urgency::Usual,
+                };
+                self.submit_with(urgency, replica, CommandRef::Release { session, ticket }, origin, priority)
             }
             Request::Cancel { session, ticket } => {
                 self.submit(replica, CommandRef::Cancel { session, ticket, timeout: false }, origin, priority)

@@ -15,7 +15,7 @@ pub(crate) mod hold_off;
 pub(crate) mod lag;
 mod leaderships;
 pub(crate) mod members;
-mod pace;
+pub(crate) mod pace;
 pub(crate) mod queries;
 pub(crate) mod reports;
 pub(crate) mod snapshot;

@@ -111,7 +111,7 @@ fn a_crowd_on_a_stalled_core_delays_no_other_session_during_the_stall_or_after_i
 
 #[test]
 fn exactly_the_commands_awaited_seal_the_open_block_however_many_sessions_idle() {
-    // A block is sealed early when it has as many commands as the last whole wait brought, or is full.
+    // A block is sealed early when it has as many commands as each of the last blocks, or is full.
     for (idle, crowd, full) in [(0, 5, 8), (20, 5, 8), (20, 4, 4)] {
         let mut node = Node::start_with(|config| (config.light_commands, config.block_commands) = (0, full));
         sleep(&mut node, 10);
@@ -122,11 +122,14 @@ fn exactly_the_commands_awaited_seal_the_open_block_however_many_sessions_idle()
             request(node, CONN, acquire(session, ticket, "k", Wait::No))
         };
         sleep(&mut node, 10);
-        for _ in 0..crowd {
-            let input = ask(&mut node);
-            node.shard.handle(node.now, input, &mut palisade_shard::Actions::default());
+        // These also spend the budget.
+        for _ in 0..20 {
+            for _ in 0..crowd {
+                let input = ask(&mut node);
+                node.shard.handle(node.now, input, &mut palisade_shard::Actions::default());
+            }
+            node.input(None);
         }
-        node.input(None);
         for open in (1..=crowd).chain(1..=crowd) {
             let (before, input) = (node.shard.counters().blocks_sealed, ask(&mut node));
             node.input(Some(input));
@@ -137,7 +140,7 @@ fn exactly_the_commands_awaited_seal_the_open_block_however_many_sessions_idle()
 }
 
 #[test]
-fn a_waiter_behind_others_joins_the_next_block_or_waits_for_one_gap() {
+fn a_waiter_behind_others_joins_the_next_block_or_waits_for_four_gaps() {
     let mut node = Node::start();
     let [a, b, c] = [1, 2, 3].map(|token| node.open(token, 60_000));
     let mut seals = |asked| {

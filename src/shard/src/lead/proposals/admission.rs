@@ -14,6 +14,7 @@ use crate::lead::intake::window::weight;
 use crate::lead::proposals::pending::Origin;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
+use crate::replica::pace::Urgency;
 
 /// What values leave free of the open block, in bytes: nobody who releases or ends something waits for
 /// them.
@@ -41,6 +42,22 @@ impl Lead {
     ) -> Result<(), Refusal> {
         self.admit(replica, priority)?;
         self.push(replica, command, origin);
+        Ok(())
+    }
+
+    /// The same for a command that may not have the usual urgency.
+    #[inline(always)]
+    pub(crate) fn submit_with(
+        &mut self,
+        urgency: Urgency,
+        replica: &Replica,
+        command: CommandRef<'_>,
+        origin: Origin,
+        priority: Priority,
+    ) -> Result<(), Refusal> {
+        let urgency = self.urgency.max(urgency);
+        self.submit(replica, command, origin, priority)?;
+        self.urgency = urgency;
         Ok(())
     }
 
@@ -82,7 +99,7 @@ impl Lead {
         if self.open.is_empty() {
             self.opened_at = replica.seen;
         }
-        self.block_has_only_waiters = false;
+        self.urgency = self.urgency.max(Urgency::Usual);
         self.open.push(|bytes| command.encode(bytes));
         self.open_origins.push(origin);
     }
@@ -105,10 +122,10 @@ impl Lead {
 
     /// See [`crate::Shard::commands_awaited`]. A block that is still open after a turn waits for the disk or for the pace.
     pub(crate) fn commands_awaited(&self, replica: &Replica) -> usize {
-        if self.block_has_only_waiters || replica.pace.is_light() || !replica.raft.takes_proposals() {
+        if self.urgency < Urgency::Usual || replica.pace.is_light() || !replica.raft.takes_proposals() {
             return 1;
         }
-        replica.pace.enough(self.pending.len()).saturating_sub(self.open_origins.len()).max(1)
+        replica.pace.enough().saturating_sub(self.open.count()).max(1) as usize
     }
 
     /// Proposes the open block once the disks and the pace let it.
@@ -119,12 +136,7 @@ impl Lead {
         if self.open.is_empty() || now < self.disks_ready_at(replica) {
             return;
         }
-        // A block of its own would bring a waiter no nearer to its key, and keep the disk from the holder's release.
-        if self.block_has_only_waiters && now < replica.pace.next() {
-            return;
-        }
-        let is_due =
-            self.block_passes_lock || replica.pace.may_seal(now, self.open.count(), self.pending.len());
+        let is_due = replica.pace.may_seal(now, self.urgency, self.open.count());
         if is_due && replica.raft.takes_proposals() {
             self.propose_open_block(replica, now, out);
         }
@@ -135,7 +147,7 @@ impl Lead {
         if self.open.is_empty() || !self.leap_if_due(replica, now) {
             return;
         }
-        (self.block_has_only_waiters, self.block_passes_lock) = (true, false);
+        let urgency = core::mem::replace(&mut self.urgency, Urgency::Waiter);
         let own = core::mem::take(&mut self.own);
         let builder = core::mem::take(&mut self.open);
         let weight = weight(builder.count(), builder.body_len());
@@ -146,7 +158,7 @@ impl Lead {
                 assert_eq!(block.term(), self.term, "proposed in the term this shard leads in");
                 self.proposed = block.last();
                 // Silent sessions are in no hurry, and no load for which others should wait.
-                replica.pace.sealed(now, block.count() - own.ends, self.pending.len());
+                replica.pace.sealed(now, urgency, block.count() - own.ends, self.pending.len());
                 self.stages.sealed(now, self.opened_at, block.last(), block.count(), &mut out.passed);
                 replica.counters.blocks_sealed += 1;
                 self.window.proposed(now, block.last(), weight);

@@ -13,7 +13,10 @@ pub(crate) mod time;
 
 use std::borrow::Cow;
 use std::fmt::Display;
+use std::future::poll_fn;
 use std::io::{self, BufWriter, Write};
+use std::pin::pin;
+use std::task::Poll;
 
 use palisade_client::views::{KeyView, Role};
 use palisade_client::{
@@ -51,7 +54,8 @@ impl Output {
     /// be a lie and a message is noise, so it ends as SIGPIPE would end it.
     pub(crate) fn line(&mut self, row: impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
         let line = if self.json { row::json(row) } else { text() };
-        writeln!(self.out, "{line}").map_err(|e| write_failure(&e))
+        // In one piece, so that the buffer never ends within a line.
+        self.out.write_all((line + "\n").as_bytes()).map_err(|e| write_failure(&e))
     }
 
     /// Prints lines for people.
@@ -65,6 +69,16 @@ impl Output {
     /// Sends everything on its way.
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         self.out.flush().map_err(|e| write_failure(&e))
+    }
+
+    /// Awaits the next item of a stream. The lines so far are flushed first, unless the item is already there.
+    pub(crate) async fn flush_until<T>(&mut self, next: impl Future<Output = T>) -> Result<T, Failure> {
+        let mut next = pin!(next);
+        if let Poll::Ready(item) = poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await {
+            return Ok(item);
+        }
+        self.flush()?;
+        Ok(next.await)
     }
 }
 
@@ -447,7 +461,10 @@ rows! {
 
 /// Bytes in a line for people: what is no text of a line is escaped.
 pub(crate) fn bytes_text(bytes: &[u8]) -> String {
+    let is_plain = |byte: &u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\'' | b'\\');
     match std::str::from_utf8(bytes) {
+        // Escaping goes character by character, which is most of the time of a long listing.
+        Ok(text) if bytes.iter().all(is_plain) => text.to_owned(),
         Ok(text) => text.escape_debug().to_string(),
         Err(_) => bytes.escape_ascii().to_string(),
     }
@@ -561,6 +578,13 @@ mod tests {
 
     fn session() -> SessionId {
         SessionId { shard: ShardId(0), opened: Revision(17) }
+    }
+
+    #[test]
+    fn every_ascii_character_of_a_value_is_shown_as_rust_escapes_it() {
+        for text in (0..128).map(|byte| format!("a{}b", char::from(byte))) {
+            assert_eq!(bytes_text(text.as_bytes()), text.escape_debug().to_string());
+        }
     }
 
     #[test]

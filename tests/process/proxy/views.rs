@@ -86,3 +86,19 @@ fn a_batch_at_the_admin_port_only_reads_and_hides_values(cluster: &Cluster) {
         assert_eq!(admin_port(cluster).post("/v1/batch", &calls).status, 404);
     }
 }
+
+#[test]
+fn a_listing_tells_jobs_from_locks_however_many_jobs_a_page_has() {
+    let _one = one_cluster();
+    let cluster = super::cluster();
+    cluster.prints(
+        "for n in $(seq 10 49); do palisade once many/$n --slot a -- true; done
+        for key in many/0 many/25x many/9; do palisade lock --advisory $key -- true; done",
+    );
+    for page in [3, 20, 1_000] {
+        let listed = cluster.prints(&format!("palisade --json locks many/ --page {page}"));
+        let rows = listed.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        let (jobs, locks): (Vec<_>, Vec<_>) = rows.partition(|row| row["class"] == "once");
+        assert_eq!((jobs.len(), locks.len()), (40, 3), "{listed}");
+    }
+}

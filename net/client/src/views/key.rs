@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::try_join;
 use palisade_client_core::Query;
 use palisade_types::history::{HistoryPage, Tenure};
 use palisade_types::limits::PAGE_ROWS_MAX;
@@ -143,12 +144,13 @@ pub async fn roles<S: Source>(
     rows: &[LockRow],
 ) -> Result<BTreeMap<Key, Role>, S::Error> {
     let last = rows.iter().filter(|row| row.class != Class::Election).map(|row| &row.key).max();
-    let jobs = |after| Query::ListJobs { prefix: None, after, rows: PAGE_ROWS_MAX };
-    let pools = |after| Query::ListPools { prefix: None, after, rows: PAGE_ROWS_MAX };
-    let mut jobs = keys_between(source, (after.clone(), last), jobs, |run: SlotRun| run.key).await?;
+    let jobs = |after, rows| Query::ListJobs { prefix: None, after, rows };
+    let pools = |after, rows| Query::ListPools { prefix: None, after, rows };
+    let jobs = keys_between(source, (after.clone(), last), jobs, |run: SlotRun| run.key);
+    let pools = keys_between(source, (after, last), pools, |pool: PoolRow| pool.key);
+    let (mut jobs, pools) = try_join(jobs, pools).await?;
     // A search also finds the jobs that have never run.
     jobs.extend(rows.iter().filter(|row| row.epoch.0 == 0 && row.holding == 0).map(|row| row.key.clone()));
-    let pools = keys_between(source, (after, last), pools, |pool: PoolRow| pool.key).await?;
     let jobs = jobs.into_iter().map(|key| (key, Role::Job));
     Ok(jobs.chain(pools.into_iter().map(|key| (key, Role::Pool))).collect())
 }
@@ -157,15 +159,18 @@ pub async fn roles<S: Source>(
 async fn keys_between<S: Source, T>(
     source: &S,
     (mut after, last): (Option<Key>, Option<&Key>),
-    query: fn(Option<Key>) -> Query,
+    query: fn(Option<Key>, u32) -> Query,
     key: fn(T) -> Key,
 ) -> Result<Vec<Key>, S::Error>
 where
     Page<T>: FromReply,
 {
+    // Most pages of a long listing have no such key, and a full page of later keys would be read for each of them.
+    const FIRST_ROWS: u32 = 16;
     let mut keys = Vec::new();
     while after.as_ref() < last {
-        let page: Page<T> = source.fetch(query(after)).await?;
+        let rows = if keys.is_empty() { FIRST_ROWS } else { PAGE_ROWS_MAX };
+        let page: Page<T> = source.fetch(query(after, rows)).await?;
         keys.extend(page.rows.into_iter().map(key));
         after = if page.more { keys.last() } else { last }.cloned();
     }

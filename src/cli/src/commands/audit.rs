@@ -30,10 +30,10 @@ pub(crate) async fn run(global: &Global, args: &AuditArgs) -> Result<u8, Failure
         match next.map_err(|error| failure(&error, &audit))? {
             Some((row, cursor)) => out.line(AuditJson::new(&row, cursor), String::new)?,
             None if args.follow => (),
-            None => return Ok(0),
+            None => return out.flush().map(|()| 0),
         }
-        out.flush()?;
-        next = if args.follow { audit.follow().await.map(Some) } else { audit.next().await };
+        let row = async { if args.follow { audit.follow().await.map(Some) } else { audit.next().await } };
+        next = out.flush_until(row).await?;
     }
 }
 

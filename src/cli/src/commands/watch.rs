@@ -111,8 +111,7 @@ async fn print_all(
             }
             _ => (),
         }
-        out.flush()?;
-        next = watch.next_with_notes().await;
+        next = out.flush_until(watch.next_with_notes()).await?;
     }
 }
 

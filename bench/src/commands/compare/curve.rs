@@ -9,8 +9,8 @@ use super::presets::Arrangement;
 use super::systems::{System, SystemError};
 use super::{Peer, Stage, results};
 use crate::cluster::DataDir;
-use crate::commands::counted_seconds;
 use crate::commands::load::Workload;
+use crate::commands::{counted_seconds, seconds};
 use crate::driver::Mix;
 use crate::error::Result;
 use crate::measure::floor::Floor;
@@ -19,6 +19,8 @@ use crate::report::{Report, latency_ms, report};
 
 /// A system that completes less than this share of a rate is offered no higher rate.
 const KEPT_UP: f64 = 0.95;
+/// Enough for a node to write as many batches as it may.
+const AGING_RATE: u64 = 3_000;
 const LAYOUT: &str = "  {offered:8} offered {operations_per_s:8.0}/s  p50 {p50_ms:ms}  p99 {p99_ms:ms}  \
     a node: {node_mb_per_s:.1} MB/s written, {node_cores:.2} cores  others {others_cores:.2} cores  \
     stolen {steal_cores:.2}";
@@ -41,6 +43,9 @@ pub(crate) struct Options {
     /// Seconds that are counted at each rate, after a warm-up of a tenth of that.
     #[arg(long, default_value = "10", value_parser = counted_seconds)]
     duration: Duration,
+    /// Seconds of load before Palisade is measured. Until a node reuses its log files, it writes each of them twice.
+    #[arg(long, default_value = "90", value_parser = seconds)]
+    aging: Duration,
     /// Writes the plot to this file, as SVG.
     #[arg(long, value_name = "FILE")]
     plot: Option<PathBuf>,
@@ -77,10 +82,13 @@ fn measure(options: &Options, system: &dyn System, dir: DataDir) -> Result<Curve
     live.running.fill()?;
     let connections = if system.peer() == Some(Peer::Zookeeper) { 1_000 } else { 4 };
     let cycles = Workload::new(Mix::Cycle, 1_000, connections, options.duration / 10, options.duration);
+    let at = |rate| Workload { fenced: true, new_keys: true, rate: Some(rate), ..cycles };
+    if system.peer().is_none() && !options.aging.is_zero() {
+        live.running.measure(&Workload { duration: options.aging, ..at(AGING_RATE) }, Arrangement::Leader)?;
+    }
     let mut curve = Vec::new();
     for &rate in &options.rates {
-        let workload = Workload { fenced: true, new_keys: true, rate: Some(rate), ..cycles };
-        let measured = live.running.measure(&workload, Arrangement::Leader)?;
+        let measured = live.running.measure(&at(rate), Arrangement::Leader)?;
         live.idlers.check()?;
         let figures = results::figures(&measured).and(latency_ms(&measured.latency));
         let figures = figures.and(report! { "offered": rate });

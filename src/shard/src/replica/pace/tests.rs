@@ -177,7 +177,7 @@ fn no_command_waits_longer_than_four_gaps() {
 #[test]
 fn callers_that_wait_for_replies_share_each_block_and_never_wait_for_the_budget() {
     for round_us in [100, 300, 700, 2_000] {
-        for looping in [(1, 1), (3, 1), (3, 3), (7, 7), (7, 1), (30, 30), (100, 1), (100, 100)] {
+        for looping in [(1, 1), (3, 1), (3, 3), (7, 7), (7, 1), (30, 30), (100, 1), (100, 100), (300, 300)] {
             let load = Load { round_us, looping, ..IDLE };
             let (cycles, best) = (load.run().looping_cycles, load.best_cycles());
             assert!(cycles >= best * 17 / 20, "{load:?}: {cycles} of {best}");

@@ -59,7 +59,7 @@ mod tests {
         for seed in 0..500 {
             let mut rng = Rng::new(seed);
             let count = rng.below(12);
-            let mut text = |longest| -> String {
+            let mut text = |longest: u64| -> String {
                 (0..rng.below(longest + 1)).map(|_| ["a", "b", "é/é"][rng.below(3) as usize]).collect()
             };
             let owned: Vec<String> = (0..count).map(|_| text(3)).collect();

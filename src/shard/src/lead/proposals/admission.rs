@@ -125,7 +125,7 @@ impl Lead {
         if self.urgency < Urgency::Usual || replica.pace.is_light() || !replica.raft.takes_proposals() {
             return 1;
         }
-        replica.pace.enough().saturating_sub(self.open.count()).max(1) as usize
+        replica.pace.enough(self.pending.len()).saturating_sub(self.open_origins.len()).max(1)
     }
 
     /// Proposes the open block once the disks and the pace let it.
@@ -136,7 +136,7 @@ impl Lead {
         if self.open.is_empty() || now < self.disks_ready_at(replica) {
             return;
         }
-        let is_due = replica.pace.may_seal(now, self.urgency, self.open.count());
+        let is_due = replica.pace.may_seal(now, self.urgency, self.open.count(), self.pending.len());
         if is_due && replica.raft.takes_proposals() {
             self.propose_open_block(replica, now, out);
         }

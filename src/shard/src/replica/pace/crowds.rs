@@ -21,6 +21,8 @@ const SMALL_CROWD_ABSENCES: u32 = 8;
 const SMALL_CROWD: usize = 64;
 /// Callers are taken to wait for their replies once their crowd has been complete for this many blocks.
 const BUSY_BLOCKS: u8 = 8;
+/// Further blocks excuse up to three lapses, each of which counts as much.
+const BLOCKS_MAX: u8 = 4 * BUSY_BLOCKS;
 /// How many sessions are followed at a time.
 const SESSIONS_MAX: usize = 32;
 
@@ -65,7 +67,7 @@ pub(super) struct AllCallers {
     crowd: Crowd,
     /// The most unanswered commands since the last block.
     peak: usize,
-    /// The blocks in a row before which the crowd was complete, and did not grow.
+    /// Rises with each block before which the crowd was complete, and falls with each lapse. Growth resets it.
     blocks: u8,
 }
 
@@ -78,9 +80,13 @@ impl AllCallers {
     /// A block was sealed, so long after the one before.
     pub(super) fn sealed(&mut self, unanswered: usize, since: Duration) {
         let peak = core::mem::take(&mut self.peak).max(unanswered);
-        let is_same = (self.crowd.enough()..=self.crowd.size).contains(&peak);
-        self.blocks = if is_same { self.blocks.saturating_add(1) } else { 0 };
-        self.crowd.sealed(peak, since);
+        self.blocks = match peak {
+            _ if peak > self.crowd.size => 0,
+            _ if peak < self.crowd.enough() => self.blocks.saturating_sub(BUSY_BLOCKS),
+            _ => (self.blocks + 1).min(BLOCKS_MAX),
+        };
+        // A crowd that shrank at a lapse would grow again.
+        self.crowd.sealed(peak, if self.blocks < BUSY_BLOCKS { since } else { Duration::ZERO });
     }
 
     /// The most unanswered commands lately.
@@ -89,11 +95,15 @@ impl AllCallers {
         self.crowd.size.max(self.peak)
     }
 
-    /// With how many commands all callers are there, if they wait for their replies. Evenly spaced cycles of independent
-    /// callers look like one such caller, so only its session can show a lone caller.
-    pub(super) fn enough(&self) -> Option<usize> {
-        let is_steady = self.blocks >= BUSY_BLOCKS && self.peak <= self.crowd.size;
-        (is_steady && self.crowd.size > LONE_COMMANDS).then(|| self.crowd.enough())
+    /// With how many commands the crowd is complete.
+    pub(super) fn enough(&self) -> usize {
+        self.crowd.enough()
+    }
+
+    /// Evenly spaced cycles of independent callers look like one caller that waits, so only its session can show a lone
+    /// caller.
+    pub(super) fn wait_for_replies(&self) -> bool {
+        self.blocks >= BUSY_BLOCKS && self.peak <= self.crowd.size && self.crowd.size > LONE_COMMANDS
     }
 }
 
@@ -132,7 +142,7 @@ impl BusySessions {
             let is_complete = it.sealed >= it.crowd.enough_if_lone();
             it.crowd.sealed(it.sealed, since);
             if is_complete {
-                (it.blocks, it.sealed_at) = ((it.blocks + 1).min(4 * BUSY_BLOCKS), now);
+                (it.blocks, it.sealed_at) = ((it.blocks + 1).min(BLOCKS_MAX), now);
             } else if now >= it.sealed_at + ABSENCE {
                 (it.blocks, it.sealed_at) = (it.blocks.saturating_sub(BUSY_BLOCKS), now);
             }
@@ -191,21 +201,37 @@ mod tests {
         }
     }
 
+    fn awaited(all: &AllCallers) -> Option<usize> {
+        all.wait_for_replies().then(|| all.enough())
+    }
+
     #[test]
     fn all_callers_are_awaited_after_eight_blocks_of_the_same_crowd_and_until_it_grows() {
         for (crowd, enough) in [(1, None), (2, None), (3, Some(3)), (8, Some(7)), (200, Some(175))] {
             let mut all = AllCallers::default();
             for _ in 0..9 {
-                assert_eq!(all.enough(), None, "{crowd}");
+                assert_eq!(awaited(&all), None, "{crowd}");
                 all.arrived(crowd);
                 all.sealed(1, SOON);
             }
-            assert_eq!((all.enough(), all.most()), (enough, crowd));
+            assert_eq!((awaited(&all), all.most()), (enough, crowd));
+            (0..50).for_each(|_| all.sealed(crowd, SOON));
             all.arrived(crowd + 1);
-            assert_eq!((all.enough(), all.most()), (None, crowd + 1));
+            assert_eq!((awaited(&all), all.most()), (None, crowd + 1));
             all.sealed(1, SOON);
-            assert_eq!(all.enough(), None, "{crowd}");
+            assert_eq!(awaited(&all), None, "{crowd}");
         }
+    }
+
+    #[test]
+    fn a_lasting_crowd_is_still_awaited_after_three_lapses_but_not_after_four() {
+        let mut all = AllCallers::default();
+        (0..100).for_each(|_| all.sealed(200, SOON));
+        let seen = [(); 4].map(|()| {
+            all.sealed(5, ABSENCE);
+            awaited(&all)
+        });
+        assert_eq!(seen, [Some(175), Some(175), Some(175), None]);
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl Load {
             }
             let Some(urgency) = open.iter().map(|it| it.urgency).max() else { continue };
             let urgency = if pace.is_light() { urgency } else { Urgency::Usual };
-            if pending.is_empty() && pace.may_seal(at(us), urgency, open.len() as u32) {
+            if pending.is_empty() && pace.may_seal(at(us), urgency, open.len() as u32, 0) {
                 pace.sealed(at(us), urgency, open.len() as u32, 0);
                 (pending, sealed_us) = (core::mem::take(&mut open), us);
                 seen.note(us, &pending);
@@ -204,10 +204,40 @@ fn a_slow_disk_gets_a_rest_between_blocks() {
     }
 }
 
+/// Seals a block whenever the budget allows, for ten seconds. Each tenth of a second, the disk takes so many blocks and
+/// then stalls. Returns the blocks of the last five seconds, and for how long they stalled.
+fn under_quota(pace: &mut Pace, from_us: u64, quota: u64) -> (u64, u64) {
+    let (mut us, mut used, mut seen) = (from_us, (0, 0), (0, 0));
+    while us < from_us + 10_000_000 {
+        us = us.max(pace.due(Urgency::Usual).since(at(0)).as_micros() as u64);
+        pace.sealed(at(us), Urgency::Usual, 1, 0);
+        let stall_us = if used == (us / 100_000, quota) { 100_000 - us % 100_000 } else { 0 };
+        let tenth = (us + stall_us) / 100_000;
+        used = (tenth, if tenth == used.0 { used.1 + 1 } else { 1 });
+        us += stall_us + 300;
+        pace.durable(at(us));
+        if us > from_us + 5_000_000 {
+            seen = (seen.0 + 1, seen.1 + stall_us);
+        }
+    }
+    seen
+}
+
+#[test]
+fn a_disk_with_a_quota_rarely_stalls_and_gets_the_whole_budget_back_when_the_quota_ends() {
+    for quota in [50, 80, 120] {
+        let mut pace = Pace::new(BOUNDS, at(0));
+        let (blocks, stalled_us) = under_quota(&mut pace, 0, quota);
+        assert!(blocks >= quota * 50 * 3 / 4 && stalled_us < 150_000, "{quota}: {blocks}, {stalled_us}");
+        let (blocks, _) = under_quota(&mut pace, 10_000_000, u64::MAX);
+        assert!(blocks >= BUDGET * 5 * 19 / 20, "{quota}: {blocks}");
+    }
+}
+
 /// Seals blocks of changing sizes at one instant, until one of this urgency has to wait. Returns how many did not.
 fn spend(pace: &mut Pace, now: Time, urgency: Urgency) -> u32 {
     let goes = |n: &u32| {
-        let may = pace.may_seal(now, urgency, 1 + n % 2);
+        let may = pace.may_seal(now, urgency, 1 + n % 2, 0);
         may.then(|| pace.sealed(now, urgency, 1 + n % 2, 0)).is_some()
     };
     (0..1_000).take_while(goes).count() as u32
@@ -246,12 +276,21 @@ fn hand_overs_ignore_the_budget_and_leave_no_debt() {
 fn a_full_block_never_waits_and_neither_does_any_block_without_a_gap() {
     let mut pace = Pace::new(BOUNDS, at(0));
     spend(&mut pace, at(0), Urgency::Usual);
-    assert_eq!([511, 512].map(|commands| pace.may_seal(at(1), Urgency::Usual, commands)), [false, true]);
+    assert_eq!([511, 512].map(|commands| pace.may_seal(at(1), Urgency::Usual, commands, 0)), [false, true]);
     for urgency in [Urgency::Waiter, Urgency::Release, Urgency::Usual] {
         assert_eq!(
             spend(&mut Pace::new(Bounds { gap: Duration::ZERO, ..BOUNDS }, at(0)), at(0), urgency),
             1_000
         );
+    }
+}
+
+#[test]
+fn only_a_crowd_that_exceeds_a_block_counts_its_unanswered_commands() {
+    for (crowd, enough) in [(400, [350, 350, 350]), (1_000, [512, 475, 0])] {
+        let mut pace = Pace::new(BOUNDS, at(0));
+        (0..10).for_each(|_| pace.sealed(at(0), Urgency::Usual, crowd, 0));
+        assert_eq!([0, 400, 900].map(|pending| pace.enough(pending)), enough);
     }
 }
 

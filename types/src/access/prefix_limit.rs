@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::pattern::placeholders;
+use super::rights::begins_with;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LimitedPrefix {
@@ -25,10 +26,11 @@ impl LimitedPrefix {
         !self.tails.is_empty()
     }
 
-    /// The beginning of `key` that matches, which names the account. The key must begin with the head.
+    /// The beginning of `key` that matches, which names the account.
     #[inline]
     pub(super) fn of<'a>(&self, key: &'a str) -> Option<&'a str> {
-        let mut rest = key.get(self.head.len()..)?;
+        let mut rest =
+            key.get(self.head.len()..).filter(|_| begins_with(key.as_bytes(), self.head.as_bytes()))?;
         for tail in &self.tails {
             let slash = rest.find('/')?;
             let value_len = slash.checked_sub(usize::from(tail.starts_with('}'))).filter(|len| *len > 0)?;

@@ -222,6 +222,7 @@ fn an_exception_or_a_placeholder_that_would_do_nothing_is_refused() {
         (&["*"], None, "bravo", "has no kind"),
         (&[], Some("teams/{t}/"), "teams/big", "final /"),
         (&[], Some("teams/{t}/"), "cn:big", "not under the prefix"),
+        (&[], Some("teams/"), "other/big/", "not under the prefix"),
         (&[], Some("teams/{t}/"), "teams/{s}/", "cannot contain a placeholder"),
         (&[], Some("teams/{t}"), "teams/a/", "needs a / after"),
     ] {

@@ -11,6 +11,11 @@ import (
 	"strings"
 )
 
+// unmarshal accepts a repeated name, as the other clients do. Looking for one would also take time.
+func unmarshal(text []byte, into any) error {
+	return json.Unmarshal(text, into, jsontext.AllowDuplicateNames(true))
+}
+
 // readBody puts the body of an answer into the reply. It tells whether only a proxy would answer the request like this.
 func (answer *reply) readBody(r *request, status int, body []byte) bool {
 	switch {
@@ -21,7 +26,7 @@ func (answer *reply) readBody(r *request, status int, body []byte) bool {
 		return answer.refusal != nil && answer.refusal.Status == status
 	case r.isAboutTicket():
 		var wire wireClaim
-		return json.Unmarshal(body, &wire) == nil && answer.readTicket(r, status, &wire)
+		return unmarshal(body, &wire) == nil && answer.readTicket(r, status, &wire)
 	case status != http.StatusOK || (r.isRead && !hasMembers(body, readMembers[r.path]+" consistency revision")):
 		return false
 	case r.decode != nil:
@@ -36,18 +41,18 @@ func (answer *reply) readBody(r *request, status int, body []byte) bool {
 		return answer.readWait(r, body)
 	case writePath:
 		var wire AsOf
-		err := json.Unmarshal(body, &wire)
+		err := unmarshal(body, &wire)
 		answer.result = wire.Revision
 		return err == nil && hasMembers(body, "revision")
 	case clusterIDPath:
 		var wire struct {
 			Cluster string `json:"cluster"`
 		}
-		err := json.Unmarshal(body, &wire)
+		err := unmarshal(body, &wire)
 		answer.result = wire.Cluster
 		return err == nil && isHex(wire.Cluster, idDigits)
 	}
-	return jsontext.Value(body).IsValid()
+	return jsontext.Value(body).IsValid(jsontext.AllowDuplicateNames(true))
 }
 
 // readMembers are the members that the answer to a read must have, besides those of all reads.
@@ -61,7 +66,7 @@ var readMembers = map[string]string{
 func hasMembers(object []byte, names string) bool {
 	var members map[string]*jsontext.Value
 	isMissing := func(name string) bool { return members[name] == nil }
-	return json.Unmarshal(object, &members) == nil && !slices.ContainsFunc(strings.Fields(names), isMissing)
+	return unmarshal(object, &members) == nil && !slices.ContainsFunc(strings.Fields(names), isMissing)
 }
 
 // isPlausible checks what the type of a result cannot.
@@ -81,7 +86,7 @@ func isPlausible(r *request, result any, body []byte) bool {
 
 func decodeRefusal(text []byte) *refusal {
 	var r refusal
-	if json.Unmarshal(text, &r) != nil || r.Code == "" || r.Status == 0 {
+	if unmarshal(text, &r) != nil || r.Code == "" || r.Status == 0 {
 		return nil
 	}
 	return &r
@@ -119,7 +124,7 @@ func readParts[T any](answer *reply, r *request, body []byte, read func(*reply, 
 	wire := struct {
 		Answers []wirePart `json:"answers"`
 	}{make([]wirePart, 0, len(r.parts))}
-	if json.Unmarshal(body, &wire) != nil || len(wire.Answers) != len(r.parts) {
+	if unmarshal(body, &wire) != nil || len(wire.Answers) != len(r.parts) {
 		return false
 	}
 	answer.parts = make([]reply, len(r.parts))
@@ -139,7 +144,7 @@ func (answer *reply) readWait(r *request, body []byte) bool {
 		Granted  []wireClaim `json:"granted"`
 		AskAgain []uint64    `json:"ask_again"`
 	}
-	if json.Unmarshal(body, &wire) != nil || wire.Granted == nil || wire.AskAgain == nil {
+	if unmarshal(body, &wire) != nil || wire.Granted == nil || wire.AskAgain == nil {
 		return false
 	}
 	find := func(ticket uint64) (int, bool) {

@@ -70,7 +70,7 @@ type request struct {
 
 func decode[T any](body []byte) (any, error) {
 	var result T
-	err := json.Unmarshal(body, &result)
+	err := unmarshal(body, &result)
 	return result, err
 }
 

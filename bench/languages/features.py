@@ -134,7 +134,11 @@ def requests(ours: Api, etcd: Api) -> list[tuple[str, Timed, Timed | None]]:
             lambda n: ours.post("/v1/keys/write", session=session, ticket=n + 1, changes=changes),
             lambda _: etcd.post("/v3/kv/put", key=one, value=encoded(VALUE)),
         ),
-        ("HTTP: get a key", lambda _: ours.post("/v1/keys/get", key="one"), lambda _: etcd.post("/v3/kv/range", key=one)),
+        (
+            "HTTP: get a key",
+            lambda _: ours.post("/v1/keys/get", key="one"),
+            lambda _: etcd.post("/v3/kv/range", key=one),
+        ),
         (
             "HTTP: list all keys",
             lambda _: ours.list_all("values/"),
@@ -170,16 +174,18 @@ def measure(stack: ExitStack, folder: Path, size: int, options: argparse.Namespa
     grants = f"--new-keys --rate 50000 --duration {size / 10_000} --setup-rate 1000000"
     subprocess.run([*load, *grants.split()], capture_output=True, check=True)
     holders = f"--idle {size} --sessions 1 --connections 1 --rate 1 --duration 3600 --setup-rate 1000000"
-    stack.callback(stop, subprocess.Popen([*load, *holders.split()], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, text=True))
+    stack.callback(
+        stop,
+        subprocess.Popen([*load, *holders.split()], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, text=True),
+    )
     fill(Api(url), Api(address), size)
     held = [*palisade, "--json", "locks", "--held"]
     stage.wait_for("The holders", lambda: next(n for n in [subprocess.check_output(held).count(b"\n")] if n >= size))
 
     def show(feature: str, ours: Timed, theirs: Timed | None) -> None:
-        if any(word in feature for word in options.features or [""]):
-            ms = median_ms(ours, theirs) if theirs else median_ms(ours)
-            peer = f"{number(ms[1])} | {ms[0] / ms[1]:.2f}" if theirs else "– | –"
-            print(f"| {feature} | {number(ms[0])} | {peer} |", flush=True)
+        ms = median_ms(ours, theirs) if theirs else median_ms(ours)
+        peer = f"{number(ms[1])} | {ms[0] / ms[1]:.2f}" if theirs else "- | -"
+        print(f"| {feature} | {number(ms[0])} | {peer} |", flush=True)
 
     print(f"\nSize {size:,}:\n\n| Feature | Palisade, ms | etcd, ms | Ratio |\n|---|---|---|---|")
     for feature, words, peer in COMMANDS:
@@ -197,13 +203,17 @@ def measure(stack: ExitStack, folder: Path, size: int, options: argparse.Namespa
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     add = parser.add_argument
-    add("features", nargs="*", metavar="FEATURE", help="time only the features whose names contain this")
     add("--sizes", type=int, nargs="+", default=[100, 100_000], help="measure clusters of these sizes (%(default)s)")
     add("--palisade", type=Path, default=ROOT / "target/release/palisade", help="run this program (%(default)s)")
     add("--peers-dir", type=Path, default=CACHE / "palisade-peers", help="install etcd here (%(default)s)")
     add("--dir", type=Path, default=CACHE, help="keep the servers' data below this, on a disk (%(default)s)")
     add("--port", type=int, default=7900, help="listen on the 303 ports after this one (%(default)s)")
     options = parser.parse_args()
+    if min(options.sizes) < 10:
+        parser.error("--sizes must be at least 10")
+    for program in options.palisade, options.palisade.with_name("palisade-bench"):
+        if not program.is_file():
+            parser.error(f"{program} is missing; see bench/peers.md")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     # They would send the commands to another cluster, or change what the commands do.
     for name in [name for name in os.environ if name.startswith(("PALISADE_", "ETCDCTL_"))]:

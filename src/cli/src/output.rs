@@ -44,7 +44,8 @@ pub(crate) struct Output {
 
 impl Output {
     pub(crate) fn new(json: bool) -> Output {
-        Output { out: BufWriter::new(Stdout), json }
+        // A pipe takes so many bytes whole or not at all, so a signal cuts no line that fits.
+        Output { out: BufWriter::with_capacity(libc::PIPE_BUF, Stdout), json }
     }
 
     /// Prints a row as JSON, or the line for people.

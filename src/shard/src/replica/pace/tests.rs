@@ -305,3 +305,45 @@ fn a_new_leadership_has_a_whole_budget_but_remembers_the_speed_of_the_disk() {
     assert_eq!(spend(&mut pace, at(2_000_000), Urgency::Usual), 16);
     assert_eq!(pace.due(Urgency::Usual), at(2_000_000 + 8 * GAP_US));
 }
+
+#[test]
+fn a_release_that_goes_without_its_price_leaves_three_blocks_for_acquires() {
+    let mut pace = Pace::new(BOUNDS, at(0));
+    spend(&mut pace, at(0), Urgency::Usual);
+    pace.sealed(at(4 * GAP_US), Urgency::Release, 1, 0);
+    assert_eq!(spend(&mut pace, at(4 * GAP_US), Urgency::Usual), 3);
+}
+
+#[test]
+fn a_busy_session_neither_splits_a_crowd_nor_counts_under_heavy_load() {
+    for (crowd, is_followed) in [(5, true), (200, false)] {
+        let mut pace = Pace::new(BOUNDS, at(0));
+        for _ in 0..12 {
+            pace.arrived(Some(SessionId::default()), 0, 0);
+            pace.sealed(at(0), Urgency::Usual, crowd, 0);
+        }
+        pace.arrived(Some(SessionId::default()), 0, 0);
+        assert_eq!(pace.sessions.exist(), is_followed);
+        assert!(!pace.may_seal(at(1), Urgency::Usual, 1, 0));
+    }
+}
+
+#[test]
+fn a_stall_counts_once_and_outlasts_a_leadership() {
+    let mut pace = Pace::new(BOUNDS, at(0));
+    pace.sealed(at(0), Urgency::Usual, 1, 0);
+    pace.durable(at(5_200));
+    pace.durable(at(9_000));
+    pace.restart();
+    assert_eq!(pace.gap(), BOUNDS.gap + PER_STALL);
+}
+
+#[test]
+fn commands_that_await_their_commit_count_as_load() {
+    let [mut one, mut other] = [(); 2].map(|()| Pace::new(BOUNDS, at(0)));
+    one.arrived(None, 0, 126);
+    assert!(one.is_light());
+    one.arrived(None, 0, 127);
+    other.sealed(at(0), Urgency::Usual, 1, 127);
+    assert!(!one.is_light() && !other.is_light());
+}

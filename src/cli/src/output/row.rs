@@ -39,9 +39,7 @@ pub(crate) use rows;
 
 /// A row as one line. The detour through `Value` sorts the keys, which is the order that scripts have always seen.
 pub(crate) fn json(row: impl Serialize) -> String {
-    serde_json::to_value(row)
-        .and_then(|row| serde_json::to_string(&row))
-        .expect("the keys of all maps are strings")
+    serde_json::to_value(row).expect("the keys of all maps are strings").to_string()
 }
 
 /// One object with the fields of two rows. A row that is `None` adds nothing.

@@ -130,6 +130,7 @@ impl Lead {
 
     /// Proposes the open block once the disks and the pace let it.
     pub(crate) fn seal_open_block(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        replica.pace.committed(now, replica.raft.commit(), self.proposed);
         if replica.raft.commit().max(replica.raft.durable()) >= self.proposed {
             replica.pace.durable(now);
         }

@@ -347,3 +347,20 @@ fn commands_that_await_their_commit_count_as_load() {
     other.sealed(at(0), Urgency::Usual, 1, 127);
     assert!(!one.is_light() && !other.is_light());
 }
+
+#[test]
+fn the_gap_is_at_least_the_time_of_a_commit_up_to_four_gaps() {
+    for (commit_us, gap_us) in [(400, GAP_US), (1_500, 1_500), (30_000, 4 * GAP_US)] {
+        let mut pace = Pace::new(BOUNDS, at(0));
+        // Several blocks are in flight at a time.
+        for n in 1..20_000_u64 {
+            pace.sealed(at(n * 100), Urgency::Usual, 1, 0);
+            pace.committed(at(n * 100), LogIndex(n.saturating_sub(commit_us / 100)), LogIndex(n));
+        }
+        assert!(
+            pace.gap().abs_diff(Duration::from_micros(gap_us)).as_micros() < 5,
+            "{commit_us}: {:?}",
+            pace.gap()
+        );
+    }
+}

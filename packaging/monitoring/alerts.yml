@@ -154,6 +154,14 @@ groups:
             were due but not started: {{ $value }}. Run `palisade jobs` to find them.{{ end }}
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
+      - alert: PalisadeUnassignedPlaces
+        expr: sum by (job) (max by (job, core) (palisade_places_unassigned)) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} places of shared pools have no owner."
+          runbook: docs/on-call.md#partitions-have-no-owner
+
       - alert: PalisadeOutOfService
         expr: max by (job) (palisade_out_of_service_seconds) > 3 * 86400
         labels: {severity: info}

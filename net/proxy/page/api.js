@@ -27,6 +27,7 @@
  *   schedule?: { expression: string, zone?: string }, not_monitored?: string, next_due?: string,
  * }} Job
  * @typedef {{ key: string, size: number, held: number, waiting: number, drained?: (Out & { place: number })[] }} Pool
+ * @typedef {Owned & { held: number, share: number, max_places: number, joined_ms: number }} PoolMember
  * @typedef {{ action: string, what: string, key?: string, session_id?: string, nodes: number[], by: string,
  *   place?: number, reason: string, ago_ms: number }} Act
  * @typedef {{ cause?: string, by?: string, reason?: string }} Ended
@@ -46,7 +47,7 @@
  * @typedef {Value & {
  *   class?: string, resource?: string, epoch: string, holding: number, holders: Holder[], waiting: number,
  *   waiters: (Owned & { shared: boolean, waited_ms: number })[], transitions: Transition[],
- *   role: string, note?: Value, job?: Job, slots: Run[], pool?: Pool, places: Lock[], place_of?: Pool,
+ *   role: string, note?: Value, job?: Job, slots: Run[], pool?: Pool, places: Lock[], members: PoolMember[], place_of?: Pool,
  * }} KeyView
  * @typedef {{
  *   session_id: string, lives: boolean, cause?: string, quarantined: boolean,

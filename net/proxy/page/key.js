@@ -6,7 +6,7 @@ import { history, readHistory } from "./history.js";
 import { jobFacts, slotsOf } from "./jobs.js";
 import { ROWS, listing, paged, position, sliced } from "./pages.js";
 import * as parts from "./parts.js";
-import { placeCommand, placesOf, poolCommands } from "./pool.js";
+import { membersOf, placeCommand, placesOf, poolCommands } from "./pool.js";
 import { canReadWaits, why } from "./waits.js";
 
 /** @import { Item, Job, KeyView, Pool, Transition } from "./api.js" */
@@ -198,6 +198,7 @@ export async function keyView(name, at) {
       Note: note && parts.valueOf(note),
     }),
     key.class !== "election" && chain && why(name, chain),
+    key.members.length > 0 && membersOf(key.members),
     pool ? placesOf(pool, key.places) : holdersOf(key),
     queueOf(key),
     slots,

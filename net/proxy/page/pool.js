@@ -1,9 +1,9 @@
-// The places of a pool, and how to take one out of service.
+// The places and members of a pool, and how to take a place out of service.
 
 import { listing, sliced } from "./pages.js";
-import { byKey, command, holderOf, keyLink, keyWords, outOfService, since } from "./parts.js";
+import { byKey, command, count, holderOf, keyLink, keyWords, outOfService, since, who } from "./parts.js";
 
-/** @import { Lock, Pool } from "./api.js" */
+/** @import { Lock, Pool, PoolMember } from "./api.js" */
 
 const ROWS = 25;
 /** So many drained places have their command on the page of the pool. Each has it on its own page. */
@@ -23,6 +23,16 @@ export function placesOf({ key: name, drained = [] }, places) {
     Holder: (place) => holderOf(place.holder, 1),
     "Held for": ({ holder }) => holder && since(holder.held_ms),
     ...(out.size > 0 && { Status: (/** @type {(typeof rows)[number]} */ it) => it.out && outOfService("drained", it.out) }),
+  });
+}
+
+/** @param {PoolMember[]} members */
+export function membersOf(members) {
+  return listing("Members", sliced("Members", ROWS, members), "The pool has no members.", {
+    Member: (member) => who(member),
+    Holds: (member) => count(member.held),
+    Share: ({ share, max_places }) => `${count(share)}${share === max_places ? " (its ceiling)" : ""}`,
+    "Member for": (member) => since(member.joined_ms),
   });
 }
 

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
+use std::num::NonZeroU64;
 
 use palisade_types::history::HistoryPosition;
 use palisade_types::limits::VALUE_BYTES_MAX;
@@ -116,6 +117,19 @@ text_field!(Digits, |text| digits(text, 19).ok_or_else(|| "expected up to 19 dig
                     can exceed 2^53.",
     "pattern": "^[0-9]{1,19}$",
 });
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Registration(pub(crate) NonZeroU64);
+
+text_field!(Registration, registration, {
+    "description": "A random number above 0, as a string of digits. Draw it once for each registration.",
+    "pattern": "^[1-9][0-9]{0,18}$",
+});
+
+fn registration(text: &str) -> Result<NonZeroU64, Diagnostic> {
+    let number = digits(text, 19).filter(|_| !text.starts_with('0')).and_then(NonZeroU64::new);
+    number.ok_or_else(|| "expected up to 19 digits that do not begin with 0, such as \"7\"".into())
+}
 
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct SessionName(#[serde(serialize_with = "as_text")] pub(crate) SessionId);

@@ -49,6 +49,6 @@ pub use overflow::{Overflow, PortLimit};
 pub use palisade_listener::Address;
 pub use problem_row::ProblemRow;
 #[doc(hidden)]
-pub use rows::{Drained, OutOfService, Outage, Pool};
+pub use rows::{Drained, OutOfService, Outage, Pool, PoolMember};
 pub use serve::{Proxy, block_on};
 pub use shared::CurrentTls;

@@ -22,6 +22,7 @@ mod overview;
 mod search;
 mod session_reads;
 mod sessions;
+mod shares;
 mod slots;
 mod tickets;
 pub(crate) mod tie;
@@ -55,6 +56,7 @@ fn table() -> Vec<Operation> {
         tie::operations(),
         claims::operations(),
         waits::operations(),
+        shares::operations(),
         slots::operations(),
         writes::operations(),
         guarded::operations(),

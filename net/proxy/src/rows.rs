@@ -156,6 +156,23 @@ objects! {
         /// The drained places, in order. A drained place is not granted again, but its current holder can finish.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         drained: Vec<Drained> = pool.drained.into_iter().map(Drained::new).collect(),
+        /// The number of members that share the pool. Absent if there are none.
+        members: Option<u32> = Some(pool.members).filter(|members| *members > 0),
+    }
+
+    /// A member of a pool.
+    pub struct PoolMember(member: palisade_types::pool::PoolMember) {
+        session_id: SessionName = SessionName(member.session),
+        /// The owner tag of the session.
+        owner: Option<Name> = member.owner.map(Name),
+        /// The number of places that the member holds.
+        held: u16 = member.held,
+        /// The number of places that the member should hold.
+        share: u16 = member.share,
+        /// The member's ceiling.
+        max_places: u16 = member.max_places,
+        /// Milliseconds since the member joined.
+        joined_ms: u64 = member.for_ms,
     }
 
     /// A drained place, with the operator who drained it and the reason.

@@ -54,6 +54,15 @@ pub(crate) fn shared_or_place(schema: &mut Schema) {
     either(schema, [&[lacks("of")], &[is_off("shared")]]);
 }
 
+pub(crate) fn replace_needs_registration(schema: &mut Schema) {
+    either(schema, [&[is_off("replace")], &[has("registration", "string")]]);
+}
+
+pub(crate) fn member_of_pool(schema: &mut Schema) {
+    let member = [is_on("member"), has("of", "integer"), is_off("quarantine"), lacks("wait_ms")];
+    either(schema, [&member, &[is_off("member"), lacks("max_places")]]);
+}
+
 pub(crate) fn offer_needs_quarantine(schema: &mut Schema) {
     either(schema, [&[is_off("offer")], &[is_on("quarantine")]]);
 }

@@ -199,6 +199,12 @@ with_requests!(kinds {
     Pools = 0x02f0, Reply;
     /// `Reply::Audit`, with times.
     DatedAuditRows = 0x02f1, Reply;
+    /// `Reply::Share`.
+    ShareIs = 0x02f2, Reply;
+    /// `Reply::PoolMembers`.
+    PoolMembers = 0x02f3, Reply;
+    /// `Reply::Pools`, with drained places and the number of members.
+    SharedPools = 0x02f4, Reply;
     /// `Reply::Overview`.
     OverviewIs = 0x02f8, Reply;
     /// `Reply::FoundLocks`.

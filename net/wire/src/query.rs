@@ -93,6 +93,8 @@ pub enum Query {
     },
     /// One pool, or no row. The right to lock it is enough.
     Pool { key: Key },
+    /// The members of a pool.
+    PoolMembers { key: Key },
     /// A page of pools.
     ListPools {
         /// What the keys begin with; `None` for all.

@@ -19,8 +19,8 @@ use crate::host::{put_host, take_host};
 use crate::parts::{TICKETS, decode_body};
 use crate::refusal::{put_refusal, take_refusal};
 use crate::rows::{
-    DATED_AUDIT_ROW, DRAINED_POOL, HEALTH_WITH_PROBLEMS, JOB_STATE, OWNED_AUDIT_ROW, PAGE, Page, STATUS,
-    has_drained, has_owners, has_states, has_times,
+    DATED_AUDIT_ROW, DRAINED_POOL, HEALTH_WITH_PROBLEMS, JOB_STATE, OWNED_AUDIT_ROW, PAGE, Page, SHARED_POOL,
+    STATUS, has_drained, has_owners, has_states, has_times,
 };
 use crate::signed::{BeforeSignature, put_signature};
 use crate::{Group, Kind, MessageError};
@@ -46,6 +46,7 @@ variants! {
         Kind::SlotOver => SlotOver { session, ticket, run },
         Kind::Awaiting => Awaiting { ask_again as TICKETS },
         Kind::WaitExplained => WaitExplained,
+        Kind::ShareIs => Share { session, ticket, share },
         Kind::ResourceClaimed => ResourceClaimed { revision, keys, other },
 
         // Other changes.
@@ -84,6 +85,8 @@ variants! {
         Kind::Runs => Runs { read, more, rows as PAGE },
         Kind::OperatorActs => OperatorActs { read, more, rows as PAGE },
         Kind::Actions => Actions { read, more, rows as PAGE },
+        Kind::PoolMembers => PoolMembers { read, more, rows as PAGE },
+        Kind::SharedPools => Pools { read, more, rows as Page(SHARED_POOL) } if rows.iter().any(|row| row.members > 0),
         Kind::DrainedPools => Pools { read, more, rows as Page(DRAINED_POOL) } if has_drained(rows),
         Kind::Pools => Pools { read, more, rows as PAGE },
         Kind::JobStates => JobResults { read, more, rows as Page(JOB_STATE) } if has_states(rows),
@@ -139,6 +142,11 @@ pub fn reply_in_version(reply: &Reply, version: u16) -> Cow<'_, Reply> {
             let mut report = report.clone();
             report.document = report.document.take().map(|(it, by)| (it.before_revocations().into(), by));
             Cow::Owned(Reply::Access { read: *read, report })
+        }
+        Reply::Pools { read, rows, more } if version < 13 => {
+            let mut rows = rows.clone();
+            rows.iter_mut().for_each(|row| row.members = 0);
+            Cow::Owned(Reply::Pools { read: *read, rows, more: *more })
         }
         Reply::Host(host) if version < 13 => {
             let mut host = host.clone();

@@ -5,7 +5,7 @@ mod bytes;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::num::NonZeroU16;
+use core::num::{NonZeroU16, NonZeroU64};
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
 use palisade_types::write::Write;
@@ -286,6 +286,31 @@ pub enum Request {
         size: PoolSize,
         wait: Wait,
         on_death: OnDeath,
+    },
+    /// Makes the session a member of a pool, which is a shared grant of the pool's own key. It never waits.
+    JoinPool {
+        session: SessionId,
+        ticket: Ticket,
+        key: Key,
+        class: Class,
+        resource: Option<Name>,
+        /// That of a new pool. Otherwise it must lie between the pool's smallest size and its present size.
+        size: PoolSize,
+        max_places: PoolSize,
+    },
+    /// Asks what the member with this ticket should do. It writes nothing to the log. The answer is `Share`.
+    Share { session: SessionId, ticket: Ticket, key: Key },
+    /// As [`Request::Put`], for a key that belongs to a client. If another session takes the key, the ticket is lost as
+    /// after a forced release.
+    Register {
+        session: SessionId,
+        ticket: Ticket,
+        key: Key,
+        value: Value,
+        /// Drawn at random, once for each registration. The put replaces an earlier session's key of this number.
+        registration: NonZeroU64,
+        /// Whether to replace any ephemeral key.
+        replace: bool,
     },
     /// Changes the size of a pool. The answer is `OperatorDone`, also if it has that size already.
     ResizePool {

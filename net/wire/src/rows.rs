@@ -68,6 +68,7 @@ const fn first<T: for<'a> Field<'a>>() -> Custom<T> {
 pub(crate) const DATED_AUDIT_ROW: Custom<AuditRow> = extended!(first::<AuditRow>(), time);
 pub(crate) const OWNED_AUDIT_ROW: Custom<AuditRow> = extended!(DATED_AUDIT_ROW, owner);
 pub(crate) const DRAINED_POOL: Custom<PoolRow> = extended!(first::<PoolRow>(), drained);
+pub(crate) const SHARED_POOL: Custom<PoolRow> = extended!(DRAINED_POOL, members);
 pub(crate) const JOB_STATE: Custom<JobResult> =
     extended!(first::<JobResult>(), failure, paused, first_run_ago_ms);
 pub(crate) const STATUS: Custom<NodeStatus> =

@@ -64,6 +64,15 @@ macro_rules! with_requests {
                     cluster: Some(V::POOLS), sender: Program, session: Uses [*session],
                     key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
+                JoinPool { session, ticket, class as LOCK_CLASS, size, max_places, key, resource } = 0x01f6 {
+                    cluster: Some(V::FLEETS), sender: Program, session: Uses [*session],
+                    key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
+                }
+                // A member whose permission was revoked must still learn which places to give back.
+                Share { session, ticket, key } = 0x01f7 {
+                    cluster: Some(V::FLEETS), sender: Program, session: Uses [*session], key: One(key),
+                    permission: RateOnly, log: None,
+                }
                 Campaign { session, ticket, wait, key, value } = 0x0114 {
                     cluster: None, sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Value,
@@ -126,6 +135,11 @@ macro_rules! with_requests {
 
                 // Values.
                 Put { session, ticket, key, value } = 0x0140 {
+                    cluster: None, sender: Program, session: Writes [*session], key: One(key),
+                    permission: OfSession(*session, *ticket, Ask::Put(key)), log: Value,
+                }
+                // Below cluster version 12, the leader makes a plain put of it.
+                Register { session, ticket, registration, replace, key, value } = 0x0145 {
                     cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Put(key)), log: Value,
                 }
@@ -206,6 +220,10 @@ macro_rules! with_requests {
                     rows: None,
                 }
                 Pool { key } as Pool = 0x01f4 {
+                    sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
+                    rows: None,
+                }
+                PoolMembers { key } as ListPoolMembers = 0x01fe {
                     sender: Program, sessions: [], shards: Key(key), need: Some(Need::Key(Read, key)),
                     rows: None,
                 }

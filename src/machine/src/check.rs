@@ -1,7 +1,7 @@
 //! The invariants that the state alone can show. The numbers are those of the list of invariants in
 //! `tests/SIMULATION.md`.
 
-use palisade_types::{Class, Epoch};
+use palisade_types::Epoch;
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::Machine;
@@ -114,10 +114,10 @@ impl Machine {
             assert_eq!(session.open.find(claim.ticket), Some(slot), "S3: a claim is on its session's list");
             let ending = matches!(claim.state, State::Ending | State::Quarantined);
             assert_eq!(session.is_live(), !ending, "S3: session {} and its claim", session.opened);
-            let is_candidate = self.locks.records[claim.lock].class == Class::Election;
+            let is_candidate = self.locks.records[claim.lock].has_value_for(claim);
             assert_eq!(self.candidates.said(slot).is_some(), is_candidate, "candidates have values");
         }
-        let candidates = |c: &Claim| self.locks.records[c.lock].class == Class::Election;
+        let candidates = |c: &Claim| self.locks.records[c.lock].has_value_for(c);
         assert_eq!(self.claims.records.iter().filter(|(_, c)| candidates(c)).count(), self.candidates.len());
     }
 

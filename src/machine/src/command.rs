@@ -9,7 +9,7 @@ mod bytes;
 mod owned;
 
 use alloc::vec::Vec;
-use core::num::NonZeroU16;
+use core::num::{NonZeroU16, NonZeroU64};
 
 use palisade_types::history::Outage;
 use palisade_types::write::{Write, WriteRef};
@@ -219,6 +219,29 @@ commands! {
         wait: bool,
         /// What becomes of the place should the session die with it.
         on_death: OnDeath,
+    },
+    /// Makes a session a member of a pool.
+    JoinPool {
+        session: SessionId,
+        ticket: Ticket,
+        key: Key as &'a str,
+        class: Class,
+        resource: Option<Name> as Option<&'a str>,
+        /// That of a new pool.
+        size: PoolSize,
+        /// The most places that the member is asked to hold.
+        max_places: PoolSize,
+    },
+    /// A put of a key that belongs to a client, and may pass from one of its sessions to the next.
+    Register {
+        session: SessionId,
+        ticket: Ticket,
+        key: Key as &'a str,
+        value: Value as &'a [u8],
+        /// Drawn by the client.
+        registration: NonZeroU64,
+        /// Whether to replace any ephemeral key, and not only that of this registration.
+        replace: bool,
     },
     /// Changes keys together, if all guards are true.
     Write { session: SessionId, ticket: Ticket, write: Write as WriteRef<'a> },

@@ -81,6 +81,10 @@ impl Digest {
         if let Some(cause) = v.ending {
             self.cause(cause);
         }
+        if let Some(registration) = v.registration {
+            self.u64(registration.id.get());
+            self.u64(registration.ticket.0);
+        }
     }
 
     fn happened(&mut self, v: &Happened) {

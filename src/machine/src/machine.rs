@@ -17,11 +17,12 @@ use crate::containers::garbage::Garbage;
 use crate::containers::slab::Slot;
 use crate::handlers::access::{Deed, Named};
 use crate::handlers::notes::ByHolder;
+use crate::handlers::put::Registering;
 use crate::handlers::wish::{Wish, flags};
 use crate::records::access::Access;
 use crate::records::acts::Acts;
 use crate::records::calendar::Calendar;
-use crate::records::candidates::Candidates;
+use crate::records::candidates::{Candidates, ceiling_value};
 use crate::records::changes::Changes;
 use crate::records::claims::{Claims, List, State, flag};
 use crate::records::ended::Ended;
@@ -68,7 +69,7 @@ pub enum Effect {
     },
     /// A key is reserved for a waiter. The waiter gets the fence, and a job's run starts, when it repeats its request.
     Offered { session: SessionId, ticket: Ticket },
-    /// An operator took a claim's key away; its session lives on.
+    /// An operator took a claim's key away, or another session took a registered key. The session lives on.
     Forced { session: SessionId, ticket: Ticket },
     /// A waiter has lost the right to its key. The ticket is finished as refused.
     Dismissed { session: SessionId, ticket: Ticket },
@@ -415,6 +416,14 @@ impl Machine {
                     Wish { resource, pool: Some(size), ..Wish::new(wanted, key.as_bytes(), class, flags) };
                 self.acquire(at, session, ticket, wish, effects);
             }
+            CommandRef::JoinPool { session, ticket, key, class, resource, size, max_places } => {
+                let (wanted, resource) =
+                    self.locks.wanted(key.as_bytes(), resource.map(str::as_bytes)).map_err(refuse)?;
+                let wish = Wish::new(wanted, key.as_bytes(), class, flag::SHARED);
+                let wish =
+                    Wish { resource, pool: Some(size), value: Some(ceiling_value(max_places)), ..wish };
+                self.acquire(at, session, ticket, wish, effects);
+            }
             CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer } => {
                 let (wanted, _) = self.locks.wanted(key.as_bytes(), None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release)
@@ -431,13 +440,18 @@ impl Machine {
                 self.set_note(at, ByHolder { session, ticket, holds }, value, release, effects);
             }
             CommandRef::Put { session, ticket, key, value } => {
-                effects.push(Effect::Reply(self.put(session, ticket, key, value)));
+                reply_first(effects, |effects| self.put(session, ticket, key, value, None, effects));
+            }
+            CommandRef::Register { session, ticket, key, value, registration: id, replace } => {
+                let how =
+                    Some(Registering { id, replace }).filter(|_| self.version >= ClusterVersion::FLEETS);
+                reply_first(effects, |effects| self.put(session, ticket, key, value, how, effects));
             }
             CommandRef::Write { session, ticket, write } => {
-                effects.push(Effect::Reply(self.write(session, ticket, write)))
+                reply_first(effects, |effects| self.write(session, ticket, write, effects))
             }
             CommandRef::Delete { session, ticket, key } => {
-                effects.push(Effect::Reply(self.delete(session, ticket, key)))
+                reply_first(effects, |effects| self.delete(session, ticket, key, effects))
             }
             command @ (CommandRef::OpenSession { .. }
             | CommandRef::Operator { .. }
@@ -648,4 +662,11 @@ impl Machine {
             values: session.values(),
         }
     }
+}
+
+/// Puts a handler's reply ahead of the other effects that the handler has caused.
+fn reply_first(effects: &mut Vec<Effect>, handler: impl FnOnce(&mut Vec<Effect>) -> Reply) {
+    let first = effects.len();
+    let reply = handler(effects);
+    effects.insert(first, Effect::Reply(reply));
 }

@@ -349,6 +349,7 @@ impl Model {
         let decoded =
             Command::decode(command).map_err(|error| ApplyError::Malformed { index: self.index(), error })?;
         self.carry_out(at, &self.nobody.clone(), decoded, effects)?;
+        self.tell_displaced(effects);
         if self.version.0 >= 8 {
             self.give_way(command);
         }
@@ -419,6 +420,12 @@ impl Model {
                 };
                 self.acquire(at, key, class, claim, effects);
             }
+            Command::JoinPool { session, ticket, key, class, resource, size, max_places } => {
+                let (pool, value) = (Some(size.get()), Some(max_places.get().to_le_bytes().into()));
+                let claim =
+                    Claim { resource, pool, value, mode: Mode::Shared, ..self.claim(at, session, ticket) };
+                self.acquire(at, key, class, claim, effects);
+            }
             Command::Once { session, ticket, key, slot, tries, wait, on_offer } => {
                 let claim = Claim {
                     once: Some((slot, tries.get())),
@@ -437,7 +444,11 @@ impl Model {
                 self.set_note(at, (session, ticket, holds), value, release, effects);
             }
             Command::Put { session, ticket, key, value } => {
-                effects.push(Effect::Reply(self.put(session, ticket, key, &value)));
+                effects.push(Effect::Reply(self.put(session, ticket, key, &value, None)));
+            }
+            Command::Register { session, ticket, key, value, registration, replace } => {
+                let how = (self.version.0 >= 12).then_some((registration.get(), replace));
+                effects.push(Effect::Reply(self.put(session, ticket, key, &value, how)));
             }
             Command::Delete { session, ticket, key } => {
                 effects.push(Effect::Reply(self.delete(session, ticket, &key)));

@@ -37,6 +37,7 @@ mod packed;
 mod pools;
 mod quarantine;
 mod random;
+mod registrations;
 mod repeats;
 mod reserves;
 mod resources;
@@ -47,6 +48,7 @@ mod search;
 mod service;
 mod set_limits;
 mod shared;
+mod shares;
 mod snapshot;
 mod snapshot_damage;
 mod tickets;
@@ -159,8 +161,11 @@ impl World {
     /// Events carry the name of their session, or of the one that made a guarded write. A key that vanishes does not,
     /// because it can outlive the session's record.
     fn compare_trailers(&self, effects: &[Effect]) {
-        let writer =
-            if let [Effect::Reply(Reply::Written { session, .. })] = effects { Some(*session) } else { None };
+        let writer = if let [Effect::Reply(Reply::Written { session, .. }), ..] = effects {
+            Some(*session)
+        } else {
+            None
+        };
         let signed = self.model.news().iter().enumerate().filter_map(|(at, event)| {
             let owner = self.model.caller_of(writer.unwrap_or(event.session));
             let is_signed = !owner.is_anonymous() && !matches!(event.what, Happened::Vanished { .. });

@@ -66,6 +66,7 @@ impl Stopwatch {
             Class::Election => ClaimKind::Election,
             _ if lock.is_job() => ClaimKind::Job,
             _ if claim.flags & flag::PLACE != 0 => ClaimKind::Place,
+            _ if lock.has_member(claim) => return,
             _ => ClaimKind::Lock,
         };
         let histogram = &mut timings.0[kind as usize][phase as usize];

@@ -226,6 +226,8 @@ stored! {
     paused_jobs: gauge "palisade_jobs_paused" in jobs = service.paused_jobs;
     /// Pool places that an operator has drained.
     drained_places: gauge "palisade_places_drained" in jobs = service.drained_places;
+    /// Free places in pools that have members.
+    unassigned_places: gauge "palisade_places_unassigned" in jobs = machine.unassigned_places();
     /// Voting members.
     voters: gauge "palisade_voters" in health = voters as u64;
     /// Voters that respond and keep up, as reported by the leader. If there is no leader, the voters that

@@ -33,6 +33,8 @@ mod pins;
 mod pools;
 #[path = "one_node/roaming.rs"]
 mod roaming;
+#[path = "one_node/shares.rs"]
+mod shares;
 #[path = "one_node/silence.rs"]
 mod silence;
 #[path = "one_node/tokens.rs"]

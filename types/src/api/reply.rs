@@ -27,7 +27,7 @@ pub use crate::cluster::status::{Difference, HostStatus, LinkStatus, NodeStatus,
 use crate::locks::fence::Fence;
 use crate::locks::note::{Note, NoteRow, NotedGrant};
 use crate::locks::once::SlotRun;
-use crate::locks::pool::PoolRow;
+use crate::locks::pool::{PoolMember, PoolRow, Share};
 use crate::log::backup::BackupPlan;
 
 /// What a key is used for. A key keeps its class for as long as its record exists.
@@ -491,6 +491,10 @@ pub enum Reply {
     },
     /// The explanation of a wait is on record, or the claim no longer waits.
     WaitExplained,
+    /// What a member of a pool should do.
+    Share { session: SessionId, ticket: Ticket, share: Box<Share> },
+    /// The members of a pool, in the order in which they joined.
+    PoolMembers { read: ReadMark, rows: Vec<PoolMember>, more: bool },
     /// A session and its keys.
     SessionKeys {
         /// How new the answer is.

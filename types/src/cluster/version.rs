@@ -21,7 +21,7 @@ use core::fmt;
 /// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks; snapshot format 7 |
 /// | 10 | offers of leaderships and of locks with quarantine |
 /// | 11 | the schedules of jobs and the remarks on their slots; offers that become grants only when accepted; quotas of bytes, watches and connections, exceptions and tokens in the access policy; snapshot format 8 |
-/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; traces of forgotten slots; revocations and the origin of rules in the access policy; the smallest size of a pool; snapshot format 9 |
+/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; traces of forgotten slots; revocations and the origin of rules in the access policy; the smallest size of a pool; registrations; members of pools; snapshot format 9 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -87,6 +87,8 @@ impl ClusterVersion {
     pub const REVOCATIONS: ClusterVersion = ClusterVersion::LEAPS;
     /// The first version in which a pool refuses a claim for fewer places than it has ever had.
     pub const POOL_BOUNDS: ClusterVersion = ClusterVersion::LEAPS;
+    /// The first version with registrations, and with members that share a pool.
+    pub const FLEETS: ClusterVersion = ClusterVersion::LEAPS;
     /// The lowest version at which this build serves. Lower versions occur only in stored data.
     pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::SCHEDULES;
     /// The highest version that this build supports.

@@ -4,14 +4,20 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use crate::base::codec::{DecodeError, Reader};
-use crate::base::ids::digits;
+use crate::base::ids::{SessionId, digits};
 use crate::base::layout::{Custom, Field, Implied};
-use crate::base::name::{Key, NameError};
+use crate::base::name::{Key, Name, NameError};
 use crate::cluster::service::OutOfService;
 use crate::layout;
 
 /// Stands between a pool's key and the number of a place.
 pub const PLACE_MARK: char = '#';
+
+/// The most places that a member holds, unless it names another ceiling.
+pub const MAX_PLACES_DEFAULT: PoolSize = PoolSize(256);
+
+/// The most members of one pool. Each member's share is computed from all of them, once a second.
+pub const MEMBERS_MAX: u32 = 1_000;
 
 /// How many places a pool has: 1 to [`PoolSize::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,17 +75,54 @@ pub struct PoolRow {
     /// The drained places, in order. A drained place is not granted again, but may still be held. After the pool has
     /// shrunk, a place's number can be beyond `size`.
     pub drained: Vec<(u16, OutOfService)>,
+    /// The number of members that share the pool.
+    pub members: u32,
 }
 
 impl PoolRow {
-    /// Creates a row with no drained places.
+    /// Creates a row with no drained places and no members.
     pub fn new(key: Key, size: PoolSize, held: u16, waiting: u32) -> PoolRow {
-        PoolRow { key, size: size.0, held, waiting, drained: Vec::new() }
+        PoolRow { key, size: size.0, held, waiting, drained: Vec::new(), members: 0 }
     }
 }
 
+/// What a member of a pool should do (`docs/use/share.md`).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Share {
+    /// How many places the member should hold.
+    pub take: u16,
+    /// How many places could be granted now.
+    pub free: u16,
+    /// The places whose work must stop.
+    pub give_back: Vec<u16>,
+    /// The present size of the pool.
+    pub of: u16,
+    /// The number of places that no member may take, because all members are at their ceilings.
+    pub unassigned: u16,
+    /// When the member should ask again.
+    pub next_ms: u32,
+}
+
+/// A member of a pool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PoolMember {
+    pub session: SessionId,
+    /// The owner tag of the session.
+    pub owner: Option<Name>,
+    /// How many places the session holds.
+    pub held: u16,
+    /// How many places the member should hold.
+    pub share: u16,
+    /// The member's ceiling.
+    pub max_places: u16,
+    /// The time since the member joined.
+    pub for_ms: u64,
+}
+
 layout! {
-    pub struct PoolRow { key, size as SIZE, held, waiting, drained as Implied(Vec::new()) }
+    pub struct PoolRow { key, size as SIZE, held, waiting, drained as Implied(Vec::new()), members as Implied(0) }
+    pub struct Share { take, free, give_back, of, unassigned, next_ms }
+    pub struct PoolMember { session, owner, held, share, max_places, for_ms }
 }
 
 const SIZE: Custom<u16> = Custom(|w, size| w.u16(*size), |r| PoolSize::decode(r).map(PoolSize::get));

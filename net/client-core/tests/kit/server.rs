@@ -131,6 +131,9 @@ impl Server {
             | Request::StopRun { .. }
             | Request::ReleaseOverheld { .. }
             | Request::AcquirePlace { .. }
+            | Request::JoinPool { .. }
+            | Request::Share { .. }
+            | Request::Register { .. }
             | Request::ResizePool { .. }
             | Request::SetService(_)
             | Request::UpdateJob(_)

@@ -7,7 +7,7 @@ use futures_util::future::try_join;
 use palisade_client_core::Query;
 use palisade_types::history::{HistoryPage, Tenure};
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::pool::{PLACE_MARK, place_of};
+use palisade_types::pool::{PLACE_MARK, PoolMember, place_of};
 use palisade_types::{Actor, Class, Description, Key, LockRow, Note, PoolRow, SessionId, SlotRun, shard_of};
 
 use super::answer::{Answer, Page};
@@ -38,6 +38,8 @@ pub struct KeyView {
     pub pool: Option<PoolRow>,
     /// The held places of that pool, by their numbers.
     pub places: BTreeMap<u16, LockRow>,
+    /// The members that share that pool, in the order in which they joined.
+    pub members: Vec<PoolMember>,
     /// For a place, its pool and its number, if the caller may read the pool.
     pub place_of: Option<(PoolRow, u16)>,
     /// The grants among the key's transitions. [`KeyView::with_people`] fills them in.
@@ -83,6 +85,9 @@ impl KeyView {
         }
         if view.pool.is_some() && !of.holders.is_empty() {
             view.places = held_places(source, &of.key).await?;
+        }
+        if view.pool.as_ref().is_some_and(|pool| pool.members > 0) {
+            view.members = source.fetch::<Page<_>>(Query::PoolMembers { key: key() }).await?.rows;
         }
         Ok(view)
     }

@@ -5,6 +5,7 @@ use palisade_types::access::AccessReport;
 use palisade_types::actions::ActionRow;
 use palisade_types::findings::{FoundLock, JobResult, SessionKeys, SessionPart};
 use palisade_types::history::HistoryPage;
+use palisade_types::pool::PoolMember;
 use palisade_types::reply::ClusterReport;
 use palisade_types::schedules::JobRecord;
 use palisade_types::search::Matches;
@@ -102,7 +103,7 @@ from_reply! {
     pages {
         Actions: ActionRow, FoundLocks: FoundLock, JobRecords: JobRecord, JobResults: JobResult, Locks: LockRow,
         Notes: NoteRow, OperatorActs: OperatorRow, Pools: PoolRow, Resources: ResourceRow, Runs: SlotRun,
-        Sessions: SessionRow, Values: ValueRow,
+        PoolMembers: PoolMember, Sessions: SessionRow, Values: ValueRow,
     }
     answers {
         Access.report: AccessReport = *report,

@@ -62,6 +62,7 @@ impl Owner {
 pub(super) enum Wanted {
     Lock { class: Class, resource: Option<palisade_types::Name>, mode: Mode, on_death: OnDeath },
     Place { class: Class, resource: Option<palisade_types::Name>, size: PoolSize, on_death: OnDeath },
+    Membership { class: Class, resource: Option<palisade_types::Name>, size: PoolSize, max_places: PoolSize },
     Leadership { value: Value },
     Run { slot: palisade_types::Name, tries: NonZeroU16 },
 }
@@ -73,7 +74,7 @@ impl Wanted {
                 class.gets_offer(on_death)
             }
             Wanted::Leadership { .. } => Class::Election.gets_offer(OnDeath::Release),
-            Wanted::Run { .. } => false,
+            Wanted::Run { .. } | Wanted::Membership { .. } => false,
         }
     }
 }
@@ -269,6 +270,15 @@ impl Claim {
                 let resource = resource.clone();
                 Request::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
             }
+            Wanted::Membership { class, ref resource, size, max_places } => Request::JoinPool {
+                session,
+                ticket,
+                key,
+                class,
+                resource: resource.clone(),
+                size,
+                max_places,
+            },
             Wanted::Leadership { ref value } => {
                 Request::Campaign { session, ticket, key, value: value.clone(), wait }
             }

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU16;
 
+use palisade_types::pool::MAX_PLACES_DEFAULT;
 use palisade_types::{Class, Explain, Mode, OnDeath, PoolSize};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -32,9 +33,13 @@ const JOB_REFUSALS: &[Code] = &[
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::checked("/v1/locks/acquire", "Acquire a lock, or a place in a pool.", acquire)
-            .ignores_headers()
-            .refuses(REFUSALS),
+        Operation::checked(
+            "/v1/locks/acquire",
+            "Acquire a lock or a place in a pool, or join a pool.",
+            acquire,
+        )
+        .ignores_headers()
+        .refuses(REFUSALS),
         Operation::checked(
             "/v1/elections/campaign",
             "Campaign to become the leader of an election.",
@@ -80,7 +85,7 @@ macro_rules! claim_request {
 
 claim_request! {
     #[schemars(transform = rules::resource_or_advisory, transform = rules::shared_or_place)]
-    #[schemars(transform = rules::offer_needs_quarantine)]
+    #[schemars(transform = rules::offer_needs_quarantine, transform = rules::member_of_pool)]
     struct Acquire {
         /// The resource that the lock protects. Send the fence to this resource with every write.
         /// Required unless `advisory` is true.
@@ -92,6 +97,11 @@ claim_request! {
         /// Treat the key as a pool with this many places, and acquire any free place. An existing pool keeps its size,
         /// and refuses a number below the smallest size that it has had.
         of: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
+        /// With `of`, join the pool as a member instead of taking a place. The claim is granted immediately. Then call
+        /// `/v1/pools/share` to learn how many places to hold.
+        member: Option<bool>,
+        /// With `member`, the most places that this member is asked to hold. The default is 256.
+        max_places: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
         /// Keep the key locked if the session expires, is evicted or loses its tie, until an operator releases the key.
         quarantine: Option<bool>,
         /// With `quarantine`, skip this claim if its turn comes between two requests, and you do not ask again within a
@@ -155,9 +165,23 @@ fn acquire(
         ));
     }
     let on_death = if request.quarantine == Some(true) { OnDeath::Quarantine } else { OnDeath::Release };
-    let wanted = match size {
-        None => Wanted::Lock { class, resource, mode, on_death },
-        Some(size) => Wanted::Place { class, resource, size, on_death },
+    let max_places = request.max_places.and_then(|most| PoolSize::new(most.0 as u16));
+    let wanted = match (size, request.member == Some(true)) {
+        (_, false) if max_places.is_some() => {
+            let why = "only a member has a ceiling".hint("remove `max_places`, or add `member`");
+            return Err(Problem::bad_field("max_places", why));
+        }
+        (None, false) => Wanted::Lock { class, resource, mode, on_death },
+        (Some(size), false) => Wanted::Place { class, resource, size, on_death },
+        (Some(size), true) if on_death == OnDeath::Release && request.wait_ms.is_none() => {
+            Wanted::Membership { class, resource, size, max_places: max_places.unwrap_or(MAX_PLACES_DEFAULT) }
+        }
+        (_, true) => {
+            return Err(Problem::bad_field(
+                "member",
+                "a member needs `of`, and takes no `wait_ms` or `quarantine`",
+            ));
+        }
     };
     Ok(Claim::new(owner, request.key, wanted, request.wait_ms).with_offer(request.offer)?.answer(call))
 }

@@ -18,7 +18,7 @@ use crate::objects::{list_requests, objects};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::reader::{PATIENCE, Reader};
-use crate::rows::{Class, Holder, Lock, Note, Pool, Run, Standing};
+use crate::rows::{Class, Holder, Lock, Note, Pool, PoolMember, Run, Standing};
 
 /// How many of a job's slots a key's view has.
 const SLOTS: u32 = 10;
@@ -102,6 +102,8 @@ objects! {
         pool: Option<Pool> = view.pool.map(Pool::new),
         /// The held places of the pool, in the order of their numbers.
         places: Vec<Lock> = view.places.into_values().map(Lock::new).collect(),
+        /// The members that share the pool, in the order in which they joined.
+        members: Vec<PoolMember> = view.members.into_iter().map(PoolMember::new).collect(),
         /// If the key is a place, its pool.
         place_of: Option<Pool> = view.place_of.map(|(pool, _)| Pool::new(pool)),
     }

@@ -11,7 +11,7 @@ use super::hints::{Hint, Sought};
 use super::tickets::{ask_all, ask_for_key};
 use crate::answer::{Empty, Json};
 use crate::call::Call;
-use crate::fields::{Hex, Name, Session, Text, Ticket, Whole, given};
+use crate::fields::{Hex, Name, Registration, Session, Text, Ticket, Whole, given};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
@@ -207,7 +207,7 @@ async fn finish(call: Call, request: Finish) -> Written {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(transform = rules::one_value)]
+#[schemars(transform = rules::one_value, transform = rules::replace_needs_registration)]
 struct Put {
     session: Session,
     /// A ticket that this session has not used yet. Use the same ticket when you retry.
@@ -217,11 +217,25 @@ struct Put {
     value: Option<Text>,
     /// The value in hexadecimal, instead of `value`.
     value_hex: Option<Hex>,
+    /// Makes the key a registration. The put takes the key over from an earlier session that used the same number. If
+    /// another session later replaces or deletes the key, renewals list this put's ticket in `lost_tickets`.
+    registration: Option<Registration>,
+    /// With `registration`, replace the ephemeral key of any session. Set this only in the first put.
+    replace: Option<bool>,
 }
 
 async fn put(call: Call, request: Put) -> Written {
-    let value = value(request.value, request.value_hex)?;
-    let command = |session, ticket, key| Request::Put { session, ticket, key, value };
+    let (value, replace) = (value(request.value, request.value_hex)?, request.replace == Some(true));
+    if replace && request.registration.is_none() {
+        let why = "this field is missing".hint("add a random number, or remove `replace`");
+        return Err(Problem::bad_field("registration", why));
+    }
+    let command = |session, ticket, key| match request.registration {
+        Some(Registration(registration)) => {
+            Request::Register { session, ticket, key, value, registration, replace }
+        }
+        None => Request::Put { session, ticket, key, value },
+    };
     write_key(call, (request.session, request.ticket), request.key, command).await
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod access;
 mod accounts;
 mod backups;
 mod findings;
+pub(crate) mod fleets;
 mod health;
 mod hellos;
 mod history;
@@ -167,6 +168,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         version_12(),
         ttl_max::all(),
         revocations::all(),
+        fleets::all(),
     ]
     .concat()
 }

@@ -28,6 +28,21 @@ pub(crate) fn out_of_service(view: &KeyView) -> impl Iterator<Item = (&'static s
     drained.chain(view.job.iter().filter_map(Job::pause).map(|out| ("paused", out_text(out))))
 }
 
+fn members(view: &KeyView) -> impl Iterator<Item = String> {
+    let heading = view.members.first().map(|_| format!("members   {}", view.members.len()));
+    heading.into_iter().chain(view.members.iter().map(|member| {
+        let owner = member.owner.as_deref().map(|owner| format!("{}, ", word(owner))).unwrap_or_default();
+        let ceiling = if member.share == member.max_places { " (its ceiling)" } else { "" };
+        format!(
+            "  {owner}session {}: holds {} of its share of {}{ceiling}, joined {} ago",
+            member.session,
+            member.held,
+            member.share,
+            span(member.for_ms)
+        )
+    }))
+}
+
 /// What there is to add to a description, for people.
 pub(crate) fn lines(view: &KeyView) -> impl Iterator<Item = String> {
     let note =
@@ -36,7 +51,9 @@ pub(crate) fn lines(view: &KeyView) -> impl Iterator<Item = String> {
     let run =
         |run: &SlotRun| format!("  {} {} {}", run.slot, run_text(run), TimeOfDay::ago(run.ago_ms).local());
     let out = out_of_service(view).map(|(what, how)| format!("{what:<9} {how}"));
-    out.chain(view.job.iter().flat_map(jobs::lines))
+    members(view)
+        .chain(out)
+        .chain(view.job.iter().flat_map(jobs::lines))
         .chain(note)
         .chain(heading)
         .chain(view.runs.iter().map(run))
@@ -50,6 +67,8 @@ rows! {
             stored.pool.iter().flat_map(|pool| pool.drained.clone()).map(palisade_proxy::Drained::new).collect(),
         #[serde(rename = "drained", skip_serializing_if = "Option::is_none")]
         drained_place: Option<palisade_proxy::OutOfService> = drain(stored).cloned().map(palisade_proxy::OutOfService::new),
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        members: Vec<palisade_proxy::PoolMember> = stored.members.iter().cloned().map(palisade_proxy::PoolMember::new).collect(),
         #[serde(skip_serializing_if = "Vec::is_empty")]
         slots: Vec<RunJson> = stored.runs.iter().map(RunJson::new).collect(),
         ?note: Option<NoteJson> = stored.note.is_some().then(|| NoteJson::new(stored.note.as_ref())),

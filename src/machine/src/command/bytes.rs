@@ -50,6 +50,8 @@ layout! {
         32 => WithdrawOffer { session, ticket },
         LEAP => Leap { date_ms },
         34 => SeenTtl { ttl_ms },
+        35 => Register { session, ticket, registration, replace, key, value },
+        36 => JoinPool { session, ticket, class as CLASS_OF_MEMBER, size, max_places, key, resource },
     }
     except Acquire;
 }
@@ -79,10 +81,10 @@ const OPEN_BYTES_MAX: usize = 1 + 16 + 4 + 2 * NAME_FIELD_MAX;
 const ACQUIRE_BYTES_MAX: usize = 1 + SESSION_BYTES + 8 + 1 + 2 + 2 * NAME_FIELD_MAX;
 pub(super) const OPERATOR_BYTES_MAX: usize = 1 + 2 * NAME_FIELD_MAX + ActRef::BYTES_MAX;
 const PUT_BYTES_MAX: usize = 1 + CLAIM_BYTES + NAME_FIELD_MAX + 4 + VALUE_BYTES_MAX;
-const CAMPAIGN_BYTES_MAX: usize = PUT_BYTES_MAX + 1;
+const REGISTER_BYTES_MAX: usize = PUT_BYTES_MAX + 9;
 pub(super) const WRITE_BYTES_MAX: usize = 1 + CLAIM_BYTES + Write::ENCODED_MAX;
 const _: () = assert!(OPERATOR_BYTES_MAX > OPEN_BYTES_MAX && OPERATOR_BYTES_MAX > ACQUIRE_BYTES_MAX);
-const _: () = assert!(WRITE_BYTES_MAX > CAMPAIGN_BYTES_MAX && PUT_BYTES_MAX > OPERATOR_BYTES_MAX);
+const _: () = assert!(WRITE_BYTES_MAX > REGISTER_BYTES_MAX && PUT_BYTES_MAX > OPERATOR_BYTES_MAX);
 pub(super) const ROLL_BYTES_MAX: usize = 3 + 16 * LEADERSHIPS_MAX;
 const _: () = assert!(PUT_BYTES_MAX > ROLL_BYTES_MAX && ROLL_BYTES_MAX >= 3 + 8 * HEARD_MAX);
 
@@ -243,6 +245,11 @@ fn get_name(bytes: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
 const FLAGS_OF_PLACE: Custom<(Class, bool, OnDeath)> = Custom(
     |w, &(class, wait, on_death)| w.u8(flags_of_acquire(class, Mode::Exclusive, wait, on_death)),
     |r| of_flags(r.u8()?, PLACE_FLAGS),
+);
+
+const CLASS_OF_MEMBER: Custom<Class> = Custom(
+    |w, &class| w.u8(flags_of_acquire(class, Mode::Exclusive, false, OnDeath::Release)),
+    |r| Ok(of_flags(r.u8()?, FLAG_FENCED)?.0),
 );
 
 /// A number that is present only if the action ends a session.

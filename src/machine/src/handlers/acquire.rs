@@ -13,7 +13,7 @@ use crate::handlers::wish::{Wanted, Wish};
 use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
 use crate::records::idle::Rank;
-use crate::records::locks::Lock;
+use crate::records::locks::{Lock, Role};
 use crate::records::past::When;
 use crate::records::tally::Use;
 use crate::records::tickets::TICKET_MAX;
@@ -103,7 +103,7 @@ impl Machine {
     fn refusal(&self, at: When, owner: Slot, ticket: Ticket, wish: &Wish<'_>) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
         if (wish.pool.is_some() || !self.pools.sizes.is_empty())
-            && let Some(refusal) = self.no_place(wish)
+            && let Some(refusal) = self.no_place(wish).or_else(|| self.no_member(owner, wish))
         {
             return refuse(refusal);
         }
@@ -206,6 +206,7 @@ impl Machine {
                 self.found_pool(lock, size);
             }
             self.bound_pool(lock, size);
+            self.pools.shared.extend((flags & flag::SHARED != 0).then_some(lock));
         }
         let claim = Claim::new(owner, lock, ticket, flags, resource, at);
         let claim = self.claims.insert(claim);
@@ -227,7 +228,7 @@ impl Machine {
             }
             return Reply::Queued { session, ticket, place, holder: self.holder_box(lock, at.clock_ms) };
         }
-        if pool.is_some() {
+        if flags & flag::PLACE != 0 {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, lock, claim) };
         }
         let fence = self.grant(at, lock, claim);
@@ -241,7 +242,7 @@ impl Machine {
     }
 
     /// Whether a claim that arrives now would be granted at once: nobody holds the key, or those who do
-    /// share it, as it would, and nobody waits ahead of it.
+    /// share it, as it would, and nobody waits ahead of it. A pool's queue is not ahead of a member.
     #[inline(always)]
     fn may_enter(&self, slot: Slot, flags: u8) -> bool {
         let lock = &self.locks.records[slot];
@@ -250,7 +251,10 @@ impl Machine {
         }
         let joins = || {
             let alike = flags & flag::SHARED != 0 && self.claims.records[lock.holder].is_shared();
-            alike && (lock.queue.len == 0 || self.mutants.has(Mutant::SharedOvertakesExclusive))
+            alike
+                && (lock.queue.len == 0
+                    || lock.role == Role::Pool
+                    || self.mutants.has(Mutant::SharedOvertakesExclusive))
         };
         lock.holder == NONE || joins()
     }

@@ -13,10 +13,9 @@ use crate::records::locks::Lock;
 use crate::records::tally::Use;
 
 impl Machine {
-    /// Whether an open claim came with the value of this campaign; no other claim has one.
+    /// Whether an open claim came with the value of this campaign or membership; no other claim has one.
     pub(crate) fn campaigns_alike(&self, claim: Slot, wish: &Wish) -> bool {
-        wish.class != Class::Election
-            || self.candidates.said(claim).map(|(campaign, _)| campaign) == wish.value.as_ref()
+        self.candidates.said(claim).map(|(campaign, _)| campaign) == wish.value.as_ref()
     }
 
     /// What the leader of an election says.

@@ -189,6 +189,7 @@ impl Machine {
         lock.holder = self.holders.leave(lock.holder_group(), claim.shared_hold());
         if lock.holder == NONE {
             lock.chunk_or_group = NONE;
+            self.pools.shared.remove(&claim.lock);
         }
     }
 
@@ -196,6 +197,9 @@ impl Machine {
     /// those that can share it. As many of these as the entry has room for; the rest is for a sweep. A
     /// key that nobody holds or awaits becomes idle.
     pub(crate) fn admit(&mut self, at: When, lock: Slot, effects: &mut Vec<Effect>) {
+        if self.locks.records[lock].role == Role::Pool {
+            return self.admit_to_pool(at, lock, effects);
+        }
         let was_awaited = self.locks.records[lock].queue.len > 0;
         loop {
             let record = &self.locks.records[lock];
@@ -203,9 +207,6 @@ impl Machine {
             if next == NONE || (is_held && !self.can_share(lock, next)) {
                 self.set_due(lock, false);
                 break;
-            }
-            if record.role == Role::Pool {
-                return self.admit_to_pool(at, lock, effects);
             }
             if is_held {
                 if self.shared_grants == SHARED_GRANTS_PER_ENTRY {
@@ -254,10 +255,11 @@ impl Machine {
         }
     }
 
-    /// Whether somebody may wait for what a claim holds. Of a place that is assumed, so that no change of its pool's queue
-    /// has to move all places.
+    /// Whether somebody may wait for what a claim holds. Of a place or a member that is assumed, so that no change of
+    /// the pool's queue has to move them all.
     pub(crate) fn is_wanted(&self, claim: &Claim) -> bool {
-        self.locks.records[claim.lock].queue.len > 0 || claim.flags & flag::PLACE != 0
+        let lock = &self.locks.records[claim.lock];
+        lock.queue.len > 0 || claim.flags & flag::PLACE != 0 || lock.role == Role::Pool
     }
 
     /// Keys of ended sessions are on one of two lists: `wanted` if somebody queues for the key, else
@@ -315,7 +317,7 @@ impl Machine {
             );
         }
         let lock = &self.locks.records[record.lock];
-        if lock.class == Class::Election {
+        if lock.has_value_for(&record) {
             self.count_claim(record.session, record.lock, Use::Bytes, -self.candidates.bytes_of(claim));
             self.candidates.remove(claim);
         } else if lock.is_job() {

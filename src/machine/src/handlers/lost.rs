@@ -44,12 +44,13 @@ impl Machine {
         }
     }
 
-    /// A claim of a live session was released by force.
+    /// A claim of a live session was released by force, or its registered key was taken.
     pub(crate) fn lose(&mut self, session: Revision, ticket: Ticket) {
         if !self.keeps_lost() {
             return;
         }
         let mut tickets = self.lost.remove(&session).unwrap_or_default();
+        tickets.retain(|lost| *lost != ticket);
         if tickets.len() == self.lost_kept() {
             tickets.remove(0);
         }

@@ -15,6 +15,7 @@ pub(crate) mod grant;
 pub(crate) mod leaps;
 pub(crate) mod limits;
 pub(crate) mod lost;
+pub(crate) mod members;
 pub(crate) mod news;
 pub(crate) mod notes;
 mod offers;

@@ -165,8 +165,12 @@ impl Machine {
 
     fn claim_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
         let lock = self.locks.records.get(slot)?;
-        if lock.holder == NONE {
-            return self.pools.holders(slot).find(|claim| self.tenure_of(*claim).0 == epoch);
+        if lock.holder == NONE || lock.role == Role::Pool {
+            return self
+                .pools
+                .holders(slot)
+                .chain(self.holders_of(slot))
+                .find(|claim| self.tenure_of(*claim).0 == epoch);
         }
         if self.mutants.has(Mutant::ForceIgnoresEpoch) {
             return Some(lock.holder);
@@ -236,7 +240,7 @@ impl Machine {
     }
 
     pub(crate) fn is_in_use(&self, slot: Slot) -> bool {
-        self.shown_holding(slot) > 0 || self.shown_waiting(slot) > 0
+        self.holding(slot) > 0 || self.shown_holding(slot) > 0 || self.shown_waiting(slot) > 0
     }
 
     /// Removes the record of a free key, with its note, its slots and its pause, or its size and its drained places.

@@ -1,5 +1,6 @@
-//! Pools (`docs/use/pools.md`). A pool's record has the queue and never a holder. A claim that is granted moves to the record
-//! of its place, an ordinary key. So everything that happens to a holder works on places as it does on locks.
+//! Pools (`docs/use/pools.md`). A pool's record has the queue, and is held only by members (`members.rs`). A claim that
+//! is granted moves to the record of its place, an ordinary key.
+//! So everything that happens to a holder works on places as it does on locks.
 //!
 //! Each grant has an epoch above all of its pool and of its place. The latter survives in the record of the place, or in
 //! the floor, whatever becomes of the pool.
@@ -281,7 +282,8 @@ impl Machine {
         Ok(at.revision)
     }
 
-    /// Whether a claim is marked as one for a place exactly if it waits in a pool or holds a place.
+    /// Whether a claim is marked as one for a place exactly if it waits in a pool or holds a place, and whether
+    /// any other claim to a pool is a member.
     pub(crate) fn place_fits(&self, slot: Slot, claim: &Claim) -> bool {
         let lock = &self.locks.records[claim.lock];
         let is_marked = claim.flags & flag::PLACE != 0;
@@ -290,7 +292,12 @@ impl Machine {
                 is_marked && !claim.is_shared() && self.pools.holder(pool, place) == Some(slot)
             }
             None if lock.role == Role::Pool => {
-                is_marked && !claim.is_shared() && claim.state == State::Queued
+                let is_member = claim.is_shared() && self.candidates.ceiling(slot).is_some();
+                if claim.state == State::Queued {
+                    is_marked && !claim.is_shared()
+                } else {
+                    is_member && !is_marked
+                }
             }
             None => !is_marked,
         }
@@ -312,6 +319,13 @@ impl Machine {
         );
         let pools = || self.locks.records.iter().filter(|(_, lock)| lock.role == Role::Pool);
         assert_eq!(pools().count(), self.pools.sizes.len());
+        assert!(
+            pools().filter(|(_, lock)| lock.holder != NONE).map(|(slot, _)| slot).eq(self
+                .pools
+                .shared
+                .iter()
+                .copied())
+        );
         let holds_place =
             |(_, claim): &(_, &Claim)| claim.flags & flag::PLACE != 0 && claim.state != State::Queued;
         let held: usize = pools().map(|(pool, _)| usize::from(self.pools.held(pool))).sum();

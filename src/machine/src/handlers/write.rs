@@ -8,14 +8,20 @@ use palisade_types::{Epoch, Key, LimitKind, Mutant, Outcome, Refusal, Reply, Rev
 
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::repeats::Purpose;
-use crate::machine::Machine;
+use crate::machine::{Effect, Machine};
 use crate::records::claims::State;
 use crate::records::tally::Use;
 
 impl Machine {
     /// The order of the checks is part of the replicated behaviour.
     #[inline(never)]
-    pub(crate) fn write(&mut self, session: SessionId, ticket: Ticket, write: WriteRef<'_>) -> Reply {
+    pub(crate) fn write(
+        &mut self,
+        session: SessionId,
+        ticket: Ticket,
+        write: WriteRef<'_>,
+        effects: &mut Vec<Effect>,
+    ) -> Reply {
         let writer = match self.new_ticket(session, ticket, Purpose::Write) {
             Ok(writer) => writer,
             Err(reply) => return self.answer_retry(session, ticket, write, reply),
@@ -34,10 +40,15 @@ impl Machine {
         for change in write.changes().take(most) {
             let key = Key::new(change.key()).expect("checked when the command was decoded");
             match change.value() {
-                Some(value) => {
-                    self.set_value(writer, key, value.into(), matches!(change, Change::Lasting { .. }))
-                }
-                None => _ = self.delete_value(writer, &key),
+                Some(value) => self.set_value(
+                    writer,
+                    key,
+                    value.into(),
+                    matches!(change, Change::Lasting { .. }),
+                    None,
+                    effects,
+                ),
+                None => _ = self.delete_value(writer, &key, effects),
             }
         }
         Reply::Written { session, ticket, revision: self.applied }

@@ -43,9 +43,9 @@ impl Model {
             {
                 return None;
             }
-            Command::Put { session, ticket, key, .. } | Command::Delete { session, ticket, key } => {
-                (session, ticket, Verb::Put, key)
-            }
+            Command::Put { session, ticket, key, .. }
+            | Command::Register { session, ticket, key, .. }
+            | Command::Delete { session, ticket, key } => (session, ticket, Verb::Put, key),
             Command::Write { session, ticket, write } => {
                 return self.forbid_ticket(session, ticket, self.may_not_write(session, &write)?);
             }

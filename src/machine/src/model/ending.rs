@@ -5,7 +5,7 @@ use crate::records::past::When;
 
 impl Model {
     fn is_wanted(&self, key: &Key) -> bool {
-        !self.locks[key].queue.is_empty() || self.pool_of(key).is_some()
+        !self.locks[key].queue.is_empty() || self.pool_of(key).is_some() || self.locks[key].size.is_some()
     }
 
     /// Keys of the dead that somebody waits for stand before those nobody waits for; what changes sides

@@ -77,7 +77,9 @@ impl Model {
         }
         let (s, not_allowed) = (&s.clone(), self.may_not_lock(session, &key));
         let claim = Claim { has_room: not_allowed.is_none() && self.make_room(&key, &claim), ..claim };
-        if let Some(refusal) = not_allowed.or_else(|| self.no_place(&key, &claim)) {
+        if let Some(refusal) =
+            not_allowed.or_else(|| self.no_place(&key, &claim)).or_else(|| self.no_member(&key, &claim))
+        {
             self.finish(session, ticket, Outcome::Refused);
             return Reply::Refused(refusal);
         }
@@ -97,8 +99,9 @@ impl Model {
         if self.version.0 >= 12 && lock.sizes.is_empty() {
             lock.sizes.extend(claim.pool.into_iter().chain(lock.size));
         }
-        lock.queue.push(Claim { has_room: false, ..claim });
-        if enters && lock.size.is_some() {
+        let is_member = lock.size.is_some() && claim.mode == Mode::Shared;
+        lock.queue.insert(if is_member { 0 } else { lock.queue.len() }, Claim { has_room: false, ..claim });
+        if enters && lock.size.is_some() && !is_member {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, &key) };
         }
         if enters {
@@ -119,7 +122,7 @@ impl Model {
     pub(super) fn may_enter(&self, key: &Key, mode: Mode) -> bool {
         let Some(lock) = self.locks.get(key) else { return true };
         if lock.size.is_some() {
-            return lock.queue.is_empty() && self.has_room(key);
+            return mode == Mode::Shared || lock.queue.is_empty() && self.has_room(key);
         }
         let joins = lock.queue.is_empty() && mode == Mode::Shared;
         lock.holders.first().is_none_or(|holder| joins && holder.mode == Mode::Shared)
@@ -190,10 +193,11 @@ impl Model {
             let Some(next) = lock.queue.first() else { break };
             let (is_pool, on_offer) = (lock.size.is_some(), next.on_offer);
             let excludes = |holder: &Claim| (next.mode, holder.mode) != (Mode::Shared, Mode::Shared);
-            if lock.holders.first().is_some_and(excludes) || (is_pool && !self.has_room(key)) {
+            let holder = lock.holders.first().filter(|_| !is_pool);
+            if holder.is_some_and(excludes) || (is_pool && !self.has_room(key)) {
                 break;
             }
-            let joins = !lock.holders.is_empty() || has_granted;
+            let joins = holder.is_some() || has_granted;
             if joins && self.shared_grants == 950 {
                 if !self.due.contains(key) {
                     self.due.push(key.clone());

@@ -88,7 +88,12 @@ impl Model {
                 if let Some(action) = self.done_before(act).filter(|_| lock.size.is_some()) {
                     return Ok(action);
                 }
-                let found = self.holders(key).into_iter().find(|(_, c)| c.epoch == epoch.0 && !c.is_reserved);
+                let own = lock.holders.iter().map(|claim| (key, claim));
+                let found = self
+                    .holders(key)
+                    .into_iter()
+                    .chain(own)
+                    .find(|(_, c)| c.epoch == epoch.0 && !c.is_reserved);
                 let Some((key, holder)) = &found.map(|(key, claim)| (key.clone(), claim.clone())) else {
                     let forced = |t: &&Tenure| t.how == TransitionKind::Forced && t.epoch == epoch.0;
                     return lock.tenures.iter().find(forced).map(|t| t.ended.0).ok_or(refusal);
@@ -134,7 +139,7 @@ impl Model {
             }
             return Err(refusal);
         };
-        if !self.holders(key).is_empty() || !lock.queue.is_empty() {
+        if !self.holders(key).is_empty() || !lock.holders.is_empty() || !lock.queue.is_empty() {
             return Err(Refusal::InUse);
         }
         if !lock.out.is_empty() {

@@ -6,6 +6,7 @@ use palisade_types::access::Verb;
 use palisade_types::{PoolRow, PoolSize};
 
 use super::*;
+use crate::handlers::members::Outsider;
 use crate::handlers::pools::{Misfit, other_size};
 use crate::records::past::When;
 
@@ -76,6 +77,17 @@ impl Model {
         Some(misfit.refusal())
     }
 
+    pub(super) fn no_member(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
+        let (lock, asked) = (self.locks.get(key)?, claim.pool.filter(|_| claim.mode == Mode::Shared)?);
+        let outsider = match lock.size? {
+            has if asked > has => Outsider::TooLarge { has, asked },
+            _ if lock.holders.iter().any(|member| member.session == claim.session) => Outsider::Twice,
+            _ if lock.holders.len() == 1_000 => Outsider::Full,
+            _ => return None,
+        };
+        Some(outsider.refusal(key))
+    }
+
     /// Gives the first of a pool's queue the lowest free place.
     pub(super) fn grant_place(&mut self, at: When, pool: &Key) -> Fence {
         let (_, key) = self.lowest_free(pool);
@@ -138,7 +150,9 @@ impl Model {
         let row = |(key, lock): (&Key, &Lock)| {
             let size = PoolSize::new(lock.size?)?;
             let (holders, waiters) = self.shown(key);
-            Some(PoolRow::new(key.clone(), size, holders.len() as u16, waiters.len() as u32))
+            let mut row = PoolRow::new(key.clone(), size, holders.len() as u16, waiters.len() as u32);
+            row.members = lock.holders.len() as u32;
+            Some(row)
         };
         self.locks.iter().filter_map(row).collect()
     }

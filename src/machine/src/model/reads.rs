@@ -46,7 +46,7 @@ impl Model {
         let (holders, waiters) = self.shown(key);
         description.holding = holders.len() as u32;
         description.holders = holders.iter().take(100).map(|claim| info(claim, clock_ms)).collect();
-        let leader = lock.granted().next();
+        let leader = lock.granted().next().filter(|_| lock.class == Class::Election);
         description.value = leader.and_then(|c| c.proclaimed.clone().or(c.value.clone()));
         description.waiting = waiters.len() as u32;
         for claim in waiters.iter().take(100) {

@@ -15,9 +15,13 @@ impl Model {
         match self.command.clone().expect("a command is being applied") {
             Command::Acquire { .. }
             | Command::AcquirePlace { .. }
+            | Command::JoinPool { .. }
             | Command::Campaign { .. }
             | Command::Downgrade { .. } => Asked::Claim,
             Command::Once { key, slot, .. } => Asked::Slot(key, slot),
+            Command::Register { session, ticket, key, value, .. } => {
+                Asked::Write(Command::Put { session, ticket, key, value })
+            }
             write => Asked::Write(write),
         }
     }

@@ -1,6 +1,7 @@
 //! Ephemeral and lasting keys in the naive machine: one vector, in the order in which they were put.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
@@ -8,7 +9,8 @@ use palisade_types::{
     Cause, Happened, Key, Outcome, Refusal, Reply, Revision, SessionId, ShardId, Ticket, ValueRow,
 };
 
-use super::{Model, bad_ticket, tickets_full};
+use super::{Effect, Model, bad_ticket, tickets_full};
+use crate::handlers::put::AFTER_SWEEP;
 
 /// What a lasting key has in place of a session.
 pub(super) const LASTING: SessionId = SessionId { shard: ShardId(0), opened: Revision(0) };
@@ -23,6 +25,10 @@ pub(super) fn cost(key: &str, value: &[u8]) -> u64 {
 pub(super) struct Values {
     rows: Vec<ValueRow>,
     dying: Vec<(Key, Cause)>,
+    /// The registered keys, each with the number of its registration and the ticket of its last put.
+    registered: BTreeMap<Key, (u64, Ticket)>,
+    /// The puts whose keys this command has taken from them.
+    displaced: Vec<(SessionId, Ticket)>,
 }
 
 impl Values {
@@ -32,6 +38,7 @@ impl Values {
 
     fn remove(&mut self, key: &Key) -> Option<ValueRow> {
         let place = self.rows.iter().position(|row| row.key == *key)?;
+        self.registered.remove(key);
         Some(self.rows.remove(place))
     }
 
@@ -90,22 +97,40 @@ impl Values {
 }
 
 impl Model {
-    pub(super) fn put(&mut self, session: SessionId, ticket: Ticket, key: Key, value: &[u8]) -> Reply {
+    /// `registering` has the number of a registration, and whether it replaces any key.
+    pub(super) fn put(
+        &mut self,
+        session: SessionId,
+        ticket: Ticket,
+        key: Key,
+        value: &[u8],
+        registering: Option<(u64, bool)>,
+    ) -> Reply {
         if let Some(reply) = self.not_new(session, ticket) {
             return reply;
         }
-        let known = self.values.find(&key).cloned();
+        let (known, registered) =
+            (self.values.find(&key).cloned(), self.values.registered.get(&key).copied());
+        let takes = known.as_ref().zip(registering).is_some_and(|(row, (id, replace))| {
+            row.session != LASTING
+                && (replace || registered.is_some_and(|it| it.0 == id) && row.session <= session)
+        });
+        let more = known
+            .as_ref()
+            .map_or(cost(&key, value), |row| value.len().saturating_sub(row.value.len()) as u64);
+        let over_quota = if more > 0 { self.over_quota(more) } else { None };
         let refusal = match &known {
-            Some(row) if row.session != session => Some(other(row)),
-            Some(row) if row.value.len() < value.len() => {
-                let more = (value.len() - row.value.len()) as u64;
-                self.over_quota(more)
-                    .or_else(|| self.too_many_bytes(&(key.clone(), more, Some(session)), &[]))
+            Some(row) if takes && row.ending => return Reply::Refused(AFTER_SWEEP),
+            Some(row) if !takes && (row.session != session || registering.and(registered).is_some()) => {
+                Some(other(row))
             }
-            Some(_) => None,
-            None => self
+            Some(row) if row.session == session && more == 0 => None,
+            Some(row) if row.session == session => {
+                over_quota.or_else(|| self.too_many_bytes(&(key.clone(), more, Some(session)), &[]))
+            }
+            _ => self
                 .full(session)
-                .or_else(|| self.over_quota(cost(&key, value)))
+                .or(over_quota)
                 .or_else(|| self.too_many_keys(session, &key, &[]))
                 .or_else(|| self.too_many_bytes(&(key.clone(), cost(&key, value), Some(session)), &[])),
         };
@@ -114,13 +139,41 @@ impl Model {
             return Reply::Refused(refusal);
         }
         self.finish(session, ticket, Outcome::Done);
-        self.set(session, session, key, value);
+        if let Some((id, _)) = registering {
+            if registered.is_some_and(|it| it.0 != id) {
+                self.displace(&key, None);
+            }
+            self.values.registered.remove(&key);
+        }
+        self.set(session, session, key.clone(), value);
+        self.values.registered.extend(registering.map(|(id, _)| (key, (id, ticket))));
         Reply::PutDone { session, ticket, revision: self.now }
+    }
+
+    /// A registered key is taken from its session, unless that session is the writer.
+    fn displace(&mut self, key: &Key, writer: Option<SessionId>) {
+        if let Some(session) = self.values.find(key).map(|row| row.session).filter(|it| Some(*it) != writer) {
+            self.values
+                .displaced
+                .extend(self.values.registered.remove(key).map(|(_, ticket)| (session, ticket)));
+        }
+    }
+
+    pub(super) fn tell_displaced(&mut self, effects: &mut Vec<Effect>) {
+        for (session, ticket) in core::mem::take(&mut self.values.displaced) {
+            let lost = &mut self.sessions.iter_mut().find(|s| s.id == session).expect("it lives").lost;
+            lost.push(ticket);
+            lost.drain(..lost.len().saturating_sub(self.most_keys as usize));
+            effects.push(Effect::Forced { session, ticket });
+        }
     }
 
     /// A writer gives a key a value, and makes it a key of this session, or a lasting key.
     pub(super) fn set(&mut self, writer: SessionId, session: SessionId, key: Key, value: &[u8]) {
+        self.displace(&key, Some(writer));
+        let registered = self.values.registered.remove_entry(&key);
         let created = self.values.remove(&key).map_or(self.now, |row| row.created);
+        self.values.registered.extend(registered);
         let owner = self.live(writer).and_then(|s| s.owner.clone());
         self.tell(Some(&key), session, owner.as_ref(), Happened::Put { created, value: value.into() });
         let (value, modified) = (value.into(), self.now);
@@ -129,6 +182,7 @@ impl Model {
 
     /// A writer deletes a key. Returns whether the key existed.
     pub(super) fn unset(&mut self, writer: SessionId, key: &Key) -> bool {
+        self.displace(key, Some(writer));
         let Some(row) = self.values.remove(key) else { return false };
         let owner = self
             .live(if row.session == LASTING { writer } else { row.session })

@@ -34,7 +34,7 @@ impl Model {
         for (key, lock) in &self.locks {
             let pool = place_of(key).and_then(|(pool, _)| self.locks.get_key_value(pool));
             let (key, asked) = pool.filter(|(_, pool)| pool.size.is_some()).unwrap_or((key, lock));
-            if asked.class != Class::Election && !asked.queue.is_empty() {
+            if asked.class != Class::Election && lock.size.is_none() && !asked.queue.is_empty() {
                 grants.extend(lock.granted().map(|claim| (key.clone(), claim.session, Epoch(claim.epoch))));
             }
         }

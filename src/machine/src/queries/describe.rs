@@ -212,11 +212,21 @@ impl Machine {
 
     /// The holders of a key, or those of a pool's places.
     pub(crate) fn shown_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
-        self.holders_of(slot).chain(self.pools.holders(slot)).filter(|claim| self.is_granted(*claim))
+        self.excluders(slot).filter(|claim| self.is_granted(*claim))
+    }
+
+    /// The same with the claims that have an offer. Members keep nobody out, so they are not among these.
+    fn excluders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        self.holders_of(self.unless_shared(slot)).chain(self.pools.holders(slot))
+    }
+
+    fn unless_shared(&self, slot: Slot) -> Slot {
+        if self.pools.shared.contains(&slot) { NONE } else { slot }
     }
 
     pub(crate) fn shown_holding(&self, slot: Slot) -> u32 {
-        self.holding(slot) + u32::from(self.pools.held(slot)) - self.offered(slot).count() as u32
+        self.holding(self.unless_shared(slot)) + u32::from(self.pools.held(slot))
+            - self.offered(slot).count() as u32
     }
 
     /// The claims that have an offer of a key or a pool, and then its queue.
@@ -244,8 +254,7 @@ impl Machine {
 
     /// The claim that keeps a new claim out, even if it has only an offer: the lowest epoch, or a pool's lowest place.
     pub(crate) fn holder_info(&self, lock: Slot, clock_ms: u64) -> Option<HolderInfo> {
-        let holder = Some(self.locks.records.get(lock)?.holder).filter(|holder| *holder != NONE);
-        holder.or_else(|| self.pools.holders(lock).next()).map(|claim| self.claim_info(claim, clock_ms))
+        self.excluders(lock).next().map(|claim| self.claim_info(claim, clock_ms))
     }
 
     pub(crate) fn claim_info(&self, claim: Slot, clock_ms: u64) -> HolderInfo {

@@ -66,7 +66,8 @@ impl Machine {
                 Box::new(claims.map(|(_, it)| is_in(it, State::Quarantined).then(|| (lock_of(it), Some(it)))))
             }
             LockState::Led => {
-                Box::new(self.candidates.claims().map(|it| self.is_granted(it).then(|| (lock_of(it), None))))
+                let leads = |it| self.is_granted(it) && !self.claims.records[it].is_shared();
+                Box::new(self.candidates.claims().map(move |it| leads(it).then(|| (lock_of(it), None))))
             }
             _ => Box::new(self.locks.walk(By::Key, prefix, None).map(|lock| Some((lock, None)))),
         };

@@ -19,6 +19,7 @@ pub(crate) mod resources;
 pub(crate) mod roll;
 pub(crate) mod search;
 pub(crate) mod service;
+pub(crate) mod shares;
 pub(crate) mod tenures;
 pub(crate) mod usage;
 mod values;

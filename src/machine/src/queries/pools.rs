@@ -11,7 +11,10 @@ use crate::queries::page::page;
 impl Machine {
     fn pool_row(&self, key: &Key, size: PoolSize) -> Option<PoolRow> {
         let pool = self.locks.find_slot(key.as_bytes())?;
-        Some(PoolRow::new(key.clone(), size, self.shown_holding(pool) as u16, self.shown_waiting(pool)))
+        let mut row =
+            PoolRow::new(key.clone(), size, self.shown_holding(pool) as u16, self.shown_waiting(pool));
+        row.members = self.holding(pool);
+        Some(row)
     }
 
     /// The pool with this key. [`Machine::with_drained`] completes its row.

@@ -53,6 +53,7 @@ impl Machine {
             }
             // An offer ends without anybody's release, so it cannot be part of a deadlock.
             _ if !claim.is_granted() => return None,
+            _ if self.locks.records[claim.lock].has_member(claim) => return None,
             _ => {
                 let is_place = claim.flags & flag::PLACE != 0;
                 let pool = is_place.then(|| self.pool_of(&self.locks.records[claim.lock].key)).flatten();

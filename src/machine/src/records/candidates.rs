@@ -1,12 +1,16 @@
-//! The values of the candidates in elections.
+//! The values of the candidates in elections. The ceiling of a pool's member is stored as such a value too.
 
 use alloc::vec::Vec;
 
-use palisade_types::Value;
+use palisade_types::{PoolSize, Value};
 
 use crate::containers::frozen::FreezableMap;
 use crate::containers::garbage::Garbage;
 use crate::containers::slab::Slot;
+
+pub(crate) fn ceiling_value(max_places: PoolSize) -> Value {
+    Value::from(max_places.get().to_le_bytes())
+}
 
 /// What a candidate says.
 #[derive(Clone)]
@@ -106,6 +110,11 @@ impl Candidates {
     /// What a candidate says now.
     pub(crate) fn value(&self, claim: Slot) -> Value {
         self.by_claim.get(&claim).expect("who leads has campaigned").value().clone()
+    }
+
+    /// The ceiling of a member.
+    pub(crate) fn ceiling(&self, claim: Slot) -> Option<PoolSize> {
+        PoolSize::new(u16::from_le_bytes(self.said(claim)?.1.as_ref().try_into().ok()?))
     }
 
     /// The size of one candidate's values.

@@ -12,7 +12,7 @@ use crate::containers::few::Few;
 use crate::containers::garbage::Garbage;
 use crate::containers::slab::{NONE, Slab, Slot};
 use crate::containers::steps::StepBudget;
-use crate::records::claims::List;
+use crate::records::claims::{Claim, List};
 use crate::records::idle::{Idle, Rank, exceeds_reserve};
 use crate::records::limits::EVICTIONS_MAX;
 use crate::records::lookup::Found;
@@ -60,7 +60,7 @@ pub(crate) enum Role {
     Lock,
     /// It runs once for each slot.
     Job,
-    /// It has the queue for its places, and no holder.
+    /// It has the queue for its places. Its own holders are its members, which share it.
     Pool,
 }
 
@@ -135,6 +135,17 @@ impl Lock {
     #[inline]
     pub(crate) fn is_job(&self) -> bool {
         self.role == Role::Job
+    }
+
+    /// Whether this claim to the key has a value: it is a candidate, or a member of a pool.
+    #[inline]
+    pub(crate) fn has_value_for(&self, claim: &Claim) -> bool {
+        self.class == Class::Election || self.has_member(claim)
+    }
+
+    #[inline]
+    pub(crate) fn has_member(&self, claim: &Claim) -> bool {
+        self.role == Role::Pool && claim.is_shared()
     }
 
     pub(crate) fn is_idle(&self) -> bool {

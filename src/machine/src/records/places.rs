@@ -41,6 +41,8 @@ pub(crate) struct Pools {
     pub(crate) sizes: FreezableMap<Key, Size>,
     /// By the records of the pools. It follows from the claims and the drained places, so it is not archived.
     taken: BTreeMap<Slot, Taken>,
+    /// The pools that have members. It is not archived either.
+    pub(crate) shared: BTreeSet<Slot>,
 }
 
 impl Pools {
@@ -71,6 +73,24 @@ impl Pools {
     pub(crate) fn has_room(&self, pool: Slot, size: PoolSize) -> bool {
         let fits = |taken: &Taken| (taken.held.len() as u16).max(taken.lowest_free()) < size.get();
         self.taken.get(&pool).is_none_or(fits)
+    }
+
+    /// The number of places below the size that are not drained.
+    pub(crate) fn in_service(&self, pool: Slot, size: PoolSize) -> u16 {
+        size.get() - self.taken.get(&pool).map_or(0, |taken| taken.drained.range(..size.get()).count() as u16)
+    }
+
+    pub(crate) fn is_in_service(&self, pool: Slot, size: PoolSize, place: u16) -> bool {
+        place < size.get() && self.taken.get(&pool).is_none_or(|taken| !taken.drained.contains(&place))
+    }
+
+    /// How many places could be granted now.
+    pub(crate) fn vacant(&self, pool: Slot, size: PoolSize) -> u16 {
+        let Some(Taken { held, drained, .. }) = self.taken.get(&pool) else { return size.get() };
+        let held_out_of_service = held.range(size.get()..).count()
+            + drained.range(..size.get()).filter(|place| held.contains_key(place)).count();
+        let unheld = self.in_service(pool, size) - (held.len() - held_out_of_service) as u16;
+        unheld.min(size.get().saturating_sub(held.len() as u16))
     }
 
     pub(crate) fn take(&mut self, pool: Slot, place: u16, claim: Slot) {
@@ -115,5 +135,6 @@ impl Pools {
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.sizes.discard(garbage);
         garbage.add(self.taken);
+        garbage.add(self.shared);
     }
 }

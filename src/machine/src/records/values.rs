@@ -8,9 +8,10 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::num::NonZeroU64;
 
 use palisade_types::limits::VALUE_COST;
-use palisade_types::{Cause, Key, Name, Revision};
+use palisade_types::{Cause, Key, Name, Revision, Ticket};
 
 use crate::containers::frozen::{FrozenMap, FrozenQueue};
 use crate::containers::garbage::Garbage;
@@ -29,6 +30,15 @@ pub(crate) struct Value {
     pub(crate) modified: Revision,
     /// Why its session ended, if it has: the key waits for a sweep.
     pub(crate) ending: Option<Cause>,
+    pub(crate) registration: Option<Registration>,
+}
+
+/// The mark of a key that its client puts again whenever it is gone.
+#[derive(Clone, Copy)]
+pub(crate) struct Registration {
+    pub(crate) id: NonZeroU64,
+    /// Of the last put. Its session loses this ticket when somebody else takes the key.
+    pub(crate) ticket: Ticket,
 }
 
 /// In place of the session of a key that has none.

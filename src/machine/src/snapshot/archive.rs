@@ -15,6 +15,7 @@ use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::acts;
 use crate::records::packed::By;
+use crate::records::values::Registration;
 
 /// A chunk ends with the record that fills it: about so many bytes. The largest record, a campaign with two
 /// values of 16 KiB, still leaves it far below the most that a chunk may have.
@@ -265,6 +266,10 @@ impl Machine {
                 self.pool_records(BYTES, v9::Pool::new).map(|it| chunk(at, &it))
             }
             section::POOLS => self.pool_records(BYTES, |pool, _| pool).map(|it| chunk(at, &it)),
+            section::VALUES if freeze.format >= 9 => {
+                self.value_records(v9::Value::new).map(|it| chunk(at, &it))
+            }
+            section::VALUES => self.value_records(|value, _| value).map(|it| chunk(at, &it)),
             section::LONGEST_TTL => freeze.longest_ttl_ms.take().map(|ms| chunk(at, &Vec::from([ms]))),
             section::WRITES => freeze.writes.take().map(|writes| chunk(at, &Vec::from([writes]))),
             section::RECEIPTS => self.receipt_chunk(BYTES),
@@ -344,27 +349,28 @@ impl Machine {
         Some(chunk(section::CLAIMS, &claims))
     }
 
+    fn value_records<T>(&mut self, wrap: fn(v1::Ephemeral, Option<Registration>) -> T) -> Option<Vec<T>> {
+        let archived = self.values.give(BYTES)?.into_iter().map(|(key, value)| {
+            let (ending, detail) = value.ending.map_or((0, 0), code::cause);
+            let base = v1::Ephemeral {
+                key,
+                value: value.bytes,
+                session: value.session.0,
+                owner: value.owner,
+                created: value.created.0,
+                modified: value.modified.0,
+                ending,
+                detail,
+            };
+            wrap(base, value.registration)
+        });
+        Some(archived.collect())
+    }
+
     /// Of what is no slab.
     fn plain_chunk(&mut self, at: u16) -> Option<Vec<u8>> {
         match at {
             section::ACTS => self.acts.give(BYTES).map(|acts| chunk(at, &acts.iter().map(act).collect())),
-            section::VALUES => {
-                let values = self.values.give(BYTES)?;
-                let archived = values.into_iter().map(|(key, value)| {
-                    let (ending, detail) = value.ending.map_or((0, 0), code::cause);
-                    v1::Ephemeral {
-                        key,
-                        value: value.bytes,
-                        session: value.session.0,
-                        owner: value.owner,
-                        created: value.created.0,
-                        modified: value.modified.0,
-                        ending,
-                        detail,
-                    }
-                });
-                Some(chunk(at, &archived.collect()))
-            }
             section::ENDING_VALUES => {
                 let keys = self.values.give_ending(BYTES)?;
                 Some(chunk(at, &keys.into_iter().map(|key: Key| v1::EndingKey { key }).collect()))

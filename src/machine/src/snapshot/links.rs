@@ -127,10 +127,11 @@ impl Machine {
         require(holders + held + waiting == self.claims.records.len(), "a claim neither holds nor waits")
     }
 
-    /// Pools learn who holds their places.
+    /// Pools learn who holds their places, and whether they have members.
     async fn link_places(&mut self, budget: &mut StepBudget) {
-        for (_, lock) in self.locks.records.iter() {
+        for (slot, lock) in self.locks.records.iter() {
             budget.one().await;
+            self.pools.shared.extend((lock.role == Role::Pool && lock.holder != NONE).then_some(slot));
             if let Some((pool, place)) = self.pool_of(&lock.key).filter(|_| lock.holder != NONE) {
                 self.pools.take(pool, place, lock.holder);
             }
@@ -247,6 +248,9 @@ impl Machine {
             budget.one().await;
             let fits = value.ending.is_none() || sessions.find(value.session).is_none();
             require(fits, "an ephemeral key of a live session is marked for removal")?;
+            let owner = sessions.find(value.session).map(|slot| &sessions.records[slot]);
+            let was_put = |ticket| owner.map_or(value.ending.is_some(), |it| it.tickets.is_finished(ticket));
+            require(value.registration.is_none_or(|it| was_put(it.ticket)), "a registration has no put")?;
             let may_last = value.ending.is_none() && *version >= ClusterVersion::WRITES;
             require(
                 may_last || !value.is_lasting(),

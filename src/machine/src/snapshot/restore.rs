@@ -313,10 +313,12 @@ impl Restore {
                 to.all("there are too many actions, or they are not in order", act, |act| m.acts.restore(act))
             }
             section::VALUES => {
-                to.all("ephemeral keys are not in order", ephemeral, |(key, value): (_, values::Value)| {
+                let what = "ephemeral keys are not in order";
+                let put = |(key, value): (_, values::Value)| {
                     seen.waiting += usize::from(value.ending.is_some());
                     m.values.restore(key, value)
-                })
+                };
+                if format >= 9 { to.all(what, v9::value, put) } else { to.all(what, ephemeral, put) }
             }
             section::ENDING_VALUES => to.all("a key is wrongly queued for removal", ending, |key: Key| {
                 seen.ending.insert(key.clone()) && m.values.restore_ending(key)
@@ -610,7 +612,7 @@ fn act(a: &v1::ArchivedAct) -> Option<acts::Record> {
     })
 }
 
-fn ephemeral(v: &v1::ArchivedEphemeral) -> Option<(Key, values::Value)> {
+pub(super) fn ephemeral(v: &v1::ArchivedEphemeral) -> Option<(Key, values::Value)> {
     let ending = match v.ending {
         0 => None,
         cause => Some(code::to_cause(cause, v.detail.to_native())?),
@@ -622,6 +624,7 @@ fn ephemeral(v: &v1::ArchivedEphemeral) -> Option<(Key, values::Value)> {
         created: Revision(v.created.to_native()),
         modified: Revision(v.modified.to_native()),
         ending,
+        registration: None,
     };
     (record.created <= record.modified).then_some((name(&v.key)?, record))
 }

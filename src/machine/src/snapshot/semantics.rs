@@ -1,7 +1,5 @@
 //! What must hold between records that are well linked: what [`Machine::check`] asserts beyond that.
 
-use palisade_types::Class;
-
 use super::links::{Checked, require};
 use crate::containers::slab::NONE;
 use crate::containers::steps::StepBudget;
@@ -60,7 +58,7 @@ impl Machine {
         let mut candidates = 0;
         for (slot, claim) in self.claims.records.iter() {
             budget.one().await;
-            let is_candidate = self.locks.records[claim.lock].class == Class::Election;
+            let is_candidate = self.locks.records[claim.lock].has_value_for(claim);
             let has_said = self.candidates.said(slot).is_some();
             require(
                 is_candidate == has_said,

@@ -81,7 +81,11 @@ impl Machine {
         let follows = self.pools.sizes.last_key_value().is_none_or(|(last, _)| *last < key);
         let Some(slot) = self.locks.find_slot(key.as_bytes()).filter(|_| follows) else { return false };
         let lock = &mut self.locks.records[slot];
-        let fits = lock.holder == NONE && !lock.is_idle() && !lock.is_kept() && lock.class != Class::Election;
+        let may_be_held = self.version >= ClusterVersion::FLEETS;
+        let fits = (lock.holder == NONE || may_be_held)
+            && !lock.is_idle()
+            && !lock.is_kept()
+            && lock.class != Class::Election;
         lock.role = Role::Pool;
         self.pools.sizes.insert(lock.key.clone(), size);
         fits && place_key(&key, PoolSize::MAX.get() - 1).is_ok() && self.pools.sizes.len() <= POOLS_MAX

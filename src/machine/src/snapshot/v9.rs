@@ -1,10 +1,11 @@
 //! What format 9 adds to format 8: what leaps have left in the state, the limit on TTLs, the traces of the slots that
-//! jobs have forgotten, the ticket ranges of large sessions, and the smallest sizes of pools.
+//! jobs have forgotten, the ticket ranges of large sessions, the smallest sizes of pools, and registrations.
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::num::NonZeroU64;
 
-use palisade_types::{ClusterLimit, Epoch, Key, PoolSize, Revision};
+use palisade_types::{ClusterLimit, Epoch, Key, PoolSize, Revision, Ticket};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
@@ -13,6 +14,7 @@ use crate::machine::Machine;
 use crate::records::forgotten::{self, Span};
 use crate::records::leaps;
 use crate::records::places::Size;
+use crate::records::values::{self, Registration};
 
 /// No restore leaves a higher lead, and a leap with such a lead keeps the epochs below 2^63.
 const LEAD_MAX: u64 = (1 << 62) + (1 << 60);
@@ -144,4 +146,26 @@ impl Pool {
 pub(super) fn pool(archived: &ArchivedPool) -> Option<(Key, Size)> {
     let ((key, Size { now, .. }), least) = (v4::pool(&archived.pool)?, archived.least.to_native());
     (least <= now.get()).then(|| (key, Size { now, least: PoolSize::new(least) }))
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Value {
+    value: v1::Ephemeral,
+    /// Both are 0 for a key that is not registered.
+    registration: u64,
+    ticket: u64,
+}
+
+impl Value {
+    pub(super) fn new(value: v1::Ephemeral, registration: Option<Registration>) -> Value {
+        let (registration, ticket) = registration.map_or((0, 0), |it| (it.id.get(), it.ticket.0));
+        Value { value, registration, ticket }
+    }
+}
+
+pub(super) fn value(archived: &ArchivedValue) -> Option<(Key, values::Value)> {
+    let ((key, value), ticket) = (restore::ephemeral(&archived.value)?, Ticket(archived.ticket.to_native()));
+    let registration =
+        NonZeroU64::new(archived.registration.to_native()).map(|id| Registration { id, ticket });
+    (registration.is_some() == (ticket.0 > 0)).then_some((key, values::Value { registration, ..value }))
 }

@@ -95,6 +95,8 @@ fn samples_up_to_version_8() -> Vec<Command> {
         once::on_offer(session, 9, "mon", 1),
         once::stop(session, 9, 8, 143),
         pools::claim(session, 9, "gpus", 8),
+        shares::join(session, 9, 8, 3),
+        registrations::register(session, 9, u64::MAX, true),
         Command::AcquirePlace {
             session,
             ticket,

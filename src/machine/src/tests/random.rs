@@ -1,5 +1,6 @@
 //! Random sequences of commands: machine, twin and model must agree on every effect and every read.
 
+mod fleets;
 mod named;
 mod pooled;
 mod service;
@@ -44,6 +45,8 @@ struct Shape {
     accounts: bool,
     /// Whether leaders leap, also to dates that are past.
     leaps: bool,
+    /// Whether most puts are registrations, and sessions join pools.
+    fleets: bool,
 }
 
 struct Run {
@@ -331,7 +334,7 @@ fn raise_version(world: &mut World, shape: &Shape) {
         (shape.budgets, ClusterVersion::BUDGETS),
         (shape.reserves, ClusterVersion::RESERVES),
         (shape.accounts, ClusterVersion::ACCOUNTS),
-        (shape.leaps, ClusterVersion::LEAPS),
+        (shape.leaps || shape.fleets, ClusterVersion::LEAPS),
     ];
     for (_, version) in raises.into_iter().filter(|(is_needed, _)| *is_needed) {
         world.apply(&Command::RaiseVersion { version });
@@ -374,6 +377,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         let command = if shape.pooled > 0 { run.pooled(shape, command) } else { command };
         let command = if shape.writes > 0 { run.written(shape, command) } else { command };
         let command = if shape.service > 0 { run.serviced(shape, command) } else { command };
+        let command = if shape.fleets { run.in_fleet(command) } else { command };
         let command = if shape.named { run.named(shape, command) } else { command };
         let is_repeat = shape.repeats > 0 && run.rng.per_mille(shape.repeats);
         let repeat =
@@ -455,6 +459,10 @@ fn compare_claims(run: &Run) {
         let (mut held, mut queued) = (0, 0);
         for claim in open {
             match claim {
+                crate::ClaimView::Held(fence) if machine.pool(fence.key()).is_some() => {
+                    assert!(machine.pool_members(fence.key(), 0).iter().any(|it| it.session == view.session));
+                    held += 1;
+                }
                 crate::ClaimView::Held(fence) => {
                     let holders = machine.describe(fence.key(), 0).holders;
                     let mut mine = holders.iter().filter(|h| h.session == view.session);
@@ -507,6 +515,7 @@ fn shapes() -> [Shape; 23] {
         reserves: false,
         accounts: false,
         leaps: false,
+        fleets: false,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },

@@ -7,8 +7,8 @@ use core::time::Duration;
 use palisade_machine::{CommandRef, Deed, Named};
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::{
-    Cause, Class, ConnId, Explain, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, SessionToken,
-    Time,
+    Cause, Class, ClusterVersion, ConnId, Explain, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId,
+    SessionToken, Time,
 };
 use palisade_wire::{Request, Wait};
 
@@ -57,6 +57,7 @@ impl Lead {
             Request::Attach { token, session } => Item::Attach { conn, id, token, session },
             Request::AttachMany { sessions } => Item::AttachMany { conn, id, sessions },
             Request::Await { session, tickets } => Item::Await { conn, id, session, tickets },
+            Request::Share { session, ticket, key } => Item::Share { conn, id, session, ticket, key },
             _ => return Err(bad("this request is not handled by the leader (any node can answer it)")),
         };
         self.rounds.join(item);
@@ -241,8 +242,21 @@ impl Lead {
                 let stopped = matches!(request, Request::StopRun { .. });
                 (CommandRef::FinishRun { session, ticket, holds, status, stopped }, None)
             }
-            Request::AcquirePlace { class: Class::Fenced, resource: None, .. } => {
+            Request::Register { session, ticket, ref key, ref value, .. }
+                if replica.machine.version() < ClusterVersion::FLEETS =>
+            {
+                (CommandRef::Put { session, ticket, key, value }, None)
+            }
+            Request::Register { session, ticket, ref key, ref value, registration, replace } => {
+                (CommandRef::Register { session, ticket, key, value, registration, replace }, None)
+            }
+            Request::AcquirePlace { class: Class::Fenced, resource: None, .. }
+            | Request::JoinPool { class: Class::Fenced, resource: None, .. } => {
                 return Err(bad(NO_RESOURCE));
+            }
+            Request::JoinPool { session, ticket, ref key, class, ref resource, size, max_places } => {
+                let resource = resource.as_deref();
+                (CommandRef::JoinPool { session, ticket, key, class, resource, size, max_places }, None)
             }
             Request::AcquirePlace { session, ticket, ref key, class, ref resource, size, wait, on_death } => {
                 let ((wait, wait_until), resource) = (until(arrived, wait), resource.as_deref());

@@ -103,6 +103,9 @@ impl Replica {
                 let row = self.machine.pool(key).map(|row| self.machine.with_drained(row, clock_ms));
                 Reply::Pools { read, rows: row.into_iter().collect(), more: false }
             }
+            Query::PoolMembers { key } => {
+                Reply::PoolMembers { read, rows: self.machine.pool_members(key, clock_ms), more: false }
+            }
             Query::Overview => match &self.reports.overview {
                 Some(overview) => Reply::Overview(overview.clone()),
                 None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),

@@ -67,6 +67,9 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         | R::Downgrade { session, .. }
         | R::Campaign { session, .. }
         | R::Proclaim { session, .. }
+        | R::JoinPool { session, .. }
+        | R::Share { session, .. }
+        | R::Register { session, .. }
         | R::Put { session, .. }
         | R::Delete { session, .. }
         | R::Write { session, .. }
@@ -88,7 +91,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         R::Read { query, .. } => match query {
             Q::DescribeSession { session } | Q::PartById { session } => vec![session],
             Q::TakenBy { session, .. } => vec![session],
-            Q::History(_) | Q::RecentHolders { .. } => vec![],
+            Q::History(_) | Q::PoolMembers { .. } | Q::RecentHolders { .. } => vec![],
             // The first names only where a page begins. The second leaves out the sessions that it does not know.
             Q::ListSessions { .. } | Q::SessionActors { .. } => vec![],
             Q::Describe { .. } | Q::Get { .. } | Q::GetNote { .. } | Q::Pool { .. } => vec![],

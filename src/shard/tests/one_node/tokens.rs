@@ -26,6 +26,9 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::FinishRun { session, .. }
         | Request::StopRun { session, .. }
         | Request::AcquirePlace { session, .. }
+        | Request::JoinPool { session, .. }
+        | Request::Share { session, .. }
+        | Request::Register { session, .. }
         | Request::Put { session, .. }
         | Request::Write { session, .. }
         | Request::Delete { session, .. } => Some(*session),
@@ -72,6 +75,9 @@ pub(crate) fn all(session: SessionId) -> Vec<Request> {
         pools::stop(session, 15, 14),
         pools::place(session, 16, Class::Advisory, Wait::No),
         Request::Write { session, ticket: Ticket(17), write },
+        shares::join(session, 18),
+        shares::ask(session, 18),
+        shares::register(session, 19, 7),
         Request::Downgrade { session, ticket: Ticket(9), holds: Ticket(1) },
         Request::Cancel { session, ticket: Ticket(10) },
         Request::Release { session, ticket: Ticket(2) },

@@ -65,6 +65,19 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
             let (class, size, on_death) = (Class::Advisory, PoolSize::MAX, OnDeath::Release);
             Request::AcquirePlace { session, ticket, key, class, resource: None, size, wait, on_death }
         }
+        "JoinPool" => {
+            let (class, size) = (Class::Advisory, PoolSize::MAX);
+            Request::JoinPool { session, ticket, key, class, resource: None, size, max_places: size }
+        }
+        "Share" => Request::Share { session, ticket, key },
+        "Register" => Request::Register {
+            session,
+            ticket,
+            key,
+            value,
+            registration: core::num::NonZeroU64::MIN,
+            replace: true,
+        },
         "ResizePool" => Request::ResizePool { key, from: PoolSize::MAX, to: PoolSize::MAX },
         "SetService" => {
             let (as_of, by, reason) = (Revision(0), name("ann"), name("a test"));
@@ -144,6 +157,7 @@ fn query(what: &str, session: SessionId) -> Query {
         "PartByToken" => Query::PartByToken { token: SessionToken(1) },
         "Overview" => Query::Overview,
         "Pool" => Query::Pool { key },
+        "ListPoolMembers" => Query::PoolMembers { key },
         "ListPools" => Query::ListPools { prefix, after: None, rows },
         "ListWaits" => Query::ListWaits { also: None, from: 0 },
         "Search" => Query::Search(Search { values: false, text: None, prefix, after: None, rows }.into()),

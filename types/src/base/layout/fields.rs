@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::num::NonZeroU16;
+use core::num::{NonZeroU16, NonZeroU64};
 
 use super::{Field, Layout, List, Usual};
 use crate::base::codec::{DecodeError, Reader, Writer};
@@ -81,6 +81,7 @@ primitives! { |it, w, r, what|
     u128: w.u128(*it), r.u128();
     i64: w.u64(it.cast_unsigned()), r.u64().map(u64::cast_signed);
     NonZeroU16: w.u16(it.get()), r.non_zero_u16(what);
+    NonZeroU64: w.u64(it.get()), NonZeroU64::new(r.u64()?).ok_or(DecodeError::Unknown { what, value: 0 });
 
     ClusterVersion: w.u16(it.0), r.u16().map(Self);
     NodeId: w.u32(it.0), r.u32().map(Self), option: w.opt_node(it.copied()), r.opt_node();

@@ -48,7 +48,8 @@ impl Machine {
     pub(crate) fn refuse_step(&mut self, command: CommandRef<'_>) -> Option<Reply> {
         self.access().filter(|_| !self.mutants.has(Mutant::AdmittedIsAllowed))?;
         let (session, ticket, ask) = match command {
-            CommandRef::Put { session, ticket, key, .. } => (session, ticket, Ask::Put(key)),
+            CommandRef::Put { session, ticket, key, .. }
+            | CommandRef::Register { session, ticket, key, .. } => (session, ticket, Ask::Put(key)),
             CommandRef::Delete { session, ticket, key } => (session, ticket, Ask::Delete(key)),
             CommandRef::Write { session, ticket, write } => (session, ticket, Ask::Write(write)),
             CommandRef::Downgrade { session, ticket, holds }

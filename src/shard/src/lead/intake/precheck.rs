@@ -41,6 +41,7 @@ fn value_bytes(request: &Request) -> usize {
             write.as_ref().changes().filter_map(|change| change.value()).map(<[u8]>::len).sum()
         }
         Request::Put { value, .. }
+        | Request::Register { value, .. }
         | Request::SetNote { value, .. }
         | Request::Campaign { value, .. }
         | Request::Proclaim { value, .. } => value.len(),

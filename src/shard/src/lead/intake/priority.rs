@@ -57,13 +57,15 @@ pub(crate) fn heap_bytes(request: &Request) -> usize {
         | Request::Downgrade { .. }
         | Request::FinishRun { .. }
         | Request::StopRun { .. } => 0,
-        Request::Acquire { key, resource, .. } | Request::AcquirePlace { key, resource, .. } => {
-            key.len() + len(resource)
-        }
+        Request::Acquire { key, resource, .. }
+        | Request::AcquirePlace { key, resource, .. }
+        | Request::JoinPool { key, resource, .. } => key.len() + len(resource),
         Request::ClaimResource { key, resource: name }
         | Request::Once { key, slot: name, .. }
         | Request::OnceOnOffer { key, slot: name, .. } => key.len() + name.len(),
-        Request::Put { key, value, .. } | Request::Campaign { key, value, .. } => key.len() + value.len(),
+        Request::Put { key, value, .. }
+        | Request::Register { key, value, .. }
+        | Request::Campaign { key, value, .. } => key.len() + value.len(),
         Request::Proclaim { value, .. } | Request::SetNote { value, .. } => value.len(),
         Request::Delete { key, .. } => key.len(),
         Request::Write { write, .. } => write.as_ref().bytes().len(),

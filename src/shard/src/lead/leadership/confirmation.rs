@@ -57,6 +57,8 @@ pub(crate) enum Item {
     AttachMany { conn: ConnId, id: RequestId, sessions: Vec<(SessionToken, SessionId)> },
     /// A connection waits for these claims of a session.
     Await { conn: ConnId, id: RequestId, session: SessionId, tickets: Vec<Ticket> },
+    /// A member of a pool asks what it should do.
+    Share { conn: ConnId, id: RequestId, session: SessionId, ticket: Ticket, key: Key },
     /// A key claims a resource, as it did not long ago.
     Claim {
         /// Who asks.
@@ -80,6 +82,7 @@ impl Item {
             | Item::Attach { conn, id, .. }
             | Item::AttachMany { conn, id, .. }
             | Item::Await { conn, id, .. }
+            | Item::Share { conn, id, .. }
             | Item::Claim { conn, id, .. } => (*conn, *id),
             Item::RenewWithTokens(renewals) => (renewals.conn, renewals.id),
             Item::WithToken(command) => (command.conn, command.id),
@@ -257,6 +260,9 @@ impl Lead {
             Item::Await { conn, id, session, tickets } => {
                 let reply = self.serve_await(replica, now, conn, session, tickets, out);
                 out.replies.push((conn, id, reply));
+            }
+            Item::Share { conn, id, session, ticket, key } => {
+                out.replies.push((conn, id, self.serve_share(replica, now, session, ticket, &key)));
             }
             Item::Claim { conn, id, resource, key } => {
                 self.serve_claim(replica, conn, id, resource, key, out)

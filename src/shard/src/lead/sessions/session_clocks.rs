@@ -193,6 +193,11 @@ impl Clocks {
         true
     }
 
+    /// How long ago a session was last heard, if its clock runs.
+    pub(crate) fn heard_ago(&self, now: Time, session: SessionId) -> Option<Duration> {
+        self.clocks.get(session).map(|clock| (self.session_time(now) + clock.span).since(clock.deadline))
+    }
+
     /// Fetches these clocks into the caches together, as [`palisade_machine::Machine::warm`] does with its records.
     pub(crate) fn warm(&self, sessions: impl Iterator<Item = SessionId>) {
         let clocks: Vec<&Clock> = sessions.filter_map(|session| self.clocks.guess(session)).collect();

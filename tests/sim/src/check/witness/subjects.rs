@@ -18,6 +18,8 @@ pub(super) fn subject_of_command(command: Command) -> Option<Subject> {
         | Command::Downgrade { session, ticket, .. }
         | Command::Campaign { session, ticket, .. }
         | Command::Proclaim { session, ticket, .. }
+        | Command::JoinPool { session, ticket, .. }
+        | Command::Register { session, ticket, .. }
         | Command::Put { session, ticket, .. }
         | Command::Write { session, ticket, .. }
         | Command::SetNote { session, ticket, .. }
@@ -59,6 +61,8 @@ pub(super) fn subject_of_request(request: &Request) -> Option<Subject> {
         | Request::Downgrade { session, ticket, .. }
         | Request::Campaign { session, ticket, .. }
         | Request::Proclaim { session, ticket, .. }
+        | Request::JoinPool { session, ticket, .. }
+        | Request::Register { session, ticket, .. }
         | Request::Put { session, ticket, .. }
         | Request::Write { session, ticket, .. }
         | Request::SetNote { session, ticket, .. }

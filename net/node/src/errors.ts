@@ -132,6 +132,7 @@ const LOSSES: Record<LostReason, string> = {
   expired: "the session expired",
   reported_dead: `the session was reported dead; hint: ${WHO}`,
   evicted: `an operator evicted the session; hint: ${WHO}`,
+  not_allowed: "a permission was refused",
   cluster_reset: "the cluster was restored or replaced",
   unknown:
     "the cluster no longer recognizes the session or the grant; " +
@@ -162,6 +163,11 @@ export class LostError extends PalisadeError {
 /** @internal Whether this is a loss that the client knew of before that time. */
 export function isLossBefore(time: number, error: Error): boolean {
   return (lossTimes.get(error) ?? Infinity) < time;
+}
+
+/** @internal Whether somebody has ended the session to stop its process, which must then not return automatically. */
+export function isBanishment({ reason }: LostError): boolean {
+  return reason === "evicted" || reason === "reported_dead";
 }
 
 /** @internal The log line for the loss of these keys. */

@@ -9,30 +9,29 @@ import { after, ignore, Trigger } from "./waiting.js";
 
 const NO_WRITES = Promise.resolve();
 
-/** A key that a session has: an ephemeral key, or a `Grant`. */
+/** A key that the client has: an `Enrollment` or a `Grant`. */
 export class Tenure {
   /** The latest write of any level. It never rejects. */
   writes: Promise<unknown> = NO_WRITES;
   /** How many levels the application has not ended. A loss does not change this. */
   inUse = 0;
-  /** Aborts at the signal of a close or an exit, which leaves the key held. */
-  readonly stop: Trigger;
   #levels = 0;
 
   constructor(
     readonly key: string,
-    readonly session: Session,
+    /** Aborts at the signal of a close or an exit, which leaves the key held. */
+    readonly stop: Trigger,
+    /** The session with which the key is lost. A registration has none. */
+    readonly session?: Session,
     /** Aborts with a `LostError` when the key is lost although the session lives. */
     readonly taken = new Trigger(),
     /** Only a lock has one. Leaderships and runs cannot be re-entered. */
     readonly mode?: Mode,
-  ) {
-    this.stop = session.blocks.stop;
-  }
+  ) {}
 
   /** Reads the clock, which can show a loss. */
   remainingMs(): number {
-    return this.taken.aborted ? 0 : this.session.remainingMs();
+    return this.taken.aborted ? 0 : (this.session?.remainingMs() ?? Infinity);
   }
 
   get isHeld(): boolean {
@@ -51,7 +50,7 @@ export class Tenure {
   }
 
   /** The application has ended the last level after a loss. */
-  endLost?(): void;
+  endLost?(): unknown;
 }
 
 /** How a lock was asked for. */
@@ -63,6 +62,7 @@ export interface Mode {
 }
 
 export class Grant extends Tenure {
+  declare readonly session: Session;
   note?: Note;
   /** Whether it was lost before its callback could start. */
   isUnused = false;
@@ -77,7 +77,7 @@ export class Grant extends Tenure {
     readonly claim: Claim,
     mode?: Mode,
   ) {
-    super(claim.key, claim.session, claim.taken, mode);
+    super(claim.key, claim.session.blocks.stop, claim.session, claim.taken, mode);
     this.note = claim.answer.note;
   }
 

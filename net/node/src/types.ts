@@ -564,6 +564,7 @@ export type WatchEvent =
  * - `expired`: the cluster expired the session.
  * - `reported_dead`: the session's process was reported dead.
  * - `evicted`: an operator evicted the session.
+ * - `not_allowed`: the client no longer has the permission to put a registered key.
  * - `cluster_reset`: the cluster was restored or replaced.
  * - `unknown`: the cluster no longer recognizes the session or the grant.
  */
@@ -577,6 +578,7 @@ export type LostReason =
   | "expired"
   | "reported_dead"
   | "evicted"
+  | "not_allowed"
   | "cluster_reset"
   | "unknown";
 

@@ -2,13 +2,15 @@
 
 import { inDoubt, LostError, markUnknown, PalisadeError, problemOf, UNCONFIRMED } from "./errors.js";
 import { TICKETS_MAX, type Session } from "./session.js";
-import { onAbort } from "./waiting.js";
+import { onAbort, type Trigger } from "./waiting.js";
 
 /** The cluster gives these refusals only after it has looked the ticket up, so they also cover earlier attempts. */
 const LOOKED_UP = ["ticket_mismatch", "class_mismatch", "owned_by_other"];
 
 interface Manner {
-  signal?: AbortSignal;
+  signal?: AbortSignal | Trigger;
+  /** Gives each ticket of an owner's write, for a caller that must hear if that ticket is reported lost. */
+  draw?: () => number;
   /** For a write that frees a key. A token that stays wrong ends the session. */
   outlastsToken?: boolean;
 }
@@ -62,13 +64,14 @@ export async function send<T>(
 export async function writeAsOwner(session: Session, path: string, fields: object, manner: Manner): Promise<void> {
   for (let tries = 1; ; tries++) {
     await session.abandonedWrites.settle([manner.signal, session.lost]);
-    const ticket = session.nextTicket();
+    const ticket = manner.draw?.() ?? session.nextTicket();
     try {
       return void (await send(session, ticket, path, fields, manner, doubtOfOwner));
     } catch (error) {
       const problem = problemOf(error);
       if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) throw error;
-      if (problem.outcome === "done") return;
+      // The ticket of a registration's put is forced if the put was applied, and the key was then taken.
+      if (problem.outcome === "done" || problem.outcome === "forced") return;
       if (tries === TICKETS_MAX) throw error;
     }
   }

@@ -211,7 +211,7 @@ const operations = {
   },
   valid({ name }) {
     const remaining = held.get(name).remainingMs;
-    return { valid: remaining > 0, remaining_ms: Math.floor(remaining) };
+    return { valid: remaining > 0, remaining_ms: Math.floor(Math.min(remaining, Number.MAX_SAFE_INTEGER)) };
   },
   async await_lost({ name }) {
     const { signal } = held.get(name);

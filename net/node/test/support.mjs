@@ -6,7 +6,8 @@ import http from "node:http";
 import os, { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { json } from "node:stream/consumers";
+import { json, text } from "node:stream/consumers";
+import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
@@ -16,6 +17,7 @@ export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 export const ADVISORY = { advisory: true };
 /** The options of a test that needs a cluster. */
 export const CLUSTER = { skip: !process.env.PALISADE_URL && "SKIPPED: PALISADE_URL names no cluster" };
+const CLUSTER_URL = process.env.PALISADE_URL?.split(",")[0];
 
 export const fresh = () => `node/${randomUUID()}`;
 
@@ -137,6 +139,39 @@ export async function mock(t, routes = {}, socketPath) {
     const answer = await serve(request.url, await json(request).catch(() => ({})), request, response);
     if (answer) response.writeHead(answer.status).end(JSON.stringify(answer.body));
   });
+  return recording(t, server, socketPath);
+}
+
+/** Leads to the cluster, and lists the calls as `mock` does. While `isCut` is set, it passes nothing on. */
+export async function relay(t) {
+  const server = http.createServer(async (request, response) => {
+    const [{ url, method, headers }, sent] = [request, await text(request).catch(silent)];
+    if (server.isCut || !sent) return response.destroy();
+    const onward = http.request(CLUSTER_URL + url, { method, headers }, (answer) => {
+      answer.pipe(response.writeHead(answer.statusCode, answer.headers));
+    });
+    onward.on("error", () => response.destroy()).end(sent);
+    const whole = JSON.parse(sent);
+    for (const { path, body } of whole.calls ?? [{ path: url, body: whole }]) {
+      server.seen.push({ path: path.slice("/v1/".length), body });
+      server.emit(path.slice("/v1/".length), body);
+    }
+  });
+  return recording(t, server);
+}
+
+/** Sends one request to the cluster, without a client. */
+export async function post(path, body) {
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
+  return (await globalThis.fetch(`${CLUSTER_URL}/v1/${path}`, request)).json();
+}
+
+/** Waits until the condition is true. */
+export async function until(isReached) {
+  while (!(await isReached())) await setTimeout(10);
+}
+
+async function recording(t, server, socketPath) {
   server.seen = [];
   server.bodies = (path) => server.seen.filter((seen) => seen.path === path).map(({ body }) => body);
   server.until = async (path, count) => {

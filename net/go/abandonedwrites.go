@@ -76,12 +76,13 @@ func (a *abandonedWrites) releaseAfterLapse(release *call, further ...*call) {
 }
 
 // retryLapsed gives the releases after a lapse a last chance. It sends copies in new lanes, because the originals may
-// be in a pause, or on a connection that the outage has left silent.
+// be in a pause, or on a connection that the outage has left silent. It also waits for the keys of registrations
+// that are being deleted.
 func (c *Client) retryLapsed(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
 	c.mu.Lock()
-	shards := slices.Collect(maps.Values(c.abandoned))
+	shards, registered := slices.Collect(maps.Values(c.abandoned)), slices.Collect(maps.Keys(c.registrations))
 	c.mu.Unlock()
 	var copies []*call
 	for _, a := range shards {
@@ -97,6 +98,9 @@ func (c *Client) retryLapsed(ctx context.Context) {
 		_ = c.proxies.await(ctx, &release.task)
 		release.abandon(ErrClosed)
 	}
+	for _, key := range registered {
+		_ = c.awaitRemoval(ctx, key)
+	}
 }
 
 func (a *abandonedWrites) remove(release *call) {
@@ -108,8 +112,8 @@ func (a *abandonedWrites) remove(release *call) {
 	}
 }
 
-// await returns when the session may send a write.
-func (a *abandonedWrites) await(ctx context.Context, s *session) error {
+// await returns when a session may send a write.
+func (a *abandonedWrites) await(ctx, life context.Context, ps *proxies) error {
 	a.mu.Lock()
 	settled := a.settled
 	a.mu.Unlock()
@@ -120,9 +124,9 @@ func (a *abandonedWrites) await(ctx context.Context, s *session) error {
 	select {
 	case <-settled:
 		return nil
-	case <-s.ctx.Done():
-		return context.Cause(s.ctx)
+	case <-life.Done():
+		return context.Cause(life)
 	case <-ctx.Done():
-		return s.client.proxies.unanswered(ctx, began)
+		return ps.unanswered(ctx, began)
 	}
 }

@@ -50,15 +50,19 @@ func (ps *proxies) exchange(ctx context.Context, a *attempt) (reply, error) {
 	}
 	if r.path == batchPath {
 		for i, part := range r.parts {
-			part.endSessionIfGone(answer.part(i).refusal)
+			part.endSessionIfGone(answer.part(i).refusal, answer.cluster)
 		}
 	}
-	r.endSessionIfGone(answer.refusal)
+	r.endSessionIfGone(answer.refusal, answer.cluster)
 	return answer, answer.err()
 }
 
-func (r *request) endSessionIfGone(no *refusal) {
-	if no != nil && no.Status == http.StatusGone && r.session != nil {
+func (r *request) endSessionIfGone(no *refusal, cluster string) {
+	switch {
+	case no == nil || no.Status != http.StatusGone || r.session == nil:
+	case cluster != "" && cluster != r.session.cluster:
+		r.session.end(errRestored) // A restored cluster calls the old sessions evicted, although no operator meant them.
+	default:
 		r.session.end(no)
 	}
 }

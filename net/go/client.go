@@ -126,6 +126,8 @@ type Client struct {
 	ids         map[string]bool          // Of all sessions that this client has opened.
 	abandoned   map[int]*abandonedWrites // Of shards.
 	conflicts   map[[2]string]bool       // The pairs of resource and key whose conflict has been logged.
+
+	registrations map[string]*Registration // By key, until the removal has ended.
 }
 
 // New validates the configuration, reads the token file and the CA file, and returns a client. The client does not
@@ -164,6 +166,8 @@ func New(config Config) (*Client, error) {
 		closeGrace:  min(max(cmp.Or(config.CloseGrace, 5*time.Second), 0), foreverHold),
 		stopTime:    5 * time.Second,
 		blocks:      newOpenBlocks(),
+
+		registrations: map[string]*Registration{},
 	}
 	c.closing, c.beginClose = context.WithCancelCause(context.Background())
 	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}

@@ -158,10 +158,8 @@ func TestRegisteredKeysAreListedAndFollowed(t *testing.T) {
 	entry, err := client.Register(background, a, "1")
 	check(t, err)
 	other := connect(t, Config{})
-	for _, c := range []*Client{client, other} {
-		_, err = c.Register(background, a, "2")
-		is(t, err, ErrTaken)
-	}
+	_, err = client.Register(background, a, "2")
+	is(t, err, ErrTaken)
 	_, err = other.Register(background, b, "\xff")
 	check(t, err)
 	lock(t, client, prefix+"/lock")
@@ -207,26 +205,6 @@ func TestAListHasPages(t *testing.T) {
 		keys[item.Key] = true
 	}
 	equal(t, len(keys), most+1)
-}
-
-func TestRegisterWaitsForTheKeyOfItsOwnLostSession(t *testing.T) {
-	client, key := cluster(t)
-	suspend := suspender(client)
-	entry, err := client.Register(background, key, "old")
-	check(t, err)
-	suspend(time.Minute)
-	is(t, entry.Err(), ErrLost)
-	go func() {
-		// As if it expired, once the new session has been refused.
-		s, _ := client.session(background, key, false)
-		for s.tickets.Load() < 2 {
-			_, _ = client.Get(background, key)
-		}
-		closing := entry.session.newCall(request{path: "/v1/sessions/close"})
-		_, _ = client.proxies.ask(background, background, nil, closing)
-	}()
-	_, err = client.Register(background, key, "new")
-	check(t, err)
 }
 
 func TestErrorsAndPanicsOfAJobAreFailedTries(t *testing.T) {

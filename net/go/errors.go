@@ -37,7 +37,7 @@ var (
 	ErrUnauthenticated = errors.New("palisade: unauthenticated")
 	// ErrNotAllowed means that the access policy does not give the client the required permission.
 	ErrNotAllowed = errors.New("palisade: not allowed")
-	// ErrTaken means that the ephemeral key is already registered, by this client or by another session.
+	// ErrTaken means that the ephemeral key belongs to another session, or that this client has already registered it.
 	ErrTaken = errors.New("palisade: the key is taken")
 	// ErrConflict means that a key does not have the revision that a write required, so nothing was changed. The error
 	// is a [*ConflictError].

@@ -17,6 +17,9 @@ type fields struct {
 	Key *text `json:"key,omitzero"`
 	value
 
+	Registration uint64 `json:"registration,omitzero,string"`
+	Replace      bool   `json:"replace,omitzero"`
+
 	Holds   uint64   `json:"holds,omitzero"`
 	Status  *int     `json:"status,omitzero"`
 	Stopped *bool    `json:"stopped,omitzero"`

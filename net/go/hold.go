@@ -10,8 +10,9 @@ import (
 // A Hold tracks whether the client still holds a key. Locks, leaderships, job runs and registrations all embed a Hold.
 // A hold is valid until it is released or lost, and never becomes valid again.
 type Hold struct {
-	*levels // A hold is one level of its key.
+	*levels // A hold is one level of its key. Nil for a registration, which depends on no session.
 
+	ttl    time.Duration // Only of a registration.
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	grants []*Grant // What the caller holds, including this hold's key.
@@ -35,8 +36,11 @@ func (h *Hold) Context() context.Context {
 
 // check also looks at the signal, which reaches the contexts of the blocks only one after another.
 func (h *Hold) check() time.Duration {
+	if h.levels == nil {
+		return h.ttl
+	}
 	left := h.levels.check()
-	if !h.isRegistration && h.session.client.blocks.signal.Err() != nil {
+	if h.session.client.blocks.signal.Err() != nil {
 		h.end(ErrClosed)
 	}
 	return left
@@ -60,7 +64,7 @@ func (h *Hold) Err() error {
 }
 
 // Remaining returns how long the hold stays valid if the session is not renewed again, or 0 if the hold has ended. Use
-// this duration as the timeout of a write to the protected resource.
+// this duration as the timeout of a write to the protected resource. A valid registration always has the full TTL.
 func (h *Hold) Remaining() time.Duration {
 	left := h.check()
 	if h.ctx.Err() != nil {
@@ -78,7 +82,7 @@ func (h *Hold) release(ctx context.Context) error {
 func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) error {
 	told := h.leave()
 	switch err := context.Cause(h.ctx); {
-	case err == ErrClosed && !h.isRegistration:
+	case err == ErrClosed:
 		_ = h.awaitRelease(ctx, told, limit) // The work has failed in any case.
 		return errStopped
 	case !errors.Is(err, ErrReleased):
@@ -104,9 +108,13 @@ func (h *Hold) awaitRelease(ctx context.Context, told *task, limit time.Duration
 			return err
 		}
 	}
-	ps.log(slog.LevelWarn, "the release is not confirmed, so the key may stay held until the cluster is back",
-		"key", h.key, "error", ps.failures())
+	ps.warnUnconfirmed(h.key)
 	return nil
+}
+
+func (ps *proxies) warnUnconfirmed(key string) {
+	ps.log(slog.LevelWarn, "the release is not confirmed, so the key may stay held until the cluster is back",
+		"key", key, "error", ps.failures())
 }
 
 // write makes one write of the key at a time, so that the writes take effect in order.

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// levels are the holds of one grant or registration, and what these holds share. The key is released when the last
-// level ends. Only a lock that was re-entered has more than one level.
+// levels are the holds of one grant, and what these holds share. The key is released when the last level ends.
+// Only a lock that was re-entered has more than one level.
 type levels struct {
 	session  *session
 	key      string
@@ -21,7 +21,7 @@ type levels struct {
 	limit    atomic.Pointer[maxHold] // Nil without a longest hold.
 	first    *Hold
 
-	isRegistration, hasQuarantine bool
+	hasQuarantine bool
 
 	mu           sync.Mutex
 	inner        map[*Hold]bool // The other levels that have not been released.

@@ -12,10 +12,12 @@ func (s *session) sendWrite(ctx context.Context, r request) (c *call, isInDoubt 
 	if ctx.Err() != nil {
 		return nil, false, context.Cause(ctx)
 	}
-	if err := s.abandoned.await(ctx, s); err != nil {
+	if err := s.abandoned.await(ctx, s.ctx, s.client.proxies); err != nil {
 		return nil, false, err
 	}
-	r.ticket = s.tickets.Add(1)
+	if r.ticket = s.tickets.Add(1); r.onTicket != nil {
+		r.onTicket(r.ticket)
+	}
 	c = s.newCall(r)
 	_, err = s.client.proxies.ask(ctx, s.ctx, s.lane, c)
 	if err == nil || c.answer.isRefused("guard_failed", "ticket_finished") {

@@ -61,6 +61,8 @@ type request struct {
 	parts  []*request                // The calls of a batch, or the claims of a wait by rising ticket.
 	decode func([]byte) (any, error) // If set: makes the result of a success.
 
+	onTicket func(uint64) // If set: gets each ticket of a write before that ticket is sent.
+
 	lease   func() time.Duration // If a lease depends on the request: how much of the lease is left.
 	due     func() time.Duration // If set: no attempt is sent before this time.
 	failing func() bool          // If set: replaces the warning that all routes have failed. Repeats until true.

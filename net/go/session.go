@@ -37,8 +37,9 @@ type session struct {
 	tickets atomic.Uint64
 	opened  chan struct{} // Closed when the cluster has opened the session.
 	ready   chan struct{} // Closed when claims may be sent.
-	handle  string        // Set before opened is closed, as is id.
+	handle  string        // Set before opened is closed, as are id and cluster.
 	id      string
+	cluster string
 	queues  localQueues
 	waits   waits
 
@@ -49,7 +50,6 @@ type session struct {
 	ttl      time.Duration
 	renewed  time.Duration // When the latest renewal was sent that has succeeded, or the first attempt of the open.
 	claims   map[uint64]*claim
-	keys     map[string]*Registration
 	failures map[*route]error // Of the present renewal.
 }
 
@@ -68,7 +68,6 @@ func newSessionLocked(c *Client, f *family, at shard, key string) *session {
 		renewed:   c.proxies.now(),
 		claims:    map[uint64]*claim{},
 		failures:  map[*route]error{},
-		keys:      map[string]*Registration{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(c.routines.ctx)
 	return s
@@ -121,6 +120,15 @@ func (s *session) remaining() time.Duration {
 
 func (s *session) hasLapsed() bool { return errors.As(context.Cause(s.ctx), new(*lapse)) }
 
+// eviction is nil unless an operator has ended the session, in which case the client must not come back automatically.
+func (s *session) eviction() error {
+	ended := refused(context.Cause(s.ctx), "session_ended")
+	if ended == nil || (ended.Cause != "evicted" && ended.Cause != "reported_dead") {
+		return nil
+	}
+	return ended
+}
+
 func (s *session) noteRenewalFailure(r *route, why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,16 +163,10 @@ func (s *session) end(cause error) {
 // warnLocked logs trouble with the keys that it affects. It is quiet, and returns false, if the session holds nothing.
 func (s *session) warnLocked(message string, why any) bool {
 	var keys []string
-	add := func(h *Hold) {
-		if h.isGiven.Load() && h.ended() == nil && len(keys) < keysShown {
-			keys = append(keys, h.key)
-		}
-	}
 	for _, c := range s.claims {
-		add(&c.Hold)
-	}
-	for _, r := range s.keys {
-		add(r.Hold)
+		if c.isGiven.Load() && c.ended() == nil && len(keys) < keysShown {
+			keys = append(keys, c.key)
+		}
 	}
 	if slices.Sort(keys); len(keys) > 0 {
 		s.client.proxies.log(slog.LevelWarn, message, "keys", slices.Compact(keys), "error", why)
@@ -223,6 +225,7 @@ func (s *session) open(at shard) error {
 		c.forgetShards()
 		return errOtherShard
 	}
+	s.cluster = c.proxies.grantingCluster()
 	c.mu.Lock()
 	c.ids[answer.ID] = true
 	c.mu.Unlock()

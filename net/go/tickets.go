@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -29,6 +30,7 @@ type claim struct {
 	shared    levels               // What Hold points to, in the same allocation.
 	ticket    uint64
 	releasing *call // Under the session's mutex.
+	loss      error // If set: replaces errForced when a renewal reports the ticket lost.
 
 	mayBeGranted bool // Its latest request may have arrived, and is not known to have queued it.
 }
@@ -51,7 +53,7 @@ func (s *session) lose(ticket uint64) {
 		c = &claim{}
 		s.record(c, ticket, "")
 	}
-	c.lose(errForced)
+	c.lose(cmp.Or(c.loss, errForced))
 }
 
 // forget drops a claim whose ticket is finished.
@@ -63,6 +65,13 @@ func (s *session) forget(ticket uint64) {
 	if c != nil {
 		c.endAll(ErrReleased)
 		s.queues.leave(c.turn.Load())
+	}
+}
+
+// forget does nothing for a nil claim.
+func (c *claim) forget() {
+	if c != nil {
+		c.session.forget(c.ticket)
 	}
 }
 

@@ -73,12 +73,14 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 	if err = cmp.Or(err, checkHeld(held)); err != nil {
 		return 0, err
 	}
+	for key := range w.Ephemeral {
+		if err := c.awaitRemoval(ctx, key); err != nil {
+			return 0, err
+		}
+	}
 	// inSession would retry after ErrLost, so the end of a guarding grant goes past it.
 	var ended error
 	err = c.inSession(ctx, c.routines.ctx, r.key, false, func(s *session) (err error) {
-		if err := s.awaitRemovals(ctx, w.Ephemeral); err != nil {
-			return err
-		}
 		for round := 0; ; round++ {
 			if ended = checkHeld(held); ended != nil {
 				return nil

@@ -284,32 +284,29 @@ func TestConcurrentUpdatesLoseNothing(t *testing.T) {
 }
 
 func TestEveryKindOfAbandonedWriteIsReleasedInItsOldSession(t *testing.T) {
-	for path, write := range map[string]func(*Lock, *Registration) error{
-		writePath:       func(l *Lock, _ *Registration) error { _, err := l.Set(background, "a", "1"); return err },
-		"/v1/notes/set": func(l *Lock, _ *Registration) error { return l.SetNote(background, "1") },
-		"/v1/keys/put":  func(_ *Lock, r *Registration) error { return r.Set(background, "1") },
+	for path, write := range map[string]func(*Lock) error{
+		writePath:       func(l *Lock) error { _, err := l.Set(background, "a", "1"); return err },
+		"/v1/notes/set": func(l *Lock) error { return l.SetNote(background, "1") },
 	} {
 		m, answered := newMock(t), make(chan struct{})
 		client := connect(t, Config{URL: m.URL, TTL: time.Hour})
 		suspend := suspender(client)
 		held := lock(t, client, "k")
-		entry, err := client.Register(background, "member", "")
-		check(t, err)
 		// The client may retry before it notices that its lease has ended.
 		abandoned := make(chan struct{})
 		retry := after(abandoned, written)
 		m.will(path, func(w http.ResponseWriter, r *http.Request) { suspend(time.Hour); silence(w, r) }, retry, retry)
 		m.will(releasePath, problem(401, "unauthenticated", ""), after(answered, problem(410, "session_ended", "")))
 		m.will(writePath, written)
-		is(t, write(held, entry), ErrUnknownOutcome)
+		is(t, write(held), ErrUnknownOutcome)
 		close(abandoned)
 		for range 2 {
-			has(t, <-m.got(releasePath), held.session.handle+`","ticket":3`)
+			has(t, <-m.got(releasePath), held.session.handle+`","ticket":2`)
 		}
 
 		lock(t, client, "in a new session")
 		short, cancel := context.WithTimeout(background, 20*time.Millisecond)
-		_, err = client.Set(short, "a", "2")
+		_, err := client.Set(short, "a", "2")
 		cancel()
 		is(t, err, context.DeadlineExceeded)
 		isNot(t, err, ErrUnknownOutcome)

@@ -82,7 +82,7 @@ __all__ = [
     "Transition", "Unauthenticated", "Unavailable", "Waiter", "Watch",
     "configure", "current_lock", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note",
     "holds", "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
-    "read_note", "register", "runs", "sql", "update", "watch", "write",
+    "read_note", "register", "runs", "share", "sql", "update", "watch", "write",
 ]  # fmt: skip
 
 _default = _DefaultClient()
@@ -92,6 +92,7 @@ locked = _default.locked
 is_locked = _default.is_locked
 holds = _default.holds
 lead = _default.lead
+share = _default.share
 observe = _default.observe
 elect = _default.elect
 register = _default.register

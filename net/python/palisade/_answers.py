@@ -18,6 +18,7 @@ TIE = "/v1/sessions/tie"
 ACQUIRE = "/v1/locks/acquire"
 CAMPAIGN = "/v1/elections/campaign"
 ONCE = "/v1/jobs/once"
+SHARE = "/v1/pools/share"
 PUT = "/v1/keys/put"
 WRITE = "/v1/keys/write"
 WATCH = "/v1/watch"
@@ -99,6 +100,7 @@ _SHAPES = {
     OPEN: Shape({"session": str, "ttl_ms": int, "shard?": int}),
     RENEW: Shape({"lost_tickets": [int]}),
     RELEASE: Shape({"outcome": str}),
+    SHARE: Shape({"give_back": [int], **dict.fromkeys(("take", "free", "of", "unassigned", "next_ms"), int)}),
     WRITE: Shape({"revision": _DIGITS}),
     "/v1/keys/shard": Shape({"shard": int, "shards": int}),
     "/v1/jobs/slot": Shape({"slot": str, "zone?": str, "next_in_ms?": int, "notice?": str}),

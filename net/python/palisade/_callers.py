@@ -71,7 +71,7 @@ class Caller:
         self._work = weakref.ref(work) if work else None
         self._token = _probe.set(None)
         # The names under which clients have filed its places in pools.
-        self.places: dict[tuple[object, bool, str], None] = {}
+        self.places: dict[tuple[object, str], None] = {}
         # Its open blocks whose task the library has cancelled, and when.
         self.cancelled_blocks: dict[object, float] = {}
 

@@ -1,4 +1,4 @@
-"""One acquisition of a lock, a leadership, a job or an ephemeral key, from asking for it to giving it up."""
+"""One acquisition of a lock, a leadership or a job, from asking for it to giving it up."""
 
 from __future__ import annotations
 
@@ -92,10 +92,12 @@ class Claim:
         self.ended_at = NEVER
         # Is set when a close rejects this acquisition.
         self.stop = core.closing if path == ONCE else core.stopping
+        # Whether its block delays the signal of a close.
+        self.has_grace = path not in (CAMPAIGN, PUT)
         # Returns the object through which it can be released, unless the application has dropped that.
         self._user = user
         self.path = path
-        self._names: tuple[tuple[object, bool, str], ...] = ()
+        self._names: tuple[tuple[object, str], ...] = ()
         self.fields: Json = {}
         self._queued: Json = {}
         self._place: Place | None = None
@@ -228,14 +230,10 @@ class Claim:
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
         """Returns the grant, or the answer that a job's slot is over."""
-        is_put, loop = self.path == PUT, io.loop()
-        self.is_on_loop = loop is not None or is_on_loop()
+        self._begin(io, fields, timeout)
         # One caller may hold several places.
-        own = (self if "of" in fields else self.caller, is_put, self.key)
-        self._names = (own,) if "of" in fields else (own, (self.thread, is_put, self.key))
-        self.fields = fields
-        if self.is_on_loop:
-            self.task = current_task()
+        own = (self if "of" in fields else self.caller, self.key)
+        self._names = (own,) if "of" in fields else (own, (self.thread, self.key))
         if self.is_reentrant and (outer := outer_level(self)):
             return self._reenter(outer)
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
@@ -243,10 +241,8 @@ class Claim:
                 f"this thread or task already holds {quoted(self.key)}, which is not re-entrant; "
                 "hint: release it first, or take the lock with reentrant=True"
             )
-        self._patience = NEVER if self.outage else self.core.patience()
-        self._deadline = NEVER if timeout is None else now() + timeout
         queues, is_shared = self.core.queues, "of" in fields or bool(fields.get("shared"))
-        self._place = place = Place((is_put, self.key), is_shared, loop, self.abandon)
+        self._place = place = Place(self.key, is_shared, io.loop(), self.abandon)
         place.is_reader = bool(fields.get("shared"))
         if timeout:
             place.late_at = self._deadline - min(timeout * 0.75, TURN_TIME)
@@ -266,6 +262,14 @@ class Claim:
         else:
             self._leave_queue()
         return answer
+
+    def _begin(self, io: Io, fields: Json, timeout: float | None) -> None:
+        self.fields = fields
+        self.is_on_loop = io.loop() is not None or is_on_loop()
+        if self.is_on_loop:
+            self.task = current_task()
+        self._patience = NEVER if self.outage else self.core.patience()
+        self._deadline = NEVER if timeout is None else now() + timeout
 
     def _reenter(self, holder: Claim) -> Json:
         """A grant that is lost is not replaced, because the outer hold's work depends on it."""
@@ -324,7 +328,7 @@ class Claim:
         return None
 
     def _explain(self, ticket: Ticket | None, since: float) -> None:
-        if self.path not in (CAMPAIGN, PUT):
+        if self.path != CAMPAIGN:
             self.core.explainer.add(self, ticket, since)
 
     def _leave_queue(self) -> None:
@@ -363,8 +367,7 @@ class Claim:
                 self._check_wanted()
                 shards = self.core.shards
                 shard = None if shards.count == 1 else await shards.shard_of(io, self.key, self._terms(self.stop))
-                if not (ticket := await self._new_ticket(io, shard)):
-                    continue
+                ticket = self._new_ticket(shard)
                 session = ticket.session
                 self._check_wanted()
                 was_ready = session.is_ready or await session.until_ready(io, self._terms(self._wait_ended))
@@ -375,7 +378,7 @@ class Claim:
                 session.draw(ticket)
                 # The end of the program or of the wait may have passed over the ticket while it had no number.
                 self._check_wanted()
-                if answer := await (self._put if self.path == PUT else self._queue)(io, ticket, fields):
+                if answer := await self._ask(io, ticket, fields):
                     return answer
             except (Refused, Unavailable) as error:
                 self.core.check_not_stopped(self.stop)
@@ -413,34 +416,20 @@ class Claim:
                 await io.wait(self.stop, now() + jitter(0.02 * min(misses - 1, 25)))
             ticket.abandon()
 
-    async def _new_ticket(self, io: Io, shard: int | None) -> Ticket | None:
-        core, deadline = self.core, self._deadline
-        with core.mutex:
-            rival = core.registered.get(self.key) if self.path == PUT else None
-            # A session may overwrite its own key, so two registrations of one client exclude each other here.
-            if not (rival and rival.is_open and rival.session.remaining()):
-                session = core.session(shard, self.key)
-                self.ticket = ticket = Ticket(session, self.key if self.path == PUT else None)
-                ticket.outlasts_lease = True
-                self._wait_ended = session.waits.closing if self.stop is core.closing else session.waits.ended
-                session.tickets.add(ticket)
-                if self.path == PUT:
-                    core.registered[self.key] = ticket
-                return ticket
-        if now() >= deadline and not rival.given_up:
-            raise Busy(
-                f"this client has already registered {quoted(self.key)}; hint: call update() on that registration"
-            )
-        if now() >= max(deadline + GRACE, self.began_at + LEAST_TIME):
-            raise Unavailable(f"cannot remove the earlier registration of {quoted(self.key)} in time")
-        await io.wait(Signal(), now() + 0.02)
-        return None
+    def _new_ticket(self, shard: int | None) -> Ticket:
+        with self.core.mutex:
+            session = self.core.session(shard, self.key)
+            self.ticket = ticket = Ticket(session)
+            ticket.outlasts_lease = True
+            self._wait_ended = session.waits.closing if self.stop is self.core.closing else session.waits.ended
+            session.tickets.add(ticket)
+            return ticket
 
-    async def _queue(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
+    async def _ask(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         session, sent, answer = ticket.session, now(), None
         lane = session.lanes.of(io, session.shard)
         try:
-            if sent < self._deadline:
+            if sent < self._deadline and "member" not in fields:
                 fields = {**fields, "wait_ms": 1}
                 # Only a claim in the shared wait gets an offer, which keeps the key from going to a dead waiter.
                 needs_offer = self.path == CAMPAIGN or "quarantine" in fields
@@ -515,26 +504,6 @@ class Claim:
         if (place := self._place) and place.is_orphaned:
             self.abandon()
 
-    async def _put(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
-        deadline = self._deadline
-        try:
-            await self.core.shards.abandoned_writes(ticket.session.shard).settle(io, self._terms(self._wait_ended))
-            await self._write(io, ticket, PUT, fields, self._terms(self._wait_ended))
-        except Refused as error:
-            if error.code != "owned_by_other":
-                raise
-            await ticket.withdraw(io, self._terms(self._wait_ended))
-            owner = error.problem.get("owner") or error.problem.get("session_id")
-            taken = unhinted(f"{self.key!r} is registered by {owner}")
-            if now() >= deadline:
-                raise Busy(taken) from None
-            if not self._queued:
-                log(WARNING, "%s, waiting for that registration to end", taken)
-            self._queued = error.problem
-            await io.wait(self.stop, min(deadline, now() + jitter(1.0)))
-            return None
-        return self._believe(ticket, {"state": "granted"})
-
     def _believe(self, ticket: Ticket, grant: Json) -> Json | None:
         """A grant may have been overtaken by the news of its end."""
         # A client that moves to another cluster first ends its grants, so the next check also confirms this ID.
@@ -578,12 +547,8 @@ class Claim:
         ticket = Ticket(held.session)
         try:
             held.session.draw(ticket)
-            if path == PUT:
-                held.updates.add(ticket)
-            subject = {"key": self.key} if path == PUT else {"holds": held.number}
-            await self._write(io, ticket, path, {**subject, **fields}, held.session.terms(patience))
+            await self._write(io, ticket, path, {"holds": held.number, **fields}, held.session.terms(patience))
             ticket.finish()
-            held.updates.discard(ticket)
         except BaseException as error:
             ticket.abandon()
             if (
@@ -725,7 +690,7 @@ class Claim:
             if not is_open or was_left_to_run_out(self) or self._user() is None:
                 self.disown()
             return False
-        return self.path != PUT and self._user() is None
+        return self._user() is None
 
     def warn_if_orphaned(self) -> None:
         if self._user() is None and not self.thread.is_alive():

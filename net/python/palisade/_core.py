@@ -46,9 +46,10 @@ class Core:
         self.queues = LocalQueues()
         self.max_holds = MaxHolds()
         self.callbacks = Worker("on-lost", spawn_for_application)
-        # The grants, by the caller or the thread that has taken them, the kind of key, and the key.
-        self.claims: dict[tuple[object, bool, str], Claim] = {}
+        # The grants, by the caller or the thread that has taken them, and the key.
+        self.claims: dict[tuple[object, str], Claim] = {}
         self.explainer = Explainer(self.proxies, self.claims, self.stopping)
+        # The latest entry of each registered key. It is given up when its registration ends.
         self.registered: weakref.WeakValueDictionary[str, Ticket] = weakref.WeakValueDictionary()
         self.is_exiting = False
         # The pairs of resource and key whose conflict has been logged.
@@ -115,9 +116,14 @@ class Core:
         self.max_holds.resume()
         self.callbacks.resume()
 
+    async def finish_deletion(self, io: Io, key: str, terms: Terms) -> None:
+        """A registration that is being removed in the background must not delete what the caller writes next."""
+        if (ended := self.registered.get(key)) and ended.given_up and ended.is_open and ended.session.remaining():
+            await ended.withdraw(io, terms)
+
     def claims_of(self, caller: Caller, key: str) -> list[Claim]:
         """One level of each grant that a caller has of a key, newest first. Only a pool can have several."""
-        names = [(caller, False, key), *(name for name in reversed(caller.places.copy()) if name[2] == key)]
+        names = [(caller, key), *(name for name in reversed(caller.places.copy()) if name[1] == key)]
         return [claim for name in names if (claim := self.claims.get(name))]
 
     def holds(self, key: str) -> bool:

@@ -118,7 +118,7 @@ async def _leave(sessions: list[Session], cores: set[Core], limit: float) -> Non
     # The result of a job may still be on its way.
     while not all(session.sweeper.is_idle for session in sessions) and now() < limit - EXIT_TIME / 2:
         await BLOCKING.wait(Signal(), now() + 0.01)
-    kept = {ticket for core in cores for ticket in _relied_on(core) if ticket.deletes is None}
+    kept = {ticket for core in cores for ticket in _relied_on(core)}
     # Only a release by the application shows that the work under a quarantine has finished.
     for session in sessions:
         kept.update(ticket for ticket in session.tickets.copy() if ticket.has_quarantine and not ticket.given_up)

@@ -91,7 +91,7 @@ class Explainer:
         waits = sorted((wait for wait in self._waits.copy().values() if wait.since <= due), key=lambda wait: wait.since)
         held: dict[Caller, list[Claim]] = {}
         for grant in set(self._grants.copy().values()) if waits else ():
-            if "fence" in grant.grant and grant.remaining():
+            if grant.remaining():
                 held.setdefault(grant.caller, []).extend(grant.levels or [grant])
         inherited = self._proxies.settings.holding
         # The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.

@@ -25,6 +25,7 @@ from ._io import NEVER, Io, now
 from ._outage import Outage
 from ._proxies import Terms
 from ._records import Fence, Json, ResourceConflict, checked_key, conflict_of, run_of, value_field, value_of
+from ._registration import Registered
 from ._runtime import INFO, WARNING, log
 from ._settings import Settings, seconds
 
@@ -112,7 +113,7 @@ class Handle:
     # The object that the application has made, if this is the handle of a grant.
     _origin: Handle | None = None
     _is_acquired = False
-    _claim_type = Claim
+    _claim_type: Callable[..., Claim] = Claim
 
     def __init__(
         self,
@@ -362,6 +363,10 @@ class BaseLocks(Handle):
         grant = kind(self._core, self._io, self._path, key, {}, None, None)
         grant._grants.own = self._parts()[key]
         return grant
+
+
+class BaseRegistration(Handle):
+    _claim_type = Registered
 
 
 class BaseRun(Granted):

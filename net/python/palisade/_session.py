@@ -21,7 +21,7 @@ _WHO = "; hint: run `palisade describe` with the key to see who did it and why"
 FORCED = "an operator released the lock by force" + _WHO
 FORKED = "this process was forked, and the session belongs to the parent process"
 CLOSED = "the client was closed"
-OVERHELD = "the maximum hold time was exceeded; hint: finish the work sooner, or raise max_hold"
+OVERHELD = "the maximum hold time was exceeded; hint: finish the work sooner, or raise max_hold or stop_timeout"
 LAPSED = "the session was not renewed in time"
 RESET = "the cluster was restored or replaced"
 # The message for each cause of a session's end that the HTTP API reports.
@@ -40,12 +40,10 @@ class Owner(Protocol):
 
 
 class Ticket:
-    """A claim, an ephemeral key or a write, from before it is sent until the cluster has finished it."""
+    """A claim or a write, from before it is sent until the cluster has finished it."""
 
     __slots__ = (
         "__weakref__",
-        "deletes",
-        "deletion",
         "expires",
         "given_up",
         "has_quarantine",
@@ -59,10 +57,9 @@ class Ticket:
         "outlasts_lease",
         "session",
         "takeovers",
-        "updates",
     )
 
-    def __init__(self, session: Session, deletes: str | None = None) -> None:
+    def __init__(self, session: Session) -> None:
         self.session = session
         # Until it is drawn it has no number, and nothing was sent under it.
         self.number = 0
@@ -82,10 +79,6 @@ class Ticket:
         self.loss = ""
         # Tells the holder to stop. While the client closes, it is set before the grant is lost.
         self.lost = Signal()
-        # The unconfirmed updates of an ephemeral key, which must not land after its deletion.
-        self.updates: set[Ticket] = set()
-        self.deletes = deletes
-        self.deletion: Ticket | None = None
 
     @property
     def is_open(self) -> bool:
@@ -130,19 +123,23 @@ class Ticket:
 
     def abandon(self) -> None:
         """Leaves the withdrawal to a thread, for a caller that cannot wait."""
-        self.given_up, session = True, self.session
+        self.given_up = True
         if self.is_kept:
             return
         if not self.number:
             self.finish()
-        elif self.is_open and not self.is_swept and session.remaining():
-            # Nobody waits for a plain release, so those of a crowd go in batches.
-            call = self.call(RELEASE, {"overheld": True} if self.loss == OVERHELD else {}, session.terms(NEVER))
-            call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._sweep)
-            if self.deletes is not None or not session.lanes.of(BLOCKING, session.shard).post(call):
-                session.sweeper.add(self._sweep)
+        elif self.is_open and not self.is_swept and self.session.remaining():
+            self._withdraw_in_background()
         self.is_swept = bool(self.number)
         self.release_after_lapse()
+
+    def _withdraw_in_background(self) -> None:
+        """Nobody waits for a plain release, so those of a crowd go in batches."""
+        session = self.session
+        call = self.call(RELEASE, {"overheld": True} if self.loss == OVERHELD else {}, session.terms(NEVER))
+        call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._sweep)
+        if not session.lanes.of(BLOCKING, session.shard).post(call):
+            session.sweeper.add(self._sweep)
 
     def release_after_lapse(self) -> None:
         """After an outage, the cluster gives every session a full TTL again, during which a claim blocks its key."""
@@ -160,19 +157,12 @@ class Ticket:
 
     def late_calls(self, terms: Terms) -> Iterator[Call]:
         """The steps of `withdraw` in a session that has ended here. Each call must be answered before the next."""
-        session = {"session": self.session.handle}
-        writes = self.updates.copy()
         if self.is_unused_run:
-            writes.add(stop := self.session.draw(Ticket(self.session)))
+            stop = self.session.draw(Ticket(self.session))
             stop.finish()
-            result = {"holds": self.number, "status": 1, "stopped": True}
-            yield Call("/v1/jobs/finish", {**session, "ticket": stop.number, **result}, terms)
-        for ticket in (*writes, self):
-            release = Call(RELEASE, {**session, "ticket": ticket.number}, terms)
-            yield release
-        if self.deletes and isinstance(release.outcome, dict) and release.outcome["outcome"] in ("done", "unknown"):
-            deletion = self.session.draw(Ticket(self.session))
-            yield Call("/v1/keys/delete", {**session, "ticket": deletion.number, "key": self.deletes}, terms)
+            yield stop.call("/v1/jobs/finish", {"holds": self.number, "status": 1, "stopped": True}, terms)
+            yield stop.call(RELEASE, {}, terms)
+        yield self.call(RELEASE, {}, terms)
 
     def _sweep(self) -> None:
         while self.is_open and self.session.remaining():
@@ -187,27 +177,11 @@ class Ticket:
         if not self.number:
             self.finish()
             return "cancelled"
-        for update in self.updates.copy() if self.updates else ():
-            if update.is_open:
-                await update.withdraw(io, terms)
         if not self.session.remaining():
             raise self.session.failure()
         outcome = str((await self.send(io, RELEASE, {}, terms))["outcome"])
-        # A put whose outcome is no longer known may have been done.
-        if self.deletes is not None and outcome in ("done", "unknown"):
-            await self._delete(io, terms)
         self.finish()
         return outcome
-
-    async def _delete(self, io: Io, terms: Terms) -> None:
-        self.deletion = deletion = self.deletion or self.session.draw(Ticket(self.session))
-        try:
-            await deletion.send(io, "/v1/keys/delete", {"key": self.deletes}, terms)
-        except Refused as error:
-            if error.code not in ("owned_by_other", "ticket_finished", "not_allowed"):
-                raise
-            await deletion.withdraw(io, terms)
-        deletion.finish()
 
     async def may_be_done(self, io: Io, write: Call, patience: float) -> bool:
         """Whether a write may have been applied although it was refused. The release looks the ticket up."""
@@ -313,6 +287,11 @@ class Session:
     def may_live_on(self) -> bool:
         """Whether only this process's clock has ended the session."""
         return self.end_reason.startswith(LAPSED) and self._pid == os.getpid()
+
+    @property
+    def was_removed(self) -> bool:
+        """Whether an operator has ended the session, so that its work must not continue in a new one."""
+        return self.end_reason in (_ENDINGS["evicted"], _ENDINGS["reported_dead"])
 
     @property
     def lapsed_at(self) -> float | None:

@@ -111,7 +111,8 @@ class Write:
                 raise session.failure()
             was_ready = True
             await abandoned.settle(io, terms)
-            await self._finish_deletions(core, io, terms)
+            for key in self._keys:
+                await core.finish_deletion(io, key, terms)
             self._check(core)
             if not session.remaining():
                 return None
@@ -132,12 +133,6 @@ class Write:
         finally:
             abandoned.add(ticket)
             ticket.abandon()
-
-    async def _finish_deletions(self, core: Core, io: Io, terms: Terms) -> None:
-        """A registration that is being removed in the background must not delete what this write sets."""
-        for ended in map(core.registered.get, self._keys) if core.registered else ():
-            if ended and ended.given_up and ended.is_open and ended.session.remaining():
-                await ended.withdraw(io, terms)
 
     async def _explain(self, core: Core, io: Io, ticket: Ticket, call: Call, error: Refused | Unavailable) -> None:
         """Raises the error for the caller, or returns if the write is to be sent again."""

@@ -60,6 +60,7 @@ from ._handles import (
     BaseJob,
     BaseLock,
     BaseLocks,
+    BaseRegistration,
     BaseRun,
     Default,
     Granted,
@@ -70,6 +71,7 @@ from ._handles import (
 )
 from ._io import Io
 from ._locked import BaseLocked, Current, Name
+from ._member import Member, Seat
 from ._records import Consistency as Consistency
 from ._records import Description as Description
 from ._records import Event as Event
@@ -105,7 +107,7 @@ __all__ = [
     "current_lock", "delete", "describe", "elect", "fenced", "first_time", "follow",
     "get", "get_item", "get_note", "holds",
     "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
-    "read_note", "register", "runs", "update", "watch", "write",
+    "read_note", "register", "runs", "share", "update", "watch", "write",
 ]  # fmt: skip
 
 S = TypeVar("S")
@@ -114,7 +116,13 @@ V = TypeVar("V", bound=Value)
 Skipped = TypeVar("Skipped")
 
 # The loop keeps only weak references to tasks.
-_callbacks: builtins.set[asyncio.Future[object]] = builtins.set()
+_tasks: builtins.set[asyncio.Future[object]] = builtins.set()
+
+
+def _in_background(work: Awaitable[object]) -> asyncio.Future[object]:
+    _tasks.add(task := asyncio.ensure_future(work))
+    task.add_done_callback(_tasks.discard)
+    return task
 
 
 class Lost:
@@ -147,8 +155,7 @@ class _Handle(Handle):
     def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
         def call() -> None:
             if inspect.isawaitable(result := on_lost(self)):
-                _callbacks.add(task := asyncio.ensure_future(result))
-                task.add_done_callback(_callbacks.discard)
+                _in_background(result)
 
         return functools.partial(call_from_anywhere, asyncio.get_running_loop(), call)
 
@@ -309,11 +316,18 @@ class Election(_Held, _Noting):
         await self._set("/v1/elections/proclaim", value)
 
 
-class Registration(_Held):
-    """An ephemeral key, created by `Client.register`. The key exists until it is released or the session ends."""
+class Registration(_Held, BaseRegistration):
+    """An ephemeral key, created by `Client.register`. If the key disappears, the client puts it again.
+
+    A registration is lost only if its session is evicted or reported dead, a permission is refused, or the client
+    closes. Until then, `valid` is true and `remaining` is the TTL, even while the key is missing.
+    """
 
     async def update(self, value: str | bytes) -> None:
-        """Replaces the key's value. Raises `LockLost` if the registration is no longer held."""
+        """Replaces the key's value. Raises `LockLost` if the registration is lost or released.
+
+        In an outage, or while another instance has the key, the call fails, but the client puts the value later.
+        """
         await self._set(PUT, value)
 
 
@@ -563,6 +577,37 @@ class Client(BaseClient):
             if observer:
                 observer.cancel()
 
+    async def share(
+        self,
+        key: str,
+        of: int,
+        work: Callable[[Lock], Awaitable[object]],
+        *,
+        resource: str | None = None,
+        advisory: bool = False,
+        max_places: int | None = None,
+        stop_timeout: float = 30.0,
+        fence_at: object = None,
+    ) -> None:
+        """Joins a pool as a member, and awaits `work` in a separate task for each place that this client holds.
+
+        The call continues until it is cancelled or the client is closed. When a place must move, its task is cancelled,
+        and can still use the fence and `set_note` in a `finally` block. See `palisade.share` for the arguments.
+        """
+        check_function(work, is_async=True)
+
+        async def occupy(seat: Seat[Lock]) -> None:
+            with seat:
+                async with seat.lock as place:
+                    await awaited(self._io, place._claim(), work, work(place), must_succeed=True)
+
+        def start(seat: Seat[Lock]) -> None:
+            # A task that is cancelled before its first step never enters the seat.
+            _in_background(occupy(seat)).add_done_callback(lambda _: seat.done.set())
+
+        new_lock = functools.partial(self.lock, key, resource=resource, advisory=advisory, timeout=0, fence_at=fence_at)
+        await Member(new_lock, of, max_places, stop_timeout).run(start)
+
     def observe(self, key: str) -> Watch[Leader | None]:
         """Returns an iterator that yields an election's current leader (or `None`), and the newest after a change."""
         return Watch(Leaders(self._core, key), self._io)
@@ -577,7 +622,7 @@ class Client(BaseClient):
     ) -> Registration:
         """Prepares an ephemeral key. `async with` creates the key with `value` on entry, and deletes the key on exit.
 
-        While another caller has registered the key, the entry waits. See `palisade.lock` for `timeout` and `on_lost`.
+        The entry replaces the key of any other client. See `palisade.register` for the arguments.
         """
         return Registration(self._core, self._io, PUT, key, value_field(value), timeout, on_lost)
 
@@ -748,6 +793,7 @@ locked = _default.locked
 is_locked = _default.is_locked
 holds = _default.holds
 lead = _default.lead
+share = _default.share
 observe = _default.observe
 elect = _default.elect
 register = _default.register

@@ -19,6 +19,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import palisade
+from palisade._io import BLOCKING, now, run
+from palisade._runtime import flush_log
 
 ROOT = Path(__file__).resolve().parents[1]
 # Far longer than anything takes. It only turns a hang into a failure.
@@ -75,6 +77,43 @@ def elsewhere(function, *arguments):
 def operate(*arguments):
     command = [os.environ.get("PALISADE_BIN", "palisade"), *map(str, arguments), "--reason", "a test"]
     subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE)
+
+
+def sessions(client):
+    return list(client._core().shards.sessions.values())
+
+
+def lapse(client):
+    """Ends the leases by the client's clock, while the cluster still has the sessions."""
+    for session in sessions(client):
+        session._renewed -= HOUR
+        session.remaining()
+
+
+def renew(client):
+    """Fetches what the next renewals would report."""
+    for session in sessions(client):
+        run(session.fetch_losses(BLOCKING, now() + PATIENCE))
+
+
+class Log(logging.Handler):
+    """The library's messages that name a key, until the end of a test."""
+
+    def __init__(self, test, key):
+        super().__init__()
+        self._key, self._records, logger = key, [], logging.getLogger("palisade")
+        test.addCleanup(logger.setLevel, logger.level)
+        test.addCleanup(logger.removeHandler, self)
+        logger.setLevel(logging.INFO)
+        logger.addHandler(self)
+
+    def emit(self, record):
+        self._records.append(record)
+
+    def lines(self, words="", level=logging.WARNING):
+        until(flush_log)
+        lines = [record.getMessage() for record in self._records if record.levelno == level]
+        return [line for line in lines if self._key in line and words in line]
 
 
 class Programs:

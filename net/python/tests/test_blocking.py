@@ -224,18 +224,6 @@ class Keys(WithCluster, unittest.TestCase):
             self.assertEqual(self.client.describe(self.key, consistency="stale").consistency, "stale")
         self.assertIsNone(self.client.get(self.key))
 
-    def test_a_registration_waits_for_the_one_before_it(self):
-        for other in (self.rival, self.client):
-            second = other.register(self.key, "second")
-            with mock.patch("palisade._claim.log"):
-                with self.client.register(self.key, "first"):
-                    self.assertFalse(in_thread(second.acquire, False).result(PATIENCE))
-                    waiter = in_thread(second.acquire)
-                    self.assertEqual(self.client.get(self.key), "first")
-                self.assertTrue(waiter.result(PATIENCE))
-            self.assertEqual(self.client.get(self.key), "second")
-            second.release()
-
     def test_a_watch_goes_on_behind_a_cursor(self):
         with self.client.watch(self.key) as watch:
             cursor = next(event.cursor for event in watch if event.kind == "listed")

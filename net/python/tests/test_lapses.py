@@ -5,13 +5,7 @@ from unittest import mock
 
 import palisade
 
-from .support import HOUR, PATIENCE, WithCluster, in_thread, until
-
-
-def lapse(client):
-    for session in list(client._core().shards.sessions.values()):
-        session._renewed -= HOUR
-        session.remaining()
+from .support import PATIENCE, WithCluster, in_thread, lapse, until
 
 
 class Lapses(WithCluster, unittest.TestCase):

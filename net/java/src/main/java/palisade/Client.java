@@ -380,16 +380,16 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Creates an ephemeral key with a value of at most 16 KiB. The key exists until you close the registration or the
-     * session ends.
+     * Creates an ephemeral key with a value of at most 16 KiB, and keeps the key registered until you close the
+     * {@link Registration}. The key replaces any other client's ephemeral key of that name.
      *
-     * @throws RefusedException with the code {@code owned_by_other} if the key is already registered
+     * @throws RefusedException if the key is a lasting key, or if this client has already registered it
+     * @throws UnavailableException if the cluster does not respond in time
      */
     public Registration register(String key, String value) throws InterruptedException {
         Objects.requireNonNull(key);
         Objects.requireNonNull(value);
-        return new Registration(this,
-                hub.call(() -> sessions.run(key, false, proxies.limit(), in -> Entry.register(in, key, value))));
+        return new Registration(this, hub.call(() -> Entry.register(sessions, key, value)));
     }
 
     /**

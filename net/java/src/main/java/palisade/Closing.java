@@ -145,6 +145,7 @@ final class Closing {
                 session.freeEach();
             }
         }
+        sessions.entries.values().forEach(Entry::free);
         var moment = proxies.stopped.child();
         hub.after(Math.min(rest, RELEASE_TIME), () -> moment.set(Failure.CLOSED));
         calls.add(sessions.lateReleases.retry(moment));

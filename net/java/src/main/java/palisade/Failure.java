@@ -143,6 +143,11 @@ final class Failure extends RuntimeException {
         return kind == Kind.LOST || kind == Kind.LAPSED || (kind == Kind.REFUSED && status == 410);
     }
 
+    /** Whether an operator has ended the session, so that the client must not simply continue in a new session. */
+    boolean isEviction() {
+        return is("session_ended") && (problem.get("cause").is("evicted") || problem.get("cause").is("reported_dead"));
+    }
+
     /** Whether a working proxy can fail in this way while the cluster elects a leader. */
     boolean mayBeElection() {
         return this == NO_ANSWER || is("unavailable");

@@ -9,7 +9,7 @@ import java.util.List;
 
 /** The sessions that share a secret, at most one in each shard. One tie covers them all. */
 final class Family {
-    private static final SecureRandom RANDOM = new SecureRandom();
+    static final SecureRandom RANDOM = new SecureRandom();
 
     final String secret;
 

@@ -3,7 +3,7 @@ package palisade;
 import java.util.LinkedHashSet;
 import java.util.Set;
 
-/** The unconfirmed calls that free keys of sessions which the client no longer renews. */
+/** The unconfirmed calls that free keys, and that outlast the leases of their sessions. */
 final class LateReleases {
     private final Set<Release> pending = new LinkedHashSet<>();
 
@@ -11,7 +11,8 @@ final class LateReleases {
         Call start(Signal life);
     }
 
-    void add(Release release, Signal life) {
+    /** The result is set when the first call is over. */
+    Signal add(Release release, Signal life) {
         pending.add(release);
         var done = release.start(life).done;
         done.listen(() -> {
@@ -19,6 +20,7 @@ final class LateReleases {
                 pending.remove(release);
             }
         });
+        return done;
     }
 
     /** Starts the calls again that closing has ended. The result is set when all are over. */

@@ -4,8 +4,11 @@ import java.util.List;
 import java.util.Objects;
 
 /**
- * An ephemeral key that {@link Client#register} created. The key exists until the registration is closed or the session
- * is lost.
+ * An ephemeral key that {@link Client#register} created. If the session ends or the key is deleted, the client puts the
+ * key again. If another client replaces the key, this client logs a warning, and puts the key again once it is free.
+ *
+ * <p>The registration stays valid meanwhile, and {@link #remaining} is practically unlimited. A registration is lost
+ * only if its session is evicted or reported dead, if a permission is refused, or if the client closes.
  */
 public final class Registration extends Hold implements AutoCloseable {
     private final Entry entry;
@@ -21,18 +24,20 @@ public final class Registration extends Hold implements AutoCloseable {
     }
 
     /**
-     * Replaces the key's value. A value can be at most 16 KiB.
+     * Replaces the key's value. A value can be at most 16 KiB. If this call fails because the cluster is unavailable or
+     * the key is taken, the client still keeps the value, and puts it as soon as possible.
      *
      * @throws LostException if the registration is no longer held
      */
     public void set(String value) throws InterruptedException {
-        String members = Json.members("key", entry.key, "value", Objects.requireNonNull(value));
-        hub.perform(() -> entry.writeWhileValid("/v1/keys/put", members));
+        Objects.requireNonNull(value);
+        hub.perform(() -> entry.set(value));
     }
 
     /**
      * Deletes the key, and waits at most 10 s for the cluster's confirmation. After that time or an interrupt, the
      * deletion continues in the background. The thread keeps its interrupt status. A second call deletes nothing.
+     * A key that another client has taken is left alone.
      *
      * @throws LostException if the registration was already lost
      */

@@ -21,6 +21,7 @@ class Request {
     static final String ONCE = "/v1/jobs/once";
     static final String FINISH = "/v1/jobs/finish";
     static final String WRITE = "/v1/keys/write";
+    static final String DELETE = "/v1/keys/delete";
     static final String BATCH = "/v1/batch";
     static final String WAIT = "/v1/wait";
     static final String WATCH = "/v1/watch";

@@ -22,7 +22,6 @@ final class Session {
     final LocalQueue localQueue = new LocalQueue();
     final Waits waits = new Waits(this);
     final Map<Long, Claim> claims = new HashMap<>();
-    final Map<String, Entry> entries = new HashMap<>();
     /** Null until the cluster has opened the session, as is the ID. */
     String handle;
     String id;
@@ -100,19 +99,23 @@ final class Session {
     /** Tells the cluster nothing, because the work may still be stopping. */
     void end(Failure cause) {
         if (!over.isSet()) {
-            warn("lost", ": " + cause.getMessage());
+            warn("lost", Stream.empty(), ": " + cause.getMessage());
             over.set(cause);
         }
     }
 
     /** Logs trouble with the keys that it affects. It is quiet, and returns false, if the session holds nothing. */
-    private boolean warn(String what, String why) {
-        var keys = Stream.<Tenure>concat(claims.values().stream(), entries.values().stream())
+    private boolean warn(String what, Stream<Entry> entries, String why) {
+        var keys = Stream.<Tenure>concat(claims.values().stream(), entries)
                 .filter(held -> held.isGiven && !held.over.isSet()).map(held -> held.key).distinct().limit(10).toList();
         if (!keys.isEmpty()) {
             proxies.hub.log(Level.WARNING, what + " " + String.join(", ", keys) + why);
         }
         return !keys.isEmpty();
+    }
+
+    private Stream<Entry> entries() {
+        return all.entries.values().stream().filter(entry -> entry.session == this);
     }
 
     private void watchLease() {
@@ -174,12 +177,16 @@ final class Session {
         }
     }
 
+    long renewalInterval() {
+        return ttl / 3;
+    }
+
     private void renew() {
         var renewal = call(Request.RENEW, "");
         leaseCall = renewal;
         renewal.lease = this::leaseLeft;
-        renewal.due = () -> renewed + ttl / 3;
-        renewal.failing = () -> warn("cannot renew the session for", ", retrying: " + proxies.unavailable());
+        renewal.due = () -> renewed + renewalInterval();
+        renewal.failing = () -> warn("cannot renew the session for", entries(), ", retrying: " + proxies.unavailable());
         renewal.decode = Session::lostTickets;
         renewal.repeat = (reply, sent) -> {
             lose(reply.result());
@@ -203,6 +210,10 @@ final class Session {
             quarantined.remove(ticket);
             // The client may have finished the ticket before.
             (claims.containsKey(ticket) ? claims.get(ticket) : new Claim(this, "", ticket, null)).force(Failure.FORCED);
+        }
+        if (!lostTickets.isEmpty()) {
+            var lost = Set.copyOf(lostTickets);
+            entries().forEach(entry -> entry.hearOf(lost));
         }
     }
 
@@ -229,10 +240,9 @@ final class Session {
         return quarantined.isEmpty() && !hasLapsed();
     }
 
-    /** Frees the remaining keys of a session that is left to expire. */
+    /** Frees the remaining claims of a session that is left to expire. */
     void freeEach() {
         List.copyOf(claims.keySet()).forEach(this::releaseLater);
-        List.copyOf(entries.keySet()).forEach(this::deleteLater);
     }
 
     /** Tells the cluster that the session is over, and tries for at most this long. */
@@ -290,12 +300,18 @@ final class Session {
         }, abandonedWrites.over);
     }
 
-    /** The same for a registration. */
-    void deleteLater(String registered) {
+    /** Deletes a registered key in the background, whether or not the lease runs out. */
+    Signal deleteLater(String registered) {
         long ticket = nextTicket();
-        all.lateReleases.add(life -> {
-            var delete = call("/v1/keys/delete", Json.members("key", registered));
+        return all.lateReleases.add(life -> {
+            var delete = call(Request.DELETE, Json.members("key", registered));
             delete.ticket = ticket;
+            // A refusal leaves the ticket open, so a delayed attempt could still delete a later registration.
+            delete.done.listen(() -> {
+                if (delete.reply != null && delete.reply.refusal != null && !delete.reply.refusal.isLoss()) {
+                    abandonedWrites.add(this, ticket);
+                }
+            });
             return proxies.start(delete, lane, life);
         }, abandonedWrites.over);
     }

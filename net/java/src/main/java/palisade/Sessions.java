@@ -24,6 +24,8 @@ final class Sessions {
     final Lane lists;
     /** Of all sessions that this client has opened. */
     final Set<String> ids = new HashSet<>();
+    /** The registrations by key, until their deletes are answered. */
+    final Map<String, Entry> entries = new HashMap<>();
     /** The family that new sessions join, or null. */
     Family family;
 

@@ -2,7 +2,8 @@ package palisade;
 
 /** The state behind a {@link Hold}: something that lasts until it is given up or lost. */
 abstract class Tenure {
-    final Session session;
+    /** Only a registration changes its session, and has none before its first put. */
+    Session session;
     final String key;
     /** Its cause is {@link Failure#RELEASED}, a loss, or the end of the client. */
     final Signal over;
@@ -123,11 +124,15 @@ abstract class Tenure {
             if (failure.is("ticket_finished")) {
                 force(Failure.FORCED);
             }
-            if (cause() != null && failure.isOutcomeUnknown()) {
-                throw Failure.lost(loss().getMessage()).withUnknownOutcome();
-            }
-            check();
-            throw failure;
+            throw afterFailedWrite(failure);
         }
+    }
+
+    /** Returns what to throw. The end of the tenure matters more than the write's own failure. */
+    final RuntimeException afterFailedWrite(Failure failure) {
+        if (cause() == null) {
+            return failure;
+        }
+        return failure.isOutcomeUnknown() ? Failure.lost(loss().getMessage()).withUnknownOutcome() : loss();
     }
 }

@@ -43,7 +43,8 @@ final class Tour {
     long endRound(boolean isAnyOpen) {
         // One attempt says little about a load balancer.
         if (attempts >= 2) {
-            var verdict = call.insists() ? null : verdict(isAnyOpen);
+            // A registered key that was not deleted would stay for as long as its session.
+            var verdict = call.insists() || call.path.equals(Request.DELETE) ? null : verdict(isAnyOpen);
             proxies.warnIfUnreachable(verdict != null);
             if (verdict != null) {
                 call.finish(null, verdict);

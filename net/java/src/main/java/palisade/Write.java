@@ -144,7 +144,7 @@ public final class Write {
     private long sendOnce(Session session, Call call, Limit limit) throws InterruptedException {
         for (var change : changes) {
             if (change.containsKey("ephemeral")) {
-                Entry.awaitRemoval(session, (String) change.get("key"), limit);
+                Entry.awaitRemoval(session.all, (String) change.get("key"), limit.or(session.over));
             }
         }
         try {

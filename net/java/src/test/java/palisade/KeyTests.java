@@ -105,24 +105,11 @@ final class KeyTests {
         }
     }
 
-    void aKeyIsRegisteredByOnlyOneCallerAtATime() throws Exception {
-        try (var client = client(); var other = client()) {
-            try (var entry = client.register(a, "1")) {
-                for (var rival : List.of(client, other)) {
-                    equal(fails(RefusedException.class, () -> rival.register(a, "2")).code(), "owned_by_other");
-                }
-                entry.set("3");
-                equal(other.get(a).orElseThrow().value(), "3");
-            }
-            check(other.register(a, "4").isValid(), "the key is free again");
-        }
-    }
-
     void anEphemeralWriteWaitsForTheDeleteOfAClosedRegistration() throws Exception {
         try (var client = client()) {
             var registration = client.register(a, "old");
             var delay = new Signal();
-            client.hub.run(() -> client.sessions.valid().get(0).entries.get(a).idle = delay);
+            client.hub.run(() -> client.sessions.entries.get(a).idle = delay);
             Thread.currentThread().interrupt();
             registration.close();
             Thread.interrupted();

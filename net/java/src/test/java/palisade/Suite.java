@@ -58,7 +58,8 @@ public final class Suite {
         for (var tests : List.of(ParserTests.class, SettingsTests.class, FaultTests.class, LockTests.class,
                 ReentryTests.class, WorkTests.class, RuntimeTests.class, KeyTests.class, TlsTests.class,
                 RecordTests.class, ClosingTests.class, ClosingSceneTests.class, FixtureTests.class, CheckTests.class,
-                JobTests.class, TakeoverTests.class, GateTests.class, ViewTests.class, ManualTests.class)) {
+                JobTests.class, TakeoverTests.class, GateTests.class, ViewTests.class, RegistrationTests.class,
+                ManualTests.class)) {
             var methods = tests.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
             for (var method : methods) {
@@ -121,6 +122,12 @@ public final class Suite {
             grant.claim.session.end(Failure.lost("the test has ended the session"));
             grant.claim.session.close(Clock.MINUTE);
         });
+    }
+
+    /** Sends a request for which the client has no method. */
+    static void post(Client client, String path, Object... members) throws InterruptedException {
+        var call = new Call(path, Json.members(members));
+        client.hub.perform(() -> client.proxies.ask(call, null, client.hub.closed, client.proxies.limit()));
     }
 
     static LostException lossOf(Hold hold) throws Exception {

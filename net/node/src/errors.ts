@@ -126,8 +126,9 @@ const LOSSES: Record<LostReason, string> = {
     "the session was not renewed in time; hint: if this process was paused or the cluster was slow, use a longer TTL",
   forced: `an operator released the lock by force; hint: ${WHO}`,
   released: "it was released",
-  max_hold: "the maximum hold time was exceeded; hint: finish the work sooner, or raise `maxHoldMs`",
-  cancelled: "the candidate was stopped",
+  max_hold:
+    "the maximum hold time was exceeded; hint: finish the work sooner, or raise `maxHoldMs` or `stopTimeoutMs`",
+  cancelled: "the candidate or the member was stopped, or the place moves to another member",
   closed: "the session was closed",
   expired: "the session expired",
   reported_dead: `the session was reported dead; hint: ${WHO}`,

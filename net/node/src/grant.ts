@@ -19,7 +19,7 @@ export class Tenure {
 
   constructor(
     readonly key: string,
-    /** Aborts at the signal of a close or an exit, which leaves the key held. */
+    /** Aborts at the signal of a close or an exit, or when a member stops the work of a place. The key stays held. */
     readonly stop: Trigger,
     /** The session with which the key is lost. A registration has none. */
     readonly session?: Session,
@@ -76,8 +76,9 @@ export class Grant extends Tenure {
   constructor(
     readonly claim: Claim,
     mode?: Mode,
+    stop = claim.session.blocks.stop,
   ) {
-    super(claim.key, claim.session.blocks.stop, claim.session, claim.taken, mode);
+    super(claim.key, stop, claim.session, claim.taken, mode);
     this.note = claim.answer.note;
   }
 

@@ -1,6 +1,6 @@
 // Acquires or re-enters locks, alone and in sets.
 
-import { claim } from "./claim.js";
+import { ACQUIRE, claim } from "./claim.js";
 import { now } from "./clock.js";
 import { quoted } from "./errors.js";
 import { Grant, type Mode } from "./grant.js";
@@ -60,7 +60,7 @@ export class Locks {
       return new Lock(own, this.keys, signal);
     }
     const fields = { key, resource, advisory: advisory || undefined, shared, of, quarantine: quarantine || undefined };
-    const grant = new Grant(await claim(this.sessions, "/v1/locks/acquire", fields, options, stop, earlier), fields);
+    const grant = new Grant(await claim(this.sessions, ACQUIRE, fields, options, stop, earlier), fields);
     const { of: size, conflict } = grant.claim.answer;
     if (conflict) this.log.warnOfConflict(key, conflict);
     if (size) this.log.warn(`pool ${quoted(key)} has size ${size}, not the requested ${of}`);

@@ -55,9 +55,9 @@ export function deadlineOf(timeoutMs = Infinity): number {
   return timeoutMs === Infinity ? Infinity : now() + timeoutMs;
 }
 
-export function checkMaxHold(maxHoldMs?: number): void {
+export function checkMaxHold(maxHoldMs?: number, name = "maxHoldMs"): void {
   if (maxHoldMs !== undefined && (typeof maxHoldMs !== "number" || !(maxHoldMs > 0))) {
-    throw new TypeError(`maxHoldMs must be a number of milliseconds greater than 0, not ${maxHoldMs}`);
+    throw new TypeError(`${name} must be a number of milliseconds greater than 0, not ${maxHoldMs}`);
   }
 }
 

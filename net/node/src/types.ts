@@ -221,6 +221,21 @@ export interface LeadOptions extends Omit<ElectOptions, "timeoutMs" | "signal"> 
   onLeader?: ((leader: ObservedLeader | undefined) => unknown) | undefined;
 }
 
+/** The options of {@link Client.share}. Set either `resource` or `advisory: true`, but not both. */
+export type ShareOptions = Pick<HoldOptions, "fenceAt"> & {
+  /** The number of places. For an existing pool, pass any size from the pool's smallest to its present one. */
+  of: number;
+  /** The most places that this member holds: 1 to 10,000. The default is 256. */
+  maxPlaces?: number | undefined;
+  /**
+   * How long the work of a place may go on after its signal has aborted. After that time, the place is lost with the
+   * reason `max_hold`, and the client releases it. The default is 30,000 ms.
+   */
+  stopTimeoutMs?: number | undefined;
+  /** Leaves the pool. The client stops all work, and releases the places. `share` then throws this signal's reason. */
+  signal?: AbortSignal | undefined;
+} & ({ resource: string; advisory?: false | undefined } | { resource?: undefined; advisory: true });
+
 /** A plain object or a `Map` with one entry for each key. */
 export type ByKey<T> = Readonly<Record<string, T>> | ReadonlyMap<string, T>;
 
@@ -558,8 +573,8 @@ export type WatchEvent =
  * - `deadline_passed`: the client could not renew the session in time.
  * - `forced`: an operator released the lock by force.
  * - `released`: you released the key.
- * - `max_hold`: `maxHoldMs` has passed.
- * - `cancelled`: {@link Client.lead} was stopped, for example by its `signal`.
+ * - `max_hold`: `maxHoldMs` or `stopTimeoutMs` has passed.
+ * - `cancelled`: {@link Client.lead} or {@link Client.share} was stopped, or a place moves to another member.
  * - `closed`: the client or its session was closed.
  * - `expired`: the cluster expired the session.
  * - `reported_dead`: the session's process was reported dead.

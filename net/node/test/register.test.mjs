@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { clientOf, CLUSTER, fresh, gate, mock, post, recorder, relay, silent, until } from "./support.mjs";
+import { clientOf, CLUSTER, fresh, gate, mock, post, recorder, relay, restorable, silent, until } from "./support.mjs";
 
 const TTL_MS = 3000;
 const refusal = (code, status = 409) => ({ status, code });
@@ -145,6 +145,18 @@ describe("a registration", { concurrency: true }, () => {
       await until(() => puts().at(-1).session !== session);
     }
     assert.equal(registration.valid, true);
+  });
+
+  test("returns after a restore, although the new cluster calls its session evicted", async (t) => {
+    const { state, client, proxy, puts } = await scene(t, {}, 9000);
+    const restore = restorable(proxy);
+    const registration = await client.register("k", "v");
+    const [first] = puts();
+    restore();
+    state.renewal = ({ session }) => (session === first.session ? ended("evicted") : { lost_tickets: [] });
+    await until(() => puts().length === 2 || !registration.valid);
+    const { value, replace, registration: number } = puts().at(-1);
+    assert.deepEqual([registration.valid, value, replace, number], [true, "v", undefined, first.registration]);
   });
 
   test("is lost for good by an eviction, a report of death, or a refused permission", async (t) => {

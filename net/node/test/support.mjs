@@ -142,6 +142,13 @@ export async function mock(t, routes = {}, socketPath) {
   return recording(t, server, socketPath);
 }
 
+/** Gives a mock's answers a cluster ID. Call the result to change the ID, as a restore does. */
+export function restorable(proxy) {
+  let id = "a".repeat(16);
+  proxy.prependListener("request", (_, response) => response.setHeader("palisade-cluster", id));
+  return () => (id = "b".repeat(16));
+}
+
 /** Leads to the cluster, and lists the calls as `mock` does. While `isCut` is set, it passes nothing on. */
 export async function relay(t) {
   const server = http.createServer(async (request, response) => {

@@ -103,10 +103,12 @@ class Seat(Generic[L]):
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
         try:
+            # A grant can arrive just as the member leaves, before its own signal.
+            is_told = self.member.leaving.is_set or (self.claim and self.claim.must_stop)
             if not (self.claim and self.claim.grant):
                 self.denial = error if isinstance(error, Exception) else None
-            elif not (self.claim.must_stop and isinstance(error, (LockLost, Closed, SystemExit, type(None)))):
-                self._rests_until = -NEVER if self.claim.must_stop else now() + REST
+            elif not (is_told and isinstance(error, (LockLost, Closed, SystemExit, type(None)))):
+                self._rests_until = -NEVER if is_told else now() + REST
                 what = "failed" if error else "has returned before it was told to stop"
                 log(WARNING, "the work for place %s of %s %s", self.place, quoted(self.lock.key), what, error=error)
         finally:

@@ -65,6 +65,17 @@ class Examples(WithCluster, unittest.TestCase):
         self.assertEqual(self.client.leader("scheduler").value, "two")
         self.stop(second)
 
+    def test_a_consumer_saves_its_offsets_at_ctrl_c(self):
+        consumer = self.example("partitions.py")
+        lines = [consumer.stdout.readline()]
+        consumer.send_signal(signal.SIGINT)
+        lines += consumer.stdout.readlines()
+        self.assertRegex(consumer.stderr.read(), r"KeyboardInterrupt\n$")
+        offsets = dict(re.findall(r"partition (\d+), offset (\d+)", "".join(lines)))
+        notes = {place: int(self.client.get_note(f"orders#{place}")) for place in offsets}
+        self.assertEqual(notes, {place: int(offset) + 1 for place, offset in offsets.items()})
+        self.assertEqual((bool(notes), self.claims("orders")), (True, (0, 0)))
+
     def test_service_discovery(self):
         service, balancer = self.example("service.py", "a", "10.0.0.7:80"), self.example("balancer.py")
         self.assertIn("{'api/a': '10.0.0.7:80'}\n", balancer.stdout)

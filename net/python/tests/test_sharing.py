@@ -3,7 +3,6 @@
 import asyncio
 import os
 import queue
-import signal
 import subprocess
 import threading
 import unittest
@@ -24,7 +23,6 @@ from .support import (
     problem,
     response,
     sessions,
-    snippet,
     until,
 )
 
@@ -136,23 +134,6 @@ class Sharing(WithCluster, unittest.TestCase):
         self.run_with(main, ttl=3)
         self.assertEqual(self.log.lines(), [])
 
-    def test_the_manuals_consumer_saves_its_offsets_at_ctrl_c(self):
-        source = snippet("python.md", "palisade.share(").replace('"orders", 3000', "KEY, 1")
-        prelude = """if True:
-            import time, palisade
-            palisade.configure(ttl=3)
-            def process(place, offset, fence):
-                print(place, offset, flush=True)
-                time.sleep(0.05)
-                return offset + 1
-        \n"""
-        program = self.script(prelude + source.replace("db://orders", f"db://{self.key}"))
-        self.assertEqual(program.stdout.readline(), "0 0\n")
-        program.send_signal(signal.SIGINT)
-        processed = 1 + len(program.stdout.readlines())
-        self.assertTrue(program.stderr.read().endswith("KeyboardInterrupt\n"))
-        self.assertEqual((self.rival.get_note(f"{self.key}#0"), self.claims()), (str(processed), (0, 0)))
-
 
 class Requests(unittest.TestCase):
     """What is sent, against a proxy whose shares the test chooses."""
@@ -202,7 +183,19 @@ class Requests(unittest.TestCase):
         self.assertEqual([(body["of"], body.get("wait_ms")) for body in self.sent("place")], [(9, None)] * 3)
         self.assertEqual(self.log.lines(), [])
 
-    def test_a_stopping_place_counts_until_the_stop_timeout_releases_it(self):
+    def test_a_stopping_place_stays_held_and_counts_until_its_work_returns(self):
+        self.work.may_return.clear()
+        self.share(stop_timeout=HOUR)
+        place, _ = self.work.until(2)
+        self.told["give_back"] = [place.place]
+        self.assertTrue(place.lost.wait(PATIENCE))
+        self.until_asked_again()
+        self.assertEqual((len(self.sent("place")), self.released()), (2, []))
+        self.work.may_return.set()
+        until(lambda: len(self.sent("place")) == 3)
+        self.assertEqual((self.released(), self.log.lines()), ([place.place], []))
+
+    def test_the_stop_timeout_releases_a_place_under_its_work(self):
         self.work.may_return.clear()
         self.share(stop_timeout=0.3)
         late, other = self.work.until(2)

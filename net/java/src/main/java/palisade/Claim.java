@@ -39,7 +39,8 @@ final class Claim extends Tenure {
     /** Starts the maximum hold time. Null stands for no limit. */
     void limitTo(Duration longest) {
         long end = Clock.after(longest);
-        maxHold = end == Clock.NEVER ? null : new MaxHold(this, longest, end);
+        maxHold = end == Clock.NEVER ? null : new MaxHold(this, end, Failure.lost("the maximum hold time of "
+                + longest.toMillis() + " ms was exceeded; hint: finish the work sooner, or raise maxHold"));
     }
 
     @Override

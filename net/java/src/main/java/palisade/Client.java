@@ -320,6 +320,33 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
+     * Divides the places of a pool among all clients that call this method, and runs {@code work} in a new daemon
+     * thread for each place that this client gets. The call continues through outages, and returns when the client
+     * closes. To leave the pool earlier, interrupt the calling thread. Either way, the work is stopped first.
+     *
+     * <p>When a place must move, its lock turns invalid as after the signal of a {@link #close}. The work is not
+     * interrupted, and can still write and set the note. The place is released when the work returns, or after the
+     * {@linkplain LockOptions#stopTimeout stop timeout}. If the work or its takeover fails, or the work returns early,
+     * the client logs a warning, releases that place, and takes another after 5 s.
+     *
+     * @param places the size of the pool. An existing pool accepts any size from its smallest to its present size
+     * @param options the resource of the pool. Of the other options, only {@code fenceAt}, {@code maxHold},
+     *     {@code maxPlaces} and {@code stopTimeout} apply
+     * @throws RefusedException if the cluster rejects the member, for example for its size or its permissions
+     * @throws LostException if the session was evicted or reported dead
+     * @throws IllegalArgumentException if the options ask for a shared lock or for quarantine
+     */
+    public void share(String key, int places, LockOptions options, Work<Lock, Exception> work)
+            throws InterruptedException {
+        Objects.requireNonNull(work);
+        String resource = options.resourceFor(key);
+        if (options.settings.isShared || options.settings.hasQuarantine) {
+            throw new IllegalArgumentException("cannot share a pool with the option shared or quarantine");
+        }
+        hub.perform(() -> new Member(this, key, places, resource, options.settings, work).run());
+    }
+
+    /**
      * Opens a feed that returns the current leader of an election, and again after a change of leader or value. An
      * empty {@code Optional} means that there is no leader. A slow reader skips to the newest leader.
      */

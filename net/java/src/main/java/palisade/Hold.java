@@ -14,10 +14,12 @@ import java.util.function.Consumer;
  * the protected resource.
  */
 public abstract sealed class Hold permits Grant, Locks, Registration {
-    private static final long RELEASE_TIME = 10 * Clock.SECOND;
+    static final long RELEASE_TIME = 10 * Clock.SECOND;
 
     final Client client;
     final Hub hub;
+    /** Turns the hold invalid, although its work can still write. It is the signal of a close, or that of a place. */
+    volatile Signal signal;
     /** Asks the work to stop. A candidate can do so while the leadership is still valid. */
     volatile Signal stopRequest;
     /** That request calls the loss listeners. This is for work that is not interrupted. */
@@ -29,12 +31,13 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
         this.client = client;
         this.tenures = tenures;
         hub = client.hub;
-        stopRequest = hub.stopping;
+        signal = hub.stopping;
+        stopRequest = signal;
     }
 
     /**
-     * Returns whether the hold is neither lost nor released, and no {@linkplain Client#close close} has told its work
-     * to stop. This checks the local clock, and sends no request.
+     * Returns whether the hold is neither lost nor released, and no {@linkplain Client#close close} or
+     * {@linkplain Client#share share} has told its work to stop. This checks the local clock, and sends no request.
      */
     public final boolean isValid() {
         return !remaining().isZero();
@@ -45,7 +48,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
      * duration as the timeout of a write to the protected resource.
      */
     public final Duration remaining() {
-        long least = hub.stopping.isSet() ? 0 : Clock.NEVER;
+        long least = signal.isSet() ? 0 : Clock.NEVER;
         for (var tenure : tenures) {
             long left = tenure.peek();
             if (left <= 0) {
@@ -65,7 +68,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
     public final void check() {
         if (!isValid()) {
             checkHeld();
-            throw hub.get(tenures.get(0)::loss);
+            throw hub.get(() -> tenures.get(0).loss(signal.cause()));
         }
     }
 
@@ -81,8 +84,8 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
 
     /**
      * Adds a listener that is called once, in one of the client's threads, when the hold is lost or a
-     * {@linkplain Client#close close} tells the work to stop. The listener is also called if that has already happened.
-     * The listener is not called if you release the hold first.
+     * {@linkplain Client#close close} or {@linkplain Client#share share} tells the work to stop. The listener is also
+     * called if that has already happened. It is not called if you release the hold first.
      */
     public final void onLost(Consumer<? super LostException> listener) {
         Objects.requireNonNull(listener);
@@ -92,15 +95,16 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                 tenure.remaining();
                 Runnable tell = () -> {
                     if (!told.isSet() && tenure.over.cause() != Failure.RELEASED) {
+                        String why = signal.cause() == null || signal.cause() == Failure.CLOSED
+                                ? "its client or candidate is closing" : signal.cause().getMessage();
                         var loss = tenure.over.isSet() ? tenure.loss() : new LostException(
-                                "the work under " + Failure.quoted(tenure.key)
-                                        + " must stop: its client or candidate is closing");
+                                "the work under " + Failure.quoted(tenure.key) + " must stop: " + why);
                         hub.tell(() -> listener.accept(loss));
                         told.set();
                     }
                 };
                 tenure.over.listenUntil(told, tell);
-                (stopsByListener ? stopRequest : hub.stopping).listenUntil(tenure.over, tell);
+                (stopsByListener ? stopRequest : signal).listenUntil(tenure.over, tell);
             }
         });
     }

@@ -63,9 +63,9 @@ final class Holdings {
         } else if (settings.timeout == null) {
             client.reentry.checkEndlessWait(key, mode);
         }
-        var wish = new Wish("/v1/locks/acquire", key, Json.members("resource", resource,
-                "advisory", resource == null ? true : null, "shared", mode.isShared() ? true : null,
-                "of", settings.poolSize, "quarantine", mode.hasQuarantine() ? true : null), options.waits(), limit);
+        var wish = new Wish(Request.ACQUIRE, key, LockOptions.members(resource, settings.poolSize) + Json.members(
+                "shared", mode.isShared() ? true : null, "quarantine", mode.hasQuarantine() ? true : null),
+                options.waits(), limit);
         wish.isShared = mode.isShared();
         wish.isPool = mode.isPool();
         wish.hasQuarantine = mode.hasQuarantine();
@@ -76,13 +76,18 @@ final class Holdings {
                     "pool " + Failure.quoted(key) + " has size " + claim.answer.poolSize + ", not the requested "
                             + settings.poolSize);
         }
+        warnOfConflict(claim);
+        return new Lock(client, client.reentry.add(claim, mode, settings.isConfined));
+    }
+
+    void warnOfConflict(Claim claim) {
+        String key = claim.key;
         var conflict = claim.answer.conflict;
         if (conflict != null && conflicts.size() < CONFLICTS_MAX && conflicts.add(List.of(conflict.resource(), key))) {
             client.hub.log(System.Logger.Level.WARNING, Failure.unhinted("the keys `" + key + "` and `"
                     + conflict.other() + "` both protect the resource `" + conflict.resource() + "`")
                     + "; hint: use one key for each resource");
         }
-        return new Lock(client, client.reentry.add(claim, mode, settings.isConfined));
     }
 
     /** A set starts only with its last key, because a caller that still waits must not delay a close. */

@@ -11,7 +11,7 @@ public final class Lock extends Grant implements AutoCloseable {
 
     /**
      * {@return the number of the granted place in a pool, starting at 0} The result is empty unless the lock was
-     * requested with {@link LockOptions#poolOf}.
+     * requested with {@link LockOptions#poolOf} or {@link Client#share}.
      */
     public OptionalInt place() {
         return claim.answer.place < 0 ? OptionalInt.empty() : OptionalInt.of(claim.answer.place);

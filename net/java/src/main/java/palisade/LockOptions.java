@@ -27,6 +27,8 @@ public final class LockOptions {
         Integer poolSize;
         Duration timeout;
         Duration maxHold;
+        Integer maxPlaces;
+        Duration stopTimeout = Duration.ofSeconds(30);
         FenceAt fenceAt = FenceAt.NOWHERE;
     }
 
@@ -70,6 +72,8 @@ public final class LockOptions {
         copy.poolSize = settings.poolSize;
         copy.timeout = settings.timeout;
         copy.maxHold = settings.maxHold;
+        copy.maxPlaces = settings.maxPlaces;
+        copy.stopTimeout = settings.stopTimeout;
         copy.fenceAt = settings.fenceAt;
         change.accept(copy);
         if (copy.hasQuarantine && copy.maxHold != null) {
@@ -154,6 +158,24 @@ public final class LockOptions {
      */
     public LockOptions quarantine() {
         return with(copy -> copy.hasQuarantine = true);
+    }
+
+    /** Returns a copy with which {@link Client#share} holds at most this many places, instead of 256. */
+    public LockOptions maxPlaces(int most) {
+        return with(copy -> copy.maxPlaces = most);
+    }
+
+    /**
+     * Returns a copy with which the work of {@link Client#share} has this long to stop, instead of 30 s. After that
+     * time, the client treats the place as lost, and releases it.
+     */
+    public LockOptions stopTimeout(Duration longest) {
+        return with(copy -> copy.stopTimeout = Clock.notNegative(longest, "the stop timeout"));
+    }
+
+    /** The members of a request for a lock. The resource and the size of the pool can be null. */
+    static String members(String resource, Number poolSize) {
+        return Json.members("resource", resource, "advisory", resource == null ? true : null, "of", poolSize);
     }
 
     /** The options of a call that by default does not wait. */

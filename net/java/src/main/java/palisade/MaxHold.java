@@ -8,11 +8,10 @@ final class MaxHold {
     final long end;
     private final Failure exceeded;
 
-    MaxHold(Claim claim, Duration longest, long end) {
+    MaxHold(Claim claim, long end, Failure exceeded) {
         this.claim = claim;
         this.end = end;
-        exceeded = Failure.lost("the maximum hold time of " + longest.toMillis() + " ms was exceeded; "
-                + "hint: finish the work sooner, or raise maxHold");
+        this.exceeded = exceeded;
         var timer = claim.session.proxies.hub.after(end - Clock.now(), this::enforce);
         claim.over.listen(() -> {
             if (!isExceeded()) {

@@ -17,6 +17,8 @@ class Request {
     static final String TIE = "/v1/sessions/tie";
     static final String CLOSE = "/v1/sessions/close";
     static final String RELEASE = "/v1/release";
+    static final String ACQUIRE = "/v1/locks/acquire";
+    static final String SHARE = "/v1/pools/share";
     static final String CAMPAIGN = "/v1/elections/campaign";
     static final String ONCE = "/v1/jobs/once";
     static final String FINISH = "/v1/jobs/finish";

@@ -50,7 +50,12 @@ abstract class Tenure {
 
     /** What the application is told when it uses the tenure after its end, or after the signal of a close. */
     final LostException loss() {
-        var why = over.isSet() ? over.cause() : Failure.CLOSED;
+        return loss(Failure.CLOSED);
+    }
+
+    /** The same after a signal with this cause. */
+    final LostException loss(Failure signal) {
+        var why = over.isSet() ? over.cause() : signal;
         return new LostException(Failure.quoted(key) + " is no longer held: " + why.getMessage(), why.lapsedAt);
     }
 

@@ -57,6 +57,11 @@ final class Wish {
         }
     }
 
+    /** Asks in this session, and does not join the key's queue. */
+    Claim tryIn(Session session) throws InterruptedException {
+        return claim(session, false);
+    }
+
     /** Waits for its turn, asks under a new ticket, and finishes that ticket unless it gets a grant. */
     private Claim claim(Session session, boolean queues) throws InterruptedException {
         boolean isReader = isShared && !isPool && !session.proxies.isPlain();

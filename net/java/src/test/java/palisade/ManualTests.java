@@ -45,16 +45,22 @@ final class ManualTests {
         Files.writeString(folder.resolve("Rest.java"), """
                 import java.time.*; import java.util.*; import java.util.concurrent.*; import palisade.*;
                 class Rest {
-                    static void work(String fence) { System.out.println("work " + fence); }
+                    static Runnable onWork = () -> { };
+                    static synchronized void work(String fence) { System.out.println("work " + fence); onWork.run(); }
                     public static void main(String[] args) throws Exception {
                         try (var client = Client.create()) { { %s } }
                     }
-                }""".formatted(String.join("} {", examples.subList(1, examples.size()))));
+                }""".formatted(String.join("} {", examples.subList(1, examples.size()))
+                        // This example runs until it is stopped.
+                        .replaceFirst("(?s)client\\.share\\(.*?\n}\\);", """
+                                var caller = Thread.currentThread();
+                                onWork = () -> { onWork = () -> { }; caller.interrupt(); };
+                                try { $0 } catch (InterruptedException e) { }""")));
         try (var cluster = TestCluster.start(); var client = cluster.client()) {
             String output = shell(folder, cluster.url(), blocks("sh").get(0)
                     + "java -cp palisade-client.jar Main.java; java -cp palisade-client.jar Rest.java");
             for (String line : List.of("write with fence report@", "work account/3@", "prices is fresh",
-                    "work invoices@", "work export@",
+                    "work invoices@", "work export@", "work orders#",
                     "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "valid: false")) {
                 has(output, line);
             }

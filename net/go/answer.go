@@ -61,7 +61,8 @@ func (r *request) endSessionIfGone(no *refusal, cluster string) {
 	switch {
 	case no == nil || no.Status != http.StatusGone || r.session == nil:
 	case cluster != "" && cluster != r.session.cluster:
-		r.session.end(errRestored) // A restored cluster calls the old sessions evicted, although no operator meant them.
+		// A restored cluster calls the old sessions evicted, and its answer can overtake startOver.
+		r.session.end(errRestored)
 	default:
 		r.session.end(no)
 	}

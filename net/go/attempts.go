@@ -218,7 +218,7 @@ func (f *flight) take(a *attempt, answer *reply, err error) {
 	for i, c := range a.calls {
 		if why := outcome(i); !c.isSettledBy(why) {
 			c.note(f.ps, a, why)
-		} else if c.finish(answer.part(i), why) && c.path == watchPath && why == nil {
+		} else if c.finish(answer.part(i), c.reasonFor(why)) && c.path == watchPath && why == nil {
 			a.isHandedOver = true
 		}
 	}

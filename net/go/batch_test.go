@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-const acquirePath, getPath = "/v1/locks/acquire", "/v1/keys/get"
+const getPath = "/v1/keys/get"
 
 // batch answers each call as the mock would answer it alone.
 func (m *mock) batch(w http.ResponseWriter, r *http.Request) {

@@ -12,7 +12,7 @@ import (
 type block struct {
 	hold         *Hold
 	isCallback   bool
-	delaysSignal bool // False for a leadership, which lasts until it is told to stop.
+	delaysSignal bool // False for a leadership or a member's place, which lasts until it is told to stop.
 }
 
 // openBlocks is what closing a client waits for.

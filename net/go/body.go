@@ -78,6 +78,8 @@ func isPlausible(r *request, result any, body []byte) bool {
 		return result.Lost != nil && !slices.Contains(result.Lost, 0)
 	case shard:
 		return hasMembers(body, "shard") && 0 <= result.Number && result.Number < result.Of
+	case share:
+		return hasMembers(body, "take free give_back") && result.Of > 0 && result.NextMs > 0
 	case slotAnswer:
 		return result.Slot != ""
 	}

@@ -63,14 +63,14 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 		observer.Add(1)
 		go func() {
 			defer observer.Done()
-			stop(c.outlast(ctx, candidate.Key, func() error { return c.report(ctx, candidate) }))
+			stop(c.outlast(ctx, "cannot campaign", candidate.Key, func() error { return c.report(ctx, candidate) }))
 		}()
 	}
 	options := CampaignOptions{MaxHold: candidate.MaxHold, FenceAt: candidate.FenceAt}
 	for outages := 0; ctx.Err() == nil; pause(ctx, outages) {
 		var leadership *Leadership
 		began := time.Now()
-		err := c.outlast(ctx, candidate.Key, func() (err error) {
+		err := c.outlast(ctx, "cannot campaign", candidate.Key, func() (err error) {
 			leadership, err = c.CampaignWith(ctx, candidate.Key, candidate.Value, options)
 			if failed := new(TakeoverError); errors.Is(err, ErrLost) || (errors.As(err, &failed) && failed.MayRetry) {
 				return setback{err}
@@ -105,7 +105,7 @@ func isOutageSince(began time.Time, err error) bool {
 type setback struct{ error }
 
 // outlast calls attempt again after a setback, and for as long as the cluster is unavailable.
-func (c *Client) outlast(ctx context.Context, key string, attempt func() error) error {
+func (c *Client) outlast(ctx context.Context, trouble, key string, attempt func() error) error {
 	for round := 0; ; round++ {
 		err := attempt()
 		switch {
@@ -114,7 +114,7 @@ func (c *Client) outlast(ctx context.Context, key string, attempt func() error) 
 		case !errors.Is(err, ErrUnavailable) && !errors.As(err, new(setback)):
 			return err
 		case round == 0:
-			c.proxies.log(slog.LevelWarn, "cannot campaign, retrying", "key", key, "error", err)
+			c.proxies.log(slog.LevelWarn, trouble+", retrying", "key", key, "error", err)
 		}
 		pause(ctx, round)
 	}

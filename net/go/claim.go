@@ -38,6 +38,7 @@ type Grant struct {
 	ticket  uint64
 	place   int
 	options *LockOptions // Nil unless it is a lock.
+	isDealt bool         // It is a place of [Client.Share].
 }
 
 // SetNote saves a value of at most 16 KiB for later holders of the key, who receive the value in [Grant.Note]. An empty
@@ -58,6 +59,7 @@ type wish struct {
 	isShared, isPool bool
 	holder           *Holder      // Who was last heard to hold the key.
 	earlier          []*Grant     // What LockAll has acquired before this key.
+	session          *session     // If set: the only session that may hold the key.
 	outage           *outageWatch // Nil except for a job that waits.
 }
 
@@ -65,6 +67,9 @@ type wish struct {
 func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	if w.stopping.Err() != nil {
 		return nil, ErrClosed
+	}
+	if w.session != nil {
+		return w.claim(ctx, w.session, false)
 	}
 	// A job waits even for a cluster that has never answered, because its run would otherwise be lost.
 	if w.outage == nil && (!w.queues || !w.until.IsZero()) {

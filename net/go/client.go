@@ -1,9 +1,9 @@
 // Package palisade is the Go client for the Palisade lock service. It provides locks with fencing tokens, leader
-// election, jobs that run once, lasting (persistent) and ephemeral keys, notes and watches. The client uses Palisade's
-// HTTP API.
+// election, shared partitions, jobs that run once, lasting (persistent) and ephemeral keys, notes and watches. The
+// client uses Palisade's HTTP API.
 //
-// Create one [Client] for your program with [New]. Then start with [Client.WithLock], [Client.Lead], [Client.Once] or
-// [Client.Register]. All types are safe for concurrent use.
+// Create one [Client] for your program with [New]. Then start with [Client.WithLock], [Client.Lead], [Client.Share],
+// [Client.Once] or [Client.Register]. All types are safe for concurrent use.
 //
 // # Sessions and fences
 //
@@ -20,9 +20,10 @@
 // The context that you pass to a call limits only that call. For example, canceling the context of [Client.Lock] ends
 // the wait, but does not release a lock that the call has already returned.
 //
-// A call returns on time when its context ends, and a release then continues in the background. Only [Client.Once] and
-// [Client.Lead] wait up to 2 s longer. After a deadline, the error matches [context.DeadlineExceeded]. The error also
-// matches [ErrBusy] if the key was held, or [ErrUnavailable] if the cluster has been failing.
+// A call returns on time when its context ends, and a release then continues in the background. Only [Client.Once],
+// [Client.Lead] and [Client.Share] wait up to 2 s longer. After a deadline, the error matches
+// [context.DeadlineExceeded]. The error also matches [ErrBusy] if the key was held, or [ErrUnavailable] if the cluster
+// has been failing.
 //
 // If a proxy or a load balancer sends a Retry-After header, the client pauses as requested, but for at most a minute.
 // The pause is shorter if a renewal is due.
@@ -105,6 +106,7 @@ type Client struct {
 	lists    *lane  // For reads that need every shard, and for stale reads.
 
 	releaseTime time.Duration // How long a call waits for its release.
+	placePause  time.Duration // How long a member waits before it replaces a place whose work has ended.
 	closeGrace  time.Duration
 	stopTime    time.Duration   // How long Close waits for blocks after the grace.
 	closing     context.Context // Ends when Close is called.
@@ -163,6 +165,7 @@ func New(config Config) (*Client, error) {
 		slotLanes:   map[int]*lane{},
 		abandoned:   map[int]*abandonedWrites{},
 		releaseTime: 10 * time.Second,
+		placePause:  5 * time.Second,
 		closeGrace:  min(max(cmp.Or(config.CloseGrace, 5*time.Second), 0), foreverHold),
 		stopTime:    5 * time.Second,
 		blocks:      newOpenBlocks(),

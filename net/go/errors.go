@@ -19,7 +19,7 @@ var (
 	ErrLost = errors.New("palisade: the key is no longer held")
 	// ErrReleased means that you released the key. It is the cause of a lock's context after Unlock.
 	ErrReleased = errors.New("palisade: the key was released")
-	// ErrClosed means that [Client.Close] was called.
+	// ErrClosed means that [Client.Close] was called. It is also the cause with which [Client.Share] stops a place.
 	ErrClosed = errors.New("palisade: the client is closed")
 	// ErrUnavailable means that the cluster did not respond in time at any URL. To find out whether a write may have
 	// been applied, check for [ErrUnknownOutcome].

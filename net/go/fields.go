@@ -20,6 +20,12 @@ type fields struct {
 	Registration uint64 `json:"registration,omitzero,string"`
 	Replace      bool   `json:"replace,omitzero"`
 
+	Resource  text `json:"resource,omitzero"`
+	Advisory  bool `json:"advisory,omitzero"`
+	Of        int  `json:"of,omitzero"`
+	Member    bool `json:"member,omitzero"`
+	MaxPlaces int  `json:"max_places,omitzero"`
+
 	Holds   uint64   `json:"holds,omitzero"`
 	Status  *int     `json:"status,omitzero"`
 	Stopped *bool    `json:"stopped,omitzero"`

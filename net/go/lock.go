@@ -108,7 +108,7 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 
 // acquire asks the cluster for a lock.
 func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
-	w.path, w.options, w.isShared, w.isPool = "/v1/locks/acquire", &options, options.Shared, options.Of != 0
+	w.path, w.options, w.isShared, w.isPool = acquirePath, &options, options.Shared, options.Of != 0
 	grant, err := c.obtain(ctx, w)
 	if err != nil {
 		return nil, err

@@ -71,7 +71,7 @@ func TestTheManualsExamplesRun(t *testing.T) {
 		func must(err error) { if err != nil { panic(err) } }
 		func main() {
 			ctx := context.Background()
-			client, err := palisade.New(palisade.Config{})
+			client, err := palisade.New(palisade.Config{TTL: 10 * time.Second}) // A new fleet starts after TTL / 10.
 			must(err)
 			defer client.Close()
 	`
@@ -83,6 +83,7 @@ func TestTheManualsExamplesRun(t *testing.T) {
 	app := project(t, source+"}")
 	output := shell(t, app, blocks(t, "sh")[0]+"go run .")
 	for _, line := range []string{
+		"partition 5 starts at offset",
 		"imports so far:", "work account/7@", "work bill/acme@", "work scheduler@", "api/host-1:10.0.0.7:80", "ran here:",
 	} {
 		equal(t, strings.Count(output, line), 1)

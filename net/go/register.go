@@ -192,7 +192,8 @@ func (r *Registration) lose(cause error) {
 func (r *Registration) Set(ctx context.Context, value string) error {
 	// With such a value, the key could never return.
 	if len(value) > valueBytesMax {
-		return fmt.Errorf("palisade: the value of %q can be at most 16 KiB, but has %d bytes", unhinted(r.Key), len(value))
+		return fmt.Errorf("palisade: the value of %q can be at most 16 KiB, but has %d bytes",
+			unhinted(r.Key), len(value))
 	}
 	if err := r.Err(); err != nil {
 		return err

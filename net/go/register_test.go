@@ -309,7 +309,8 @@ func TestDeleteReachesEverySessionThatMayOwnTheKey(t *testing.T) {
 }
 
 func TestARegistrationReturnsAfterARestore(t *testing.T) {
-	// A pin to the cluster's name fits the restored cluster too, so that client gets the answer "evicted".
+	// The answer "evicted" can arrive just as the client moves to the new cluster. To provoke that answer, the mock
+	// accepts a pin for both clusters.
 	for _, pin := range []string{"", ours + ours} {
 		m := newMock(t)
 		m.always(of(ours))

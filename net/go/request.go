@@ -17,6 +17,8 @@ const (
 	renewPath     = "/v1/sessions/renew"
 	tiePath       = "/v1/sessions/tie"
 	releasePath   = "/v1/release"
+	acquirePath   = "/v1/locks/acquire"
+	sharePath     = "/v1/pools/share"
 	campaignPath  = "/v1/elections/campaign"
 	oncePath      = "/v1/jobs/once"
 	finishPath    = "/v1/jobs/finish"

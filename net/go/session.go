@@ -120,7 +120,7 @@ func (s *session) remaining() time.Duration {
 
 func (s *session) hasLapsed() bool { return errors.As(context.Cause(s.ctx), new(*lapse)) }
 
-// eviction is nil unless an operator has ended the session, in which case the client must not come back automatically.
+// eviction is nil unless an operator has ended the session, after which the client must not come back automatically.
 func (s *session) eviction() error {
 	ended := refused(context.Cause(s.ctx), "session_ended")
 	if ended == nil || (ended.Cause != "evicted" && ended.Cause != "reported_dead") {

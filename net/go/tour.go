@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -108,6 +109,17 @@ func (t *tour) find(isOfKind func(error) bool) (found error, isEverywhere bool) 
 		}
 	}
 	return found, len(endpoints) == len(t.ps.endpoints)
+}
+
+// reasonFor returns the refusal that a claim has doubted, if the retry shows that this refusal came from the cluster.
+// Otherwise, the caller would ask again under new tickets without end.
+func (c *call) reasonFor(outcome error) error {
+	finished := refused(outcome, "ticket_finished")
+	if !c.isClaim || c.tour == nil || finished == nil || finished.Outcome != "refused" {
+		return outcome
+	}
+	doubted, _ := c.tour.find(func(err error) bool { return refused(err, "bad_request") != nil })
+	return cmp.Or(doubted, outcome)
 }
 
 // warn logs an outage once, however many requests meet it.

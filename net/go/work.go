@@ -63,15 +63,16 @@ func (g *Grant) beginBlock() bool {
 	if ended := g.endedLocked(); ended != nil && g.endsBlocks(ended) {
 		return true
 	}
-	g.block = block{hold: g.Hold, delaysSignal: g.isLock()}
+	g.block = block{hold: g.Hold, delaysSignal: g.getsGrace()}
 	return g.session.client.blocks.enter(&g.block)
 }
 
-func (g *Grant) isLock() bool { return g.options != nil }
+// getsGrace is false for work that lasts until it is told to stop.
+func (g *Grant) getsGrace() bool { return g.options != nil && !g.isDealt }
 
 // runAndLeave calls work as a block, and then starts the release of this level, even if work panics.
 func (g *Grant) runAndLeave(ctx context.Context, work func(context.Context) error) error {
-	blocks, b := g.session.client.blocks, &block{hold: g.Hold, isCallback: true, delaysSignal: g.isLock()}
+	blocks, b := g.session.client.blocks, &block{hold: g.Hold, isCallback: true, delaysSignal: g.getsGrace()}
 	defer blocks.leave(b)
 	defer g.leave()
 	if !blocks.enter(b) {

@@ -235,20 +235,22 @@ class Gate(Server):
 
 
 class Cluster:
-    """Palisade's nodes, which run until the stack is closed."""
+    """Palisade's nodes, which run until the stack is closed. `route` gives the address by which others reach a port."""
 
-    def __init__(self, stack, size, program=PALISADE):
+    def __init__(self, stack, size, program=PALISADE, route=lambda node, port: f"{node.host}:{port}"):
         self.nodes = [Server() for _ in range(size)]
-        peers = ",".join(f"{number}={node.address}" for number, node in enumerate(self.nodes, 1))
+        addresses = [route(node, PORT) for node in self.nodes]
+        peers = ",".join(f"{number}={address}" for number, address in enumerate(addresses, 1))
         for number, node in enumerate(self.nodes, 1):
-            node.prepare(program, "format", "--cluster=test", f"--node={number}", f"--peers={peers}", "data")
+            options = [f"--node={number}", f"--peers={peers}", f"--listen={node.address}"]
+            node.prepare(program, "format", "--cluster=test", *options, "data")
             config = node.folder / "data/palisade.toml"
             config.write_text(f'http = "{node.host}:{PORT + 1}"\nsegment_bytes = 4194304\n{config.read_text()}')
             node.command = [program, "serve", "data"]
             stack.enter_context(node)
         self.variables = {
-            "PALISADE_ENDPOINTS": ",".join(node.address for node in self.nodes),
-            "PALISADE_URL": ",".join(f"http://{node.host}:{PORT + 1}" for node in self.nodes),
+            "PALISADE_ENDPOINTS": ",".join(addresses),
+            "PALISADE_URL": ",".join(f"http://{route(node, PORT + 1)}" for node in self.nodes),
         }
         shell(f"palisade --timeout {PATIENCE}s ls", **self.variables)
 

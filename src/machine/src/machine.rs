@@ -256,8 +256,8 @@ pub struct Machine {
     pub(crate) stopwatch: crate::timings::Stopwatch,
     /// How the sessions ended that still hold keys, for the history.
     pub(crate) deaths: BTreeMap<Revision, Death>,
-    /// The last change of a note. It is news only at its own revision, so no other command has to clear it.
-    pub(crate) noted: Option<Box<NoteEvent>>,
+    /// The notes that the last command changed.
+    pub(crate) noted: Vec<NoteEvent>,
     /// While a snapshot is taken.
     pub(crate) frozen: Option<Box<Freeze>>,
     /// What is no part of the state any more.
@@ -310,7 +310,7 @@ impl Machine {
             releases: Vec::new(),
             stopwatch: crate::timings::Stopwatch::default(),
             deaths: BTreeMap::new(),
-            noted: None,
+            noted: Vec::new(),
             frozen: None,
             garbage: Garbage::default(),
         }

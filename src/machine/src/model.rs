@@ -230,7 +230,7 @@ pub struct Model {
     /// The index of the last command, and what it changed.
     now: Revision,
     news: Vec<Event>,
-    noted: Option<NoteEvent>,
+    noted: Vec<NoteEvent>,
     /// Which key claims which resource, the claim that was not made again for longest ahead.
     resources: Vec<(Name, Key)>,
     /// The pinned claims, which are not among `resources`.
@@ -280,7 +280,7 @@ impl Model {
             successes: Vec::new(),
             now: Revision(0),
             news: Vec::new(),
-            noted: None,
+            noted: Vec::new(),
             resources: Vec::new(),
             pins: Vec::new(),
             roll: roll::Roll::default(),
@@ -336,7 +336,7 @@ impl Model {
 
     fn apply_at(&mut self, at: When, command: &[u8], effects: &mut Vec<Effect>) -> Result<(), ApplyError> {
         self.news.clear();
-        self.noted = None;
+        self.noted.clear();
         if command.is_empty() {
             self.begin_leadership(effects);
             return Ok(());

@@ -42,6 +42,7 @@ mod repeats;
 mod reserves;
 mod resources;
 mod restored;
+mod retired_places;
 mod rights;
 mod roll;
 mod search;

@@ -194,3 +194,19 @@ fn five_hundred_processes_share_eight_places_while_leaders_are_killed() {
     }
     assert_eq!((ledger.lines().count(), most), (2 * PROCESSES, 8));
 }
+
+#[test]
+fn retiring_a_pool_removes_the_notes_of_its_places_even_without_the_pools_record() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    cluster.prints("palisade lock --advisory --of 2 gpus -- palisade note set old");
+    let mut watch = cluster.spawn("palisade watch 'gpus#'");
+    line_with(&mut watch, "changes:");
+    has(&cluster.prints("palisade retire gpus"), "removed the notes of its places");
+    line_with(&mut watch, "gpus#0 retired");
+
+    cluster.prints("palisade lock --advisory 'gpus#5' -- palisade note set other");
+    cluster.ends("palisade lock --advisory --of 2 gpus -- true", 64, "gpus#5 has a note");
+    has(&cluster.prints("palisade retire gpus"), "removed the notes of its places");
+    assert_eq!(cluster.prints("palisade lock --advisory --of 2 gpus -- palisade note get"), "");
+}

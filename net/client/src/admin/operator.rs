@@ -146,6 +146,8 @@ impl Operator {
     /// `epoch` must be the epoch of the key's last grant, which [`Client::describe`] shows. The next grant of the key
     /// still gets a higher epoch. The key's claims on resources are also deleted, in all shards.
     ///
+    /// A pool's places are deleted with their notes. To delete notes whose pool is already gone, pass [`Epoch::MAX`].
+    ///
     /// # Errors
     /// Returns [`CallError::Refused`] with `InUse` if the key has holders or waiters. Returns it with `NotAtEpoch` if
     /// the key has a newer record or no record, unless this same action deleted the record. Also fails for the same

@@ -4,6 +4,8 @@ use clap::Args;
 use palisade_client::views::KeyView;
 use palisade_client::{CallError, Client, Epoch, Refusal, Revision};
 use palisade_types::Explain;
+use palisade_types::limits::PAGE_ROWS_MAX;
+use palisade_types::pool::{PLACE_MARK, place_of};
 
 use super::operator::{has_no_record, no_such_key, operator_of};
 use crate::args::{Global, Why};
@@ -31,7 +33,11 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     let client = connect::client(global)?;
     let operator = operator_of(&client, by)?;
     let (epoch, removed) = to_retire(&client, key, epoch.map(Epoch)).await?;
-    let done = operator.retire(key, epoch, reason).await;
+    let is_gone = args.epoch.is_none() && has_no_record(&client, key).await;
+    let had_place_notes = (is_gone || removed.pool.is_some()) && has_place_notes(&client, key).await;
+    // At the floor, the action could be taken for a retry of the one that has left these notes.
+    let done =
+        operator.retire(key, if is_gone && had_place_notes { Epoch::MAX } else { epoch }, reason).await;
     match &done {
         Err(CallError::Refused(Refusal::NotAtEpoch { .. })) if has_no_record(&client, key).await => {
             return Err(no_such_key(global, &client, key).await);
@@ -51,6 +57,12 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     if let Some(note) = &removed.note {
         text += &format!("\nremoved its note: {}", output::bytes_text(&note.value));
     }
+    if had_place_notes {
+        text += match has_place_notes(&client, key).await {
+            true => "\nits places keep their notes: retire the key again when all nodes are upgraded",
+            false => "\nremoved the notes of its places",
+        };
+    }
     if !removed.runs.is_empty() {
         text += &format!("\nremoved its slots, which can now run again: {}", removed.runs.len());
     }
@@ -59,6 +71,12 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
             fully in service";
     }
     output::conclude(global, RetiredJson::new(action, &removed), text)
+}
+
+/// Whether a place of this pool is known to have a note.
+async fn has_place_notes(client: &Client, pool: &str) -> bool {
+    let page = client.notes(&format!("{pool}{PLACE_MARK}"), None, PAGE_ROWS_MAX).await;
+    page.is_ok_and(|page| page.rows.iter().any(|row| place_of(&row.key).is_some_and(|(of, _)| of == pool)))
 }
 
 rows! {

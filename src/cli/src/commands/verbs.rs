@@ -234,7 +234,8 @@ pub(crate) enum Verb {
     /// Delete the record of an unused lock, job or pool.
     ///
     /// The key must have no holders and no waiters. The command also deletes the key's class (such as advisory), its
-    /// link to a resource, its note and its slots. A job's deleted slots can run again.
+    /// link to a resource, its note and its slots. A job's deleted slots can run again. A pool's places are deleted
+    /// with their notes, even if the pool's own record is already gone.
     Retire(RetireArgs),
     /// Transfer leadership to another node.
     ///

@@ -28,6 +28,7 @@ pub(crate) mod receipts;
 pub(crate) mod release;
 pub(crate) mod repeats;
 pub(crate) mod resources;
+mod retired_places;
 pub(crate) mod roll;
 pub(crate) mod service;
 pub(crate) mod service_acts;

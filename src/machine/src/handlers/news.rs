@@ -11,6 +11,7 @@ impl Machine {
     #[inline]
     pub(crate) fn clear_news(&mut self) {
         self.news.clear();
+        self.noted.clear();
         self.releases.clear();
         self.access.trailers.clear();
     }

@@ -3,7 +3,6 @@
 //! A writer is judged by its session and ticket, not by its epoch. A session that has ended keeps the key's newest
 //! epoch for as long as the key waits in the backlog or in quarantine.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use palisade_types::limits::{KEY_COST, NOTE_COST, NOTES_MAX};
@@ -135,14 +134,7 @@ impl Machine {
         let writer = writer.map(|writer| &self.sessions.records[writer]);
         let session = writer.map(|writer| self.id(writer.opened)).unwrap_or_default();
         let owner = writer.and_then(|writer| writer.owner.clone());
-        self.noted = Some(Box::new(NoteEvent {
-            revision: self.applied,
-            key,
-            session,
-            owner,
-            note,
-            is_present: false,
-        }));
+        self.noted.push(NoteEvent { revision: self.applied, key, session, owner, note, is_present: false });
     }
 
     pub(crate) fn check_notes(&self) {

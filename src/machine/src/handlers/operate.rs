@@ -59,10 +59,9 @@ impl Machine {
                 self.dismiss(at, *session, Cause::Evicted { action: at.revision }, release_now, effects)
             }
             OperatorAct::ForceRelease { key, epoch } => self.force_release(at, key, *epoch, effects),
-            OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => {
+            OperatorAct::Retire { key, epoch } if self.is_of_leftovers(key, *epoch) => {
                 *epoch = self.locks.epoch_floor;
-                self.withdraw_claims(key);
-                Ok(at.revision)
+                self.retire_leftovers(key).map(|()| at.revision)
             }
             OperatorAct::Retire { key, epoch } => self.retire(at, key, *epoch),
             // Nothing of the state changes; the leader acts once it is on record.
@@ -202,17 +201,17 @@ impl Machine {
         }
     }
 
-    /// Whether a retirement is that of another shard's key, whose claims to resources are here. It names no epoch of this
-    /// shard: the floor may stand still, and the key's next retirement would then be taken for a repetition.
-    pub(crate) fn only_withdraws(&self, key: &Key, epoch: Epoch) -> bool {
+    /// Whether a retirement is only for what a key without a record has left, such as the claims of another shard's key.
+    /// It names no epoch: the floor may stand still, and the key's next retirement would then be taken for a repetition.
+    pub(crate) fn is_of_leftovers(&self, key: &Key, epoch: Epoch) -> bool {
         epoch == Epoch::MAX
             && self.version >= ClusterVersion::LIMITS
             && self.locks.find(key.as_bytes()).is_none()
-            && self.resources.is_claimant(key)
+            && self.has_leftovers(key)
     }
 
-    /// Forgets a free key whose last grant has this epoch, with its note, its slots and its claims to resources. A key
-    /// whose record was reclaimed may have claims all the same: they go if the epoch is the floor.
+    /// Forgets a free key whose last grant has this epoch, with its note, its slots, its places and its claims to
+    /// resources. A key without a record may have leftovers all the same: they go if the epoch is the floor.
     fn retire(&mut self, at: When, key: &Key, epoch: Epoch) -> Result<Revision, Refusal> {
         let (found, last) = (self.locks.find(key.as_bytes()), self.locks.last_epoch(key));
         let Some(record) = found.filter(|_| last == epoch) else {
@@ -220,8 +219,8 @@ impl Machine {
             if let Some(action) = self.acts.before(&act) {
                 return Ok(action);
             }
-            if found.is_none() && last == epoch && self.withdraw_claims(key) {
-                return Ok(at.revision);
+            if found.is_none() && last == epoch && self.has_leftovers(key) {
+                return self.retire_leftovers(key).map(|()| at.revision);
             }
             return Err(Refusal::NotAtEpoch { asked: epoch, last });
         };
@@ -230,13 +229,22 @@ impl Machine {
             return Err(Refusal::InUse);
         }
         let floor = self.locks.epoch_floor;
-        self.tell_retired(key, self.locks.records[slot].epoch);
-        self.forget_key(slot, key);
-        self.withdraw_claims(key);
+        if self.locks.records[slot].role == Role::Pool {
+            self.places_to_retire(key)?.iter().for_each(|place| self.retire_record(place));
+        }
+        self.retire_record(key);
         if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {
             self.locks.epoch_floor = floor;
         }
         Ok(at.revision)
+    }
+
+    /// Forgets a free key that has a record, and tells its watchers.
+    pub(crate) fn retire_record(&mut self, key: &Key) {
+        let slot = self.locks.unpack(self.locks.find(key.as_bytes()).expect("the key has a record"));
+        self.tell_retired(key, self.locks.records[slot].epoch);
+        self.forget_key(slot, key);
+        self.withdraw_claims(key);
     }
 
     pub(crate) fn is_in_use(&self, slot: Slot) -> bool {

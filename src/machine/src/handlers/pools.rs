@@ -41,6 +41,11 @@ pub(crate) enum Misfit<'a> {
     },
     /// This key stands where the places of a new pool would.
     InTheWay(&'a str),
+    /// A new pool would inherit the note of this place.
+    Noted {
+        pool: &'a str,
+        place: &'a str,
+    },
 }
 
 impl Misfit<'_> {
@@ -65,6 +70,12 @@ impl Misfit<'_> {
                 format!("{key} has the name of a place in this pool")
                     .hint(format!("choose another name for the pool, or retire {key}")),
             ),
+            Misfit::Noted { pool, place } => {
+                BadRequestKind::PlaceNameTaken
+                    .refusal(format!("{place} has a note, which the new pool would inherit").hint(format!(
+                    "choose another name for the pool, or retire {pool} to delete the notes of all its places"
+                )))
+            }
         }
     }
 }
@@ -128,7 +139,8 @@ impl Machine {
             _ if self.pools.sizes.len() >= POOLS_MAX => {
                 return Some(LimitKind::Pools.exceeded(POOLS_MAX as u64));
             }
-            _ => Misfit::InTheWay(self.in_the_way(key)?),
+            _ if let Some(other) = self.in_the_way(key) => Misfit::InTheWay(other),
+            _ => Misfit::Noted { pool: key, place: self.noted_place(key)? },
         };
         Some(misfit.refusal())
     }

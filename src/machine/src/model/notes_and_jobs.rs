@@ -158,7 +158,7 @@ impl Model {
         let note = Note { value, epoch: Epoch(lock.epoch) };
         if lock.note.is_some() || !note.value.is_empty() {
             lock.note = Some(note.clone()).filter(|note| !note.value.is_empty());
-            self.noted = Some(NoteEvent {
+            self.noted.push(NoteEvent {
                 revision: self.now,
                 key: key.clone(),
                 session,
@@ -274,8 +274,8 @@ impl Model {
     }
 
     /// See `Machine::noted`.
-    pub fn noted(&self) -> Option<&NoteEvent> {
-        self.noted.as_ref()
+    pub fn noted(&self) -> &[NoteEvent] {
+        &self.noted
     }
 
     /// All notes, in the order of their keys.

@@ -8,13 +8,10 @@ impl Model {
         let place = effects.len();
         let done = match &mut row.act {
             OperatorAct::Retire { key, epoch: epoch @ Epoch::MAX }
-                if self.version.0 >= 6
-                    && !self.locks.contains_key(key)
-                    && self.registry().any(|(_, claimant)| claimant == key) =>
+                if self.version.0 >= 6 && !self.locks.contains_key(key) && self.has_leftovers(key) =>
             {
                 *epoch = Epoch(self.epoch_floor);
-                self.retain_claims(|(_, claimant)| claimant != key);
-                Ok(at.revision)
+                self.retire_leftovers(key).map(|()| at.revision)
             }
             act => self.operate(at, act, now, effects),
         };
@@ -129,13 +126,11 @@ impl Model {
         let Some(lock) = self.locks.get(key).filter(|lock| lock.epoch == epoch.0) else {
             let refusal = Refusal::NotAtEpoch { asked: epoch, last: Epoch(last) };
             let known = self.locks.contains_key(key);
-            let claims = self.registry().any(|(_, claimant)| claimant == key);
             if let Some(action) = self.done_before(act) {
                 return Ok(action);
             }
-            if !known && last == epoch.0 && claims {
-                self.retain_claims(|(_, claimant)| claimant != key);
-                return Ok(action);
+            if !known && last == epoch.0 && self.has_leftovers(key) {
+                return self.retire_leftovers(key).map(|()| action);
             }
             return Err(refusal);
         };
@@ -145,14 +140,42 @@ impl Model {
         if !lock.out.is_empty() {
             self.returned = action;
         }
-        let (session, epoch) = (SessionId::default(), Epoch(lock.epoch));
+        if self.locks[key].size.is_some() {
+            self.retire_places(key)?;
+        }
+        self.retire_record(key);
+        Ok(action)
+    }
+
+    fn has_leftovers(&self, key: &Key) -> bool {
+        self.registry().any(|(_, claimant)| claimant == key) || self.noted_place(key).is_some()
+    }
+
+    fn retire_leftovers(&mut self, key: &Key) -> Result<(), Refusal> {
+        if self.noted_place(key).is_some() {
+            self.retire_places(key)?;
+        }
+        self.retain_claims(|(_, claimant)| claimant != key);
+        Ok(())
+    }
+
+    fn retire_places(&mut self, pool: &Key) -> Result<(), Refusal> {
+        let places: Vec<Key> = self.places(pool).into_iter().cloned().collect();
+        if places.iter().any(|place| !self.holders(place).is_empty()) {
+            return Err(Refusal::InUse);
+        }
+        places.iter().for_each(|place| self.retire_record(place));
+        Ok(())
+    }
+
+    fn retire_record(&mut self, key: &Key) {
+        let (session, epoch) = (SessionId::default(), Epoch(self.locks[key].epoch));
         self.epoch_floor = self.epoch_floor.max(epoch.0);
         self.tell(Some(key), session, None, Happened::Retired { epoch });
         self.change_note(key, session, None, Value::from([]));
         self.locks.remove(key);
         self.idle.retain(|k| k != key);
         self.retain_claims(|(_, claimant)| claimant != key);
-        Ok(action)
     }
 
     /// The revision of the same action, if it is on record.

@@ -72,7 +72,8 @@ impl Model {
                     limit: 100_000,
                 });
             }
-            _ => Misfit::InTheWay(self.locks.iter().find(is_in_the_way)?.0),
+            _ if let Some((other, _)) = self.locks.iter().find(is_in_the_way) => Misfit::InTheWay(other),
+            _ => Misfit::Noted { pool: key, place: self.noted_place(key)? },
         };
         Some(misfit.refusal())
     }
@@ -86,6 +87,19 @@ impl Model {
             _ => return None,
         };
         Some(outsider.refusal(key))
+    }
+
+    /// The records that are retired with a pool, by their places.
+    pub(super) fn places(&self, pool: &str) -> Vec<&Key> {
+        let is_plain = |lock: &Lock| self.version.0 >= 12 && lock.runs.is_empty() && lock.size.is_none();
+        let all = self.locks.iter().filter(|(key, lock)| is_plain(lock) && is_place(key, pool).is_some());
+        let mut keys: Vec<&Key> = all.map(|(key, _)| key).collect();
+        keys.sort_by_key(|key| is_place(key, pool));
+        keys
+    }
+
+    pub(super) fn noted_place(&self, pool: &str) -> Option<&Key> {
+        self.places(pool).into_iter().filter(|key| self.locks[*key].note.is_some()).min()
     }
 
     /// Gives the first of a pool's queue the lowest free place.

@@ -26,12 +26,14 @@ impl Machine {
             | OperatorAct::Restore { .. }
             | OperatorAct::AddMember { .. }
             | OperatorAct::ChangeVoters { .. } => false,
-            OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => true,
+            OperatorAct::Retire { key, epoch } if self.is_of_leftovers(key, *epoch) => {
+                self.leftover_places(key).is_ok()
+            }
             OperatorAct::Retire { key, epoch } => match find(key) {
                 Some(slot) => self.locks.records[slot].epoch == *epoch && !self.is_in_use(slot),
                 None => {
-                    let is_known =
-                        self.locks.find(key.as_bytes()).is_some() || self.resources.is_claimant(key);
+                    let is_known = self.locks.find(key.as_bytes()).is_some()
+                        || (self.has_leftovers(key) && self.leftover_places(key).is_ok());
                     is_known && self.locks.last_epoch(key) == *epoch
                 }
             },

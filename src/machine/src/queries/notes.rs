@@ -9,10 +9,10 @@ use crate::machine::Machine;
 use crate::queries::page::page_of_values;
 
 impl Machine {
-    /// The note that the last command changed. For watchers it comes before [`Machine::news`].
+    /// The notes that the last command changed. For watchers they come before [`Machine::news`].
     #[inline]
-    pub fn noted(&self) -> Option<&NoteEvent> {
-        self.noted.as_deref().filter(|event| event.revision == self.applied)
+    pub fn noted(&self) -> &[NoteEvent] {
+        &self.noted
     }
 
     /// The note of a key.

@@ -54,7 +54,7 @@ fn a_note_outlives_its_writer_and_a_repeat_does_not_bring_an_older_one_back() {
     w.apply(&set(a, 3, 1, b"two", false));
     let done = Refusal::TicketFinished { ticket: Ticket(2), outcome: Outcome::Done };
     assert_eq!(w.refusal(&set(a, 2, 1, b"one", false)), done);
-    assert_eq!(w.machine.noted(), None);
+    assert_eq!(w.machine.noted(), []);
     w.end(a, EXPIRED, 50);
     assert_eq!(note(&w.machine, "k"), Some((&b"two"[..], 1)));
     assert_eq!(granted(&w.apply(&set(b, 2, 1, b"three", true))), [(c, Ticket(1))]);
@@ -127,7 +127,7 @@ fn a_key_with_a_note_is_not_reclaimed_until_the_note_is_removed_or_the_key_retir
     assert_eq!(w.take(a, 5, "emptied").epoch(), Epoch(2));
     for removal in [set(a, 6, 5, b"", true), retire("retired", 1)] {
         w.apply(&removal);
-        assert!(w.machine.noted().unwrap().note.value.is_empty());
+        assert!(w.machine.noted()[0].note.value.is_empty());
     }
     assert_eq!(churn(&mut w, 20), (1, 1));
     assert_eq!(w.machine.note_and_job_counts(), crate::NoteAndJobCounts::default());

@@ -412,7 +412,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
             }
             (Command::Proclaim { .. }, [Effect::Reply(Reply::Finished { .. })]) => "proclaimed",
             (Command::FinishRun { .. }, [Effect::Reply(Reply::Finished { .. }), ..]) => "run finished",
-            _ if run.world.machine.noted().is_some() => "noted",
+            _ if !run.world.machine.noted().is_empty() => "noted",
             (Command::Operator { act: OperatorAct::Retire { .. }, .. }, [Effect::Reply(reply)])
                 if is_unknown && *reply == (Reply::OperatorDone { action: Revision(run.world.index) }) =>
             {

@@ -225,7 +225,7 @@ fn the_longest_notes_and_slots_fit_their_chunks_and_are_those_of_the_freeze() {
         let n = step * 77 % 300 + 1;
         w.apply(&once::finish(a, 600 + step, n, 0));
         w.apply(&notes::retire(&long(n), 1));
-        assert!(w.machine.noted().is_some() && w.machine.next_chunk().as_ref() == Some(chunk));
+        assert!(!w.machine.noted().is_empty() && w.machine.next_chunk().as_ref() == Some(chunk));
     }
     assert_eq!(restore(ClusterLimits::default(), &whole, 5, Mutants::NONE).unwrap().digest(), digest);
 }

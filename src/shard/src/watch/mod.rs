@@ -232,7 +232,7 @@ impl Watches {
         if let Some(row) = machine.audited() {
             self.record_row(row);
         }
-        if let Some(event) = machine.noted() {
+        for event in machine.noted() {
             self.record_note(event, machine.trailer_of(event.session));
         }
         let mut trailers = machine.trailers();

@@ -40,7 +40,7 @@ pub(super) fn judge(machine: &mut Machine, model: &Model, at: Applied, bytes: &[
         };
         must(model.caller_of(event.session), Need::Key(verb, event.key.as_deref().unwrap_or_default()))?;
     }
-    if let Some(event) = machine.noted().filter(|event| event.session != SessionId::default()) {
+    for event in machine.noted().iter().filter(|event| event.session != SessionId::default()) {
         must(model.caller_of(event.session), Need::Key(Verb::Lock, &event.key))?;
     }
     let (caller, sets_access) = match Command::decode(bytes) {

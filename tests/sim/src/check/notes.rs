@@ -20,7 +20,7 @@ type NoteAt = (Revision, Option<Note>);
 /// What the committed log says about notes.
 #[derive(Debug, Default)]
 pub struct NotesCheck {
-    changes: BTreeMap<Revision, NoteEvent>,
+    changes: BTreeMap<Revision, Vec<NoteEvent>>,
     newest: BTreeMap<Key, Note>,
     /// One entry for each time that the log makes or repeats a grant.
     grants: BTreeMap<(Key, Epoch), Vec<NoteAt>>,
@@ -40,7 +40,7 @@ impl NotesCheck {
     /// The log changes a note.
     pub fn on_change(&mut self, event: &NoteEvent) {
         learn(&mut self.newest, event);
-        self.changes.insert(event.revision, event.clone());
+        self.changes.entry(event.revision).or_default().push(event.clone());
     }
 
     /// The log makes or repeats a grant.
@@ -88,7 +88,7 @@ impl NotesCheck {
                     .map_err(|e| Violation::new("R5", e.to_string()))?;
                 let (real, naive) = (machine.noted(), self.changes.get(&machine.revision()));
                 // The entry that begins a leadership has no revision of its own, and changes no note.
-                let naive = naive.filter(|_| machine.revision() != before);
+                let naive = naive.filter(|_| machine.revision() != before).map_or(&[][..], Vec::as_slice);
                 demand(real == naive, "N3", || {
                     format!("at {index} the machine notes {real:?}, the model {naive:?}")
                 })?;

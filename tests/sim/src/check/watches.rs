@@ -104,8 +104,8 @@ impl Committed {
                 {
                     self.writes.push((revision, write));
                 }
-                let noted = self.model.noted().cloned().map(AnyEvent::Note);
-                for event in noted.into_iter().chain(self.model.news().iter().cloned().map(AnyEvent::Plain)) {
+                let noted = self.model.noted().iter().cloned().map(AnyEvent::Note);
+                for event in noted.chain(self.model.news().iter().cloned().map(AnyEvent::Plain)) {
                     self.view.learn(&event);
                     self.events.push(event);
                 }

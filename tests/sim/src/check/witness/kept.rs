@@ -95,7 +95,7 @@ impl Witness {
     }
 
     pub(super) fn kept_after(&mut self) {
-        if let Some(event) = self.model.noted() {
+        for event in self.model.noted() {
             self.notes.on_change(event);
         }
         for event in self.model.news() {

@@ -146,8 +146,8 @@ pub use palisade_types::actions::{Action, ActionRow, Setting};
 pub use palisade_types::findings::{FoundLock, JobResult, SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::history::{
-    GapCause, HistoryGap, HistoryStatus, HistoryStop, Outage, Quarantine, TakenBy, Tenure, TenureDetails,
-    TenureEnd, TenureRun,
+    GapCause, HistoryGap, HistoryStatus, HistoryStop, KeyChange, Outage, Quarantine, TakenBy, Tenure,
+    TenureDetails, TenureEnd, TenureRun,
 };
 pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview};
 pub use palisade_types::problem::{Problem, Severity, Subject};

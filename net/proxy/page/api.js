@@ -37,6 +37,7 @@
  *   held_ms?: number, run?: { slot: string, state: string, status?: number }, overheld?: boolean,
  *   quarantine?: { cause: string, since_ms?: number }, outage?: { from_ms: number, until_ms: number },
  * }} Tenure
+ * @typedef {{ change: string, revision: string, time_ms: number, owner?: string, name?: string, address?: string }} KeyChange
  * @typedef {{ from_ms?: number, until_ms: number, why: string }} Gap
  * @typedef {Owned & { key: string, waited_ms: number, blocks?: boolean }} Wait
  * @typedef {Holder & { key: string, waits: Wait[] }} Blocker
@@ -78,7 +79,7 @@
  *   "acts/list": Page<Act>, "sessions/describe": Session, "keys/get": { item?: Item }, "resources/list": Page<Resource>,
  *   "deadlocks/list": Page<Deadlock> & { possible: Deadlock[] }, "usage/list": Usage,
  *   "locks/why": { steps: WhyStep[], deadlock?: Deadlock, possible_deadlock?: Deadlock, more: boolean },
- *   "locks/history": Page<Tenure> & { next?: string, gaps: Gap[], unlisted: number, node: number },
+ *   "locks/history": Page<Tenure> & { changes?: KeyChange[], next?: string, gaps: Gap[], unlisted: number, node: number },
  * }} Answers
  */
 

@@ -1,12 +1,13 @@
-// Who held a key earlier, from the nodes' records. They are read from disk, so they are shown only when asked for.
+// Who held or changed a key, from the nodes' records. They are read from disk, so they are shown only when asked for.
 
 import { Problem, read } from "./api.js";
 import { element, tag } from "./dom.js";
 import { listing, paged } from "./pages.js";
-import { address, attributed, badge, causeText, count, ending, keyLink, section, span, stacked, who } from "./parts.js";
+import { address, attributed, badge, causeText, count, ending, keyLink, section, span, stacked, table, who } from "./parts.js";
 
-/** @import { Answers, Tenure } from "./api.js" */
+/** @import { Answers, KeyChange, Tenure } from "./api.js" */
 /** @import { Sheet } from "./pages.js" */
+/** @import { Columns } from "./parts.js" */
 
 const TITLE = "History";
 const ROWS = 25;
@@ -55,10 +56,10 @@ function question(key, at) {
   return element(
     "form.question",
     { "data-key": key },
-    tag("label", "Who held this key at ", element("input", { type: "datetime-local", name: "at", required: "", autocomplete: "off", value })),
+    tag("label", "Who held or changed this key at ", element("input", { type: "datetime-local", name: "at", required: "", autocomplete: "off", value })),
     tag("button", "Show"),
-    at !== "latest" && element("a", { href: `${address("key", key)}?at=latest` }, "All holders, newest first"),
-    typeof at === "number" && [ambiguity(key, at), tag("p.aside", `Holders in the minute from ${moment(at)}:`)],
+    at !== "latest" && element("a", { href: `${address("key", key)}?at=latest` }, "All holders and changes, newest first"),
+    typeof at === "number" && [ambiguity(key, at), tag("p.aside", `Holders and changes in the minute from ${moment(at)}:`)],
   );
 }
 
@@ -75,7 +76,7 @@ export function answerTo(form) {
   return `${address("key", form.dataset.key ?? "")}?at=${at}`;
 }
 
-/** @param {Answers["locks/history"]} page */
+/** @param {Omit<Answers["locks/history"], "items">} page */
 function omissions({ gaps, node, unlisted }) {
   const lines = gaps.map(({ from_ms, until_ms, why }) => {
     const when = from_ms === undefined ? `before ${moment(until_ms)}` : `from ${moment(from_ms)} to ${moment(until_ms)}`;
@@ -91,7 +92,10 @@ function omissions({ gaps, node, unlisted }) {
  */
 export function readHistory(key, at) {
   const period = at === "latest" ? {} : { since_ms: at, until_ms: at + MINUTE_MS - 1 };
-  const ask = (/** @type {object} */ range) => read("locks/history", { key, ...period, ...range });
+  const ask = async (/** @type {object} */ range) => {
+    const page = await read("locks/history", { key, ...period, ...range });
+    return page instanceof Problem ? page : { ...page, items: [...page.items, ...(page.changes ?? [])] };
+  };
   return paged(TITLE, ask, { rows: ROWS, notes: (pages) => pages.flatMap(omissions) });
 }
 
@@ -123,21 +127,38 @@ function endOf(it) {
   return notes.length > 0 ? stacked(main, notes.join(" ")) : main;
 }
 
+/** @param {Tenure | KeyChange} it */
+function nameOf({ name, address }) {
+  return tag("div.aside", [name, address].filter(Boolean).join(" from "));
+}
+
+/** @type {Columns<KeyChange>} */
+const CHANGES = {
+  Writer: (it) => tag("div", it.owner === undefined ? tag("span.aside", "no owner tag") : tag("span.name", it.owner), nameOf(it)),
+  Change: (it) => badge("plain", it.change),
+  Revision: (it) => it.revision,
+  Time: (it) => moment(it.time_ms),
+};
+
 /**
  * @param {string} key
  * @param {boolean} isPool
  * @param {number | "latest" | undefined} at The beginning of the minute that is asked for.
- * @param {Sheet<Tenure> | Problem | false} sheet
+ * @param {Sheet<Tenure | KeyChange> | Problem | false} sheet
  */
 export function history(key, isPool, at, sheet) {
   if (!sheet) return section(TITLE, question(key, at));
-  return listing(TITLE, sheet, at === "latest" ? "No holders are recorded." : "No holders are recorded for that minute.", {
-    Holder: (it) => tag("div", who(it), tag("div.aside", [it.name, it.address].filter(Boolean).join(" from "))),
+  const rows = sheet instanceof Problem ? [] : sheet.items;
+  const changes = rows.filter((it) => "change" in it);
+  const items = rows.filter((it) => "epoch" in it);
+  const ifEmpty = changes.length === 0 && `No holders or changes are recorded${at === "latest" ? "" : " for that minute"}.`;
+  return listing(TITLE, sheet instanceof Problem ? sheet : { ...sheet, items }, ifEmpty, {
+    Holder: (it) => tag("div", who(it), nameOf(it)),
     ...(isPool && { Place: (/** @type {Tenure} */ it) => keyLink(it.key) }),
     Epoch: ({ epoch, shared }) => (shared ? `${epoch}, shared` : epoch),
     From: (it) => moment(it.from_ms),
     Until: (it) => it.until_ms !== undefined && stacked(moment(it.until_ms), heldText(it)),
-    ...(!(sheet instanceof Problem) && sheet.items.some((it) => it.run) && { Run: runOf }),
+    ...(items.some((it) => it.run) && { Run: runOf }),
     End: endOf,
-  }, question(key, at));
+  }, [question(key, at), changes.length > 0 && table(changes, CHANGES)]);
 }

@@ -181,7 +181,8 @@ export async function keyView(name, at) {
     // It may be a key with a value that this port does not show.
     const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no current record of this key.");
     // The history outlasts a lock's record.
-    const earlier = (past || !stored) && history(name, false, at, past);
+    const isLasting = !(put instanceof Problem) && put.item?.lasting;
+    const earlier = (past || !stored || isLasting) && history(name, false, at, past);
     return [title, stored ?? (place ? parts.facts(place.facts) : absent), earlier, place && section("Operator commands", place.command)];
   }
   // A place cannot be retired by itself.

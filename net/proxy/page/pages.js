@@ -131,11 +131,11 @@ export function pager(list, { number, next, last }) {
  * @param {Sheet<T> | Problem} sheet
  * @param {Child} ifEmpty
  * @param {Columns<T>} columns
- * @param {Child} [intro]
+ * @param {Child | Child[]} [intro]
  */
 export function listing(title, sheet, ifEmpty, columns, intro) {
   if (sheet instanceof Problem) return section(title, intro, trouble(sheet), pager(title, { items: [], ...position(title) }));
-  const empty = sheet.next === undefined && !sheet.isCut && (sheet.number > 0 ? "There are no more results." : ifEmpty);
+  const empty = sheet.next === undefined && !sheet.isCut && ifEmpty !== false && (sheet.number > 0 ? "There are no more results." : ifEmpty);
   return section(
     title,
     intro,

@@ -153,6 +153,11 @@ pub fn reply_in_version(reply: &Reply, version: u16) -> Cow<'_, Reply> {
             host.has_renamed_token = false;
             Cow::Owned(Reply::Host(host))
         }
+        Reply::History { read, page } if version < 13 => {
+            let mut page = page.clone();
+            page.tenures.retain(|row| !row.is_change());
+            Cow::Owned(Reply::History { read: *read, page })
+        }
         _ => Cow::Borrowed(reply),
     }
 }

@@ -107,3 +107,18 @@ fn a_client_of_version_12_gets_a_policy_and_a_host_status_that_it_can_read() {
         );
     }
 }
+
+#[test]
+fn a_client_of_version_12_gets_the_grants_of_a_history_page_and_no_changes_of_keys() {
+    let (_, message) = all().into_iter().find(|(name, _)| name == "reply history").unwrap();
+    let Message::Reply(_, old) = message else { panic!("no reply") };
+    let mut new = old.clone();
+    let palisade_types::Reply::History { page, .. } = &mut new else { panic!("no history") };
+    let mut change = page.tenures[1].clone();
+    change.details.change = Some(palisade_types::history::KeyChange::Set);
+    page.tenures.insert(1, change);
+    assert_eq!(
+        [12, 13].map(|version| palisade_wire::reply_in_version(&new, version).into_owned()),
+        [old, new]
+    );
+}

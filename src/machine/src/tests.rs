@@ -21,6 +21,7 @@ mod ends;
 mod expectations;
 mod findings;
 mod forgetting;
+mod key_history;
 mod large_sessions;
 mod leaps;
 mod limits;

@@ -41,7 +41,7 @@ fn a_command_for_the_wrong_kind_of_key_names_the_right_command_on_stderr() {
         ("locks cfg/", 0, "`palisade ls cfg/`"),
         ("describe cfg/a", 0, "`palisade get cfg/a`"),
         ("why cfg/a", 0, "`palisade get cfg/a`"),
-        ("history cfg/a", 0, "`palisade get cfg/a`"),
+        ("put h v -- palisade history h", 0, "`palisade get h`"),
         ("note get cfg/a", 0, "`palisade get cfg/a`"),
         ("retire cfg/a", 1, "`palisade delete cfg/a`"),
         ("force-release cfg/a --epoch 1 --reason r", 1, "not a lock"),

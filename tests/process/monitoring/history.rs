@@ -71,6 +71,31 @@ fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
 }
 
 #[test]
+fn the_changes_of_a_lasting_key_are_listed_among_the_grants_of_its_name() {
+    if !is_installed("curl") {
+        return;
+    }
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let revision = cluster.prints("palisade set k secret").trim().to_owned();
+    cluster.prints("palisade lock --advisory --owner bob k -- true; palisade delete k");
+    let all = json!([["delete", null], [null, "released"], ["set", null]]);
+    assert_eq!(fields(&cluster, "history k", &["change", "ended"]), all);
+    let owner = fields(&cluster, "history k", &["owner"])[2][0].as_str().expect("an owner").to_owned();
+    has(&cluster.prints("palisade history k"), &format!("  set by {owner}, revision {revision}"));
+    let page = until("node 1 has applied it", || {
+        Some(read_at(&cluster, 1, "locks/history", json!({"key": "k"})))
+            .filter(|page| page["changes"][0]["change"] == "delete")
+    });
+    let (grants, set) = (page["items"].as_array().map(Vec::len), &page["changes"][1]);
+    assert_eq!(
+        json!([grants, set["change"], set["owner"], set["revision"]]),
+        json!([1, "set", owner, revision])
+    );
+    assert_eq!(cluster.prints("grep -rl secret $(find node-? -name history) || true"), "");
+}
+
+#[test]
 fn the_history_outlasts_restarts_and_a_node_with_a_gap_copies_it() {
     if !is_installed("curl") {
         return;

@@ -171,7 +171,24 @@ fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did()
     browser.value("document.querySelector('.question a').click()");
     browser.sees(&section("History"), &["force-released", ": deadlock"]);
     browser.value("const form = document.querySelector('.question'); form.at.value = '2001-02-03T04:05'; form.requestSubmit()");
-    browser.sees(&section("History"), &["No holders are recorded for that minute"]);
+    browser.sees(&section("History"), &["No holders or changes are recorded for that minute"]);
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
+}
+
+#[test]
+fn the_page_of_a_lasting_key_lists_its_writers() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let cluster = newest_cluster();
+    cluster.prints("palisade set k 1; palisade delete k");
+    let revision = cluster.prints("palisade set k 2").trim().to_owned();
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://127.0.0.1:{}/#/key/k", cluster.port(1) + 100));
+    browser.sees(&section("History"), &["All holders and changes"]);
+    browser.value("document.querySelector('.question a').click()");
+    browser.sees(&section("History"), &["Writer", &revision, "delete"]);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
 

@@ -190,7 +190,7 @@ fn the_search_finds_what_is_asked_and_back_returns_to_the_earlier_question() {
         )
     };
     browser.value(&ask("'2001-02-03T04:05'"));
-    browser.sees(&section("History"), &["3 Feb 2001", "No holders are recorded"]);
+    browser.sees(&section("History"), &["3 Feb 2001", "No holders or changes are recorded"]);
     browser.value(&ask("new Date().toISOString().slice(0, 16)"));
     browser.sees(&section("History"), &["deploy", "still held"]);
     browser.hold_batches(true);
@@ -200,7 +200,7 @@ fn the_search_finds_what_is_asked_and_back_returns_to_the_earlier_question() {
         json!(section("History"))
     ));
     browser.hold_batches(false);
-    browser.sees(&section("History"), &["3 Feb 2001", "No holders are recorded"]);
+    browser.sees(&section("History"), &["3 Feb 2001", "No holders or changes are recorded"]);
     assert_eq!(browser.value("document.querySelector('.question').at.value"), "2001-02-03T04:05");
     assert_eq!(browser.value(FITS), true);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);

@@ -12,7 +12,7 @@ use crate::base::name::{Key, Name};
 use crate::changes::audit::Actor;
 pub use crate::changes::history_status::{HistoryStatus, HistoryStop};
 use crate::changes::tenure_details::flag;
-pub use crate::changes::tenure_details::{Outage, Quarantine, TenureDetails, TenureRun};
+pub use crate::changes::tenure_details::{KeyChange, Outage, Quarantine, TenureDetails, TenureRun};
 use crate::changes::watch::ClusterIdentity;
 use crate::locks::cause::{Cause, TransitionKind};
 use crate::locks::pool::place_of;
@@ -210,6 +210,11 @@ impl Tenure {
             revision: self.end.map_or(HistoryPosition::HELD, |end| end.revision),
             epoch: self.epoch,
         }
+    }
+
+    /// Whether this row is a [change of a lasting key](TenureDetails::change), and not a grant.
+    pub fn is_change(&self) -> bool {
+        self.details.change.is_some()
     }
 
     /// Whether [`Tenure::details`] says anything. A node of an older release lists the same grant without details.

@@ -15,7 +15,8 @@ pub(crate) mod flag {
     pub(crate) const OVERHELD: u8 = 8;
     pub(crate) const QUARANTINE: u8 = 16;
     pub(crate) const OUTAGE: u8 = 32;
-    pub(crate) const ALL: u8 = 63;
+    pub(crate) const CHANGE: u8 = 64;
+    pub(crate) const ALL: u8 = 127;
 }
 
 /// What was special about a grant. Nodes of older releases record none of this.
@@ -32,6 +33,26 @@ pub struct TenureDetails {
     pub quarantine: Option<Quarantine>,
     /// Set if the holder's session expired after an outage, during which no client could renew a session.
     pub outage: Option<Outage>,
+    /// Set if the row is a change of a lasting key, and not a grant. Such a row begins and ends at the change, and has
+    /// the writer's owner tag and name. Its epoch is 0, and its session is 0-0.
+    pub change: Option<KeyChange>,
+}
+
+/// What a write did to a lasting key. The history never has the value, so that a deleted secret does not stay there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyChange {
+    Set,
+    Delete,
+}
+
+impl KeyChange {
+    /// The name of this change in text and JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            KeyChange::Set => "set",
+            KeyChange::Delete => "delete",
+        }
+    }
 }
 
 /// The run of a job that a grant was for.
@@ -73,6 +94,7 @@ impl TenureDetails {
             | bit(self.is_overheld, flag::OVERHELD)
             | bit(self.quarantine.is_some(), flag::QUARANTINE)
             | bit(self.outage.is_some(), flag::OUTAGE)
+            | bit(self.change.is_some(), flag::CHANGE)
     }
 
     /// Appends the fields that the flags announce.
@@ -86,6 +108,9 @@ impl TenureDetails {
         if let Some(outage) = self.outage {
             outage.put(w);
         }
+        if let Some(change) = self.change {
+            change.put(w);
+        }
     }
 
     pub(crate) fn decode(flags: u8, r: &mut Reader<'_>) -> Result<TenureDetails, DecodeError> {
@@ -94,11 +119,16 @@ impl TenureDetails {
         let run = has(flag::RUN).then(|| Field::take(r, "run")).transpose()?;
         let quarantine = has(flag::QUARANTINE).then(|| Field::take(r, "quarantine")).transpose()?;
         let outage = has(flag::OUTAGE).then(|| Field::take(r, "outage")).transpose()?;
-        Ok(TenureDetails { is_election, is_overheld, run, quarantine, outage })
+        let change = has(flag::CHANGE).then(|| Field::take(r, "change")).transpose()?;
+        Ok(TenureDetails { is_election, is_overheld, run, quarantine, outage, change })
     }
 }
 
 layout! {
     struct TenureRun { slot, state }
     struct Quarantine { cause, since_ms }
+    enum KeyChange: u8, "change of a key" {
+        1 => Set,
+        2 => Delete,
+    }
 }

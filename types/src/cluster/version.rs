@@ -21,7 +21,7 @@ use core::fmt;
 /// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks; snapshot format 7 |
 /// | 10 | offers of leaderships and of locks with quarantine |
 /// | 11 | the schedules of jobs and the remarks on their slots; offers that become grants only when accepted; quotas of bytes, watches and connections, exceptions and tokens in the access policy; snapshot format 8 |
-/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; traces of forgotten slots; revocations and the origin of rules in the access policy; the smallest size of a pool; registrations; members of pools; pools that are retired with their places; snapshot format 9 |
+/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; traces of forgotten slots; revocations and the origin of rules in the access policy; the smallest size of a pool; registrations; members of pools; pools that are retired with their places; changes of lasting keys in the history; snapshot format 9 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -91,6 +91,9 @@ impl ClusterVersion {
     pub const FLEETS: ClusterVersion = ClusterVersion::LEAPS;
     /// The first version in which a pool is retired with its places, and a new pool inherits no note.
     pub const RETIRED_PLACES: ClusterVersion = ClusterVersion::LEAPS;
+    /// The first version in which the history has the changes of lasting keys. Older builds cannot read those rows, so
+    /// none is written while a rollback is possible.
+    pub const KEY_HISTORY: ClusterVersion = ClusterVersion::LEAPS;
     /// The lowest version at which this build serves. Lower versions occur only in stored data.
     pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::SCHEDULES;
     /// The highest version that this build supports.

@@ -19,7 +19,9 @@ use crate::views::Answer;
 pub struct History {
     /// The grants. Current holders come first, followed by past holders, most recently ended first.
     pub tenures: Vec<Tenure>,
-    /// Whether older grants were omitted because the requested number was reached.
+    /// The sets and deletes of the lasting key of this name, newest first. See [`crate::TenureDetails::change`].
+    pub changes: Vec<Tenure>,
+    /// Whether older rows were omitted because the requested number was reached.
     pub more: bool,
     /// The periods for which the node has no complete record of the key, oldest first.
     pub gaps: Vec<HistoryGap>,
@@ -31,6 +33,8 @@ pub struct History {
 
 impl Client {
     /// Lists up to `most` grants of a key that were held at some point in the period `during`.
+    ///
+    /// The changes of a lasting key of this name are listed too, and count toward `most`.
     ///
     /// The period is in milliseconds since the Unix epoch. For a pool, the result covers all its places. The client
     /// needs the `read` permission for the key.
@@ -66,7 +70,8 @@ impl Client {
             let last_ms = tenures.last().and_then(|last| last.end).map_or(u64::MAX, |end| end.at_ms);
             gaps.retain(|gap| gap.until_ms >= last_ms);
         }
-        Ok(Answer { value: History { tenures, more: next.is_some(), gaps, unlisted, node }, read })
+        let (changes, tenures) = tenures.into_iter().partition(Tenure::is_change);
+        Ok(Answer { value: History { tenures, changes, more: next.is_some(), gaps, unlisted, node }, read })
     }
 
     /// Reads page after page from the node that this client uses, and returns them as one page.

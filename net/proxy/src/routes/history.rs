@@ -16,7 +16,11 @@ use crate::reader::Reader;
 use crate::rows::Outage;
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![Operation::read("/v1/locks/history", "List the current and past holders of a key.", list)]
+    vec![Operation::read(
+        "/v1/locks/history",
+        "List the holders of a key, and the changes of a lasting key.",
+        list,
+    )]
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -39,7 +43,9 @@ objects! {
     /// The responding node reads only its own history. Collect the `gaps` of all pages.
     struct History(page: HistoryPage) {
         /// The current holders, followed by the past holders. Past holders are ordered by end time, newest first.
-        items: Vec<Tenure> = page.tenures.iter().map(Tenure::new).collect(),
+        items: Vec<Tenure> = page.tenures.iter().filter(|it| !it.is_change()).map(Tenure::new).collect(),
+        /// The sets and deletes of the lasting key of this name, newest first. They count toward `limit`.
+        changes: Vec<KeyChange> = page.tenures.iter().filter_map(|it| Some(KeyChange::new(it, it.details.change?))).collect(),
         /// Whether another page follows. This can be true even if the page is empty.
         more: bool = page.next.is_some(),
         /// The value to send as `after` to get the next page.
@@ -86,6 +92,23 @@ objects! {
         quarantine: Option<Quarantine> = it.details.quarantine.map(Quarantine::new),
         outage: Option<Outage> = it.details.outage.map(Outage::new),
         ..taken: Option<Taken> = it.taken_by.clone().map(Taken::new),
+    }
+
+    /// One change of a lasting key. The history does not store the value.
+    struct KeyChange(it: &history::Tenure, change: history::KeyChange) {
+        /// What the write did to the key.
+        #[schemars(extend("enum" = ["set", "delete"]))]
+        change: &'static str = change.word(),
+        /// The revision of the write.
+        revision: Digits = Digits(it.position().revision.0),
+        /// The time of the write, in milliseconds since the Unix epoch.
+        time_ms: u64 = it.from_ms,
+        /// The owner tag of the writer's session.
+        owner: Option<Name> = it.owner.clone().map(Name),
+        /// The authenticated name of the writer.
+        name: Option<Name> = it.actor.as_ref().map(|actor| Name(actor.name.clone())),
+        /// The network address of the writer.
+        address: Option<Name> = it.actor.as_ref().and_then(|actor| actor.from.clone()).map(Name),
     }
 
     /// The run of a job that the grant was for.

@@ -1,7 +1,9 @@
-//! `palisade history`: who had a key, and when.
+//! `palisade history`: who had a key or changed its value, and when.
+
+use std::cmp::Reverse;
 
 use clap::Args;
-use palisade_client::{GapCause, History, HistoryGap, Quarantine, Tenure};
+use palisade_client::{GapCause, History, HistoryGap, KeyChange, Quarantine, Tenure};
 use palisade_os::clock;
 use palisade_proxy::Outage;
 use palisade_types::Explain;
@@ -10,10 +12,10 @@ use super::lookalikes::Lookalikes;
 use super::reads::{self, say_how};
 use crate::args::{Global, How, When, when};
 use crate::exit::Failure;
-use crate::output::names::GranteeJson;
+use crate::output::names::{ActorJson, GranteeJson};
 use crate::output::row::{Brief, rows};
 use crate::output::stored::SlotJson;
-use crate::output::tenure::{tenure_text, time};
+use crate::output::tenure::{change_text, tenure_text, time};
 use crate::output::{Output, cause_name, cause_of, remark, transition_name, word};
 
 #[derive(Args, Debug)]
@@ -33,7 +35,7 @@ pub(crate) struct HistoryArgs {
     /// List the grants that were held at this time or earlier.
     #[arg(long, value_name = "TIME", value_parser = when, allow_hyphen_values = true)]
     pub(crate) until: Option<When>,
-    /// Print at most this many grants.
+    /// Print at most this many grants and changes.
     #[arg(long, value_name = "ROWS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) limit: u64,
     #[command(flatten)]
@@ -58,12 +60,18 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
     let client = reads::client(global, args.how)?;
     let most = usize::try_from(args.limit).unwrap_or(usize::MAX);
     let answer = client.history(&args.key, since_ms..=until_ms, most).await?;
-    let History { tenures, more, gaps, unlisted, node, .. } = &answer.value;
+    let History { tenures, changes, more, gaps, unlisted, node, .. } = &answer.value;
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
-    for tenure in tenures {
-        out.line(TenureJson::new(tenure), || tenure_text(tenure, &args.key))?;
+    let mut rows: Vec<&Tenure> = tenures.iter().chain(changes).collect();
+    rows.sort_by_key(|row| Reverse(row.position()));
+    for row in &rows {
+        match row.details.change {
+            Some(change) => out.line(KeyChangeJson::new(row, change), || change_text(row, change))?,
+            None => out.line(TenureJson::new(row), || tenure_text(row, &args.key))?,
+        }
     }
+    let missing = if changes.is_empty() { "grants that ended" } else { "grants and changes" };
     if *more {
         let text =
             || "there are more: raise --limit, or give a shorter period, such as --at 03:00:15".to_owned();
@@ -77,14 +85,14 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
     for gap in gaps {
         let from = (gap.from_ms > 0).then(|| time(gap.from_ms).utc());
         let row = Brief::Gap { gap: gap.why.word(), from, until: time(gap.until_ms).utc(), node: node.0 };
-        out.line(row, || format!("GAP: {}", gap_text(gap, &format!("node {node}"))))?;
+        out.line(row, || format!("GAP: {}", gap_text(gap, missing, &format!("node {node}"))))?;
     }
     out.flush()?;
     if !gaps.is_empty() && !global.json {
         let hint = "to ask another node, add --stale and give only that node in --endpoints";
-        remark(format!("another node may have the grants that node {node} lacks").hint(hint));
+        remark(format!("another node may have the rows that node {node} lacks").hint(hint));
     }
-    if tenures.is_empty() && !global.json {
+    if rows.is_empty() && !global.json {
         let period = match (since_ms, until_ms) {
             (0, u64::MAX) => String::new(),
             (0, _) => format!(" until {}", local(until_ms)),
@@ -98,7 +106,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
         };
         remark(format!("the history has no holder of {}{period}", word(&args.key)).hint(hint));
     }
-    if tenures.is_empty() {
+    if rows.is_empty() {
         Lookalikes::new(global, &client).say_if_value(&args.key).await;
     }
     Ok(0)
@@ -108,23 +116,21 @@ fn local(ms: u64) -> String {
     time(ms).local()
 }
 
-fn gap_text(gap: &HistoryGap, node: &str) -> String {
+fn gap_text(gap: &HistoryGap, missing: &str, node: &str) -> String {
     let (from, until) = (local(gap.from_ms), local(gap.until_ms));
     match gap.why {
         GapCause::Off => format!("{node} keeps no history, because `history_bytes` or `history_days` is 0"),
         GapCause::Forgotten => {
-            format!("grants that ended before {until} are missing: the history on {node} begins at that time")
+            format!("{missing} before {until} are missing: the history on {node} begins at that time")
         }
         GapCause::Thinned => format!(
-            "grants that ended from {from} to {until} may be missing: grants of busy keys were deleted to make room"
+            "{missing} from {from} to {until} may be missing: rows of busy keys were deleted to make room"
         ),
         GapCause::Damaged => {
-            format!(
-                "grants that ended from {from} to {until} are missing: a history file on {node} is damaged"
-            )
+            format!("{missing} from {from} to {until} are missing: a history file on {node} is damaged")
         }
         _ => format!(
-            "grants that ended from {from} to {until} are missing: {node} was down, or its disk was full or too slow"
+            "{missing} from {from} to {until} are missing: {node} was down, or its disk was full or too slow"
         ),
     }
 }
@@ -148,6 +154,16 @@ rows! {
         quarantine: Option<QuarantineJson> = tenure.details.quarantine.map(QuarantineJson::new),
         outage: Option<Outage> = tenure.details.outage.map(Outage::new),
         ..grantee: GranteeJson = GranteeJson::new(Some(tenure), tenure.taken_by.as_ref()),
+    }
+
+    struct KeyChangeJson(row: &Tenure, change: KeyChange) {
+        key: String = row.key.to_string(),
+        change: &'static str = change.word(),
+        revision: u64 = row.position().revision.0,
+        time: String = time(row.from_ms).utc(),
+        time_ms: u64 = row.from_ms,
+        owner: Option<String> = row.owner.as_deref().map(String::from),
+        ..actor: Option<ActorJson> = row.actor.as_ref().map(ActorJson::new),
     }
 
     struct QuarantineJson(quarantine: Quarantine) {

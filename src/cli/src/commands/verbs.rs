@@ -161,10 +161,11 @@ pub(crate) enum Verb {
     /// The command follows the chain of waits across shards and nested `lock` commands. The chain ends at a holder that
     /// is not waiting, or in a deadlock.
     Why(DescribeArgs),
-    /// List the current and past holders of a key.
+    /// List the holders of a key, or the changes of a lasting key.
     ///
     /// The key can be a lock, an election, a job or a pool. Current holders are listed first. Past holders follow,
-    /// starting with the grant that ended last.
+    /// starting with the grant that ended last. For a lasting key, each set and delete is listed with its writer, but
+    /// without the value.
     ///
     /// Each node records its own history, and the node with the most complete history answers. A line that begins with
     /// GAP shows a period that is missing from that history.

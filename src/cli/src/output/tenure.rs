@@ -1,6 +1,6 @@
 //! A row of `palisade history`.
 
-use palisade_client::{Cause, Mode, RunState, Tenure, TenureRun, TransitionKind};
+use palisade_client::{Cause, KeyChange, Mode, RunState, Tenure, TenureRun, TransitionKind};
 use palisade_os::clock;
 
 use super::names;
@@ -16,9 +16,7 @@ pub(crate) fn time(ms: u64) -> TimeOfDay {
 pub(crate) fn tenure_text(tenure: &Tenure, asked: &str) -> String {
     let place = if tenure.key.as_str() == asked { String::new() } else { format!("{}: ", word(&tenure.key)) };
     let owner = tenure.owner.as_deref().map(|owner| format!("{}, ", word(owner))).unwrap_or_default();
-    let address = tenure.actor.as_ref().and_then(|actor| actor.from.as_deref());
-    let proved =
-        names::text(tenure.actor.as_ref()) + &address.map(|it| format!(" from {it}")).unwrap_or_default();
+    let proved = actor_text(tenure);
     let shared = if tenure.mode == Mode::Shared { ", shared" } else { "" };
     format!(
         "{} to {} ({})  {place}{owner}session {}{proved}, epoch {}{shared}, {}{}{}",
@@ -31,6 +29,17 @@ pub(crate) fn tenure_text(tenure: &Tenure, asked: &str) -> String {
         end_text(tenure),
         names::operator_text(tenure.taken_by.as_ref())
     )
+}
+
+pub(crate) fn change_text(row: &Tenure, change: KeyChange) -> String {
+    let owner = row.owner.as_deref().map(|owner| format!(" by {}", word(owner))).unwrap_or_default();
+    let (time, revision) = (time(row.from_ms).local(), row.position().revision);
+    format!("{time}  {}{owner}{}, revision {revision}", change.word(), actor_text(row))
+}
+
+fn actor_text(tenure: &Tenure) -> String {
+    let address = tenure.actor.as_ref().and_then(|actor| actor.from.as_deref());
+    names::text(tenure.actor.as_ref()) + &address.map(|it| format!(" from {it}")).unwrap_or_default()
 }
 
 fn held_text(tenure: &Tenure) -> String {

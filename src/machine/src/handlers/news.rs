@@ -1,10 +1,14 @@
 //! Records the events of a command for watchers.
 
-use palisade_types::{Epoch, Happened, Key, Mutant};
+use alloc::boxed::Box;
+
+use palisade_types::history::{KeyChange, TenureDetails};
+use palisade_types::{ClusterVersion, Epoch, Happened, Key, Mode, Mutant};
 
 use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::queries::news::of_grant;
+use crate::records::history::Release;
 use crate::records::values::Value;
 
 impl Machine {
@@ -39,11 +43,22 @@ impl Machine {
 
     /// Something happened to a key. The audit names the writer, which may not be the key's session.
     pub(crate) fn tell_value(&mut self, key: &Key, value: &Value, writer: Option<Slot>, what: Happened) {
+        if value.is_lasting() && self.version >= ClusterVersion::KEY_HISTORY {
+            self.note_key_change(if what == Happened::Deleted { KeyChange::Delete } else { KeyChange::Set });
+        }
         let event = self.of_value(key, value, what);
         if let Some(writer) = writer {
             self.access.sign(self.news.len(), writer);
         }
         self.news.push(event);
+    }
+
+    /// The next event is a change of a lasting key, which the history keeps like a grant that lasted no time.
+    fn note_key_change(&mut self, change: KeyChange) {
+        let mut details = Box::<TenureDetails>::default();
+        details.change = Some(change);
+        let (event, stamps, details) = (self.news.len(), [self.stopwatch.now; 2], Some(details));
+        self.releases.push(Release { event, stamps, mode: Mode::Exclusive, is_place: false, details });
     }
 
     /// An idle record was forgotten.

@@ -21,17 +21,20 @@ use crate::records::claims::flag;
 use crate::records::lookup::View;
 
 impl Machine {
-    /// Whether the last command has ended a grant.
+    /// Whether the last command has ended a grant, or changed a lasting key.
     #[inline]
     pub fn has_ended_tenures(&self) -> bool {
         !self.releases.is_empty()
     }
 
-    /// The grants that the last command has ended.
+    /// The grants that the last command has ended, and its changes of lasting keys.
     pub fn ended_tenures(&self, undated: u64) -> impl Iterator<Item = TenureRef<'_>> {
         self.releases.iter().filter_map(move |release| {
             let event = &self.news[release.event];
-            let Happened::Released { epoch, how, .. } = event.what else { return None };
+            let (epoch, how) = match event.what {
+                Happened::Released { epoch, how, .. } => (epoch, how),
+                _ => (Epoch(0), TransitionKind::Released),
+            };
             let [from_ms, at_ms] = release.stamps.map(|stamp| self.calendar.date_of(stamp, undated));
             let trailers = self.trailers();
             let signed = trailers.binary_search_by_key(&release.event, |(event, _)| *event);

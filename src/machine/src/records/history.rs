@@ -13,7 +13,7 @@ pub(crate) struct Death {
     pub(crate) outage: Option<Outage>,
 }
 
-/// What the event of a release does not say about the grant.
+/// What the event of a release does not say about the grant. A change of a lasting key has such a record too.
 pub(crate) struct Release {
     /// The position of the event among the news.
     pub(crate) event: usize,

@@ -4,8 +4,8 @@ mod streams;
 use alloc::vec;
 
 use palisade_types::history::{
-    GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TenureDetails, TenureEnd, TenureRef,
-    TenureRun,
+    GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, KeyChange, TenureDetails, TenureEnd,
+    TenureRef, TenureRun,
 };
 use palisade_types::once::RunState;
 use palisade_types::{Epoch, Key, Mode, NodeId, Revision, SessionId, ShardId, TransitionKind};
@@ -24,6 +24,9 @@ fn grant(after: u64, (key, from_ms, at_ms): (&str, u64, u64)) -> Piece {
     let key = &Key::new(key).unwrap();
     details.is_election = key.starts_with("leader");
     details.run = key.starts_with("job").then(|| TenureRun { slot: key.clone(), state: RunState::Running });
+    // A change of a lasting key has no epoch, and lasts no time.
+    details.change = key.contains("value").then_some(KeyChange::Set);
+    let (epoch, from_ms) = if details.change.is_some() { (0, at_ms) } else { (from_ms, from_ms) };
     let how = if key.starts_with("lost") { TransitionKind::Forced } else { TransitionKind::Released };
     let tenure = TenureRef {
         key,
@@ -31,7 +34,7 @@ fn grant(after: u64, (key, from_ms, at_ms): (&str, u64, u64)) -> Piece {
         session: SessionId::default(),
         owner: None,
         trailer: &[],
-        epoch: Epoch(from_ms),
+        epoch: Epoch(epoch),
         mode: Mode::Exclusive,
         from_ms,
         end: Some(TenureEnd { revision, at_ms, how }),
@@ -119,6 +122,20 @@ fn pages_of_any_size_have_each_grant_once_and_none_reads_all_files() {
         }
         assert_eq!(all, [580, 290, 3, 2, 1, 0]);
         assert!(pages >= 3, "{pages} pages");
+    }
+}
+
+#[test]
+fn changes_at_consecutive_revisions_are_each_on_one_page() {
+    let files = [0, 2].map(|n| file(n, &[("value", n, n + 1), ("value", n + 1, n + 2)]));
+    for rows in 1..=3 {
+        let (mut all, mut next) = (vec![], Some(HistoryPosition::START));
+        while let Some(below) = next {
+            let page = search(&files, 4, HistoryQuery { below, rows, ..query("value", 0, 9) });
+            all.extend(page.tenures.iter().map(|row| row.position().revision.0));
+            next = page.next;
+        }
+        assert_eq!(all, [4, 3, 2, 1]);
     }
 }
 

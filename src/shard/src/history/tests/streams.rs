@@ -119,6 +119,17 @@ fn no_flood_pushes_out_a_quiet_key_or_gives_it_a_gap() {
 }
 
 #[test]
+fn a_busy_checkpoint_does_not_push_out_the_change_of_a_rare_setting() {
+    let mut node = Node::new();
+    node.sieve.version = ClusterVersion::NEWEST;
+    node.hold("app/mode-value", 1);
+    (0..20_000).for_each(|_| _ = node.hold("app/checkpoint-value", 1));
+    let page = node.all("app/mode-value");
+    assert!(page.gaps.is_empty() && matches!(&page.tenures[..], [row] if row.is_change()), "{page:?}");
+    assert_eq!(causes(&node.all("app/checkpoint-value")), [GapCause::Thinned]);
+}
+
+#[test]
 fn a_shared_separator_tag_or_first_word_does_not_make_a_quiet_key_busy() {
     let cases: [(&str, &[&str]); 12] = [
         ("/prod/eu/users/NAME/cart", &["/prod/eu/backup/nightly"]),

@@ -355,6 +355,7 @@ impl Machine {
     }
 
     #[inline(always)]
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn carry_out(
         &mut self,
         index: LogIndex,
@@ -443,8 +444,7 @@ impl Machine {
                 reply_first(effects, |effects| self.put(session, ticket, key, value, None, effects));
             }
             CommandRef::Register { session, ticket, key, value, registration: id, replace } => {
-                let how =
-                    Some(Registering { id, replace }).filter(|_| self.version >= ClusterVersion::FLEETS);
+                let how = (self.version >= ClusterVersion::FLEETS).then_some(Registering { id, replace });
                 reply_first(effects, |effects| self.put(session, ticket, key, value, how, effects));
             }
             CommandRef::Write { session, ticket, write } => {

@@ -356,6 +356,7 @@ impl Model {
         Ok(())
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn carry_out(
         &mut self,
         at: When,

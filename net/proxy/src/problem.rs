@@ -269,9 +269,8 @@ impl Problem {
         match kind {
             NotAllowed => Problem::new(Code::NotAllowed, reason),
             Paused => Problem::new(Code::Paused, reason),
-            OtherKind | IsJob | IsPlace | IsPool | IsNotPool | PlaceNameTaken | PoolTooLarge => {
-                Problem::new(Code::ClassMismatch, reason.with_hints(kind.hint()))
-            }
+            OtherKind | IsJob | IsPlace | IsPool | IsNotPool | PlaceNameTaken | PoolTooLarge
+            | NotAdmitted => Problem::new(Code::ClassMismatch, reason.with_hints(kind.hint())),
             NoSuchGrant | StillWaiting | NotExclusive => Problem::new(
                 Code::TicketMismatch,
                 reason.context("the ticket in `holds` does not allow this request"),
@@ -393,6 +392,7 @@ fn cause_of(refusal: &Refusal) -> Option<&'static str> {
             BadRequestKind::IsNotPool => "is_not_pool",
             BadRequestKind::PlaceNameTaken => "place_name_taken",
             BadRequestKind::PoolTooLarge => "pool_too_large",
+            BadRequestKind::NotAdmitted => "not_admitted",
             BadRequestKind::NoSuchGrant => "no_such_grant",
             BadRequestKind::StillWaiting => "still_waiting",
             BadRequestKind::NotExclusive => "not_exclusive",

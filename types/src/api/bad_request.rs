@@ -66,6 +66,8 @@ kinds! {
     OtherSchedule = 17;
     /// The pool has always had more places than the request allows.
     PoolTooLarge = 18;
+    /// The session cannot become a member of the pool.
+    NotAdmitted = 20;
 }
 
 impl BadRequestKind {

@@ -39,6 +39,7 @@ impl BadRequestKind {
             Self::SlotForgotten => "the job has forgotten its oldest slots, and the slot ",
             Self::OtherSchedule => "two schedules share this key: ",
             Self::PoolTooLarge => "the pool is larger than requested: ",
+            Self::NotAdmitted => "the pool does not admit this member: ",
         }
     }
 

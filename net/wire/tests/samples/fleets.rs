@@ -26,7 +26,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     let member =
         PoolMember { session, owner: Some(name("host")), held: 2, share: 3, max_places: 256, for_ms: 9 };
     let mut pool = PoolRow::new(key(), size, 9, 0);
-    pool.members = 4;
+    pool.members = 5;
     let replies = [
         ("share", Reply::Share { session, ticket, share: share.into() }),
         ("pool members", Reply::PoolMembers { read, rows: vec![member], more: false }),

@@ -4,7 +4,7 @@
 use alloc::format;
 
 use palisade_types::pool::MEMBERS_MAX;
-use palisade_types::{Explain, Refusal};
+use palisade_types::{BadRequestKind, Explain, Refusal};
 
 use crate::containers::slab::Slot;
 use crate::handlers::wish::{Wanted, Wish};
@@ -25,7 +25,7 @@ pub(crate) enum Outsider {
 
 impl Outsider {
     pub(crate) fn refusal(self, key: &str) -> Refusal {
-        Refusal::bad_request(match self {
+        BadRequestKind::NotAdmitted.refusal(match self {
             Outsider::TooLarge { has, asked } => {
                 format!("{key} has {has} places, and this member expects {asked}")
                     .hint(format!("share {has} places, or enlarge the pool with `palisade pool resize`"))

@@ -68,5 +68,5 @@ impl Model {
 }
 
 fn said(claim: &Claim) -> Option<&Value> {
-    claim.proclaimed.as_ref().or(claim.value.as_ref())
+    claim.proclaimed.as_ref().or(claim.value.as_ref()).filter(|_| claim.pool.is_none())
 }

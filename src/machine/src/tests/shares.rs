@@ -208,9 +208,8 @@ fn a_member_may_name_any_size_from_the_smallest_to_the_present_and_joins_once() 
     }
     assert!(matches!(fleet.w.reply(&join(members[0], 1, 6, 256)), Reply::Granted { .. }));
     assert!(matches!(fleet.w.refusal(&join(members[0], 1, 6, 1)), Refusal::TicketMismatch { .. }));
-    assert!(
-        alloc::format!("{}", fleet.w.refusal(&join(members[0], 50, 6, 256))).contains("already a member")
-    );
+    let twice = fleet.w.refusal(&join(members[0], 50, 6, 256));
+    assert_eq!(twice.bad_request_kind(), Some(palisade_types::BadRequestKind::NotAdmitted));
 }
 
 #[test]
@@ -240,7 +239,7 @@ fn a_dead_member_has_no_share_while_it_waits_for_its_sweep() {
 #[test]
 fn a_pool_has_at_most_a_thousand_members() {
     let mut machine = snapshot::new(ClusterLimits::default(), Mutants::NONE);
-    notes::alone(&mut machine, &Command::RaiseVersion { version: ClusterVersion::FLEETS });
+    machine.raise_version(ClusterVersion::FLEETS);
     for n in 0..=MEMBERS_MAX {
         let token = SessionToken(n.into());
         notes::alone(

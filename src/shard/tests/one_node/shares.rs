@@ -66,7 +66,8 @@ fn a_replaced_registration_is_pushed_to_its_session() {
 
 #[test]
 fn at_version_11_a_registration_is_a_plain_put_and_nobody_can_join() {
-    let mut node = Node::start_with(|config| config.supports = ClusterVersion::OLDEST_SERVED);
+    let version = ClusterVersion::OLDEST_SERVED;
+    let mut node = Node::start_with(|config| (config.supports, config.begins_at) = (version, version));
     let (old, new) = (node.open(1, 0), node.open(2, 0));
     assert!(matches!(node.ask(register(old, 1, 7)), Reply::PutDone { .. }));
     assert!(matches!(node.ask(register(new, 1, 8)), Reply::Refused(Refusal::OwnedByOther { .. })));

@@ -164,7 +164,7 @@ impl<'a> Tables<'a> {
             return format!("map from name to {}", self.describe(inner, file));
         }
         match kind.rsplit("::").next().unwrap_or(kind) {
-            "String" | "str" | "Name" => "string".to_owned(),
+            "String" | "str" | "Name" | "SessionName" => "string".to_owned(),
             "u8" | "u16" | "u32" | "u64" | "usize" | "i64" => "integer".to_owned(),
             "bool" => "boolean".to_owned(),
             "Value" => "[other](#other-values)".to_owned(),

@@ -37,7 +37,7 @@ PATIENCE_S = 120
 QUIET_S = 3
 COLUMNS = [
     *("Scene", "Moves", "Fewest possible", "Spread of shares", "Starts per place", "Until the last move, s"),
-    *("Longest idle place, s", "Leader's CPU per member, ms/s", "Requests per member, 1/s", "Goal"),
+    *("Longest idle place, s", "Leader's CPU per member, ms/s", "Asks per member, 1/s", "Goal"),
 ]
 
 
@@ -98,9 +98,9 @@ class Node:
         return False
 
     def usage(self) -> list[float]:
-        """The time, the CPU time of all threads, the requests received, and the grants made."""
+        """The time, the CPU time of all threads, and the numbers of requests, renewals and grants."""
         lines = fetch(f"{self.admin}/metrics").splitlines()
-        names = ("palisade_requests_total", "palisade_grants_total")
+        names = ("palisade_requests_total", "palisade_renewal_frames_total", "palisade_grants_total")
         counts = [sum(float(line.split()[-1]) for line in lines if line.startswith(name)) for name in names]
         # The clock that clock_getcpuclockid(3) returns on Linux. /proc counts only in steps of 10 ms.
         return [time.monotonic(), time.clock_gettime((~self.process.pid << 3) | 2), *counts]
@@ -242,20 +242,22 @@ async def failover(fleet: Fleet, nodes: list[Node]) -> None:
     fleet.report("The leader is killed", 0, "No move", scene.moves == scene.stops == 0)
 
 
-async def load(nodes: list[Node], pools: int, options: argparse.Namespace, most: float | None = None) -> float:
-    """Returns the leader's CPU time per member. The rate of requests shows whether the members kept their pace."""
+async def at_rest(nodes: list[Node], pools: int, options: argparse.Namespace, base: float | None = None) -> float:
+    """Returns the leader's CPU time per member and second, which should not exceed `base`."""
     leader, members = await leader_of(nodes), pools * options.members
     before = await asyncio.to_thread(leader.usage)
     # Each session is renewed twice in this time.
     await asyncio.sleep(options.ttl * 2 / 3)
     after = await asyncio.to_thread(leader.usage)
-    if await leader_of(nodes) is not leader:
-        sys.exit("the leader changed while its CPU time was measured\nhint: use a quieter machine")
-    seconds, cpu, requests, grants = (end - start for start, end in zip(before, after, strict=True))
-    cpu, requests = cpu / seconds / members, requests / seconds / members
-    goal = "" if most is None else verdict("No more CPU per member, and no move", cpu <= most and not grants)
+    seconds, cpu, requests, renewals, grants = (end - start for start, end in zip(before, after, strict=True))
+    cpu, asks, goal = cpu / seconds / members, (requests - renewals) / seconds / members, ""
+    # Members that are short of CPU time ask less than once a second, which would flatter the leader.
+    if grants or await leader_of(nodes) is not leader or asks < 0.9:
+        goal = "**Invalid**: the machine is overloaded"
+    elif base:
+        goal = verdict("No more CPU per member", cpu <= base)
     name = f"At rest, {members:,} members and {pools * options.places:,} places"
-    print_row(name, f"{grants:,.0f}", 0, *[""] * 4, f"{cpu * 1000:.3f}", f"{requests:.2f}", goal)
+    print_row(name, f"{grants:,.0f}", 0, *[""] * 4, f"{cpu * 1000:.3f}", f"{asks:.2f}", goal)
     return float(cpu)
 
 
@@ -268,6 +270,8 @@ def run_pool(key: str, urls: list[str], options: argparse.Namespace, is_balanced
             is_balanced.set()
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    # Real members have their own hosts, and do not starve the nodes.
+    os.nice(10)
     limit_warnings()
     asyncio.run(run())
 
@@ -284,7 +288,7 @@ async def add_pools(stack: ExitStack, fleet: Fleet) -> list[BaseProcess]:
         stack.callback(process.join)
         stack.callback(process.kill)
         if not await until(is_balanced.is_set, 2 * fleet.options.ttl + PATIENCE_S):
-            raise TimeoutError(f"the members of pool{number} did not reach their shares")
+            raise TimeoutError(f"the members of pool{number} did not reach their shares\nhint: lower --members")
     await asyncio.sleep(fleet.options.ttl * 4 / 3)
     return processes
 
@@ -300,12 +304,12 @@ async def measure(nodes: list[Node], options: argparse.Namespace) -> None:
         await join(fleet)
         await leave(fleet)
         await deploy(fleet)
-        cpu_with_one_pool = await load(nodes, 1, options)
+        base = await at_rest(nodes, 1, options)
         await failover(fleet, nodes)
         if options.pools > 1:
             with ExitStack() as pools:
                 processes = await add_pools(pools, fleet)
-                await load(nodes, options.pools, options, cpu_with_one_pool)
+                await at_rest(nodes, options.pools, options, base)
                 if not all(process.is_alive() for process in processes):
                     sys.exit("the members of a pool have failed, so the last row is too low")
         await fleet.leave(len(fleet.members))
@@ -355,7 +359,7 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (OSError, subprocess.CalledProcessError) as error:
-        sys.exit(str(error))
-    except KeyboardInterrupt:
+    except* (OSError, subprocess.CalledProcessError) as errors:
+        sys.exit(str(errors.exceptions[0]))
+    except* KeyboardInterrupt:
         sys.exit(130)

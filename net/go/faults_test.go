@@ -406,3 +406,15 @@ func TestASessionThatOpenedVeryLateIsRenewedBeforeItIsUsed(t *testing.T) {
 	m.will(renewPath, hangUp, hangUp)
 	equal(t, lock(t, client, "k").Remaining() > 20*time.Minute, true)
 }
+
+func TestACallGetsTheRefusalThatHasFinishedItsTicket(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+	for _, path := range []string{acquirePath, "/v1/keys/put"} {
+		m.will(path, problem(400, "bad_request", ""), problem(409, "ticket_finished", `,"outcome":"refused"`))
+	}
+	_, err := client.Lock(background, "k", LockOptions{Advisory: true})
+	says(t, err, "bad_request")
+	_, err = client.Register(background, "k", "")
+	says(t, err, "bad_request")
+}

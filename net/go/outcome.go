@@ -67,7 +67,7 @@ func (s *session) write(ctx context.Context, r request) error {
 		switch finished := refused(err, "ticket_finished"); {
 		case err == nil:
 			return nil
-		case c != nil && c.answer.isRefused("ticket_finished") && finished.Ticket == c.ticket:
+		case finished != nil && c != nil && finished.Ticket == c.ticket:
 			if finished.Outcome == "done" {
 				return nil
 			}

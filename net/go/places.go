@@ -30,7 +30,7 @@ func (m *sharing) take(ctx context.Context, s *session, count int) bool {
 	for range count {
 		asking.Go(func() {
 			w := wish{key: m.Key, stopping: m.client.closing, session: s}
-			l, err := m.client.acquire(ctx, w, LockOptions{Resource: m.Resource, Advisory: m.Advisory, Of: m.Of})
+			l, err := m.client.acquire(ctx, w, LockOptions{Resource: m.Resource, Advisory: m.Advisory, Of: m.size})
 			switch {
 			case err == nil:
 				m.start(l)
@@ -54,13 +54,17 @@ func (m *sharing) start(l *Lock) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.own[l] = true
-	m.running.Go(func() { m.serve(l) })
+	m.running.Add(1)
+	go m.serve(l)
 }
 
 func (m *sharing) forget(l *Lock) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.own, l)
+	if m.own[l] {
+		delete(m.own, l)
+		m.running.Done()
+	}
 }
 
 // serve does the work of one place, and releases the place.
@@ -83,7 +87,7 @@ func (m *sharing) work(l *Lock) (hasQuit bool) {
 			l.overheld.Store(true)
 			l.lose(fmt.Errorf("%w: the work for place %d did not stop in time; "+
 				"hint: return from Work when its context ends, or raise StopTimeout", ErrLost, l.Place))
-			m.forget(l) // Otherwise, work that hangs would leave a place without an owner.
+			m.forget(l) // Otherwise, work that hangs would leave a place without an owner, and block Share.
 		}
 	})()
 	// Only the signal stops the work, so that the membership ends first.
@@ -102,7 +106,7 @@ func (m *sharing) work(l *Lock) (hasQuit bool) {
 	case ended == ErrReleased:
 		ps.log(slog.LevelWarn, "the work for a place has ended", "key", m.Key, "place", l.Place, "error", err)
 		return true
-	case ended == ErrClosed && err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed):
+	case err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrLost):
 		ps.log(slog.LevelWarn, "the work for a place failed while stopping",
 			"key", m.Key, "place", l.Place, "error", err)
 	}

@@ -49,12 +49,13 @@ type share struct {
 
 // A sharing is one call of [Client.Share].
 type sharing struct {
-	Member // Of follows the size of the pool.
+	Member
 
 	client       *Client
 	ctx          context.Context // Ends when the member must leave.
 	fail         context.CancelCauseFunc
 	running      sync.WaitGroup
+	size         int // Of the pool, as last heard.
 	unassigned   int
 	limitWarning sync.Once
 
@@ -68,7 +69,7 @@ type sharing struct {
 //
 // Share returns nil when the client is closed, and the context's cause when ctx ends. It returns an error if the
 // cluster rejects the member, or if an operator evicts the session or reports it dead. In all cases, Share first leaves
-// the pool, ends the contexts of all places, and waits for Work to return.
+// the pool, ends the contexts of all places, and waits for Work to return, but at most [Member.StopTimeout].
 func (c *Client) Share(ctx context.Context, member Member) error {
 	switch {
 	case member.Work == nil:
@@ -85,7 +86,7 @@ func (c *Client) Share(ctx context.Context, member Member) error {
 	defer cancel()
 	c.proxies.candidates.Add(1)
 	defer c.proxies.candidates.Add(-1)
-	m := &sharing{Member: member, client: c, ctx: ctx, fail: fail, own: map[*Lock]bool{}}
+	m := &sharing{Member: member, client: c, ctx: ctx, fail: fail, size: member.Of, own: map[*Lock]bool{}}
 	for ; ctx.Err() == nil; pause(ctx, 0) {
 		if membership, err := m.join(); err != nil {
 			fail(err)
@@ -105,8 +106,8 @@ func (c *Client) Share(ctx context.Context, member Member) error {
 func (m *sharing) join() (membership *Grant, err error) {
 	c := m.client
 	w := wish{path: acquirePath, key: m.Key, stopping: c.closing, fields: &fields{
-		Key: new(text(m.Key)), Resource: text(m.Resource), Advisory: m.Advisory, Of: m.Of,
-		Member: true, MaxPlaces: m.MaxPlaces,
+		Key: new(text(m.Key)), Resource: text(m.Resource), Advisory: m.Advisory, Member: true, MaxPlaces: m.MaxPlaces,
+		Of: min(m.Of, m.size), // A size above the present one is refused, and a restore can undo an enlargement.
 	}}
 	err = c.outlast(m.ctx, "cannot join the pool", m.Key, func() error {
 		return c.inSession(m.ctx, c.closing, m.Key, true, func(s *session) (err error) {
@@ -160,7 +161,7 @@ func (m *sharing) step(ctx context.Context, membership *Grant) (time.Duration, e
 		ps.log(slog.LevelWarn, "some places have no owner, because all members are at their maximum; "+
 			"hint: start more members, or raise MaxPlaces", "key", m.Key, "places", told.Unassigned)
 	}
-	m.Of, m.unassigned = told.Of, told.Unassigned
+	m.size, m.unassigned = told.Of, told.Unassigned
 	own := m.signal(func(l *Lock) bool { return slices.Contains(told.GiveBack, l.Place) })
 	for wanted := min(told.Take-own, told.Free); wanted > 0; wanted -= placeClaimsMax {
 		if !m.take(ctx, s, min(wanted, placeClaimsMax)) {

@@ -258,7 +258,11 @@ func TestWorkThatDoesNotStopLosesItsPlace(t *testing.T) {
 	has(t, <-m.got(releasePath), `"overheld":true`)
 	has(t, m.log.await("WARN"), "place 0 did not stop")
 	is(t, stuck.SetNote(background, "late"), ErrLost)
-	equal(t, (<-member.shifts).Place, 1)
+	next := <-member.shifts
+	equal(t, next.Place, 1)
+	member.cancel()
+	is(t, <-member.result, context.Canceled)
+	is(t, next.SetNote(background, "late"), ErrLost)
 }
 
 func TestALeavingMemberReleasesItsMembershipFirst(t *testing.T) {
@@ -313,7 +317,24 @@ func TestAFailureWhileStoppingIsLogged(t *testing.T) {
 	has(t, m.log.await("failed while stopping"), "no checkpoint")
 }
 
-func TestAMemberJoinsAgainWithThePresentSize(t *testing.T) {
+func TestAFailureAfterALossIsLogged(t *testing.T) {
+	m := newFleetMock(t, 1)
+	place := <-m.start(t).shifts
+	place.session.lose(place.ticket)
+	place.end <- errors.New("no rollback")
+	has(t, m.log.await("failed while stopping"), "no rollback")
+}
+
+func TestAMemberJoinsAPoolThatHasShrunkWithItsPresentSize(t *testing.T) {
+	m := newFleetMock(t, 0)
+	startMember(t, m.client, Member{Key: "k", Of: 9})
+	has(t, <-m.got(acquirePath), `"of":9,`)
+	m.tell(share{})
+	m.will(sharePath, problem(409, "ticket_finished", ""))
+	has(t, <-m.got(acquirePath), `"of":8,`)
+}
+
+func TestAMemberJoinsAgainWithItsOwnSize(t *testing.T) {
 	m := newFleetMock(t, 1)
 	suspend := suspender(m.client)
 	member := m.start(t)
@@ -321,7 +342,7 @@ func TestAMemberJoinsAgainWithThePresentSize(t *testing.T) {
 	<-m.got(acquirePath)
 	<-m.got(acquirePath)
 	m.will(sharePath, problem(503, "unavailable", ""), respond(200, "{}"), problem(409, "ticket_finished", ""))
-	has(t, <-m.got(acquirePath), `"of":8,"member":true,"session":"`+place.session.handle)
+	has(t, <-m.got(acquirePath), `"of":4,"member":true,"session":"`+place.session.handle)
 	awaitRelease(m.mock, 1)
 	m.tell(share{Take: 1, Free: 8})
 	check(t, place.ctx.Err())

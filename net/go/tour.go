@@ -111,11 +111,11 @@ func (t *tour) find(isOfKind func(error) bool) (found error, isEverywhere bool) 
 	return found, len(endpoints) == len(t.ps.endpoints)
 }
 
-// reasonFor returns the refusal that a claim has doubted, if the retry shows that this refusal came from the cluster.
+// reasonFor returns the refusal that a call has doubted, if the retry shows that this refusal came from the cluster.
 // Otherwise, the caller would ask again under new tickets without end.
 func (c *call) reasonFor(outcome error) error {
 	finished := refused(outcome, "ticket_finished")
-	if !c.isClaim || c.tour == nil || finished == nil || finished.Outcome != "refused" {
+	if c.tour == nil || finished == nil || finished.Outcome != "refused" {
 		return outcome
 	}
 	doubted, _ := c.tour.find(func(err error) bool { return refused(err, "bad_request") != nil })

@@ -3,7 +3,7 @@
 import { isCausedBy, isOutage, isStop, messageOf, outlasting } from "./candidate.js";
 import { ACQUIRE, claim } from "./claim.js";
 import type { Closing } from "./closing.js";
-import { BusyError, isBanishment, LostError, problemOf, quoted } from "./errors.js";
+import { BusyError, isBanishment, LostError, problemOf, quoted, TakeoverError } from "./errors.js";
 import { Grant } from "./grant.js";
 import { Lock } from "./held.js";
 import type { Keys } from "./keys.js";
@@ -79,7 +79,9 @@ export class Member {
   }
 
   async #join(): Promise<Lock> {
-    const fields = { ...this.#pool, member: true, max_places: this.options.maxPlaces, wait_ms: undefined };
+    // The cluster refuses a size above the present one, and a restore can undo an enlargement.
+    const of = Math.min(this.options.of, this.#pool.of);
+    const fields = { ...this.#pool, of, member: true, max_places: this.options.maxPlaces, wait_ms: undefined };
     const granted = await claim(this.closing.sessions, ACQUIRE, fields, {}, this.#leaving);
     return (this.#membership = new Lock(new Grant(granted), this.keys));
   }
@@ -161,7 +163,9 @@ export class Member {
       await this.work(place);
       if (!place.signal.aborted) this.#log.warn(`${name} has returned before it was told to stop`);
     } catch (error) {
-      if (!place.signal.aborted || !isCausedBy(error, isStop)) this.#log.warn(`${name} failed: ${messageOf(error)}`);
+      const wasStopped = place.signal.aborted && isCausedBy(error, isStop);
+      if (error instanceof TakeoverError && error.key === place.key && !error.mayRetry) this.#leave(error);
+      else if (!wasStopped) this.#log.warn(`${name} failed: ${messageOf(error)}`);
     }
     const restMs = place.signal.aborted ? 0 : REST_MS;
     await place[Symbol.asyncDispose]().then(endBlock, endBlock);

@@ -5,6 +5,8 @@ import { getEventListeners } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
+import { TakeoverError } from "palisade-client";
+
 import { ADVISORY, clientOf, CLUSTER, fresh, gate, granted, mock, recorder, relay, silent } from "./support.mjs";
 import { post, until } from "./support.mjs";
 
@@ -75,10 +77,9 @@ describe("in a cluster", { ...CLUSTER, concurrency: true }, () => {
     const key = fresh();
     const { client, holds } = member(t, key);
     await holds(6);
-    for (const options of [{ of: 5 }, { of: 7 }, { maxPlaces: 0 }]) {
-      await assert.rejects(member(t, key, options).done, { name: "RefusedError" });
-    }
-    await assert.rejects(client.share(key, { of: 6, resource: key }, assert.fail), { name: "RefusedError" });
+    for (const of of [5, 7]) await assert.rejects(member(t, key, { of }).done, { code: "class_mismatch" });
+    await assert.rejects(member(t, key, { maxPlaces: 0 }).done, { code: "bad_request" });
+    await assert.rejects(client.share(key, { of: 6, resource: key }, assert.fail), { code: "class_mismatch" });
   });
 });
 
@@ -164,7 +165,7 @@ describe("a member", { concurrency: true }, () => {
   const ENDS = {
     "failed: bad record": { work: (place) => (place.place === 1 ? assert.fail("bad record") : place.ended()) },
     "has returned": { work: (place) => place.place === 1 || place.ended() },
-    "failed: cannot take over": { options: { fenceAt: ((calls) => () => assert.notEqual(++calls, 2))(0) } },
+    "failed: cannot take over": { options: { fenceAt: ((n) => () => assert(++n !== 2, "superseded"))(0) } },
   };
   for (const [warning, manner] of Object.entries(ENDS)) {
     test(`releases only that place, and rests before it takes another: ${warning}`, async (t) => {
@@ -196,7 +197,23 @@ describe("a member", { concurrency: true }, () => {
     assert.equal(joins().length, 1);
     pool.next = { status: 409, code: "ticket_finished", ticket: 1, outcome: "forced" };
     await rounds();
-    assert.deepEqual([joins().map(({ of }) => of), released(), places[0].valid], [[9, 12], [1], true]);
+    assert.deepEqual([joins().map(({ of }) => of), released(), places[0].valid], [[9, 9], [1], true]);
+    pool.share.of = 4;
+    await rounds();
+    pool.next = { status: 409, code: "ticket_finished", outcome: "forced" };
+    await rounds();
+    assert.equal(joins()[2].of, 4);
+  });
+
+  test("ends with a takeover that cannot succeed, unless that is the work's own", async (t) => {
+    let takeovers = 0;
+    const options = { fenceAt: () => assert(++takeovers === 1, "not prepared") };
+    const work = () => Promise.reject(new TakeoverError("other", false, "of the work"));
+    const { pool, proxy, done, warnings } = await scene(t, { take: 1 }, { options, work });
+    await proxy.until("release", 1);
+    pool.share.take = 2;
+    await assert.rejects(done, { name: "TakeoverError", message: /not prepared/ });
+    assert.deepEqual(warnings.map((line) => line.endsWith("of the work")), [true]);
   });
 
   test("takes no place in a new session before it has joined with that session", async (t) => {

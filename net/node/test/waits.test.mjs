@@ -177,3 +177,13 @@ test("a reader and a writer of one key are not sent together", async (t) => {
     await lock;
   }
 });
+
+test("a claim gets the refusal that has finished its ticket", async (t) => {
+  const refused = new Set();
+  const refuse = ({ ticket }) =>
+    refused.has(ticket)
+      ? { status: 409, code: "ticket_finished", ticket, outcome: "refused" }
+      : (refused.add(ticket), { status: 400, code: "bad_request" });
+  const [, client] = await queueing(t, { "locks/acquire": refuse });
+  await Promise.all(times(20, (n) => assert.rejects(client.lock(`k${n}`, ADVISORY), { code: "bad_request" })));
+});

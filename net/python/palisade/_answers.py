@@ -114,7 +114,7 @@ _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=
 class Request:
     """The `parts` of a batch are its calls, and those of a wait are the requests of its claims."""
 
-    __slots__ = ("body", "data", "job", "parts", "path", "size", "unanswered")
+    __slots__ = ("body", "data", "doubted", "job", "parts", "path", "size", "unanswered")
 
     def __init__(self, path: str, body: Json, parts: Sequence[Request] = ()) -> None:
         self.path = path
@@ -124,6 +124,8 @@ class Request:
         self.job = ""
         # How many attempts have been sent without a definite rejection. Each of them may have taken effect.
         self.unanswered = 0
+        # A `bad_request` that was retried, because it might have been the fault of one proxy.
+        self.doubted: Json | None = None
         if path == BATCH:
             calls = b",".join([b'{"path":"%b","body":%b}' % (part.path.encode(), part.data) for part in parts])
             self.data: bytes = b'{"calls":[%b]}' % calls
@@ -266,8 +268,10 @@ def error_of(problem: Json, request: Request) -> Exception:
         failure.is_real, failure.is_unavailable = True, code == "unavailable"
     elif status == 401 or code == "foreign_origin" or (code == "bad_request" and not problem.get("field")):
         failure.refusal = refusal(problem)
+        request.doubted = problem if code == "bad_request" else request.doubted
     else:
-        return refusal(problem)
+        # If that refusal has finished the ticket, it was the cluster's, and a new ticket would get it again.
+        return refusal(request.doubted if request.doubted and problem.get("outcome") == "refused" else problem)
     return failure
 
 

@@ -38,13 +38,16 @@ class _Tenancy(Claim):
 
     def __init__(self, seat: Seat[Any], *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._seat, self._is_told = seat, False
+        self._seat, self._is_told, self.has_begun = seat, False, False
         self.stop, self.has_grace = seat.member.leaving, False
         seat.claim = self
 
     @property
     def is_stopped(self) -> bool:
         return self._is_told or super().is_stopped
+
+    def begin_work(self) -> None:
+        self.has_begun = True
 
     def tell_to_stop(self) -> None:
         if self.grant and not self.is_over:
@@ -107,6 +110,8 @@ class Seat(Generic[L]):
             is_told = self.member.leaving.is_set or (self.claim and self.claim.must_stop)
             if not (self.claim and self.claim.grant):
                 self.denial = error if isinstance(error, Exception) else None
+            elif isinstance(error, Exception) and not (is_told or self._may_recover(self.claim, error)):
+                self.member.failure = error
             elif not (is_told and isinstance(error, (LockLost, Closed, SystemExit, type(None)))):
                 self._rests_until = -NEVER if is_told else now() + REST
                 what = "failed" if error else "has returned before it was told to stop"
@@ -114,6 +119,10 @@ class Seat(Generic[L]):
         finally:
             self.done.set()
         return isinstance(error, Exception)
+
+    def _may_recover(self, claim: _Tenancy, error: Exception) -> bool:
+        """An error between the grant and the work is that of the takeover."""
+        return claim.has_begun or not self.lock._fence_at or self.lock._fence_at.may_recover(error)
 
 
 class Member(Generic[L]):
@@ -126,6 +135,9 @@ class Member(Generic[L]):
             raise ValueError("stop_timeout must be greater than 0")
         self.stop_timeout = stop_timeout
         self.leaving = Signal()
+        # The error of a takeover that no later grant can cure. It ends the member at its next question.
+        self.failure: Exception | None = None
+        # The size for the next join.
         self._of = of
         self._ceiling = {} if max_places is None else {"max_places": max_places}
         self._membership: Claim | None = None
@@ -174,6 +186,8 @@ class Member(Generic[L]):
 
     def _check(self, error: Exception | None = None) -> None:
         """Raises what ends the member."""
+        if self.failure:
+            raise self.failure
         if (claim := self._membership) and claim.ticket and claim.ticket.session.was_removed:
             raise claim._lost(claim.ticket.session.end_reason)
         if error and not _is_outage(error):
@@ -199,7 +213,9 @@ class Member(Generic[L]):
         membership.abandon()
 
     async def _follow(self, share: Json, membership: Claim, start: Callable[[Seat[L]], object]) -> None:
-        self._of = share["of"]
+        self._check()
+        # The cluster refuses a size above the present one, and a restore can undo an enlargement.
+        self._of = min(self._lock._fields["of"], share["of"])
         if share["unassigned"] and not self._has_unassigned:
             problem = f"no member may take {share['unassigned']} of the places in the pool {quoted(self._key)}"
             log(WARNING, "%s; hint: start more members, or raise max_places", problem)
@@ -209,7 +225,7 @@ class Member(Generic[L]):
             if seat.place in surplus:
                 seat.stop()
         for wanted in range(min(share["take"] - len(self._seats), share["free"]), 0, -REQUESTS_MAX):
-            seats = [Seat(self, membership, self._new_lock(of=self._of)) for _ in range(min(wanted, REQUESTS_MAX))]
+            seats = [Seat(self, membership, self._new_lock(of=share["of"])) for _ in range(min(wanted, REQUESTS_MAX))]
             for seat in seats:
                 self._seats.append(seat)
                 start(seat)
@@ -231,9 +247,10 @@ class Member(Generic[L]):
         """The membership goes first, so that the shares of the others have grown when the places become free."""
         self._core.closing.forget(self._leave)
         self._core.proxies.candidates.discard(self)
+        # Before the release, which the member's own thread would otherwise take for a loss.
+        self.leaving.set()
         if self._membership:
             self._membership.abandon()
-        self.leaving.set()
         for seat in self._seats.copy():
             seat.stop()
 

@@ -94,7 +94,7 @@ class Registered(Claim):
         self._loss = ""
         self._stopped = Signal()
         self._wake = Signal()
-        self._worker = Worker("register")
+        self._worker = Worker("register", most=1)
 
     @property
     def signal(self) -> Signal:

@@ -159,12 +159,14 @@ def raise_if_foreign(error: BaseException) -> None:
 
 
 class Worker:
-    """Does chores in order, on a thread that exists only while there are some."""
+    """Does chores in order, on a thread that exists only while there are some. Only the `most` newest chores wait."""
 
-    def __init__(self, name: str, start: Callable[[str, Callable[[], object]], object] = spawn) -> None:
+    def __init__(
+        self, name: str, start: Callable[[str, Callable[[], object]], object] = spawn, most: int | None = None
+    ) -> None:
         self._name = name
         self._start = start
-        self._chores: deque[Callable[[], object]] = deque()
+        self._chores: deque[Callable[[], object]] = deque(maxlen=most)
         self._busy = original("_thread", "allocate_lock")()
 
     @property

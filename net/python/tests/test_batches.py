@@ -142,6 +142,24 @@ class Batches(unittest.TestCase):
 
         self.run_with(answer, main)
 
+    def test_a_claim_gets_the_refusal_that_has_finished_its_ticket(self):
+        refused = set()
+
+        def answer(path, body):
+            if path != ACQUIRE or body["key"] == "first":
+                return granting(path, body)
+            if body["ticket"] in refused:
+                return response({"status": 409, "code": "ticket_finished", "outcome": "refused"}, 409)
+            refused.add(body["ticket"])
+            return problem(400, "bad_request")
+
+        async def main(client):
+            claims = (client.lock(key, advisory=True).acquire() for key in KEYS)
+            errors = await asyncio.gather(*claims, return_exceptions=True)
+            self.assertEqual([error.code for error in errors], ["bad_request"] * len(KEYS))
+
+        self.run_with(answer, main)
+
     def test_a_call_that_keeps_failing_or_is_refused_concerns_no_other(self):
         def answer(path, body):
             failures = {"busy": (503, "unavailable"), "secret": (403, "not_allowed"), "odd": (400, "bad_request")}

@@ -241,6 +241,13 @@ class Requests(unittest.TestCase):
             registration.update("new")
             self.assertEqual([put["value"] for put in self.sent(PUT)], ["v", "v", "new"])
 
+    def test_updates_do_not_pile_up_while_the_key_is_taken(self):
+        with self.client.register("k", "v") as registration:
+            self.on_put = lambda body: problem(409, "owned_by_other")
+            for value in "abcde":
+                self.assertRaises(palisade.Refused, registration.update, value)
+            self.assertLessEqual(len(registration._claim()._worker._chores), 1)
+
     def test_a_refused_permission_is_a_loss(self):
         with self.assertRaises(palisade.LockLost), self.client.register("k", "v") as registration:
             self.on_put = lambda body: problem(403, "not_allowed")

@@ -103,6 +103,8 @@ class Sharing(WithCluster, unittest.TestCase):
     def test_bad_arguments_end_the_call(self):
         for options in ({"of": 0}, {"of": None}, {"max_places": 0}):
             self.assertRaises(palisade.Refused, self.share(Work(), **options).result, PATIENCE)
+        self.lock(of=2).acquire().release()
+        self.assertEqual(self.share(Work(), 3).exception(PATIENCE).problem["cause"], "not_admitted")
         self.assertRaises(ValueError, self.share(Work(), stop_timeout=0).result, PATIENCE)
         self.assertRaises(TypeError, self.share(asyncio.sleep).result, PATIENCE)
         self.client.close()
@@ -163,7 +165,8 @@ class Requests(unittest.TestCase):
         return [body for kind, body in self.calls if kind == wanted]
 
     def released(self):
-        return [body["ticket"] for body in self.sent(RELEASE)]
+        """A close and the member's thread can both send the release of the membership."""
+        return list(dict.fromkeys(body["ticket"] for body in self.sent(RELEASE)))
 
     def until_asked_again(self):
         count = len(self.sent("ask"))
@@ -240,13 +243,16 @@ class Requests(unittest.TestCase):
         self.assertEqual((sharing.result(PATIENCE), closing.result(PATIENCE)), (None, None))
         self.assertEqual((len(self.sent("/v1/notes/set")), self.log.lines()), (2, []))
 
-    def test_a_released_membership_is_joined_again_with_the_present_size(self):
+    def test_a_released_membership_is_joined_again_with_the_smaller_size(self):
         self.share(max_places=7)
         places = self.work.until(2)
-        self.answers["ask"].append(problem(409, "ticket_finished"))
-        until(lambda: len(self.sent("join")) == 2)
+        for joins, size in ((2, 2), (3, 9)):
+            self.told["of"] = size
+            self.until_asked_again()
+            self.answers["ask"].append(problem(409, "ticket_finished"))
+            until(lambda joins=joins: len(self.sent("join")) == joins)
         self.until_asked_again()
-        self.assertEqual([(body["of"], body["max_places"]) for body in self.sent("join")], [(3, 7), (9, 7)])
+        self.assertEqual([(body["of"], body["max_places"]) for body in self.sent("join")], [(3, 7), (2, 7), (3, 7)])
         self.assertEqual((all(place.valid for place in places), len(self.sent("place"))), (True, 2))
 
     def test_a_limit_is_logged_once_and_a_refused_permission_ends_the_call(self):
@@ -259,6 +265,21 @@ class Requests(unittest.TestCase):
         self.assertRaises(palisade.NotAllowed, sharing.result, PATIENCE)
         until(lambda: len(self.released()) >= 3)
         self.assertEqual((self.work.running, len(self.sent("/v1/notes/set"))), ({}, 2))
+
+    def test_only_a_takeover_that_cannot_succeed_ends_the_call(self):
+        failures = [KeyError("not prepared"), None, OSError("down")]
+
+        def take_over(fence, cluster):
+            if failure := failures.pop():
+                raise failure
+
+        def work(place):
+            raise KeyError("bad record")
+
+        self.told["take"] = 1
+        with mock.patch("palisade._member.REST", 0):
+            self.assertRaisesRegex(KeyError, "not prepared", self.share(work, fence_at=take_over).result, PATIENCE)
+        self.assertEqual((len(self.log.lines("failed")), len(self.released())), (2, 4))
 
     def test_unassigned_places_are_logged_each_time_that_they_appear(self):
         self.share()

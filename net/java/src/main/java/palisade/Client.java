@@ -326,14 +326,15 @@ public final class Client extends Reads implements AutoCloseable {
      *
      * <p>When a place must move, its lock turns invalid as after the signal of a {@link #close}. The work is not
      * interrupted, and can still write and set the note. The place is released when the work returns, or after the
-     * {@linkplain LockOptions#stopTimeout stop timeout}. If the work or its takeover fails, or the work returns early,
-     * the client logs a warning, releases that place, and takes another after 5 s.
+     * {@linkplain LockOptions#stopTimeout stop timeout}. If the work fails or returns early, the client logs a
+     * warning, releases that place, and takes another after 5 s.
      *
      * @param places the size of the pool. An existing pool accepts any size from its smallest to its present size
      * @param options the resource of the pool. Of the other options, only {@code fenceAt}, {@code maxHold},
      *     {@code maxPlaces} and {@code stopTimeout} apply
      * @throws RefusedException if the cluster rejects the member, for example for its size or its permissions
      * @throws LostException if the session was evicted or reported dead
+     * @throws TakeoverException if a takeover has failed, and a later one would fail too
      * @throws IllegalArgumentException if the options ask for a shared lock or for quarantine
      */
     public void share(String key, int places, LockOptions options, Work<Lock, Exception> work)

@@ -210,7 +210,8 @@ final class Flight {
             var call = attempt.calls.get(i);
             if (!call.isSettledBy(outcomes.get(i))) {
                 Tour.note(proxies, call, attempt, outcomes.get(i));
-            } else if (call.finish(reply == null ? null : reply.part(i), outcomes.get(i)) && failure == null) {
+            } else if (call.finish(reply == null ? null : reply.part(i), Tour.reasonFor(call, outcomes.get(i)))
+                    && failure == null) {
                 attempt.isHandedOver = reply.stream != null;
             }
         }

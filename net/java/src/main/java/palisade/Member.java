@@ -25,6 +25,9 @@ final class Member {
     private final Set<Place> places = new HashSet<>();
     /** The latest membership, or null. */
     private Claim membership;
+    /** The takeover that has ended the member, or null. */
+    private TakeoverException failedTakeover;
+    private final long askedSize;
     private long size;
     /** How many more places to request before the next answer. */
     private long wanted;
@@ -45,6 +48,7 @@ final class Member {
         this.client = client;
         this.key = key;
         this.size = size;
+        askedSize = size;
         this.resource = resource;
         this.settings = settings;
         this.work = work;
@@ -73,7 +77,9 @@ final class Member {
                 client.proxies.limit().awaitUntil(end, released);
             });
         }
-        if (leaving.cause() != Failure.CLOSED) {
+        if (failedTakeover != null) {
+            throw failedTakeover;
+        } else if (leaving.cause() != Failure.CLOSED) {
             throw leaving.cause();
         }
     }
@@ -83,6 +89,8 @@ final class Member {
     }
 
     private void join() throws InterruptedException {
+        // The cluster refuses a size above the present one, and a restore can undo an enlargement.
+        size = Math.min(askedSize, size);
         var wish = wish(limit, Json.members("member", true, "max_places", settings.maxPlaces));
         wish.isShared = true;
         while (true) {
@@ -154,11 +162,27 @@ final class Member {
     private void occupy(Place place, Claim under) {
         try {
             if (Hub.uninterruptibly(() -> hub.call(() -> acquire(place, under)))) {
-                place.serve(settings.fenceAt, work);
+                place.serve(this::takeOverAndWork);
             }
         } finally {
             hub.run(place.done::set);
         }
+    }
+
+    private void takeOverAndWork(Lock lock) throws Exception {
+        try {
+            settings.fenceAt.takeOver(List.of(lock));
+        } catch (TakeoverException failed) {
+            if (failed.mayRecover) {
+                throw failed;
+            }
+            hub.run(() -> {
+                failedTakeover = failed;
+                leaving.set(Failure.CANCELLED);
+            });
+            return;
+        }
+        work.run(lock);
     }
 
     private boolean acquire(Place place, Claim under) throws InterruptedException {

@@ -1,7 +1,6 @@
 package palisade;
 
 import java.lang.System.Logger.Level;
-import java.util.List;
 import java.util.concurrent.CancellationException;
 
 /** Runs a member's work under one place of a pool, and then releases the place. */
@@ -47,11 +46,10 @@ final class Place {
     }
 
     /** Runs without the hub's lock. The work is never interrupted, because it could then not save its note. */
-    void serve(FenceAt fenceAt, Work<Lock, Exception> work) {
+    void serve(Work<Lock, Exception> work) {
         Throwable thrown = null;
         try {
             lock.check();
-            fenceAt.takeOver(List.of(lock));
             work.run(lock);
         } catch (Throwable e) {
             thrown = e;

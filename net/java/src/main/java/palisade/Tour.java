@@ -35,6 +35,12 @@ final class Tour {
         call.tour.attempts += attempt.isOverdue ? 0 : 1;
     }
 
+    /** A doubted refusal that has finished the ticket was the cluster's, and a new ticket would get it again. */
+    static Failure reasonFor(Call call, Failure outcome) {
+        return call.tour == null || outcome == null || !outcome.problem.get("outcome").is("refused") ? outcome
+                : call.tour.failures.values().stream().filter(why -> why.is("bad_request")).findAny().orElse(outcome);
+    }
+
     long restUntil(Endpoint endpoint) {
         return rests.getOrDefault(endpoint, 0L);
     }

@@ -45,6 +45,14 @@ final class FaultTests {
         }
     }
 
+    void aClaimGetsTheRefusalThatHasFinishedItsTicket() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script(Request.ACQUIRE, problem(400, "bad_request", ""), finished("refused"),
+                    problem(403, "not_allowed", ""));
+            equal(fails(RefusedException.class, () -> client.lock("k", LockOptions.advisory())).code(), "bad_request");
+        }
+    }
+
     void eachRequestForASlotGoesAloneAndNamesItsJob() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
             proxy.script("/v1/jobs/slot", "200 {'slot':'s'}").script(Request.ONCE, problem(400, "bad_request", ""));

@@ -186,7 +186,7 @@ final class ShareTests {
     void badArgumentsAreRefused() throws Exception {
         try (var client = brisk().build()) {
             client.lock(key, ADVISORY.poolOf(3)).close();
-            for (int size : List.of(-1, 0, 2)) {
+            for (int size : List.of(-1, 0, 2, 4)) {
                 fails(RefusedException.class, () -> client.share(key, size, ADVISORY, this::untilTold));
             }
             fails(RefusedException.class, () -> client.share(key, 3, ADVISORY.maxPlaces(0), this::untilTold));
@@ -264,8 +264,37 @@ final class ShareTests {
             proxy.script(Request.ACQUIRE, FakeProxy.GRANTED.replace("'ticket':1", "'ticket':3"));
             proxy.script(Request.SHARE, problem(409, "ticket_finished", ""), advice(1, 0, "", 0));
             until(() -> proxy.sent(Request.SHARE, "ticket").contains(3L));
-            equal(proxy.sent(Request.ACQUIRE, "of"), List.of(3L, 7L, 7L));
+            equal(proxy.sent(Request.ACQUIRE, "of"), List.of(3L, 7L, 3L));
             check(place.isValid(), "the work continues");
+        }
+    }
+
+    void aMemberJoinsAPoolThatHasShrunkWithItsPresentSize() throws Exception {
+        try (var proxy = proxy("", FakeProxy.GRANTED.replace("'ticket':1", "'ticket':2"));
+                var client = proxy.builder().logger(log).build()) {
+            proxy.script(Request.SHARE, advice(0, 0, "", 0), problem(409, "ticket_finished", ""), advice(0, 0, "", 0));
+            share(client, "k", 9, ADVISORY, this::untilTold);
+            until(() -> proxy.sent(Request.SHARE, "ticket").contains(2L));
+            equal(proxy.sent(Request.ACQUIRE, "of"), List.of(9L, 7L));
+        }
+    }
+
+    void onlyATakeoverThatCannotSucceedEndsTheCall() throws Exception {
+        for (String why : List.of("superseded", "not prepared")) {
+            try (var proxy = proxy(advice(1, 1, "", 0), PLACE.formatted(2));
+                    var client = proxy.builder().logger(log).build()) {
+                var options = LockOptions.resource("test://k").fenceAt((fence, cluster) -> {
+                    throw new IllegalStateException(why);
+                });
+                var sharing = share(client, "k", 7, options, this::untilTold);
+                if (why.equals("superseded")) {
+                    log.await(why);
+                    awaitAsks(proxy);
+                } else {
+                    has(sharing.fails(TakeoverException.class), why);
+                    equal(Set.copyOf(proxy.sent(Request.RELEASE, "ticket")), Set.of(1L, 2L));
+                }
+            }
         }
     }
 

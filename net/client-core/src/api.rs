@@ -1,6 +1,6 @@
 //! What an application asks of a [`crate::Router`], and what it is told.
 
-use ::core::num::NonZeroU16;
+use ::core::num::{NonZeroU16, NonZeroU64};
 use ::core::time::Duration;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -125,6 +125,15 @@ pub enum WriteSpec {
         key: Key,
         /// At most 16 KiB ([`palisade_types::limits::VALUE_BYTES_MAX`]): a longer one is refused.
         value: Value,
+    },
+    /// The same, but the key is taken over from any session that has put it with this number. If the key is taken away
+    /// later, [`Event::Displaced`] says so. An old node gets a plain put.
+    Register {
+        key: Key,
+        value: Value,
+        registration: NonZeroU64,
+        /// Take the key from any other session too.
+        replace: bool,
     },
     /// Remove it.
     Delete { key: Key },
@@ -382,6 +391,8 @@ pub enum Event {
     /// The session is over, and whether the put or delete took effect before is not known. That matters
     /// only for lasting keys, notes and results of runs: the session's ephemeral keys are gone, or about to be.
     WriteLost { write: WriteId, reason: LostReason },
+    /// Another session has replaced or deleted a key that this session has registered. This can be reported twice.
+    Displaced { handle: SessionHandle },
     /// A call is answered, or refused for good or for lack of room.
     CallDone {
         call: CallId,

@@ -5,6 +5,7 @@ mod chaos;
 mod claims;
 mod discovery;
 mod elections;
+mod fleets;
 mod kit;
 mod links;
 mod losses;

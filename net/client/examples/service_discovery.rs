@@ -9,8 +9,8 @@
 
 use std::time::Duration;
 
-use palisade_client::blocking::{Client, Session};
-use palisade_client::{CallError, ClientConfig, Refusal};
+use palisade_client::blocking::{Client, Registration};
+use palisade_client::{CallError, ClientConfig};
 
 type Error = Box<dyn std::error::Error>;
 
@@ -32,42 +32,22 @@ fn main() -> Result<(), Error> {
     }
 }
 
-/// Keeps the instance announced indefinitely. If the session is lost, for example after an outage longer than the TTL,
-/// the announcement is lost too. The loop then registers the instance again.
+/// Keeps the instance announced, also through outages, until an operator evicts it.
 fn serve(client: &Client, service: &str, instance: &str, address: &str) -> Result<(), Error> {
-    loop {
-        match register(client, service, instance, address) {
-            Ok(session) => {
-                println!("{service}/{instance} is announced at {address}");
-                let reason = client.wait_for(async |_| session.lost().await);
-                eprintln!("lost the session, announcing again: {reason}");
-            }
-            // The cluster is unavailable, or the session of a previous run of this instance has not expired yet.
-            Err(error) if passes(&error) => {
-                eprintln!("not announced yet: {error}");
-                std::thread::sleep(Duration::from_secs(1));
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let registration = register(client, service, instance, address)?;
+    println!("{service}/{instance} is announced at {address}");
+    Err(client.wait_for(async |_| registration.lost().await).into())
 }
 
-fn passes(error: &CallError) -> bool {
-    !error.is_final() || matches!(error, CallError::Refused(Refusal::OwnedByOther { .. }))
-}
-
-/// Announces an instance for as long as the returned session lives. Drop or close the session to withdraw the
-/// announcement.
+/// Announces an instance. Drop or release the registration to withdraw the announcement.
 pub(crate) fn register(
     client: &Client,
     service: &str,
     instance: &str,
     address: &str,
-) -> Result<Session, CallError> {
+) -> Result<Registration, CallError> {
     let key = format!("{}{instance}", prefix(service));
-    let session = client.session().near(&key).ttl(Duration::from_secs(10)).owner(instance).open()?;
-    session.put(&key, address)?;
-    Ok(session)
+    client.session().ttl(Duration::from_secs(10)).owner(instance).register(&key, address)
 }
 
 /// Lists the instances of a service with their addresses. Instances whose sessions are ending are skipped.

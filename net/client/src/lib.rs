@@ -34,6 +34,7 @@
 //! | Take a free place in a pool | [`FencedRequest::of`] |
 //! | Elect a leader | [`Session::campaign`], [`SessionBuilder::lead`], [`Client::observe`] |
 //! | Run a scheduled job on only one host | [`Client::once`], [`Schedule`] |
+//! | Announce a service | [`Client::register`] |
 //! | Store small values | [`Session::put`], [`Session::write`], [`Client::get`] |
 //! | Watch for changes | [`Client::watch`] |
 //! | Find out why a lock is busy | [`Client::describe`], [`Client::why`] |
@@ -94,6 +95,7 @@ mod watch;
 mod admin;
 mod default_session;
 mod elections;
+mod fleets;
 mod jobs;
 mod keys;
 mod locks;
@@ -122,6 +124,7 @@ pub use errors::error::{
 };
 pub use errors::rejections::{AuthenticationCause, AuthenticationError};
 pub use errors::takeover_error::{TakeOverCause, TakeOverError};
+pub use fleets::registration::Registration;
 pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
 pub use jobs::reports::{JobReport, SlotReport, SlotState};
 pub use jobs::schedule::{Period, Schedule, ScheduleError, slot_time};

@@ -104,7 +104,10 @@ fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::DemoWorker(args) => demo::worker::run(&global, &args),
         verb => {
             let is_server = matches!(verb, Verb::Proxy(_) | Verb::Gate(_));
-            connect::start_log(&global, if is_server { "warn" } else { "error" });
+            connect::start_log(
+                &global,
+                if is_server { "warn" } else { "error,palisade_client::fleets=warn" },
+            );
             // These two speak only to the cluster that they start.
             if !matches!(verb, Verb::Demo | Verb::Dev(_)) {
                 credentials::choose(global.credentials.files());

@@ -168,7 +168,7 @@ impl Driver {
 
     fn named(&self, command: &Command) -> Arc<Named> {
         let mut names = self.names.lock().unwrap();
-        if let "lock" | "lock_all" | "elect" | "lead" | "wrap" | "nest" | "job" | "watch" | "follow" =
+        if let "lock" | "lock_all" | "elect" | "put" | "lead" | "wrap" | "nest" | "job" | "watch" | "follow" =
             command.text("op")
         {
             names.remove(command.text("name"));
@@ -201,7 +201,7 @@ impl Driver {
             "finish" => work::finish(&command, &named),
             "ended" => self.wait(work::ended(&named))??,
             "cancel" => self.wait(work::cancel(&named))?,
-            "put" => call!(self, self.session()?, |it| it.put(command.text("key"), command.text("value")))?,
+            "put" => self.register(&command, &named)?,
             "write" => return self.write(&command),
             "increment" => return self.increment(&command),
             "get" | "read" => return self.read(&command),

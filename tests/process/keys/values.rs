@@ -5,6 +5,7 @@ use palisade_client::blocking::Client;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::support::shell::UNTIL_GO;
 use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, our_program, until};
 
 #[allow(dead_code, reason = "its main is not run here")]
@@ -31,7 +32,7 @@ fn put(cluster: &Cluster, arguments: &[&str]) -> (Process, Value) {
 fn a_key_is_there_while_its_process_runs_and_gone_at_once_when_it_stops() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    let (mut first, line) = put(&cluster, &["--owner", "first", "svc/a", "10.0.0.7:80"]);
+    let (mut first, line) = put(&cluster, &["--owner", "first", "--ttl", "9s", "svc/a", "10.0.0.7:80"]);
     let (mut second, _) = put(&cluster, &["svc/b", "line\nbreak"]);
     assert_eq!(get(&cluster, "svc/a").as_deref(), Some("10.0.0.7:80"));
     assert_eq!(get(&cluster, "svc/none"), None);
@@ -50,13 +51,12 @@ fn a_key_is_there_while_its_process_runs_and_gone_at_once_when_it_stops() {
     assert_eq!(cluster.metric(1, bytes), "svc/a10.0.0.7:80svc/bline_break".len() as u64);
     assert!(cluster.metric(1, state) > 2 * (256 + 192), "two sessions and two keys");
 
-    let taken = finish(&mut cluster.command(["put", "svc/a", "other"]));
-    assert_eq!(taken.code, Some(1), "{}", taken.stderr);
-    assert!(
-        taken.stderr.contains("belongs to session") && taken.stderr.contains("of first"),
-        "{}",
-        taken.stderr
-    );
+    let (mut other, _) = put(&cluster, &["svc/a", "other"]);
+    assert_eq!(get(&cluster, "svc/a").as_deref(), Some("other"));
+    until("the first one warns", || first.stderr().contains("replaced or deleted").then_some(()));
+    other.signal(Signal::TERM);
+    assert_eq!(other.wait().code(), Some(0));
+    until("the first key is back", || get(&cluster, "svc/a").filter(|value| value == "10.0.0.7:80"));
 
     first.signal(Signal::TERM);
     assert_eq!(first.wait().code(), Some(0));
@@ -126,6 +126,25 @@ fn a_key_outlives_the_nodes_but_not_an_evicted_session_whose_command_is_ended() 
 }
 
 #[test]
+fn the_command_outlives_an_outage_and_passes_its_check_when_the_key_is_back() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start();
+    let script = format!("echo up; {UNTIL_GO}; until palisade check; do sleep 0.1; done; exit 7");
+    let mut job = cluster.spawn(&format!("palisade put --ttl 2s svc/a here -- sh -c '{script}'"));
+    assert_eq!(job.line(), "up");
+    let session = |cluster: &Cluster| cluster.object("get svc/a")["session"].clone();
+    let first = session(&cluster);
+    cluster.kill_all();
+    until("the session is lost", || job.stderr().contains("key is away").then_some(()));
+    cluster.start_all();
+    until("the key is back", || job.stderr().contains("key is back").then_some(()));
+    assert_ne!(session(&cluster), first);
+    cluster.prints("touch go");
+    assert_eq!(job.wait().code(), Some(7), "{}", job.stderr());
+    assert_eq!(get(&cluster, "svc/a"), None);
+}
+
+#[test]
 fn the_service_discovery_example_finds_who_runs() {
     use service_discovery::{instances, register};
     let _one = one_cluster();
@@ -139,9 +158,8 @@ fn the_service_discovery_example_finds_who_runs() {
     let _other = register(&two, "web-admin", "1", "10.0.0.9:8080").expect("registered");
     let pair = |instance: &str, address: &str| (instance.to_owned(), address.to_owned());
     assert_eq!(found(), [pair("1", "10.0.0.7:8080"), pair("2", "10.0.0.8:8080")]);
-    assert!(register(&two, "web", "1", "10.0.0.8:8081").is_err(), "the name is taken");
-    first.close().expect("closed");
+    first.release().expect("released");
     assert_eq!(found(), [pair("2", "10.0.0.8:8080")]);
     drop(second);
-    until("the dropped session is closed", || found().is_empty().then_some(()));
+    until("the dropped registration is released", || found().is_empty().then_some(()));
 }

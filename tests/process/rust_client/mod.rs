@@ -5,5 +5,6 @@ mod features;
 mod fixture;
 mod forked;
 mod interruptions;
+mod registrations;
 mod services;
 mod watches;

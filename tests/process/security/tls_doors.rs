@@ -251,7 +251,8 @@ fn holders_and_waiters_say_that_their_certificate_has_expired() {
     let mut lasting = start("--credentials alice lock --advisory held --hold");
     lasting.line();
     certify_client(&s.cluster, &s.ca, "brief", 9);
-    let commands = [("lock --advisory held --hold", 77), ("lock --advisory own --hold", 84), ("put k v", 84)];
+    let commands = [("lock --advisory held --hold", 77), ("lock --advisory own --hold", 84)];
+    let mut registered = start("--credentials brief put k v --ttl 4s");
     for (mut process, code) in
         commands.map(|(line, code)| (start(&format!("--credentials brief {line} --ttl 4s")), code))
     {
@@ -263,6 +264,8 @@ fn holders_and_waiters_say_that_their_certificate_has_expired() {
             end.stderr
         );
     }
+    until("put says so too", || registered.stderr().contains("certificate has expired").then_some(()));
+    assert!(registered.ended().is_none(), "it waits for a new certificate");
 }
 
 #[test]

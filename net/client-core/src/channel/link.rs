@@ -62,12 +62,19 @@ pub(crate) struct Peer {
     pub(crate) term: Term,
     /// It has said that an acquire registers its resource, if that belongs to the same shard.
     pub(crate) registers: bool,
+    /// The wire version of the link.
+    version: u16,
     inflight_max: usize,
 }
 
 impl Peer {
     pub(crate) fn leads(self) -> bool {
         self.leader == Some(self.node)
+    }
+
+    /// Whether it knows registrations and members of pools. Otherwise such a request would break the link.
+    pub(crate) fn knows_fleets(self) -> bool {
+        self.version >= 13
     }
 
     /// Whether it would relay a link to this node.
@@ -205,7 +212,7 @@ impl<T> Link<T> {
         }
         check_identity(hello, config)?;
         let inflight_max = (hello.inflight_max as usize).max(1);
-        let peer = Peer { node, leader, term, registers: false, inflight_max };
+        let peer = Peer { node, leader, term, registers: false, version, inflight_max };
         (self.stage, self.due, self.identity) = (Stage::Up(peer), Time::FAR, hello.identity);
         Ok(peer)
     }

@@ -3,7 +3,7 @@
 use ::core::time::Duration;
 use palisade_types::limits::TTL_DEFAULT;
 use palisade_types::time::millis;
-use palisade_types::{Refusal, Reply, ShardId, Signature, Time};
+use palisade_types::{Outcome, Refusal, Reply, ShardId, Signature, Time};
 use palisade_wire::{Errand, Push};
 
 use super::Router;
@@ -142,6 +142,14 @@ impl Owner for Router {
                     sessions.apply(out, name, Change::Ended(LostReason::Ended(cause)));
                 }
             }
+            ConnectionEvent::Push(Push::Finished { session, ticket, outcome: Outcome::Forced }, _)
+                if let Some(part) = sessions.parts.by_id(shard, session)
+                    && part.has_registered
+                    && !part.tickets.contains_key(&ticket) =>
+            {
+                let name = part.name;
+                sessions.writes.displaced(out, &mut sessions.parts, name, ticket);
+            }
             ConnectionEvent::Push(push, signature) => {
                 sessions.claims.push(out, &mut sessions.parts, shard, push, signature);
             }
@@ -180,7 +188,7 @@ impl Owner for Router {
                 _ if !peer.leads() => {}
                 Item::Part(name) => sessions.send(out, name),
                 Item::Claim(claim) => _ = sessions.claims.send(out, &mut sessions.parts, claim, peer),
-                Item::Write(write) => _ = sessions.writes.send(out, &mut sessions.parts, write),
+                Item::Write(write) => _ = sessions.writes.send(out, &mut sessions.parts, write, peer),
                 Item::Registration(id) => sessions.claims.registry.send(out, id),
                 Item::Session(_) | Item::Reattach(_) => {}
             }

@@ -81,8 +81,9 @@ pub(super) struct Part {
     pub(super) claims: BTreeSet<ClaimId>,
     pub(super) tickets: BTreeMap<Ticket, ClaimId>,
     pub(super) writes: BTreeSet<WriteId>,
-    /// The ephemeral keys that its caller knows it to have.
+    /// The ephemeral keys that its caller knows it to have, and those that it has tried to register.
     pub(super) keys: BTreeSet<Key>,
+    pub(super) has_registered: bool,
     pub(super) timer: Time,
     /// Its slot in the expiries of its shard.
     pub(super) expiry: Time,
@@ -112,6 +113,7 @@ impl Part {
             tickets: BTreeMap::new(),
             writes: BTreeSet::new(),
             keys: BTreeSet::new(),
+            has_registered: false,
             timer: Time::FAR,
             expiry: Time::FAR,
         }

@@ -23,6 +23,7 @@ use super::outbox::{Item, Outbox, PartId, Subject, of_shard};
 use super::part::Part;
 use super::parts::Parts;
 use crate::api::{Event, SessionHandle, WriteId, WriteSpec};
+use crate::channel::Peer;
 use crate::io::LinkError;
 use crate::retry::{Attempts, cluster_is_full, covers_earlier_attempts, is_hopeless};
 
@@ -56,12 +57,12 @@ pub(super) struct Write {
 
 impl Write {
     /// Its shard is set when it is added to its session.
-    pub(super) fn new(session: SessionHandle, spec: WriteSpec) -> Write {
+    pub(super) fn new(session: SessionHandle, spec: impl Into<Option<WriteSpec>>) -> Write {
         let part = PartId { shard: ShardId(0), session };
         Write {
             part,
             ticket: None,
-            spec: Some(spec),
+            spec: spec.into(),
             attempts: Attempts::default(),
             doubt: Doubt::None,
             was_forgotten: false,
@@ -76,7 +77,9 @@ impl Write {
 
     pub(super) fn key(&self) -> Option<&str> {
         match self.spec.as_ref()? {
-            WriteSpec::Put { key, .. } | WriteSpec::Delete { key } => Some(key),
+            WriteSpec::Put { key, .. } | WriteSpec::Register { key, .. } | WriteSpec::Delete { key } => {
+                Some(key)
+            }
             WriteSpec::Guarded(write) => Some(write.as_ref().first_key()),
             _ => None,
         }
@@ -100,12 +103,17 @@ impl Write {
         }
     }
 
-    fn request(&self, session: SessionId, ticket: Ticket) -> Request {
+    fn request(&self, session: SessionId, ticket: Ticket, leader: Peer) -> Request {
         let Some(spec) = self.spec.clone().filter(|_| self.doubt != Doubt::Settling) else {
             return Request::Release { session, ticket };
         };
         match spec {
-            WriteSpec::Put { key, value } => Request::Put { session, ticket, key, value },
+            WriteSpec::Register { key, value, registration, replace } if leader.knows_fleets() => {
+                Request::Register { session, ticket, key, value, registration, replace }
+            }
+            WriteSpec::Put { key, value } | WriteSpec::Register { key, value, .. } => {
+                Request::Put { session, ticket, key, value }
+            }
             WriteSpec::Delete { key } => Request::Delete { session, ticket, key },
             WriteSpec::Guarded(write) => Request::Write { session, ticket, write },
             WriteSpec::Proclaim { leads, value } => Request::Proclaim { session, ticket, leads, value },
@@ -163,6 +171,14 @@ impl Writes {
         }
     }
 
+    /// The key that was registered under this ticket is taken away. The cluster says so until the ticket is released.
+    pub(super) fn displaced(&mut self, out: &mut Outbox, parts: &mut Parts, name: PartId, ticket: Ticket) {
+        let (id, Some(part)) = (WriteId(out.new_handle()), parts.get_mut(name)) else { return };
+        part.writes.insert(id);
+        self.add(out, id, Write { part: name, ticket: Some(ticket), ..Write::new(name.session, None) });
+        out.emit(Event::Displaced { handle: name.session });
+    }
+
     /// The part of a write is being given up, though it may live on in the cluster. Returns whether a caller has waited.
     pub(super) fn lose(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) -> bool {
         let Some(write) = self.all.get_mut(&id) else { return false };
@@ -203,7 +219,13 @@ impl Writes {
         }
     }
 
-    pub(super) fn send(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) -> Option<()> {
+    pub(super) fn send(
+        &mut self,
+        out: &mut Outbox,
+        parts: &mut Parts,
+        id: WriteId,
+        leader: Peer,
+    ) -> Option<()> {
         let write = self.all.get_mut(&id).filter(|write| write.attempts.is_due(out.now()))?;
         let shard = write.part.shard;
         let abandoned = of_shard(&mut self.abandoned, shard);
@@ -211,7 +233,7 @@ impl Writes {
             // Unless a later write waits, the session's expiry does the same.
             Some(_) if !abandoned.are_awaited() => return None,
             Some((token, session)) => {
-                Request::WithToken { token, request: Box::new(write.request(session, write.ticket?)) }
+                Request::WithToken { token, request: Box::new(write.request(session, write.ticket?, leader)) }
             }
             None => {
                 let part = parts.get_mut(write.part)?;
@@ -223,7 +245,11 @@ impl Writes {
                     return None;
                 }
                 let ticket = *write.ticket.get_or_insert_with(|| part.next_ticket());
-                write.request(session, ticket)
+                if let Some(WriteSpec::Register { key, .. }) = &write.spec {
+                    part.keys.insert(key.clone());
+                    part.has_registered = true;
+                }
+                write.request(session, ticket, leader)
             }
         };
         write.attempts.in_flight = Some(out.send(shard, Subject::Write(id), &request));

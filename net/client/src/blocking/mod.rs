@@ -39,6 +39,7 @@ mod default_session;
 mod locked;
 mod notes;
 mod once;
+mod registration;
 mod set;
 mod streams;
 mod take_over;
@@ -64,6 +65,7 @@ pub use audit::Audit;
 pub use candidate::Candidate;
 pub use locked::Holder;
 pub use once::Run;
+pub use registration::Registration;
 pub use set::{SetGuard, SetRequest};
 pub use write::WriteRequest;
 

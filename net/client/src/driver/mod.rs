@@ -343,6 +343,9 @@ impl Driver {
             Event::WriteLost { write, reason } => {
                 self.fail_write(now, write, |_, _| CallError::SessionLost(LostReason::of_core(reason)));
             }
+            Event::Displaced { handle } => {
+                _ = self.sessions.get(&handle).map(|it| it.lease.displaced.notify_one())
+            }
             Event::ClaimQueued { claim, place, holder } => self.claim_queued(now, claim, place, holder),
             Event::ClaimGranted { claim, fence } => self.claim_granted(now, claim, fence),
             Event::ClaimConflict { claim, conflict } => {

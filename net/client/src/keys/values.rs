@@ -8,7 +8,8 @@ use crate::sessions::session::Session;
 use crate::state::command::Work;
 
 impl Session {
-    /// Sets an ephemeral key, for example to announce a service's address. A value can be at most 16 KiB.
+    /// Sets an ephemeral key. A value can be at most 16 KiB. To announce a service's address, prefer
+    /// [`crate::Client::register`], whose key returns after an outage.
     ///
     /// The key exists until it is deleted or this session ends. The key is independent of any lock with the same name.
     /// Await each put of a key before you start the next.
@@ -48,7 +49,7 @@ impl Session {
         self.write_ephemeral(WriteSpec::Delete { key: name("key", key)? }).await
     }
 
-    async fn write_ephemeral(&self, spec: WriteSpec) -> Result<(), CallError> {
+    pub(crate) async fn write_ephemeral(&self, spec: WriteSpec) -> Result<(), CallError> {
         let session = self.handle.opened().handle;
         let result = self.handle.shared.ask(|reply| Work::Write { session, spec, reply }).await;
         result.map_err(|error| self.handle.explain(error))

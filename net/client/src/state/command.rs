@@ -227,12 +227,14 @@ pub(crate) struct Lease {
     client_signal: ClientSignal,
     /// Rung at each renewal.
     pub(crate) renewed: Notify,
+    /// Rung when another session takes a registered key away.
+    pub(crate) displaced: Notify,
 }
 
 impl Lease {
     pub(crate) fn new(client_signal: ClientSignal) -> Lease {
-        let (deadline, end, lost, signal, renewed) = Default::default();
-        Lease { process: std::process::id(), deadline, end, lost, signal, client_signal, renewed }
+        let (deadline, end, lost, signal, renewed, displaced) = Default::default();
+        Lease { process: std::process::id(), deadline, end, lost, signal, client_signal, renewed, displaced }
     }
 
     /// Why all work in the session must stop, once a close has given its signal. The lease itself continues.

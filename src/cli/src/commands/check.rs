@@ -131,7 +131,8 @@ impl Given {
     async fn is_listed(&self, client: &Client) -> Result<bool, CallError> {
         let Some(epoch) = self.epoch else {
             let seen = client.get(&self.key).await?.value;
-            return Ok(seen.is_some_and(|row| row.session == self.session && !row.ending));
+            // `put` may have a new session by now, and has said that the key is still its own.
+            return Ok(seen.is_some_and(|row| !row.is_lasting() && !row.ending));
         };
         let seen = client.describe(&self.key).await?.value;
         let ours = seen.holders.iter().find(|h| h.session == self.session && h.epoch == epoch);

@@ -5,13 +5,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use clap::Args;
-use palisade_client::{Client, LostReason, Renewals, Session};
+use palisade_client::{CallError, Client, LostReason, Registration, Renewals};
 use palisade_types::Explain;
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{Global, KeyArg, SessionArgs, variables};
 use crate::connect;
-use crate::exec::hold::{Held, farewell, hold, unless_ended, with_cause};
+use crate::exec::hold::{Held, farewell, hold, unless_ended};
 use crate::exec::launch::Launch;
 use crate::exec::leftovers::Purpose;
 use crate::exec::run::run_command;
@@ -44,23 +44,24 @@ impl PutArgs {
     }
 }
 
-/// A key that was put, with the session it lives with.
+/// A key that the client keeps in the cluster.
 struct Present {
     key: String,
-    session: Session,
+    registration: Registration,
 }
 
 impl Held for Present {
     async fn lost(&self) -> LostReason {
-        self.session.lost().await
+        self.registration.lost().await
     }
 
+    /// The command may run while the key is away.
     fn is_valid(&self) -> bool {
-        self.session.is_valid()
+        true
     }
 
     fn remaining(&self) -> Duration {
-        self.session.remaining()
+        self.registration.remaining()
     }
 
     /// Nothing breaks if the command outlives the key for a moment: it gets all the time it was given.
@@ -68,8 +69,8 @@ impl Held for Present {
         Duration::MAX
     }
 
-    fn renewals(&self) -> Renewals {
-        self.session.renewals()
+    fn renewals(&self) -> Option<Renewals> {
+        None
     }
 
     fn failure(&self, reason: LostReason) -> Failure {
@@ -77,7 +78,7 @@ impl Held for Present {
     }
 }
 
-/// Puts, runs or waits, and takes the key away by closing its session.
+/// Registers, runs or waits, and takes the key away by closing the client.
 pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     args.session.check("KEY", &args.key)?;
     if args.value().len() > VALUE_BYTES_MAX {
@@ -88,19 +89,18 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let value = args.value().as_bytes();
     let begun = args.session.begin(&client, &args.key)?;
     let mut launch = Launch::prepare(&args.command, args.session.at_end(Purpose::Service));
-    let session = match unless_ended(begun.open(), &mut signals).await? {
-        Ok(opened) => opened?,
-        Err(code) => return Ok(code),
-    };
-    let put = unless_ended(session.put(&args.key, value), &mut signals).await?;
-    let present = Present { key: args.key.to_owned(), session };
-    let end = match put {
-        Ok(Ok(())) => keep(global, &client, &present, launch.as_mut(), &mut signals).await,
-        Ok(Err(error)) => Err(connect::failure(&error)),
+    let end = match unless_ended(begun.register(&args.key, value), &mut signals).await? {
+        Ok(Ok(registration)) => {
+            let present = Present { key: args.key.to_owned(), registration };
+            keep(global, &client, &present, launch.as_mut(), &mut signals).await
+        }
+        // Out of reach: nobody would confirm the close either.
+        Ok(Err(error @ CallError::Unavailable { .. })) => return Err(error.into()),
+        Ok(Err(error)) => Err(error.into()),
         Err(code) => Ok(code),
     };
-    farewell(global, "close the session", present.session.close()).await;
-    end.map_err(|failure| with_cause(&client, failure))
+    farewell(global, "close the session", client.close()).await;
+    end
 }
 
 async fn keep(
@@ -110,7 +110,7 @@ async fn keep(
     launch: Option<&mut Launch<'_>>,
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
-    let session = present.session.id().to_string();
+    let session = present.registration.session().to_string();
     let Some(launch) = launch else {
         let line = match global.json {
             true => row::json(Brief::Put { key: &present.key, session: &session }),
@@ -121,6 +121,6 @@ async fn keep(
     };
     let mut environment = vec![("PALISADE_KEY", present.key.clone()), ("PALISADE_SESSION", session)];
     environment.extend(global.credentials.environment());
-    environment.push((variables::CLUSTER, present.session.cluster().to_string()));
+    environment.push((variables::CLUSTER, present.registration.cluster().to_string()));
     run_command(client, present, launch, &environment, signals).await
 }

@@ -137,6 +137,9 @@ pub(crate) enum Verb {
     /// Call `check` from a command that runs under `lock`, `once`, `elect` or `put`.
     Check(CheckArgs),
     /// Publish an ephemeral key while a command runs.
+    ///
+    /// The key replaces any other session's ephemeral key. The command keeps running through an outage, and the key
+    /// returns afterwards. To claim a name that only one process may have, use `elect`.
     Put(PutArgs),
     /// Set a lasting (persistent) key and print its revision.
     ///

@@ -55,8 +55,8 @@ pub(crate) trait Held {
     fn remaining(&self) -> Duration;
     /// How long nobody else can have it, however long we are silent.
     fn grace(&self) -> Duration;
-    /// The renewals as they are acknowledged.
-    fn renewals(&self) -> Renewals;
+    /// The renewals as they are acknowledged. None if the command may outlast the lease.
+    fn renewals(&self) -> Option<Renewals>;
     /// How long a command may run under it.
     fn max_time(&self) -> Option<Duration> {
         None
@@ -120,8 +120,8 @@ impl<G: Granted> Held for G {
         self.guard().grace()
     }
 
-    fn renewals(&self) -> Renewals {
-        self.guard().renewals()
+    fn renewals(&self) -> Option<Renewals> {
+        Some(self.guard().renewals())
     }
 
     fn max_time(&self) -> Option<Duration> {
@@ -244,7 +244,7 @@ pub(crate) async fn in_session<G: Granted>(
 }
 
 /// Adds to a loss that authentication has failed, if it has.
-pub(crate) fn with_cause(client: &Client, failure: Failure) -> Failure {
+fn with_cause(client: &Client, failure: Failure) -> Failure {
     match client.authentication_error().filter(|_| failure.code == exit::LOST) {
         Some(cause) => {
             Failure::new(exit::LOST, failure.append("; ").append(CallError::Authentication(cause)))

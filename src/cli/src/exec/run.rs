@@ -136,7 +136,7 @@ async fn follow(
         tokio::select! {
             biased;
             reason = held.lost() => return Over::Lost(reason),
-            _ = renewals.next(), if !withholds => {
+            Some(_) = async { Some(renewals.as_mut()?.next().await) }, if !withholds => {
                 let reach = reach(held);
                 deadline = reach.deadline;
                 job.order(Order::Renewed(reach));
@@ -238,12 +238,10 @@ fn tell_unkillable(held: &impl Held, job: &Job<'_>) {
 fn reach(held: &impl Held) -> Reach {
     // First the clock: should we be stopped here, the lease seems to end earlier, and not later.
     let now = clock::moment();
-    let deadline = now + held.remaining();
-    let end = match held.grace() {
-        Duration::MAX => Moment::FAR,
-        grace => now + grace,
-    };
-    Reach { deadline, end }
+    match held.renewals() {
+        Some(_) => Reach { deadline: now + held.remaining(), end: now + held.grace() },
+        None => Reach { deadline: Moment::FAR, end: Moment::FAR },
+    }
 }
 
 /// When SIGKILL is due after a loss: so much later as was asked, and in any case while a quarter of the time

@@ -30,9 +30,7 @@ fn ended_work_is_freed_after_an_outage_although_the_client_closes(row: &Row) {
             lock.until_lost();
             is_in_time
         });
-        // In Rust, a registration has no handle, and ends with its session.
-        let registration = row.flavour.language().map(|_| registration);
-        for ended in [lock, cut_short].into_iter().chain(registration) {
+        for ended in [lock, cut_short, registration] {
             ended.ask("release", json!({})).answer();
         }
         client.ask("close", json!({})).answer();

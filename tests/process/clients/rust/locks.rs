@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use palisade_client::{Guard, Leadership, SetGuard, blocking};
+use palisade_client::{Guard, Leadership, Registration, SetGuard, blocking};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
@@ -14,6 +14,7 @@ pub(super) enum Held {
     Lock(Api<Arc<Guard>, Arc<blocking::Guard>>),
     Set(Api<SetGuard<Arc<Guard>>, blocking::SetGuard<Arc<blocking::Guard>>>),
     Term(Api<Box<Leadership>, Box<blocking::Leadership>>),
+    Key(Api<Registration, blocking::Registration>),
 }
 
 impl Held {
@@ -21,6 +22,7 @@ impl Held {
         match self {
             Held::Lock(Api::Async(it)) => vec![it],
             Held::Lock(Api::Blocking(it)) => vec![it],
+            Held::Key(_) => Vec::new(),
             Held::Term(Api::Async(it)) => vec![it],
             Held::Term(Api::Blocking(it)) => vec![it],
             Held::Set(Api::Async(it)) => it.fences().filter_map(|fence| it.guard(fence.key())).collect(),
@@ -71,6 +73,16 @@ impl Driver {
             self.on_lost(&held, how, named);
         }
         Ok(named.held.write().unwrap().insert(held).describe())
+    }
+
+    pub(super) fn register(&self, command: &Command, named: &Named) -> Answer<()> {
+        let (key, value) = (command.text("key"), command.text("value"));
+        let registration = match &self.client {
+            Api::Async(it) => Api::Async(self.wait(it.register(key, value))??),
+            Api::Blocking(it) => Api::Blocking(it.register(key, value)?),
+        };
+        *named.held.write().unwrap() = Some(Held::Key(registration));
+        Ok(())
     }
 
     pub(super) fn unless_cancelled<T>(&self, named: &Named, call: impl Future<Output = T>) -> Answer<T> {
@@ -182,6 +194,7 @@ impl Driver {
             Held::Set(Api::Async(it)) => self.wait(drop_at(point, it.release()))?.unwrap_or(Ok(())),
             Held::Lock(Api::Blocking(it)) => it.release_level(),
             Held::Set(Api::Blocking(it)) => it.release(),
+            Held::Key(registration) => call!(self, registration, |it| it.release()),
             Held::Term(term) => call!(self, term, |it| it.resign()),
         }?)
     }

@@ -113,7 +113,13 @@ const USE: &[Topic] = &[
     ]),
     topic("elect", NO_JSON, &["palisade elect scheduler --value 10.0.0.7:9000 -- ./scheduler"])
         .exits(HOLDING),
-    topic("put", ALL, &["palisade put services/web/1 10.0.0.7:8080 -- ./web-server"]).exits(HOLDING),
+    topic("put", ALL, &["palisade put services/web/1 10.0.0.7:8080 -- ./web-server"]).exits(&[
+        "The exit status of the command, or one of these:",
+        USAGE,
+        NO_CLUSTER,
+        NOT_ALLOWED,
+        "84  the session was evicted or reported dead, or lost its permission",
+    ]),
     topic("check", ALL, &["palisade check && ./upload", "palisade check --remaining"]).exits(&[
         "0   the lock is held",
         "69  the state of the lock cannot be confirmed",

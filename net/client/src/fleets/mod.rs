@@ -1,0 +1,4 @@
+//! What the instances of a service keep up through outages. The command line shows the warnings of these modules.
+
+pub(crate) mod registration;
+mod successor;

@@ -211,6 +211,8 @@ pub enum CallRequest {
     OperateForced { by: Name, reason: Name, act: OperatorAct },
     /// Says what the caller of a queued claim holds. [`crate::Router::explain_wait`] makes it.
     ExplainWait { session: SessionId, ticket: Ticket, holding: palisade_types::waits::HeldGrants },
+    /// Asks how many places a member of a pool should hold. [`crate::Router::ask_share`] makes it.
+    Share { session: SessionId, ticket: Ticket, key: Key },
     /// Replaces the access document.
     SetAccess {
         /// The new one.
@@ -248,6 +250,7 @@ impl From<CallRequest> for Request {
             CallRequest::ExplainWait { session, ticket, holding } => {
                 Request::ExplainWait { session, ticket, holding }
             }
+            CallRequest::Share { session, ticket, key } => Request::Share { session, ticket, key },
             CallRequest::Status => Request::Status,
             CallRequest::Operate { by, reason, act } => Request::Operate { by, reason, act },
             CallRequest::OperateForced { by, reason, act } => Request::OperateForced { by, reason, act },

@@ -184,6 +184,25 @@ impl Router {
         self.claim(now, Claim::new(now, session, spec, Kind::Place(size)))
     }
 
+    /// Makes a claim to be a member of the pool that `spec` names. A new pool gets this size.
+    pub fn join_pool(
+        &mut self,
+        now: Time,
+        session: SessionHandle,
+        spec: AcquireSpec,
+        size: PoolSize,
+        max_places: PoolSize,
+    ) -> ClaimId {
+        self.claim(now, Claim::new(now, session, spec, Kind::Member { size, max_places }))
+    }
+
+    /// Asks for the share of a membership. It ends as any call does. `None` unless the membership is held.
+    pub fn ask_share(&mut self, now: Time, member: ClaimId) -> Option<CallId> {
+        let (claim, session) = (self.sessions.claims.get(member)?, self.holder(member)?);
+        let (key, (_, ticket)) = (claim.spec.key.clone(), claim.held()?);
+        Some(self.call(now, CallRequest::Share { session, ticket, key }))
+    }
+
     fn claim(&mut self, now: Time, claim: Claim) -> ClaimId {
         let id = ClaimId(self.enter(now));
         self.sessions.add_claim(&mut self.out, id, claim);

@@ -2,11 +2,11 @@
 
 use std::num::NonZeroU64;
 
-use palisade_client_core::{Event, SessionHandle, WriteSpec};
-use palisade_types::{Outcome, Reply, Revision, SessionId};
-use palisade_wire::{Push, Request, ServerHello};
+use palisade_client_core::{CallRequest, ClaimResult, Event, SessionHandle, WriteSpec};
+use palisade_types::{Outcome, PoolSize, Reply, Revision, SessionId, Ticket};
+use palisade_wire::{Push, Request, ServerHello, Wait};
 
-use crate::kit::{World, key, session_id};
+use crate::kit::{World, key, session_id, spec};
 
 fn register(w: &mut World, handle: SessionHandle) {
     let (value, registration) = (b"v"[..].into(), NonZeroU64::MIN);
@@ -50,4 +50,23 @@ fn an_old_node_gets_a_plain_put_for_a_registration() {
     let (handle, _) = open_at_old_node(&mut w);
     register(&mut w, handle);
     assert!(matches!(w.request(), (_, Request::Put { .. })));
+}
+
+#[test]
+fn an_old_node_is_never_asked_about_members() {
+    let mut w = World::new();
+    let (handle, session) = open_at_old_node(&mut w);
+    w.core.join_pool(w.now, handle, spec(Wait::Forever), PoolSize::MAX, PoolSize::MAX);
+    w.core.call(w.now, CallRequest::Share { session, ticket: Ticket(1), key: key("k") });
+    assert!(matches!(w.request(), (_, Request::Release { .. })));
+    w.no_request();
+    let events = w.take_events();
+    let [
+        Event::ClaimDone { result: ClaimResult::Refused(join), .. },
+        Event::CallDone { result: Err(ask), .. },
+    ] = &events[..]
+    else {
+        panic!("{events:?}")
+    };
+    assert!(join == ask && join.is_final() && join.to_string().contains("too old"), "{join}");
 }

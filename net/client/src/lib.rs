@@ -32,6 +32,7 @@
 //! | Run blocking work under a lock | [`FencedRequest::locked_blocking`] |
 //! | Take several locks without a deadlock | [`Client::lock_all`], [`Session::set`] |
 //! | Take a free place in a pool | [`FencedRequest::of`] |
+//! | Share partitions among a fleet | [`Client::share`] |
 //! | Elect a leader | [`Session::campaign`], [`SessionBuilder::lead`], [`Client::observe`] |
 //! | Run a scheduled job on only one host | [`Client::once`], [`Schedule`] |
 //! | Announce a service | [`Client::register`] |
@@ -124,6 +125,7 @@ pub use errors::error::{
 };
 pub use errors::rejections::{AuthenticationCause, AuthenticationError};
 pub use errors::takeover_error::{TakeOverCause, TakeOverError};
+pub use fleets::member::Member;
 pub use fleets::registration::Registration;
 pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
 pub use jobs::reports::{JobReport, SlotReport, SlotState};

@@ -43,6 +43,7 @@ pub(crate) mod retire;
 mod running;
 pub(crate) mod service;
 pub(crate) mod sessions;
+pub(crate) mod share;
 pub(crate) mod slot;
 pub(crate) mod sql;
 pub(crate) mod status;

@@ -12,6 +12,7 @@ pub(crate) mod launch;
 pub(crate) mod leftovers;
 mod loss;
 pub(crate) mod note_socket;
+pub(crate) mod place;
 pub(crate) mod run;
 mod senders;
 pub(crate) mod signals;

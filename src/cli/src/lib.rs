@@ -126,6 +126,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Dev(args) => dev::run(&global, args).await,
                     Verb::Lock(args) => lock::run(&global, args).await,
                     Verb::Elect(args) => elect::run(&global, args).await,
+                    Verb::Share(args) => commands::share::run(&global, args).await,
                     Verb::Once(args) => once::run(&global, args).await,
                     Verb::Note(args) => note::run(&global, args).await,
                     Verb::Check(args) => check::run(&global, &args).await,

@@ -5,6 +5,7 @@ mod features;
 mod fixture;
 mod forked;
 mod interruptions;
+mod members;
 mod registrations;
 mod services;
 mod watches;

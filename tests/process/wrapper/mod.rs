@@ -8,6 +8,7 @@ mod leftovers;
 mod lock;
 mod pauses;
 mod readers;
+mod share;
 mod signals;
 mod statuses;
 mod supervisor;

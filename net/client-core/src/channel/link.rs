@@ -77,6 +77,13 @@ impl Peer {
         self.version >= 13
     }
 
+    /// The refusal of a request about a pool's members, if the node does not know those.
+    pub(crate) fn too_old_for(self, request: &Request) -> Option<palisade_types::Refusal> {
+        let why = "the cluster's leader is too old to share a pool; upgrade all nodes first";
+        (!self.knows_fleets() && matches!(request, Request::JoinPool { .. } | Request::Share { .. }))
+            .then(|| palisade_types::Refusal::BadRequest { reason: why.into() })
+    }
+
     /// Whether it would relay a link to this node.
     pub(crate) fn relays_to(self, node: NodeId) -> bool {
         self.leader == Some(node) && !self.leads()

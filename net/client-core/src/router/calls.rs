@@ -137,6 +137,9 @@ impl Calls {
         let can_go =
             |call: &&mut Call| call.attempts.is_due(out.now()) && (peer.leads() || !call.needs_leader);
         let Some(call) = self.0.get_mut(&(shard, id)).filter(can_go) else { return };
+        if let Some(refusal) = peer.too_old_for(&call.request) {
+            return self.end(out, shard, id, Err(refusal));
+        }
         let subject = Subject::Call { call: id, needs_leader: call.needs_leader };
         call.attempts.in_flight = Some(out.send(shard, subject, &call.request));
     }
@@ -169,6 +172,7 @@ impl Calls {
             }
             (Request::Status, reply @ Reply::Status(_)) => Ok(reply),
             (Request::ExplainWait { .. }, reply @ Reply::WaitExplained) => Ok(reply),
+            (Request::Share { .. }, reply @ Reply::Share { .. }) => Ok(reply),
             (Request::WithToken { .. }, reply) => Ok(reply),
             (Request::Read { .. } | Request::Status, _) => return Err(LinkError::wrong_answer()),
             (_, reply @ Reply::OperatorDone { .. }) => Ok(reply),

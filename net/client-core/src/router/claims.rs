@@ -46,6 +46,11 @@ pub(super) enum Kind {
     Once(Name, NonZeroU16),
     /// A place in a pool, which gets this size if it is new.
     Place(PoolSize),
+    /// The membership in such a pool.
+    Member {
+        size: PoolSize,
+        max_places: PoolSize,
+    },
 }
 
 #[derive(Debug)]
@@ -152,6 +157,9 @@ impl Claim {
             (Kind::Once(slot, tries), _) => Request::OnceOnOffer { session, ticket, key, slot, tries, wait },
             (Kind::Place(size), _) => {
                 Request::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
+            }
+            (Kind::Member { size, max_places }, _) => {
+                Request::JoinPool { session, ticket, key, class, resource, size, max_places }
             }
             (_, Some(value)) if class == Class::Election => {
                 Request::Campaign { session, ticket, key, value, wait }
@@ -338,6 +346,10 @@ impl Claims {
             return Some(());
         }
         let request = claim.request(now, session, ticket);
+        if let Some(refusal) = leader.too_old_for(&request) {
+            self.hopeless(out, parts, id, refusal);
+            return None;
+        }
         claim.attempts.in_flight = Some(out.send(claim.part.shard, Subject::Claim(id), &request));
         if let Keys::Protects(key, Some(resource)) = request.keys()
             && !claim.is_checked()

@@ -1,6 +1,6 @@
 //! Blocking versions of the takeover.
 
-use super::{CampaignRequest, Candidate, FencedRequest, Guard, JobRequest, SetRequest};
+use super::{CampaignRequest, Candidate, FencedRequest, Guard, JobRequest, Member, SetRequest};
 use crate::{CallError, FenceAt};
 
 macro_rules! fence_at_methods {
@@ -14,7 +14,7 @@ macro_rules! fence_at_methods {
     )*};
 }
 
-fence_at_methods!(FencedRequest, SetRequest, CampaignRequest, Candidate, JobRequest);
+fence_at_methods!(FencedRequest, SetRequest, CampaignRequest, Candidate, JobRequest, Member);
 
 impl Guard {
     /// Takes over at a resource with this guard's fence. See [`crate::Guard::take_over`].

@@ -102,6 +102,7 @@ impl Driver {
         let claim = *reporter.id.get_or_init(|| match spec {
             ClaimSpec::Acquire(spec) => self.router.acquire(now, session, spec),
             ClaimSpec::Place(spec, size) => self.router.acquire_place(now, session, spec, size),
+            ClaimSpec::Member(spec, size, most) => self.router.join_pool(now, session, spec, size, most),
             ClaimSpec::Once(spec) => self.router.once(now, session, spec),
         });
         self.queues.enter(&queue, is_in_queue);

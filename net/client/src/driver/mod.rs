@@ -246,6 +246,13 @@ impl Driver {
             Work::Greet { shard, request, reply } => {
                 return Some((self.router.greet(now, shard, *request).0, Waiter::Greeting(reply)));
             }
+            Work::Share { member, reply } => {
+                let Some(call) = member.id.get().and_then(|claim| self.router.ask_share(now, *claim)) else {
+                    let reason = member.lost_now().unwrap_or(LostReason::Released);
+                    return reply.send(Err(CallError::SessionLost(reason))).ok().and(None);
+                };
+                return Some((call.0, Waiter::Call(reply)));
+            }
             Work::GuardedWrite { session, write, reply } => {
                 let write = self.router.write(now, session, WriteSpec::Guarded(write));
                 return Some((write.0, Waiter::GuardedWrite(session, reply)));

@@ -31,7 +31,7 @@ pub(super) struct QueueId {
 impl QueueId {
     pub(super) fn of(session: SessionHandle, spec: &ClaimSpec) -> QueueId {
         match spec {
-            ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) => {
+            ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) | ClaimSpec::Member(it, ..) => {
                 QueueId { session, key: it.key.clone(), slot: None }
             }
             ClaimSpec::Once(it) => QueueId { session, key: it.key.clone(), slot: Some(it.slot.clone()) },

@@ -56,12 +56,16 @@ explain!(LeadError<E: std::fmt::Display> {
 
 boxed_method!(LeadError: Campaign, Observe);
 
-/// A handle that stops a [`Candidate`] from any task or thread. Created by [`Candidate::canceller`].
+/// A handle that stops a [`Candidate`] or a [`crate::Member`] from any task or thread. Created by their `canceller`.
 #[derive(Clone, Debug)]
 pub struct Canceller(Ending);
 
 impl Canceller {
-    /// Tells the candidate to stop its work, resign and return. This call does not wait for the candidate.
+    pub(crate) fn new() -> Canceller {
+        Canceller(Ending::default())
+    }
+
+    /// Tells the candidate or member to stop its work, give up what it holds and return. This call does not wait.
     pub fn cancel(&self) {
         self.end(Ok(()));
     }
@@ -70,13 +74,13 @@ impl Canceller {
         self.0.send_modify(|ending| _ = ending.get_or_insert(how));
     }
 
-    async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         // The channel stays open, because this is one of its senders.
         let _ = self.0.subscribe().wait_for(Option::is_some).await;
     }
 }
 
-struct CancelOnDrop(Canceller);
+pub(crate) struct CancelOnDrop(pub(crate) Canceller);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
@@ -139,7 +143,7 @@ impl SessionBuilder {
             fence_at: Vec::new(),
             on_lost: None,
             on_leader: None,
-            canceller: Canceller(Ending::default()),
+            canceller: Canceller::new(),
             session: None,
             term_began: None,
             observer: JoinSet::new(),

@@ -213,6 +213,11 @@ impl Report {
         self.wait_for(|state| state.lost()).await
     }
 
+    /// Waits for the end of the claim, which can come long after the loss that its work is shown.
+    pub(crate) async fn ended(&self) {
+        self.wait_for(|state| state.end.is_some().then_some(())).await;
+    }
+
     /// Waits for a conflict, or for the end of the claim.
     pub(crate) async fn conflicted(self: Arc<Report>) -> Option<Conflict> {
         cooperative(self.wait_for(|state| (state.conflict.is_some() || state.end.is_some()).then_some(())))

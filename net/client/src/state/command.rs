@@ -119,6 +119,11 @@ pub(crate) enum Work {
         request: Box<CallRequest>,
         reply: Answer<Layout>,
     },
+    /// Asks for the share of a member of a pool.
+    Share {
+        member: Arc<Report>,
+        reply: Answer<Reply>,
+    },
     /// Puts or deletes an ephemeral key.
     Write {
         session: SessionHandle,
@@ -148,19 +153,23 @@ pub(crate) enum ClaimSpec {
     Once(OnceSpec),
     /// Any free place of a pool, which gets this size if it is new.
     Place(AcquireSpec, PoolSize),
+    /// The membership in such a pool, with the most places that the member takes.
+    Member(AcquireSpec, PoolSize, PoolSize),
 }
 
 impl ClaimSpec {
     pub(crate) fn wait(&self) -> Wait {
         match self {
-            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait,
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) | ClaimSpec::Member(spec, ..) => spec.wait,
             ClaimSpec::Once(spec) => spec.wait,
         }
     }
 
     pub(crate) fn set_wait(&mut self, wait: Wait) {
         match self {
-            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait = wait,
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) | ClaimSpec::Member(spec, ..) => {
+                spec.wait = wait
+            }
             ClaimSpec::Once(spec) => spec.wait = wait,
         }
     }

@@ -132,9 +132,19 @@ pub(crate) enum Verb {
     ///
     /// If this process loses the leadership, the command is stopped.
     Elect(ElectArgs),
+    /// Share the places of a pool among hosts, and run a command for each place.
+    ///
+    /// Start the same `share` command on every host. Each host gets an equal number of places, and runs the command once
+    /// for each of them, with PALISADE_PLACE and the place's own PALISADE_FENCE.
+    ///
+    /// When a place must move, its command receives SIGTERM, and can still run `palisade note set`. SIGKILL follows after
+    /// --kill-after. The place is released when all processes of its command have ended.
+    ///
+    /// If a command exits by itself, its place is released, and this host waits 5 seconds before it takes another.
+    Share(crate::commands::share::ShareArgs),
     /// Check from inside a command that its lock is still held.
     ///
-    /// Call `check` from a command that runs under `lock`, `once`, `elect` or `put`.
+    /// Call `check` from a command that runs under `lock`, `once`, `elect`, `share` or `put`.
     Check(CheckArgs),
     /// Publish an ephemeral key while a command runs.
     ///

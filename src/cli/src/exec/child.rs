@@ -13,7 +13,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 
 use super::interrupt;
-use super::launch::{Launch, Process};
+use super::launch::{Launch, Process, supervisors};
+use super::leftovers::Purpose;
 use super::supervisor::names::{self, Named};
 use super::supervisor::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
 use super::supervisor::task::Start;
@@ -67,7 +68,7 @@ pub(crate) struct Job<'a> {
     leftovers: Vec<Named>,
     /// The summary of the leftovers that are being killed, until it is taken.
     killed: Option<String>,
-    /// Children this process had before: no part of the command.
+    /// Children this process had before, other than supervisors: no part of the command.
     spared: Vec<Pid>,
 }
 
@@ -85,7 +86,9 @@ impl<'a> Job<'a> {
         let program = launch.words.first().cloned().unwrap_or_default();
         let terminal = Terminal::open();
         let piped = terminal::is_piped();
-        let shared = piped || (terminal.exists() && terminal::is_one_of_several());
+        let shared = piped
+            || launch.at_end.purpose == Purpose::Place
+            || (terminal.exists() && terminal::is_one_of_several());
         let lent = !shared && terminal.is_ours();
         let substituted = piped && terminal.exists() && terminal::is_in_shells_group();
         let start = Start {
@@ -103,7 +106,7 @@ impl<'a> Job<'a> {
             // Should the supervisor be killed, what it supervised becomes ours.
             rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
             let mut spared = tree::children(rustix::process::getpid());
-            spared.retain(|pid| *pid != Pid::from_child(&supervisor.child));
+            spared.retain(|pid| !supervisors().contains(pid));
             supervisor.socket.set_nonblocking(true)?;
             let reports = UnixStream::from_std(supervisor.socket.try_clone()?)?;
             // Last, because the command runs from here on. The empty socket has room for it.
@@ -233,7 +236,7 @@ impl<'a> Job<'a> {
     /// Names the processes of the command that still run.
     pub(crate) fn survivors(&self) -> String {
         let supervisor = Pid::from_child(&self.supervisor.child);
-        let running = tree::running(&self.spared).into_iter().filter(|pid| *pid != supervisor);
+        let running = tree::running(&self.others()).into_iter().filter(|pid| *pid != supervisor);
         let all: Vec<Named> = running.filter_map(Named::of).collect();
         names::summary(&all, all.len())
     }
@@ -376,14 +379,14 @@ impl<'a> Job<'a> {
         let _ = self.supervisor.child.wait();
         // Now everything below it has become ours.
         let ourselves = rustix::process::getpid();
-        tree::signal(ourselves, &self.spared, None, &[Signal::TERM, Signal::CONT]);
+        tree::signal(ourselves, &self.others(), None, &[Signal::TERM, Signal::CONT]);
         while self.anything_left() {
             let now = clock::moment();
             if now.is_past(kill_at + AFTER_KILL) {
                 return;
             }
             if now.is_past(kill_at) {
-                tree::signal(ourselves, &self.spared, None, &[Signal::KILL]);
+                tree::signal(ourselves, &self.others(), None, &[Signal::KILL]);
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
@@ -393,22 +396,25 @@ impl<'a> Job<'a> {
     /// Waits for the processes that [`Job::end_alone`] could not kill, and kills those that it can meanwhile.
     pub(crate) async fn outlast(&mut self) {
         while self.anything_left() {
-            tree::signal(rustix::process::getpid(), &self.spared, None, &[Signal::KILL]);
+            tree::signal(rustix::process::getpid(), &self.others(), None, &[Signal::KILL]);
             tokio::time::sleep(OUTLAST_AGAIN).await;
         }
         self.gone = true;
     }
 
-    /// Reaps who has ended, and looks for the rest.
+    /// The children of this process that have nothing to do with the command.
+    fn others(&self) -> Vec<Pid> {
+        let own = Pid::from_child(&self.supervisor.child);
+        supervisors().iter().filter(|pid| **pid != own).chain(&self.spared).copied().collect()
+    }
+
+    /// Reaps who has ended, and looks for the rest. One that has just ended still counts, because it may leave children.
     fn anything_left(&self) -> bool {
-        loop {
-            match rustix::process::wait(WaitOptions::NOHANG) {
-                Ok(Some(_)) | Err(rustix::io::Errno::INTR) => (),
-                Ok(None) => break,
-                Err(_) => return false,
-            }
-        }
-        tree::children(rustix::process::getpid()).iter().any(|pid| !self.spared.contains(pid))
+        let (others, mut children) = (self.others(), tree::children(rustix::process::getpid()));
+        children.retain(|pid| {
+            !others.contains(pid) && rustix::process::waitpid(Some(*pid), WaitOptions::NOHANG).is_ok()
+        });
+        !children.is_empty()
     }
 }
 

@@ -220,16 +220,7 @@ pub(crate) async fn in_session<G: Granted>(
             let told = tokio::spawn(say_conflict(wanted.key.to_owned(), held.guard().conflicted()));
             let end = match notes.zip(launch.as_mut()) {
                 None => hold(&held, (row::json(GrantJson::new(held.guard())), G::LASTS), signals).await,
-                Some((notes, launch)) => {
-                    let mut environment = environment(global, held.guard());
-                    environment.extend(held.variable());
-                    environment.push(notes.variable());
-                    tokio::select! {
-                        biased;
-                        end = run_command(client, &held, launch, &environment, signals) => end,
-                        never = notes.serve(client, &held) => match never {},
-                    }
-                }
+                Some(prepared) => run_granted(global, client, &held, prepared, signals).await,
             };
             let end = loss::with_operator(client, &held, end).await;
             let status = end.as_ref().map_or_else(|failure| failure.code, |status| *status);
@@ -241,6 +232,24 @@ pub(crate) async fn in_session<G: Granted>(
     };
     farewell(global, "close the session", session.close()).await;
     end.map_err(|failure| with_cause(client, failure))
+}
+
+/// Runs a command with the variables of its grant, and serves its notes meanwhile.
+pub(super) async fn run_granted(
+    global: &Global,
+    client: &Client,
+    held: &impl Granted,
+    (notes, launch): (NoteSocket, &mut Launch<'_>),
+    signals: &mut Signals,
+) -> Result<u8, Failure> {
+    let mut environment = environment(global, held.guard());
+    environment.extend(held.variable());
+    environment.push(notes.variable());
+    tokio::select! {
+        biased;
+        end = run_command(client, held, launch, &environment, signals) => end,
+        never = notes.serve(client, held) => match never {},
+    }
 }
 
 /// Adds to a loss that authentication has failed, if it has.

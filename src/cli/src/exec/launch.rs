@@ -6,6 +6,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -29,6 +30,12 @@ const OF_A_GRANT: [&str; 9] = [
     note_socket::VARIABLE,
     variables::CLUSTER,
 ];
+
+/// The supervisors that this process has started. Under `share` there are many, and none belongs to another's command.
+pub(super) fn supervisors() -> MutexGuard<'static, Vec<Pid>> {
+    static ALL: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
+    ALL.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A command that may come to run. Dropping this waits for the end of its supervisor: do that after the release.
 pub(crate) struct Launch<'a> {
@@ -76,7 +83,9 @@ impl Process {
         command.process_group(0);
         sys::hand_down(&mut command, OwnedFd::from(theirs));
         sys::with_signals_as_found(&mut command);
-        Ok(Process { child: command.spawn()?, socket, is_needed: false, _tripwire: ours })
+        let child = command.spawn()?;
+        supervisors().push(Pid::from_child(&child));
+        Ok(Process { child, socket, is_needed: false, _tripwire: ours })
     }
 
     /// Continues it, in case it was stopped. None if it has ended.
@@ -88,6 +97,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        supervisors().retain(|pid| *pid != Pid::from_child(&self.child));
         if !self.is_needed {
             // It must not outlive us.
             let _ = self.child.kill();

@@ -30,6 +30,8 @@ pub(crate) enum Purpose {
     Job,
     /// `lock`: the work is awaited, and nothing may outlive the lock.
     Exclusion,
+    /// `share`: as for `lock`, but the command is one of several, and is killed if it outlasts SIGTERM for too long.
+    Place,
     /// `elect` and `put`: the key stands for the command itself, so its exit must free the key.
     Service,
 }

@@ -36,6 +36,8 @@ enum Over {
     NoKeyboard,
     /// It has had its time.
     TooLong,
+    /// Its place must move, and it has had its time to stop.
+    TooSlow,
 }
 
 /// Runs a command to its end, or to the loss of what is held; nothing of it is left then, but what may be at its own
@@ -68,6 +70,7 @@ pub(crate) async fn run_command(
         Over::CannotRun(error) => return Err(job.cannot_run(*error)),
         Over::Ended(_) | Over::Overdue | Over::StayedStopped => (),
         Over::Lost(_) | Over::NoKeyboard | Over::TooLong => job.end(kill_at(held, kill_after)).await,
+        Over::TooSlow => job.end(clock::moment()).await,
         Over::Unsupervised => job.end_alone(kill_at(held, kill_after)).await,
     }
     tell_killed(held, &mut job);
@@ -90,6 +93,10 @@ pub(crate) async fn run_command(
         Over::TooLong => Failure::new(
             exit::TOO_LONG,
             "the command was terminated, because it ran for longer than --max-time",
+        ),
+        Over::TooSlow => Failure::new(
+            exit::TOO_LONG,
+            "the command was killed, because it did not stop within --kill-after",
         ),
         Over::Unsupervised => {
             Failure::new(exit::OS, "the command was terminated, because its supervisor process was killed")
@@ -122,6 +129,9 @@ async fn follow(
     let (mut overdue, mut stuck) = (None, false);
     // Whether the command was sent any signal, and SIGTERM in particular.
     let (mut was_signalled, mut was_terminated) = (false, false);
+    let is_place = at_end.purpose == Purpose::Place;
+    // The time starts with the first poll.
+    let mut too_slow = std::pin::pin!(async { tokio::time::sleep(at_end.kill_after).await });
     // Some once the command has exited.
     let mut leftovers: Option<Leftovers> = None;
     let (mut withholds, mut deadline) = (false, reach(held).deadline);
@@ -132,6 +142,7 @@ async fn follow(
         let is_paused = job.is_paused() || leftovers.as_ref().is_some_and(Leftovers::are_stopped);
         // At its deadline the supervisor continues the processes to end them, which may be seen before its report.
         withholds = (is_paused && held.is_taken_over()) || (withholds && clock::moment().is_past(deadline));
+        let must_move = is_place && signals.stop().is_some();
         let is_timed = held.max_time().is_some() && leftovers.as_ref().is_none_or(Leftovers::are_awaited);
         tokio::select! {
             biased;
@@ -188,12 +199,13 @@ async fn follow(
                     }
                     Some(_) if job.is_echo(number) => (),
                     // Whoever insists need not wait for a daemon that nobody can end.
-                    Some(left) if stuck && !was_signalled && !left.may_be_work() && overdue.is_none() => {
+                    Some(left) if stuck && !is_place && !was_signalled && !left.may_be_work() && overdue.is_none() => {
                         return Over::Ended(left.status());
                     }
                     Some(left) => left.signalled(job, number),
                 },
             },
+            () = &mut too_slow, if must_move => return Over::TooSlow,
             () = &mut too_long, if is_timed => return Over::TooLong,
             Some(()) = async { leftovers.as_ref()?.due().await; Some(()) } => {
                 leftovers.iter_mut().for_each(|left| left.advance(job));

@@ -100,6 +100,11 @@ impl Signals {
         Ok(Signals { senders: Some(senders), ..Signals::listen()? })
     }
 
+    /// Catches nothing, so that only [`Signals::end_with`] counts.
+    pub(super) fn none() -> Signals {
+        Signals { streams: Vec::new(), ends: Vec::new(), senders: None, stop: None }
+    }
+
     /// Whether the last signal asks to give up what is kept without a command.
     pub(crate) fn asks_to_let_go(&mut self) -> bool {
         self.senders.as_mut().is_none_or(Senders::take_own)
@@ -110,7 +115,7 @@ impl Signals {
         let caught = numbers.into_iter().filter(|n| !is_ignored(*n));
         let streams = caught.map(|n| Ok((n, signal(SignalKind::from_raw(n))?)));
         let streams: std::io::Result<Vec<_>> = streams.collect();
-        Ok(Signals { streams: streams.map_err(unwatched)?, ends: Vec::new(), senders: None, stop: None })
+        Ok(Signals { streams: streams.map_err(unwatched)?, ..Signals::none() })
     }
 
     /// When this completes, it is as if SIGTERM had come.

@@ -113,6 +113,14 @@ const USE: &[Topic] = &[
     ]),
     topic("elect", NO_JSON, &["palisade elect scheduler --value 10.0.0.7:9000 -- ./scheduler"])
         .exits(HOLDING),
+    topic("share", NO_JSON, &["palisade share orders --of 12 --resource db://orders -- ./consume"]).exits(&[
+        "0   a signal stopped `share`, and all commands have ended",
+        "64  invalid arguments, or the pool has another size",
+        NOT_ALLOWED,
+        "84  the session was evicted or reported dead",
+        "126 the command cannot be run",
+        "127 the command was not found",
+    ]),
     topic("put", ALL, &["palisade put services/web/1 10.0.0.7:8080 -- ./web-server"]).exits(&[
         "The exit status of the command, or one of these:",
         USAGE,

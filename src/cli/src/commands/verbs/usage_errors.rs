@@ -181,7 +181,7 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
             let known = ELSEWHERE.iter().find(|(words, _)| words.contains(&word));
             known.map(|(_, tip)| (*tip).to_owned())
         }
-        ErrorKind::UnknownArgument if matches!(verb, "lock" | "once" | "elect" | "put") => {
+        ErrorKind::UnknownArgument if matches!(verb, "lock" | "once" | "elect" | "share" | "put") => {
             let is_alike = error.get(ContextKind::SuggestedArg).is_some();
             (!is_alike && word != "--version")
                 .then(|| format!("put the command and its arguments after --, as in `-- {word} …`"))

@@ -23,6 +23,7 @@ const RUST_FOLDERS: &[&str] = &[
     "client/src/cluster",
     "client/src/elections",
     "client/src/errors",
+    "client/src/fleets",
     "client/src/jobs",
     "client/src/keys",
     "client/src/locks",

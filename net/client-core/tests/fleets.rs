@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 
 use palisade_client_core::{CallRequest, ClaimResult, Event, SessionHandle, WriteSpec};
-use palisade_types::{Outcome, PoolSize, Reply, Revision, SessionId, Ticket};
+use palisade_types::{ClusterVersion, Outcome, PoolSize, Refusal, Reply, Revision, SessionId, Ticket};
 use palisade_wire::{Push, Request, ServerHello, Wait};
 
 use crate::kit::{World, key, session_id, spec};
@@ -68,5 +68,5 @@ fn an_old_node_is_never_asked_about_members() {
     else {
         panic!("{events:?}")
     };
-    assert!(join == ask && join.is_final() && join.to_string().contains("too old"), "{join}");
+    assert!(join == ask && matches!(join, Refusal::NotYet { needed: ClusterVersion::FLEETS, .. }), "{join}");
 }

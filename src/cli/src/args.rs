@@ -70,7 +70,7 @@ pub(crate) struct Global {
     /// Set the level of the log on stderr: error, warn, info or debug.
     ///
     /// You can also give a filter, such as palisade_client=debug. The default level is error, except that `proxy` and
-    /// `gate` use warn, and `serve` uses the level in its configuration.
+    /// `gate` use warn, and `serve` uses the level in its configuration. `put` and `share` also warn about their keys.
     #[arg(long, global = true, env = "PALISADE_LOG", value_name = "FILTER")]
     pub(crate) log: Option<String>,
     /// Set the log format: text, or json for one object per line.

@@ -45,5 +45,6 @@ mod page;
 mod quarantine;
 mod reads;
 mod reentry;
+mod registrations;
 mod timeouts;
 mod writes;

@@ -44,7 +44,8 @@ fn a_deleted_key_returns_and_a_lasting_key_is_not_replaced() {
         assert!(matches!(client.register("lasting", "w").await, Err(CallError::Refused(_))));
 
         let registration = client.register("k", "v").await.unwrap();
-        session.write().delete("k").commit().await.unwrap();
+        let modified = client.get("k").await.unwrap().value.unwrap().modified;
+        session.write().if_revision("k", modified).delete("k").commit().await.unwrap();
         until_value(&client, "v").await;
         drop(registration);
         eventually("the key is gone", || async { value(&client).await.is_none().then_some(()) }).await;
@@ -85,4 +86,34 @@ fn a_value_that_is_set_during_an_outage_is_put_in_a_new_session() {
     assert_eq!(registration.lost_within(Duration::ZERO), None);
     registration.release().unwrap();
     assert_eq!(client.get("k").unwrap().value, None);
+}
+
+#[test]
+fn the_keys_of_a_client_and_of_put_return_after_a_restore() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start();
+    let client = blocking::Client::connect(ClientConfig::new(cluster.endpoints())).unwrap();
+    // No lease runs out, so only the restore ends the sessions.
+    let registration =
+        until("a leader", || client.session().ttl(Duration::from_secs(300)).register("k", "old").ok());
+    let mut put = cluster.spawn("palisade put --ttl 5m served here -- sh -c 'echo up; exec sleep 600'");
+    assert_eq!(put.line(), "up");
+    let old = registration.cluster();
+    cluster.prints("palisade backup saved");
+    registration.set("new").unwrap();
+    cluster.kill_all();
+    let peers = [1, 2, 3].map(|peer| format!("{peer}={}", cluster.endpoint(peer))).join(",");
+    for node in 1..=3 {
+        let options = format!("--no-wait --keep-old --cluster test --node {node} --peers {peers}");
+        cluster.prints(&format!("palisade restore {options} saved node-{node}"));
+    }
+    cluster.start_all();
+    for (key, value) in [("k", "new"), ("served", "here")] {
+        until(key, || {
+            client.get(key).ok()?.value.filter(|row| !row.ending && *row.value == *value.as_bytes())
+        });
+    }
+    until("the registration knows its new cluster", || (registration.cluster() != old).then_some(()));
+    assert_eq!(registration.lost_within(Duration::ZERO), None);
+    assert!(put.ended().is_none(), "{}", put.stderr());
 }

@@ -86,6 +86,10 @@ fn run(cluster: &mut Cluster, command: &str) {
         "lock" => "--resource r a/fenced -- true".into(),
         "elect" => "a/election --value v -- true".into(),
         "once" => "a/job --slot 2 -- true".into(),
+        // The command stops `share`, which is the parent of its supervisor.
+        "share" => {
+            "a/shared --of 1 --advisory --ttl 4s -- sh -c 'kill $(cut -d\" \" -f4 /proc/$PPID/stat)'".into()
+        }
         "note" => {
             let both = "palisade note set m; palisade note get";
             cluster.prints(&format!("./as narrow lock --advisory a/lock -- sh -ec '{both}'"));

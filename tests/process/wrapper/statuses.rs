@@ -74,7 +74,7 @@ fn who_does_not_get_it_ends_with_1_or_what_was_asked_for() {
             }
         }
     }
-    is(&sh(&cluster, WRAPPERS[2], "true"), 1, &"the key is another session's");
+    is(&sh(&cluster, WRAPPERS[2], "true"), 0, &"`put` replaces the key of another session");
 }
 
 #[test]

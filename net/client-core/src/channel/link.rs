@@ -1,10 +1,13 @@
 //! One socket to one node, from the dial on: its bytes, its unanswered requests, and when it has taken too long.
 
 use ::core::time::Duration;
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{ClusterId, ClusterIdentity, NodeId, Reply, RequestId, Signature, Term, Time};
+use palisade_types::{
+    ClusterId, ClusterIdentity, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time,
+};
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
     RefusedReason, Request, ServerHello, VERSION_MAX, VERSION_MIN, decode_reply, signature_of,
@@ -62,8 +65,8 @@ pub(crate) struct Peer {
     pub(crate) term: Term,
     /// It has said that an acquire registers its resource, if that belongs to the same shard.
     pub(crate) registers: bool,
-    /// The wire version of the link.
-    version: u16,
+    /// It knows registrations and the members of pools.
+    knows_fleets: bool,
     inflight_max: usize,
 }
 
@@ -72,21 +75,29 @@ impl Peer {
         self.leader == Some(self.node)
     }
 
-    /// Whether it knows registrations and members of pools. Otherwise such a request would break the link.
-    pub(crate) fn knows_fleets(self) -> bool {
-        self.version >= 13
-    }
-
-    /// The refusal of a request about a pool's members, if the node does not know those.
-    pub(crate) fn too_old_for(self, request: &Request) -> Option<palisade_types::Refusal> {
-        let why = "the cluster's leader is too old to share a pool; upgrade all nodes first";
-        (!self.knows_fleets() && matches!(request, Request::JoinPool { .. } | Request::Share { .. }))
-            .then(|| palisade_types::Refusal::BadRequest { reason: why.into() })
+    /// The refusal to report instead of sending a request whose kind the node does not know, which would break the link.
+    pub(crate) fn too_old_for(self, request: &Request) -> Option<Refusal> {
+        let (needed, present) = (ClusterVersion::FLEETS, ClusterVersion::OLDEST_SERVED);
+        (!self.knows_fleets && matches!(request.inner(), Request::JoinPool { .. } | Request::Share { .. }))
+            .then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })
     }
 
     /// Whether it would relay a link to this node.
     pub(crate) fn relays_to(self, node: NodeId) -> bool {
         self.leader == Some(node) && !self.leads()
+    }
+}
+
+/// The put that stands for a registration at a node that knows none.
+fn as_put(request: &Request) -> Option<Request> {
+    match request {
+        Request::WithToken { token, request } => {
+            Some(Request::WithToken { token: *token, request: Box::new(as_put(request)?) })
+        }
+        &Request::Register { session, ticket, ref key, ref value, .. } => {
+            Some(Request::Put { session, ticket, key: key.clone(), value: value.clone() })
+        }
+        _ => None,
     }
 }
 
@@ -219,7 +230,7 @@ impl<T> Link<T> {
         }
         check_identity(hello, config)?;
         let inflight_max = (hello.inflight_max as usize).max(1);
-        let peer = Peer { node, leader, term, registers: false, version, inflight_max };
+        let peer = Peer { node, leader, term, registers: false, knows_fleets: version >= 13, inflight_max };
         (self.stage, self.due, self.identity) = (Stage::Up(peer), Time::FAR, hello.identity);
         Ok(peer)
     }
@@ -243,7 +254,8 @@ impl<T> Link<T> {
         if what.is_some() && !matches!(request, Request::Attach { .. } | Request::Renew { .. }) {
             self.awaited = id;
         }
-        request.encode(id, &mut self.output);
+        let put = self.peer().filter(|peer| !peer.knows_fleets).and_then(|_| as_put(request));
+        put.as_ref().unwrap_or(request).encode(id, &mut self.output);
         self.pending.push_back(Pending { id, what, sent: now });
     }
 

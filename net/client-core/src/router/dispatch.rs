@@ -188,7 +188,7 @@ impl Owner for Router {
                 _ if !peer.leads() => {}
                 Item::Part(name) => sessions.send(out, name),
                 Item::Claim(claim) => _ = sessions.claims.send(out, &mut sessions.parts, claim, peer),
-                Item::Write(write) => _ = sessions.writes.send(out, &mut sessions.parts, write, peer),
+                Item::Write(write) => _ = sessions.writes.send(out, &mut sessions.parts, write),
                 Item::Registration(id) => sessions.claims.registry.send(out, id),
                 Item::Session(_) | Item::Reattach(_) => {}
             }

@@ -23,7 +23,6 @@ use super::outbox::{Item, Outbox, PartId, Subject, of_shard};
 use super::part::Part;
 use super::parts::Parts;
 use crate::api::{Event, SessionHandle, WriteId, WriteSpec};
-use crate::channel::Peer;
 use crate::io::LinkError;
 use crate::retry::{Attempts, cluster_is_full, covers_earlier_attempts, is_hopeless};
 
@@ -103,17 +102,15 @@ impl Write {
         }
     }
 
-    fn request(&self, session: SessionId, ticket: Ticket, leader: Peer) -> Request {
+    fn request(&self, session: SessionId, ticket: Ticket) -> Request {
         let Some(spec) = self.spec.clone().filter(|_| self.doubt != Doubt::Settling) else {
             return Request::Release { session, ticket };
         };
         match spec {
-            WriteSpec::Register { key, value, registration, replace } if leader.knows_fleets() => {
+            WriteSpec::Register { key, value, registration, replace } => {
                 Request::Register { session, ticket, key, value, registration, replace }
             }
-            WriteSpec::Put { key, value } | WriteSpec::Register { key, value, .. } => {
-                Request::Put { session, ticket, key, value }
-            }
+            WriteSpec::Put { key, value } => Request::Put { session, ticket, key, value },
             WriteSpec::Delete { key } => Request::Delete { session, ticket, key },
             WriteSpec::Guarded(write) => Request::Write { session, ticket, write },
             WriteSpec::Proclaim { leads, value } => Request::Proclaim { session, ticket, leads, value },
@@ -219,13 +216,7 @@ impl Writes {
         }
     }
 
-    pub(super) fn send(
-        &mut self,
-        out: &mut Outbox,
-        parts: &mut Parts,
-        id: WriteId,
-        leader: Peer,
-    ) -> Option<()> {
+    pub(super) fn send(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) -> Option<()> {
         let write = self.all.get_mut(&id).filter(|write| write.attempts.is_due(out.now()))?;
         let shard = write.part.shard;
         let abandoned = of_shard(&mut self.abandoned, shard);
@@ -233,7 +224,7 @@ impl Writes {
             // Unless a later write waits, the session's expiry does the same.
             Some(_) if !abandoned.are_awaited() => return None,
             Some((token, session)) => {
-                Request::WithToken { token, request: Box::new(write.request(session, write.ticket?, leader)) }
+                Request::WithToken { token, request: Box::new(write.request(session, write.ticket?)) }
             }
             None => {
                 let part = parts.get_mut(write.part)?;
@@ -249,7 +240,7 @@ impl Writes {
                     part.keys.insert(key.clone());
                     part.has_registered = true;
                 }
-                write.request(session, ticket, leader)
+                write.request(session, ticket)
             }
         };
         write.attempts.in_flight = Some(out.send(shard, Subject::Write(id), &request));

@@ -186,16 +186,19 @@ impl Member {
         }
         let revoked = CallError::SessionLost(LostReason::Finished(Outcome::Forced));
         let member = standing.membership.as_ref().ok_or(revoked)?.report();
-        match self.sessions.shared.ask(|reply| Work::Share { member, reply }).await {
+        // A lost session is never attached again, so its question would wait for the whole timeout.
+        let answer = tokio::select! {
+            answer = self.sessions.shared.ask(|reply| Work::Share { member, reply }) => answer,
+            reason = session.lost() => Err(CallError::SessionLost(reason)),
+        };
+        match answer {
             Ok(Reply::Share { share, .. }) => {
-                if !std::mem::replace(&mut standing.has_unassigned, share.unassigned > 0)
-                    && share.unassigned > 0
-                {
-                    let places = share.unassigned;
+                let (pool, places) = (&self.key, share.unassigned);
+                if !std::mem::replace(&mut standing.has_unassigned, places > 0) && places > 0 {
                     tracing::warn!(
-                        pool = self.key,
+                        pool,
                         places,
-                        "some places have no owner, because all members are at max_places"
+                        "places have no owner, because all members are at max_places"
                     );
                 }
                 Ok((session, share))

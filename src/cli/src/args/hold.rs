@@ -22,7 +22,7 @@ pub(crate) struct SessionArgs {
     /// In a container, the default name ends with a random suffix.
     #[arg(long, value_name = "TEXT", help_heading = "Session")]
     pub(crate) owner: Option<String>,
-    /// Wait this long between SIGTERM and SIGKILL if the lock or key is lost.
+    /// Wait this long between SIGTERM and SIGKILL if the lock or key is lost, or a shared place must move.
     ///
     /// SIGKILL is sent earlier if the lease expires first. After the command exits, background processes that are not
     /// awaited get the same time to finish. A signal that is forwarded to the command does not start this timer.

@@ -28,7 +28,7 @@ pub(crate) enum NoteVerb {
     },
     /// Write the note of the key that the calling command holds.
     ///
-    /// Call `note set` from a command that runs under `lock`, `elect` or `once`. An empty value removes the note.
+    /// Call `note set` from a command that runs under `lock`, `elect`, `once` or `share`. An empty value removes the note.
     Set {
         /// The note (at most 16 KiB), or `-` to read stdin. Put -- before a value that can begin with a dash.
         #[arg(allow_negative_numbers = true)]

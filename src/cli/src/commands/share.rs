@@ -54,9 +54,10 @@ pub(crate) struct ShareArgs {
 pub(crate) async fn run(global: &Global, args: ShareArgs) -> Result<u8, Failure> {
     args.resource.as_deref().map_or(Ok(()), |resource| check_name("--resource", resource))?;
     args.session.check("KEY", &args.key)?;
-    // Each place needs seven descriptors. If this is refused, only the places beyond the limit fail.
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    // Each place needs up to eight descriptors. The commands inherit the limit, so it rises only as far as needed.
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let needed = (u64::from(args.max_places) * 8 + 1024).min(maximum.unwrap_or(u64::MAX));
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: current.map(|now| now.max(needed)), maximum });
     let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
     let member = args.session.begin(&client, &args.key)?.share(&*args.key, args.of, args.resource.as_deref());
     let member = args.fence.fence_at.iter().cloned().fold(member, |member, gate| member.fence_at(gate));

@@ -132,7 +132,7 @@ pub(crate) enum Verb {
     ///
     /// If this process loses the leadership, the command is stopped.
     Elect(ElectArgs),
-    /// Share the places of a pool among hosts, and run a command for each place.
+    /// Share a pool among hosts, and run a command for each place.
     ///
     /// Start the same `share` command on every host. Each host gets an equal number of places, and runs the command once
     /// for each of them, with PALISADE_PLACE and the place's own PALISADE_FENCE.

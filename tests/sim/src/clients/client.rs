@@ -307,6 +307,7 @@ impl World {
             | Told::SessionDelayed { .. }
             | Told::ClaimConflict { .. }
             | Told::ResourceConflict { .. }
+            | Told::Displaced { .. }
             | Told::Greeted { .. } => {}
         }
         self.trace.event(now, 12, &[client as u64]);

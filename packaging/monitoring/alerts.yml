@@ -162,6 +162,13 @@ groups:
           summary: "{{ $value }} places of shared pools have no owner."
           runbook: docs/on-call.md#partitions-have-no-owner
 
+      - alert: PalisadeOldReservation
+        expr: max by (job) (palisade_oldest_reservation_seconds) > 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A lock has been reserved for {{ $value | humanizeDuration }}, and the reservation has no end."
+          runbook: docs/on-call.md#a-reservation-is-old
+
       - alert: PalisadeOutOfService
         expr: max by (job) (palisade_out_of_service_seconds) > 3 * 86400
         labels: {severity: info}

@@ -71,5 +71,5 @@ pub use cluster::{
     actions, continuity, doubt, health, members, operator, overview, problem, report, restart, service,
     shard_differences, shards, version, workload,
 };
-pub use locks::{cause, fence, note, once, pool, schedules, signature, slot_time, waits};
+pub use locks::{cause, fence, note, once, pool, reservation, schedules, signature, slot_time, waits};
 pub use log::{backup, block, hard_state, snapshot, starts};

@@ -6,6 +6,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
+use palisade_types::reservation::{NewReservation, ReservationOrder};
 use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, LimitChanges, Mode, Name, OnDeath, OperatorAct, Outcome, PoolSize,
@@ -238,6 +239,10 @@ pub enum CallRequest {
     SetService(Box<ServiceOrder>),
     /// Stores the schedule of a job, or a remark on one of its runs.
     UpdateJob(Box<palisade_types::schedules::JobUpdate>),
+    /// Turns a grant into a reservation. [`crate::Router::reserve`] makes it.
+    Reserve { session: SessionId, holds: Ticket, new: Box<NewReservation> },
+    /// Confirms, extends or ends a reservation.
+    ChangeReservation(Box<ReservationOrder>),
 }
 
 impl From<CallRequest> for Request {
@@ -257,6 +262,8 @@ impl From<CallRequest> for Request {
             CallRequest::ResizePool { key, from, to } => Request::ResizePool { key, from, to },
             CallRequest::SetService(order) => Request::SetService(order),
             CallRequest::UpdateJob(update) => Request::UpdateJob(update),
+            CallRequest::Reserve { session, holds, new } => Request::Reserve { session, holds, new },
+            CallRequest::ChangeReservation(order) => Request::ChangeReservation(order),
             CallRequest::SetLimits { changes, if_revision } => Request::SetLimits { changes, if_revision },
             CallRequest::SetAccess { document, if_revision } => Request::SetAccess { document, if_revision },
         }

@@ -18,11 +18,13 @@ mod registry;
 mod sessions;
 mod writes;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
+use palisade_types::reservation::NewReservation;
 use palisade_types::waits::HeldGrants;
 use palisade_types::{
-    Class, Mutants, NodeId, Note, PoolSize, Rng, SessionId, SessionToken, ShardId, Signature, Ticket, Time,
-    Value,
+    Class, Mutants, Name, NodeId, Note, PoolSize, Rng, SessionId, SessionToken, ShardId, Signature, Ticket,
+    Time, Value,
 };
 
 use crate::api::{
@@ -201,6 +203,23 @@ impl Router {
         let (claim, session) = (self.sessions.claims.get(member)?, self.holder(member)?);
         let (key, (_, ticket)) = (claim.spec.key.clone(), claim.held()?);
         Some(self.call(now, CallRequest::Share { session, ticket, key }))
+    }
+
+    /// Makes a claim for a step of the reservation with this ID.
+    pub fn acquire_step(
+        &mut self,
+        now: Time,
+        session: SessionHandle,
+        spec: AcquireSpec,
+        id: Name,
+    ) -> ClaimId {
+        self.claim(now, Claim::new(now, session, spec, Kind::Step(id)))
+    }
+
+    /// Turns a granted claim into a reservation. It ends as any call does. Abandon the claim afterwards.
+    pub fn reserve(&mut self, now: Time, claim: ClaimId, new: Box<NewReservation>) -> Option<CallId> {
+        let (session, holds) = (self.holder(claim)?, self.ticket(claim)?);
+        Some(self.call(now, CallRequest::Reserve { session, holds, new }))
     }
 
     fn claim(&mut self, now: Time, claim: Claim) -> ClaimId {

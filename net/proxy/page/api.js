@@ -15,7 +15,7 @@
  * @typedef {{ shard: number, overview?: Glance, unknown?: string }} Shard
  * @typedef {Glance & { shards?: Shard[] }} Overview
  * @typedef {{ session_id: string, owner?: string }} Owned
- * @typedef {Owned & { epoch: string, shared: boolean, held_ms: number, standing: string }} Holder
+ * @typedef {Owned & { epoch: string, shared: boolean, held_ms: number, standing: string, incarnation?: string }} Holder
  * @typedef {{ key: string, epoch: string, holding: number, holder?: Holder, waiting: number, waited_ms?: number,
  *   matched?: { session_id: string, owner: string, waits: boolean } }} Lock
  * @typedef {{ resource: string, count: number, keys: string[] }} Resource

@@ -76,6 +76,11 @@ function interventions(name, { holders, epoch, job }) {
       command(forget, `retire --epoch ${epoch} ${words}`),
     ];
   }
+  if (holder.session_id === parts.NO_SESSION) {
+    const id = parts.quoted(holder.incarnation ?? "");
+    const end = "If the reservation is no longer needed, end it. A running step keeps its lock:";
+    return [command(end, `unreserve --reservation=${id} ${words}`)];
+  }
   const whom = holder.owner ?? `session ${holder.session_id}`;
   return [
     command(

@@ -103,8 +103,12 @@ export function keyLink(key) {
   return element("a.name", { href: address("key", key) }, key);
 }
 
+/** The session of a holder that stands for a reservation. Its incarnation is the reservation's ID. */
+export const NO_SESSION = "0-0";
+
 /** @param {Owned} owned */
 export function sessionLink({ session_id, owner }) {
+  if (session_id === NO_SESSION) return tag("span.name", owner);
   return element("a.name", { href: address("session", session_id) }, owner ?? sessionName(session_id));
 }
 
@@ -118,7 +122,8 @@ export function sessionName(id) {
 
 /** @param {Owned} owned */
 export function who(owned) {
-  return owned.owner === undefined ? sessionLink(owned) : stacked(sessionLink(owned), sessionName(owned.session_id));
+  if (owned.owner === undefined || owned.session_id === NO_SESSION) return sessionLink(owned);
+  return stacked(sessionLink(owned), sessionName(owned.session_id));
 }
 
 /**

@@ -208,6 +208,10 @@ impl Problem {
     pub(crate) fn held(holder: HolderInfo, waiting: u32) -> Problem {
         let owner = holder.owner.as_ref().map(|owner| format!(" of {owner}")).unwrap_or_default();
         let (cause, detail) = match holder.session == SessionId::default() {
+            true if let Some(summary) = holder.reservation().and(holder.owner.as_ref()) => (
+                Some("reserved"),
+                format!("the key is held by {summary}").hint("set `wait_ms` to wait in the queue"),
+            ),
             true => (
                 Some("drained"),
                 "all places of the pool are drained".hint("set `wait_ms` to wait in the queue"),
@@ -269,6 +273,7 @@ impl Problem {
         match kind {
             NotAllowed => Problem::new(Code::NotAllowed, reason),
             Paused => Problem::new(Code::Paused, reason),
+            NotReserved => Problem::new(Code::NotHeld, reason),
             OtherKind | IsJob | IsPlace | IsPool | IsNotPool | PlaceNameTaken | PoolTooLarge
             | NotAdmitted => Problem::new(Code::ClassMismatch, reason.with_hints(kind.hint())),
             NoSuchGrant | StillWaiting | NotExclusive => Problem::new(
@@ -399,6 +404,7 @@ fn cause_of(refusal: &Refusal) -> Option<&'static str> {
             BadRequestKind::HoldsQuarantine => "holds_quarantine",
             BadRequestKind::SlotForgotten => "slot_forgotten",
             BadRequestKind::OtherSchedule => "other_schedule",
+            BadRequestKind::NotReserved => "not_reserved",
             _ => return None,
         },
         _ => refusal.limit_kind()?.word(),

@@ -19,6 +19,7 @@ mod locks;
 #[cfg(test)]
 mod manual;
 mod overview;
+mod reservations;
 mod search;
 mod session_reads;
 mod sessions;
@@ -61,6 +62,7 @@ fn table() -> Vec<Operation> {
         writes::operations(),
         guarded::operations(),
         force::operations(),
+        reservations::operations(),
         deaths::operations(),
         locks::operations(),
         values::operations(),

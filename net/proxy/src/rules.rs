@@ -63,6 +63,10 @@ pub(crate) fn member_of_pool(schema: &mut Schema) {
     either(schema, [&member, &[is_off("member"), lacks("max_places")]]);
 }
 
+pub(crate) fn step_or_place(schema: &mut Schema) {
+    either(schema, [&[lacks("of")], &[lacks("reservation")]]);
+}
+
 pub(crate) fn offer_needs_quarantine(schema: &mut Schema) {
     either(schema, [&[is_off("offer")], &[is_on("quarantine")]]);
 }

@@ -171,6 +171,8 @@ with_requests!(kinds {
     HealthWithProblems = 0x02b1, Reply;
     /// `Reply::Overview` with its problems, and with the links of its members.
     OverviewWithProblems = 0x02b2, Reply;
+    /// `Reply::Reservations`.
+    Reservations = 0x02b8, Reply;
     /// `Reply::RenewedWithTokens`.
     RenewedWithTokens = 0x02c0, Reply;
     /// `Reply::Awaiting`.

@@ -2,6 +2,7 @@
 
 use palisade_types::access::Verb::{Access, Backup, Lock, Operate, Read};
 use palisade_types::access::{Ask, Document, Need};
+use palisade_types::reservation::ReservationOrder;
 use palisade_types::write::WriteRef;
 use palisade_types::{
     ClusterVersion as V, Name, OperatorAct, Selector, SessionId, SessionToken, Ticket, row,
@@ -60,6 +61,8 @@ pub enum Permission<'a> {
     ToOpen(SessionToken, Option<&'a Name>),
     /// The connection needs the permission for this operator action.
     ToAct(&'a OperatorAct),
+    /// The connection must be allowed to lock the key of this reservation. To end it, `operate` is enough too.
+    ToChange(&'a ReservationOrder),
     /// The connection must be allowed to set the limits, or this policy. The request does not count, because no rate
     /// limit may keep an administrator from lifting it.
     ToAdminister(Option<&'a Document>),

@@ -104,6 +104,8 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// A page of the reservations of one shard. The fields are those of [`Query::ListPools`].
+    ListReservations { prefix: Option<Name>, after: Option<Key>, rows: u32 },
     /// The cluster at a glance. It is up to two seconds old, whatever the consistency.
     Overview,
     /// The first locks that are in some state.

@@ -89,6 +89,7 @@ variants! {
         Kind::SharedPools => Pools { read, more, rows as Page(SHARED_POOL) } if rows.iter().any(|row| row.members > 0),
         Kind::DrainedPools => Pools { read, more, rows as Page(DRAINED_POOL) } if has_drained(rows),
         Kind::Pools => Pools { read, more, rows as PAGE },
+        Kind::Reservations => Reservations { read, more, rows as PAGE },
         Kind::JobStates => JobResults { read, more, rows as Page(JOB_STATE) } if has_states(rows),
         Kind::JobRecords => JobRecords { read, more, rows as PAGE },
         Kind::JobResults => JobResults { read, more, rows as PAGE },

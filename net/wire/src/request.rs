@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::num::{NonZeroU16, NonZeroU64};
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
+use palisade_types::reservation::{NewReservation, ReservationOrder};
 use palisade_types::write::Write;
 use palisade_types::{
     Class, Cursor, Key, LimitChanges, Mode, Name, NodeId, OnDeath, OperatorAct, PoolSize, Revision, Selector,
@@ -325,6 +326,23 @@ pub enum Request {
     SetService(Box<ServiceOrder>),
     /// Stores the schedule of a job, or a remark on one of its runs. The answer is `OperatorDone`.
     UpdateJob(Box<palisade_types::schedules::JobUpdate>),
+    /// As [`Request::Acquire`], for a step of the key's reservation.
+    AcquireStep {
+        session: SessionId,
+        ticket: Ticket,
+        key: Key,
+        class: Class,
+        resource: Option<Name>,
+        mode: Mode,
+        wait: Wait,
+        on_death: OnDeath,
+        /// The ID. It is boxed so that all other requests stay small.
+        reservation: Box<Name>,
+    },
+    /// Turns the grant of a ticket into a reservation, and finishes that ticket. The answer is `OperatorDone`.
+    Reserve { session: SessionId, holds: Ticket, new: Box<NewReservation> },
+    /// Confirms, extends or ends a reservation. The answer is `OperatorDone`.
+    ChangeReservation(Box<ReservationOrder>),
     /// Changes keys of one shard together, if all guards are true. The answer is `Written` or `GuardFailed`.
     Write { session: SessionId, ticket: Ticket, write: Write },
 }

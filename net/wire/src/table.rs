@@ -111,6 +111,22 @@ macro_rules! with_requests {
                     permission: OfCaller(Need::Key(Lock, key)), log: Grows,
                 }
 
+                // Reservations.
+                AcquireStep {
+                    session, ticket, class as LOCK_CLASS, mode, on_death, wait, key, resource, reservation
+                } = 0x01b8 {
+                    cluster: Some(V::FLEETS), sender: Program, session: Uses [*session],
+                    key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
+                }
+                Reserve { session, holds, new } = 0x01b9 {
+                    cluster: Some(V::FLEETS), sender: Program, session: Uses [*session], key: One(&new.key),
+                    permission: OfCaller(Need::Key(Lock, &new.key)), log: Grows,
+                }
+                ChangeReservation(order) = 0x01ba {
+                    cluster: Some(V::FLEETS), sender: Program, session: Names [], key: One(&order.key),
+                    permission: ToChange(order), log: Grows,
+                }
+
                 // Jobs. If a full log refused the end of a successful run, the slot would run again.
                 Once { session, ticket, wait, tries, key, slot } = 0x0193 {
                     cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
@@ -280,6 +296,10 @@ macro_rules! with_requests {
                 ListPools { prefix, after, rows } as ListPools = 0x01f5 {
                     sender: Program, sessions: [], shards: Prefix(or_all(prefix)),
                     need: Some(Need::Some(Read, or_all(prefix))), rows: Some(*rows),
+                }
+                ListReservations { prefix, after, rows } as ListReservations = 0x01bb {
+                    sender: Program, sessions: [], shards: Named, need: Some(Need::Some(Read, or_all(prefix))),
+                    rows: Some(*rows),
                 }
                 FindLocks { state, prefix, rows } as FindLocks = 0x01f9 {
                     sender: Program, sessions: [], shards: Prefix(or_all(prefix)),

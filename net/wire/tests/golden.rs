@@ -58,10 +58,15 @@ fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
     compare("messages-12.txt", samples::version_12());
     compare(
         "messages-13.txt",
-        [samples::ttl_max::all(), samples::revocations::all(), samples::fleets::all()]
-            .into_iter()
-            .flatten()
-            .collect(),
+        [
+            samples::ttl_max::all(),
+            samples::revocations::all(),
+            samples::fleets::all(),
+            samples::reservations::all(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
     );
 }
 

@@ -37,6 +37,7 @@ pub(crate) mod proxy;
 pub(crate) mod put;
 mod reads;
 pub(crate) mod report_dead;
+pub(crate) mod reserve;
 pub(crate) mod resources;
 pub(crate) mod restore;
 pub(crate) mod retire;

@@ -231,6 +231,9 @@ pub(crate) fn code(error: &CallError) -> u8 {
         CallError::Refused(refusal) if refusal.bad_request_kind() == Some(BadRequestKind::SlotForgotten) => {
             exit::FORGOTTEN
         }
+        CallError::Refused(refusal) if refusal.bad_request_kind() == Some(BadRequestKind::NotReserved) => {
+            exit::LOST
+        }
         CallError::TakeOver(error) => match error.cause() {
             TakeOverCause::Superseded => exit::LOST,
             TakeOverCause::Unavailable => exit::UNAVAILABLE,

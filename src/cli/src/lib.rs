@@ -125,6 +125,8 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Demo => demo::run(&global).await,
                     Verb::Dev(args) => dev::run(&global, args).await,
                     Verb::Lock(args) => lock::run(&global, args).await,
+                    Verb::Reserve(args) => commands::reserve::reserve(&global, &args).await,
+                    Verb::Unreserve(args) => commands::reserve::unreserve(&global, &args).await,
                     Verb::Elect(args) => elect::run(&global, args).await,
                     Verb::Share(args) => commands::share::run(&global, args).await,
                     Verb::Once(args) => once::run(&global, args).await,

@@ -199,6 +199,9 @@ rows! {
 
 /// A holder in a line for people.
 pub(crate) fn holder_text(h: &HolderInfo) -> String {
+    if let Some(summary) = h.reservation().and(h.owner.as_ref()) {
+        return format!("{summary} (epoch {}, for {})", h.epoch, span(h.held_ms));
+    }
     // It stands in for the holder of a pool whose places are all drained, and its owner says so.
     if h.session == palisade_client::SessionId::default() {
         return h.owner.as_deref().unwrap_or("nobody").to_owned();

@@ -28,15 +28,15 @@ pub(crate) fn unreserved(len: u64, more: u64) -> u64 {
 }
 
 impl Machine {
-    /// Bytes of sessions, keys, claims, campaigns, ephemeral and lasting keys, notes, jobs, claims to resources and
-    /// what is out of service, by the account.
+    /// Bytes of sessions, keys, claims, campaigns, ephemeral and lasting keys, notes, jobs, claims to resources,
+    /// reservations and what is out of service, by the account.
     pub fn state_bytes(&self) -> u64 {
         let sessions = self.sessions.live() as u64 * SESSION_COST + self.sessions.tag_bytes();
         let keys = self.locks.len() as u64 * KEY_COST + self.locks.name_bytes;
         let claims = self.claims.records.len() as u64 * CLAIM_COST + self.claims.resource_bytes();
         let values = self.values.len() as u64 * VALUE_COST + self.values.bytes();
         let resources = self.resources.bytes();
-        let kept = self.notes.bytes() + self.jobs.bytes() + self.service.bytes();
+        let kept = self.notes.bytes() + self.jobs.bytes() + self.service.bytes() + self.reservations.bytes;
         sessions + keys + claims + values + resources + kept + self.candidates.bytes()
     }
 

@@ -36,6 +36,7 @@ impl Machine {
         self.check_offers();
         self.check_pools();
         self.check_service();
+        self.check_reservations();
         let noted = self
             .sessions
             .records
@@ -62,7 +63,7 @@ impl Machine {
             queued += lock.queue.len as usize;
             if lock.holder == NONE {
                 assert!(
-                    lock.queue.len == 0 || lock.role == Role::Pool,
+                    lock.queue.len == 0 || lock.role == Role::Pool || self.is_closed(lock),
                     "S4: {} is free and awaited",
                     lock.key
                 );
@@ -103,7 +104,9 @@ impl Machine {
     fn has_room_for_more(&self, slot: Slot) -> bool {
         let lock = &self.locks.records[slot];
         let both = [lock.holder, lock.queue.head];
-        lock.queue.len > 0 && both.into_iter().all(|claim| self.claims.records[claim].is_shared())
+        lock.queue.len > 0
+            && !self.is_closed(lock)
+            && both.into_iter().all(|claim| self.claims.records[claim].is_shared())
     }
 
     /// S3: claims and their sessions' lists agree, and nothing belongs to the dead but what is about

@@ -43,7 +43,7 @@ commands! {
         /// The outage that may have caused an expiry. It is only for the history.
         outage: Option<Outage>,
     },
-    /// Releases keys of ended sessions from the backlog.
+    /// Releases keys of ended sessions from the backlog, and ends one reservation whose time is over.
     Sweep { releases: u32 },
     /// Claims a key.
     Acquire {
@@ -242,6 +242,19 @@ commands! {
         registration: NonZeroU64,
         /// Whether to replace any ephemeral key, and not only that of this registration.
         replace: bool,
+    },
+    /// Claims a reserved key for a step of its reservation. The other fields are those of an acquire.
+    AcquireStep {
+        session: SessionId,
+        ticket: Ticket,
+        key: Key as &'a str,
+        class: Class,
+        resource: Option<Name> as Option<&'a str>,
+        mode: Mode,
+        wait: bool,
+        on_death: OnDeath,
+        /// The ID of the reservation.
+        reservation: Name as &'a str,
     },
     /// Changes keys together, if all guards are true.
     Write { session: SessionId, ticket: Ticket, write: Write as WriteRef<'a> },

@@ -186,6 +186,12 @@ impl Machine {
             d.name(Some(key));
             d.bytes(&bytes);
         }
+        for (key, record) in self.reservations.by_key.iter() {
+            let mut bytes = alloc::vec::Vec::new();
+            record.encode(&mut palisade_types::Writer(&mut bytes));
+            d.name(Some(key));
+            d.bytes(&bytes);
+        }
         for (revision, change) in self.changes.iter() {
             [revision.0, change.clock_ms, change.setting as u64].into_iter().for_each(|n| d.u64(n));
             [&change.by, &change.detail].into_iter().for_each(|name| d.name(Some(name)));

@@ -45,6 +45,7 @@ impl Machine {
         self.jobs.discard(garbage);
         self.pools.discard(garbage);
         self.service.discard(garbage);
+        self.reservations.discard(garbage);
         self.expectations.by_key.discard(garbage);
         self.changes.discard(garbage);
         garbage.add(self.deaths);

@@ -12,11 +12,13 @@
 //! - A key that somebody waits for is held, and the first who waits cannot share it with those who hold it,
 //!   or could and is on the list of keys that sweeps go on with. Queues are first come, first served; who cancels or dies
 //!   leaves at once, so there is nobody to be skipped when the key is handed on.
-//! - Only a pool whose places are all drained is awaited and not held. Nobody waits for a paused job.
+//! - Only a reserved key, or a pool whose places are all drained, is awaited and not held.
+//! - Nobody waits for a paused job.
+//! - A reserved key is granted only to the steps of its reservation, which wait ahead of all other claims.
 //! - A session that has ended waits for nothing. What it still holds is in the backlog, closed to
 //!   everybody until a sweep releases it, keys that others wait for first; or in quarantine, until an
 //!   operator releases it.
-//! - A free key is idle, unless it has a note or is a job: those stay until an operator retires them.
+//! - A free key is idle, unless it is reserved, has a note or is a job. Notes and jobs stay until they are retired.
 //! - An ephemeral key is one session's. When that ends the key goes in the same step or joins the backlog
 //!   behind the locks, closed to everybody until a sweep removes it.
 //! - A ticket is unseen, open or finished, and only moves forward. Open: repeating its acquire
@@ -33,10 +35,12 @@
 //! the session is not live (`SessionEnded`) · the ticket is 0 or too large (`BadRequest`) · it is open
 //! (the answer again, or `TicketMismatch`) · it is finished (`TicketFinished`, or `TicketMismatch`) · the session's record
 //! of tickets is full (`SessionFull`) · and from here on a refusal finishes the ticket: the access
-//! document does not allow it (`BadRequest`) · a fenced claim names no resource (`BadRequest`) · the key lives under another class (`ClassMismatch`) · the key is
-//! held, cannot be shared at once, and the claim would not wait (`Denied`) · the session (`SessionFull`), the shard or the key's
-//! queue (`QuotaExceeded`) has no room · the key has no record, and the state no room for one
-//! (`QuotaExceeded`) · a limit of the access document is reached (`QuotaExceeded`) · it is granted or queued.
+//! document does not allow it (`BadRequest`) · it is a step, and its reservation is gone or another name's
+//! (`BadRequest`) · a fenced claim names no resource (`BadRequest`) · the key lives under another class
+//! (`ClassMismatch`) · the key is held, cannot be shared at once, and the claim would not wait (`Denied`) · the session
+//! (`SessionFull`), the shard or the key's queue (`QuotaExceeded`) has no room · the key has no record, and the state
+//! no room for one (`QuotaExceeded`) · a limit of the access document is reached (`QuotaExceeded`) · it is granted or
+//! queued.
 //!
 //! A put is judged in the same order up to the record of tickets, and then: the key is another
 //! session's (`OwnedByOther`) · the session has no room for one more (`SessionFull`) · the state has no

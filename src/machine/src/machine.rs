@@ -40,6 +40,7 @@ use crate::records::past::When;
 use crate::records::places::Pools;
 use crate::records::receipts::AllReceipts;
 use crate::records::registry::Registry;
+use crate::records::reservations::Reservations;
 use crate::records::roll::Roll;
 use crate::records::service::Service;
 use crate::records::session::{Session, Sessions};
@@ -239,6 +240,7 @@ pub struct Machine {
     pub(crate) jobs: Jobs,
     pub(crate) pools: Pools,
     pub(crate) service: Service,
+    pub(crate) reservations: Reservations,
     pub(crate) expectations: Expectations,
     pub(crate) changes: Changes,
     pub(crate) calendar: Calendar,
@@ -299,6 +301,7 @@ impl Machine {
             jobs: Jobs::default(),
             pools: Pools::default(),
             service: Service::default(),
+            reservations: Reservations::default(),
             expectations: Expectations::default(),
             changes: Changes::default(),
             calendar: Calendar::default(),
@@ -368,7 +371,10 @@ impl Machine {
             CommandRef::EndSession { session, cause, release_now, outage } => {
                 self.end_session(at, session, cause, outage, release_now, effects);
             }
-            CommandRef::Sweep { releases } => self.sweep(at, releases, effects),
+            CommandRef::Sweep { releases } => {
+                self.sweep(at, releases, effects);
+                self.expire_reservation(at, effects);
+            }
             CommandRef::Acquire {
                 session,
                 ticket,
@@ -424,6 +430,28 @@ impl Machine {
                 let wish =
                     Wish { resource, pool: Some(size), value: Some(ceiling_value(max_places)), ..wish };
                 self.acquire(at, session, ticket, wish, effects);
+            }
+            CommandRef::AcquireStep {
+                session,
+                ticket,
+                key,
+                class,
+                resource,
+                mode,
+                wait,
+                on_death,
+                reservation,
+            } => {
+                let (wanted, resource) =
+                    self.locks.wanted(key.as_bytes(), resource.map(str::as_bytes)).map_err(refuse)?;
+                let wish = Wish::new(wanted, key.as_bytes(), class, flags(mode, wait, on_death) | flag::STEP);
+                self.acquire(
+                    at,
+                    session,
+                    ticket,
+                    Wish { resource, step: Some(reservation), ..wish },
+                    effects,
+                );
             }
             CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer } => {
                 let (wanted, _) = self.locks.wanted(key.as_bytes(), None).map_err(refuse)?;

@@ -40,6 +40,7 @@ mod pools;
 mod reads;
 mod release;
 mod repeats;
+mod reservations;
 mod resources;
 mod rights;
 mod roll;
@@ -90,6 +91,8 @@ struct Claim {
     is_reserved: bool,
     /// It is for a place: the size that it would give a new pool.
     pool: Option<u16>,
+    /// It is a step of the reservation with this ID.
+    step: Option<Name>,
     /// When it was queued or granted.
     since: (Revision, u64),
     /// Once granted.
@@ -133,6 +136,8 @@ struct Lock {
     sizes: Vec<u16>,
     /// Its drained places, or its pause, each with its revision; the clock in place of the time since.
     out: BTreeMap<Option<u16>, (Revision, OutOfService)>,
+    /// With the session that made it; the clock in place of the times since its beginning and until its end.
+    reservation: Option<(SessionId, palisade_types::reservation::Reservation)>,
 }
 
 impl Lock {
@@ -157,6 +162,7 @@ impl Lock {
             size,
             sizes: Vec::new(),
             out,
+            reservation: None,
         }
     }
 }
@@ -383,7 +389,24 @@ impl Model {
             Command::EndSession { session, cause, release_now, .. } => {
                 self.end(at, session, cause, release_now, effects);
             }
-            Command::Sweep { releases } => self.sweep(at, releases, effects),
+            Command::Sweep { releases } => {
+                self.sweep(at, releases, effects);
+                self.expire_reservation(at, effects);
+            }
+            Command::AcquireStep {
+                session,
+                ticket,
+                key,
+                class,
+                resource,
+                mode,
+                wait,
+                on_death,
+                reservation,
+            } => {
+                let claim = Claim { resource, mode, wait, on_death, ..self.claim(at, session, ticket) };
+                self.acquire(at, key, class, Claim { step: Some(reservation), ..claim }, effects);
+            }
             Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death, .. } => {
                 let claim = Claim { resource, mode, wait, on_death, ..self.claim(at, session, ticket) };
                 self.acquire(at, key, class, claim, effects);

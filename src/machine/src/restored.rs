@@ -91,8 +91,8 @@ impl Machine {
     /// version with leaps and has no birth, and every later grant is above `floor` and above all epochs there are.
     ///
     /// Keeps lasting keys, records of keys with their classes, pasts, notes, slots and sizes, what is out of service,
-    /// the registry of resources, the access document, the limits, and what operators did. Equal states and arguments
-    /// give equal states. Unlike a command it does as much work as there is state.
+    /// reservations, the registry of resources, the access document, the limits, and what operators did. Equal states
+    /// and arguments give equal states. Unlike a command it does as much work as there is state.
     ///
     /// # Errors
     /// [`FloorError`] when the floor would be above [`RESTORE_FLOOR_MAX`]; nothing has changed then.

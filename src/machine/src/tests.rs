@@ -40,6 +40,7 @@ mod quarantine;
 mod random;
 mod registrations;
 mod repeats;
+mod reservations;
 mod reserves;
 mod resources;
 mod restored;
@@ -208,6 +209,7 @@ impl World {
         self.compare_notes_and_jobs(keys);
         self.compare_waits();
         self.compare_service();
+        self.compare_reservations();
         let pools = self.model.pools();
         assert_pages(&pools, |last| self.machine.list_pools("", last.map(|row| row.key.as_str()), 1));
         for key in keys {

@@ -220,6 +220,8 @@ stored! {
     waiters: gauge "palisade_waiters" in state = load.waiters;
     /// Grants in quarantine.
     quarantined: gauge "palisade_locks_quarantined" in state = load.quarantined;
+    /// Locks that are reserved.
+    reservations: gauge "palisade_reservations" in state = service.reservations;
     /// Jobs that count as failed. A paused job never counts as failed.
     failed_jobs: gauge "palisade_jobs_failed" in jobs = load.failed_jobs;
     /// Jobs that an operator has paused.
@@ -301,8 +303,12 @@ stored! {
     backups: counter "palisade_backups_total" in requests = counters.backups;
     /// Time that the oldest waiter has waited.
     ///
-    /// Election candidates are not counted.
+    /// Election candidates are not counted, nor are the waiters for a reservation that has an end.
     longest_wait_ms / 1e3: gauge "palisade_longest_wait_seconds" in state = load.longest_wait_ms;
+    /// Age of the oldest reservation that has no end.
+    ///
+    /// 0 if there is no such reservation.
+    oldest_reservation_ms / 1e3: gauge "palisade_oldest_reservation_seconds" in state = service.oldest_reservation_ms;
     /// Longest time that a job has been paused or a pool place drained.
     ///
     /// 0 if there is no such job or place.

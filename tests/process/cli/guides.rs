@@ -1,4 +1,4 @@
-//! The shell examples of the guides to locks, keys, jobs and pools, and of the HTTP reference.
+//! The shell examples of the guides to locks, keys, jobs, pools and reservations, and of the HTTP reference.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -28,7 +28,7 @@ fn the_commands_of_the_guides_succeed() {
         std::fs::write(cluster.path(name), format!("#!/bin/sh\necho {name} has run")).unwrap();
         std::fs::set_permissions(cluster.path(name), Permissions::from_mode(0o755)).unwrap();
     }
-    let said = ["locks", "keys", "once", "pools"].map(|guide| {
+    let said = ["locks", "keys", "once", "pools", "reservations"].map(|guide| {
         let script = script(&format!("docs/use/{guide}.md")).replace("/usr/local/bin/", "./");
         cluster.prints(&format!("PATH=$PWD:$PATH\n{script}"))
     });

@@ -7,5 +7,6 @@ mod observe;
 mod operator;
 mod out_of_service;
 mod pools;
+mod reservations;
 mod sessions;
 mod sets;

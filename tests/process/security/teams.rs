@@ -100,3 +100,22 @@ fn a_team_at_its_quotas_can_delete_keys_and_is_told_at_once_why_it_gets_no_watch
         cluster.ends(&command, 69, r#"watches of "cn:b" has reached its limit of 0"#);
     }
 }
+
+#[test]
+fn a_reservation_belongs_to_its_name_and_ends_with_the_eviction_of_that_name() {
+    let _one = one_cluster();
+    let cluster = shared("[[allow]]\nwho = [\"cn:b\"]\nmay = [\"lock\"]\nkeys = [\"teams/a/\"]");
+    let [a, b, ops] = ["a", "b", "ops"].map(|name| format!("palisade --credentials {name}"));
+    let reserve = "reserve teams/a/k --advisory --reservation run --reason release";
+    let (step, end) =
+        ("lock teams/a/k --advisory --reservation run -- true", "unreserve teams/a/k --reservation run");
+    cluster.prints(&format!("{a} {reserve}; {a} {step}"));
+    for command in [reserve, step, end] {
+        cluster.ends(&format!("{b} {command}"), 77, "does not belong to cn:b");
+    }
+    has(&cluster.prints(&format!("{ops} {end} >/dev/null; {ops} acts")), "unreserve run");
+    cluster.prints(&format!("{a} {reserve}; {b} {}", reserve.replace("a/k", "b/k")));
+    cluster.prints(&format!("{ops} evict --name cn:a --reason gone"));
+    cluster.ends(&format!("{a} {step}"), 84, "no reservation run");
+    cluster.prints(&format!("{b} {}", step.replace("a/k", "b/k")));
+}

@@ -66,6 +66,8 @@ kinds! {
     OtherSchedule = 17;
     /// The pool has always had more places than the request allows.
     PoolTooLarge = 18;
+    /// The key has no reservation with the ID that the request names.
+    NotReserved = 19;
     /// The session cannot become a member of the pool.
     NotAdmitted = 20;
 }

@@ -193,6 +193,7 @@ explain!(Refusal {
 fn label(reason: &Diagnostic) -> &'static str {
     match BadRequestKind::of(reason) {
         Some(BadRequestKind::NotAllowed | BadRequestKind::Paused | BadRequestKind::Disruptive) => "",
+        Some(BadRequestKind::NotReserved) => "",
         _ => "bad request: ",
     }
 }

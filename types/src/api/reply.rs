@@ -437,6 +437,8 @@ pub enum Reply {
         /// More rows follow.
         more: bool,
     },
+    /// A page of reservations, in the order of their keys.
+    Reservations { read: ReadMark, rows: Vec<crate::locks::reservation::Reservation>, more: bool },
     /// The cluster at a glance.
     Overview(Box<Overview>),
     /// The first locks in some state.

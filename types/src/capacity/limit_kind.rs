@@ -71,6 +71,8 @@ limit_kinds! {
     LastingBytes = 18, "lasting_bytes";
     /// The number of drained places.
     DrainedPlaces = 19, "drained_places";
+    /// The number of reservations.
+    Reservations = 20, "reservations";
 }
 
 impl LimitKind {

@@ -114,6 +114,8 @@ pub const SLOT_COST: u64 = 224;
 pub const TRACE_COST: u64 = 96;
 /// The same of a drained place or a paused job, beside the bytes of who ordered that, and why.
 pub const OUT_OF_SERVICE_COST: u64 = 256;
+/// The same of a reservation, beside the bytes of its ID, author, name and reason.
+pub const RESERVATION_COST: u64 = 384;
 
 /// The limits of a cluster. Those that it was formatted with are part of its identity for ever; those in force change
 /// by the log, see [`crate::ClusterLimit`].

@@ -21,7 +21,7 @@ use core::fmt;
 /// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks; snapshot format 7 |
 /// | 10 | offers of leaderships and of locks with quarantine |
 /// | 11 | the schedules of jobs and the remarks on their slots; offers that become grants only when accepted; quotas of bytes, watches and connections, exceptions and tokens in the access policy; snapshot format 8 |
-/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; traces of forgotten slots; revocations and the origin of rules in the access policy; the smallest size of a pool; registrations; members of pools; pools that are retired with their places; changes of lasting keys in the history; snapshot format 9 |
+/// | 12 | leaps of revisions and epochs to the date; a limit on the TTL; traces of forgotten slots; revocations and the origin of rules in the access policy; the smallest size of a pool; registrations; members of pools; reservations; pools that are retired with their places; changes of lasting keys in the history; snapshot format 9 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -87,7 +87,7 @@ impl ClusterVersion {
     pub const REVOCATIONS: ClusterVersion = ClusterVersion::LEAPS;
     /// The first version in which a pool refuses a claim for fewer places than it has ever had.
     pub const POOL_BOUNDS: ClusterVersion = ClusterVersion::LEAPS;
-    /// The first version with registrations, and with members that share a pool.
+    /// The first version with registrations, reservations, and members that share a pool.
     pub const FLEETS: ClusterVersion = ClusterVersion::LEAPS;
     /// The first version in which a pool is retired with its places, and a new pool inherits no note.
     pub const RETIRED_PLACES: ClusterVersion = ClusterVersion::LEAPS;

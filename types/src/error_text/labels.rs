@@ -39,6 +39,7 @@ impl BadRequestKind {
             Self::SlotForgotten => "the job has forgotten its oldest slots, and the slot ",
             Self::OtherSchedule => "two schedules share this key: ",
             Self::PoolTooLarge => "the pool is larger than requested: ",
+            Self::NotReserved => "the key has no reservation ",
             Self::NotAdmitted => "the pool does not admit this member: ",
         }
     }
@@ -89,6 +90,7 @@ impl LimitKind {
             Self::LastingKeys => "the number of lasting keys",
             Self::LastingBytes => "the size of all lasting keys in bytes",
             Self::DrainedPlaces => "the number of drained places",
+            Self::Reservations => "the number of reservations",
         }
     }
 

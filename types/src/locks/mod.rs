@@ -5,6 +5,7 @@ pub mod fence;
 pub mod note;
 pub mod once;
 pub mod pool;
+pub mod reservation;
 pub mod schedules;
 pub mod signature;
 pub mod slot_time;

@@ -200,6 +200,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::ListRuns { .. } | Query::ListJobs { .. }, Reply::Runs { read, .. })
         | (Query::Pool { .. } | Query::ListPools { .. }, Reply::Pools { read, .. })
         | (Query::PoolMembers { .. }, Reply::PoolMembers { read, .. })
+        | (Query::ListReservations { .. }, Reply::Reservations { read, .. })
         | (Query::FindLocks { .. }, Reply::FoundLocks { read, .. })
         | (Query::ListJobResults { .. }, Reply::JobResults { read, .. })
         | (Query::ListJobRecords { .. } | Query::JobRecord { .. }, Reply::JobRecords { read, .. })

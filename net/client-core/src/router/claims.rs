@@ -51,6 +51,8 @@ pub(super) enum Kind {
         size: PoolSize,
         max_places: PoolSize,
     },
+    /// A step of the reservation with this ID.
+    Step(Name),
 }
 
 #[derive(Debug)]
@@ -160,6 +162,20 @@ impl Claim {
             }
             (Kind::Member { size, max_places }, _) => {
                 Request::JoinPool { session, ticket, key, class, resource, size, max_places }
+            }
+            (Kind::Step(id), _) => {
+                let reservation = Box::new(id);
+                Request::AcquireStep {
+                    session,
+                    ticket,
+                    key,
+                    class,
+                    resource,
+                    mode,
+                    wait,
+                    on_death,
+                    reservation,
+                }
             }
             (_, Some(value)) if class == Class::Election => {
                 Request::Campaign { session, ticket, key, value, wait }

@@ -136,6 +136,9 @@ impl Server {
             | Request::Register { .. }
             | Request::ResizePool { .. }
             | Request::SetService(_)
+            | Request::AcquireStep { .. }
+            | Request::Reserve { .. }
+            | Request::ChangeReservation(_)
             | Request::UpdateJob(_)
             | Request::OperateForced { .. }
             | Request::OpenSessionFor { .. }

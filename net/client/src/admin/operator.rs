@@ -3,6 +3,7 @@
 #[allow(clippy::missing_errors_doc, reason = "`Operator` documents the errors")]
 pub mod ending;
 mod owners;
+mod reservations;
 mod service;
 
 use palisade_client_core::CallRequest;

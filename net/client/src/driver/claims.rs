@@ -90,7 +90,7 @@ impl Driver {
         reporter: Reporter,
     ) {
         let (session, is_in_queue) = (queue.session, spec.wait() != Wait::No);
-        let has_quarantine = matches!(&spec, ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) if it.on_death == OnDeath::Quarantine);
+        let has_quarantine = spec.of_lock().is_some_and(|it| it.on_death == OnDeath::Quarantine);
         let is_job = matches!(spec, ClaimSpec::Once(_));
         let is_campaign = matches!(&spec, ClaimSpec::Acquire(spec) if spec.class == Class::Election);
         let limit = match spec.wait() {
@@ -102,6 +102,7 @@ impl Driver {
         let claim = *reporter.id.get_or_init(|| match spec {
             ClaimSpec::Acquire(spec) => self.router.acquire(now, session, spec),
             ClaimSpec::Place(spec, size) => self.router.acquire_place(now, session, spec, size),
+            ClaimSpec::Step(spec, id) => self.router.acquire_step(now, session, spec, id),
             ClaimSpec::Member(spec, size, most) => self.router.join_pool(now, session, spec, size, most),
             ClaimSpec::Once(spec) => self.router.once(now, session, spec),
         });

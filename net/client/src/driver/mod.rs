@@ -253,6 +253,13 @@ impl Driver {
                 };
                 return Some((call.0, Waiter::Call(reply)));
             }
+            Work::Reserve { claim, new, reply } => {
+                let Some(call) = claim.id.get().and_then(|id| self.router.reserve(now, *id, new)) else {
+                    let reason = claim.lost_now().unwrap_or(LostReason::Released);
+                    return reply.send(Err(CallError::SessionLost(reason))).ok().and(None);
+                };
+                return Some((call.0, Waiter::Call(reply)));
+            }
             Work::GuardedWrite { session, write, reply } => {
                 let write = self.router.write(now, session, WriteSpec::Guarded(write));
                 return Some((write.0, Waiter::GuardedWrite(session, reply)));

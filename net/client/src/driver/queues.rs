@@ -24,7 +24,7 @@ const SENT_PLACES_MAX: u32 = 256;
 pub(super) struct QueueId {
     pub(super) session: SessionHandle,
     pub(super) key: Key,
-    /// A slot that is over is answered even while another slot of the job runs.
+    /// A slot that is over is answered even while another slot of the job runs, and a step passes other callers.
     slot: Option<Name>,
 }
 
@@ -34,6 +34,7 @@ impl QueueId {
             ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) | ClaimSpec::Member(it, ..) => {
                 QueueId { session, key: it.key.clone(), slot: None }
             }
+            ClaimSpec::Step(it, id) => QueueId { session, key: it.key.clone(), slot: Some(id.clone()) },
             ClaimSpec::Once(it) => QueueId { session, key: it.key.clone(), slot: Some(it.slot.clone()) },
         }
     }

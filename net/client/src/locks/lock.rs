@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::AcquireSpec;
-use palisade_types::{Class, Explain, HolderInfo, Mode, OnDeath, SlotRun};
+use palisade_types::{Class, Explain, HolderInfo, Mode, Name, OnDeath, SlotRun};
 use palisade_wire::Wait;
 
 use crate::errors::error::{AcquireError, CallError, LostReason, bad, name, value};
@@ -50,6 +50,8 @@ pub(crate) struct Request {
     pub(crate) on_queued: Option<OnQueued>,
     /// Of a claim to a place of a pool.
     pub(crate) place: Option<Box<Place>>,
+    /// Of a step: the ID of its reservation.
+    reservation: Option<Name>,
     pub(crate) fence_at: Vec<FenceAt>,
 }
 
@@ -81,6 +83,7 @@ impl Request {
             value: None,
             on_queued: None,
             place: None,
+            reservation: None,
             fence_at: Vec::new(),
         }
     }
@@ -106,6 +109,9 @@ impl Request {
         check_max_hold(self.max_hold)?;
         self.fence_at.iter().try_for_each(FenceAt::check)?;
         let claimed = match self.place.take() {
+            _ if let Some(id) = self.reservation.take() => {
+                Box::pin(self.claim(ClaimSpec::Step(spec, id))).await
+            }
             None => self.claim(ClaimSpec::Acquire(spec)).await,
             Some(place) => {
                 let (shared, key) = (self.source.shared().clone(), spec.key.clone());
@@ -157,8 +163,7 @@ impl Request {
 
     async fn claim_in(&mut self, handle: Arc<Handle>, mut spec: ClaimSpec) -> Result<Claimed, AcquireError> {
         let (class, mode, on_death) = (self.class, self.mode, self.on_death);
-        let names_resource =
-            matches!(&spec, ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) if it.resource.is_some());
+        let names_resource = spec.of_lock().is_some_and(|it| it.resource.is_some());
         let is_place = matches!(spec, ClaimSpec::Place(..));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
@@ -312,6 +317,13 @@ macro_rules! request_methods {
             /// ```
             pub fn of(mut self, places: u16) -> $name {
                 self.0.place.get_or_insert_default().size = places;
+                self
+            }
+
+            /// Makes the request a step of the key's reservation with this ID. It is not for places.
+            #[doc(hidden)]
+            pub fn reservation(mut self, id: Option<Name>) -> $name {
+                self.0.reservation = id;
                 self
             }
 

@@ -9,7 +9,7 @@ use palisade_client_core::{
     AcquireSpec, CallRequest, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
 };
 use palisade_types::write::{FailedGuard, Write};
-use palisade_types::{PoolSize, Refusal, Reply, Revision, SessionId, ShardId, Time, Value};
+use palisade_types::{Name, PoolSize, Refusal, Reply, Revision, SessionId, ShardId, Time, Value};
 use palisade_wire::Wait;
 use tokio::sync::{Notify, SetOnce, oneshot, watch};
 
@@ -119,6 +119,12 @@ pub(crate) enum Work {
         request: Box<CallRequest>,
         reply: Answer<Layout>,
     },
+    /// Turns a granted claim into a reservation.
+    Reserve {
+        claim: Arc<Report>,
+        new: Box<palisade_types::reservation::NewReservation>,
+        reply: Answer<Reply>,
+    },
     /// Asks for the share of a member of a pool.
     Share {
         member: Arc<Report>,
@@ -153,23 +159,39 @@ pub(crate) enum ClaimSpec {
     Once(OnceSpec),
     /// Any free place of a pool, which gets this size if it is new.
     Place(AcquireSpec, PoolSize),
+    /// A step of the reservation with this ID.
+    Step(AcquireSpec, Name),
     /// The membership in such a pool, with the most places that the member takes.
     Member(AcquireSpec, PoolSize, PoolSize),
 }
 
 impl ClaimSpec {
+    pub(crate) fn of_lock(&self) -> Option<&AcquireSpec> {
+        match self {
+            ClaimSpec::Acquire(spec)
+            | ClaimSpec::Place(spec, _)
+            | ClaimSpec::Step(spec, _)
+            | ClaimSpec::Member(spec, ..) => Some(spec),
+            ClaimSpec::Once(_) => None,
+        }
+    }
+
     pub(crate) fn wait(&self) -> Wait {
         match self {
-            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) | ClaimSpec::Member(spec, ..) => spec.wait,
+            ClaimSpec::Acquire(spec)
+            | ClaimSpec::Place(spec, _)
+            | ClaimSpec::Step(spec, _)
+            | ClaimSpec::Member(spec, ..) => spec.wait,
             ClaimSpec::Once(spec) => spec.wait,
         }
     }
 
     pub(crate) fn set_wait(&mut self, wait: Wait) {
         match self {
-            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) | ClaimSpec::Member(spec, ..) => {
-                spec.wait = wait
-            }
+            ClaimSpec::Acquire(spec)
+            | ClaimSpec::Place(spec, _)
+            | ClaimSpec::Step(spec, _)
+            | ClaimSpec::Member(spec, ..) => spec.wait = wait,
             ClaimSpec::Once(spec) => spec.wait = wait,
         }
     }

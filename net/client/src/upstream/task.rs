@@ -185,8 +185,9 @@ impl Task {
     /// Registers the resource of an acquire, unless the acquire does that itself.
     fn register(&mut self, now: Time, caller: CallerId, call: CallId, route: Route, request: &Request) {
         if let Some((resource, key)) = self.upstream.unregistered(route.shard, request)
-            && let Request::Acquire { session, ticket, .. } | Request::AcquirePlace { session, ticket, .. } =
-                *request.inner()
+            && let Request::Acquire { session, ticket, .. }
+            | Request::AcquirePlace { session, ticket, .. }
+            | Request::AcquireStep { session, ticket, .. } = *request.inner()
             && let Some(claim) = self.registrations.begin(now, call, (session, ticket), resource, key)
         {
             self.counters.requests += 1;

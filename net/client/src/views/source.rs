@@ -7,6 +7,7 @@ use palisade_types::findings::{FoundLock, JobResult, SessionKeys, SessionPart};
 use palisade_types::history::HistoryPage;
 use palisade_types::pool::PoolMember;
 use palisade_types::reply::ClusterReport;
+use palisade_types::reservation::Reservation;
 use palisade_types::schedules::JobRecord;
 use palisade_types::search::Matches;
 use palisade_types::{
@@ -103,7 +104,7 @@ from_reply! {
     pages {
         Actions: ActionRow, FoundLocks: FoundLock, JobRecords: JobRecord, JobResults: JobResult, Locks: LockRow,
         Notes: NoteRow, OperatorActs: OperatorRow, Pools: PoolRow, Resources: ResourceRow, Runs: SlotRun,
-        PoolMembers: PoolMember, Sessions: SessionRow, Values: ValueRow,
+        PoolMembers: PoolMember, Reservations: Reservation, Sessions: SessionRow, Values: ValueRow,
     }
     answers {
         Access.report: AccessReport = *report,

@@ -60,11 +60,32 @@ impl Owner {
 }
 
 pub(super) enum Wanted {
-    Lock { class: Class, resource: Option<palisade_types::Name>, mode: Mode, on_death: OnDeath },
-    Place { class: Class, resource: Option<palisade_types::Name>, size: PoolSize, on_death: OnDeath },
-    Membership { class: Class, resource: Option<palisade_types::Name>, size: PoolSize, max_places: PoolSize },
-    Leadership { value: Value },
-    Run { slot: palisade_types::Name, tries: NonZeroU16 },
+    Lock {
+        class: Class,
+        resource: Option<palisade_types::Name>,
+        mode: Mode,
+        on_death: OnDeath,
+        step: Option<palisade_types::Name>,
+    },
+    Place {
+        class: Class,
+        resource: Option<palisade_types::Name>,
+        size: PoolSize,
+        on_death: OnDeath,
+    },
+    Membership {
+        class: Class,
+        resource: Option<palisade_types::Name>,
+        size: PoolSize,
+        max_places: PoolSize,
+    },
+    Leadership {
+        value: Value,
+    },
+    Run {
+        slot: palisade_types::Name,
+        tries: NonZeroU16,
+    },
 }
 
 impl Wanted {
@@ -256,7 +277,21 @@ impl Claim {
     fn request(&self, session: SessionId, ticket: Ticket) -> Request {
         let (key, wait) = (self.key.clone(), if self.wait.is_zero() { Wait::No } else { Wait::Forever });
         match self.wanted {
-            Wanted::Lock { class, ref resource, mode, on_death } => Request::Acquire {
+            Wanted::Lock { class, ref resource, mode, on_death, step: Some(ref id) } => {
+                let (resource, reservation) = (resource.clone(), Box::new(id.clone()));
+                Request::AcquireStep {
+                    session,
+                    ticket,
+                    key,
+                    class,
+                    resource,
+                    mode,
+                    wait,
+                    on_death,
+                    reservation,
+                }
+            }
+            Wanted::Lock { class, ref resource, mode, on_death, step: None } => Request::Acquire {
                 session,
                 ticket,
                 key,

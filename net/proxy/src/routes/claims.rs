@@ -19,7 +19,7 @@ use crate::rules;
 
 const TRIES_DEFAULT: NonZeroU16 = NonZeroU16::new(2).expect("not zero");
 /// Those of all claims.
-const REFUSALS: &[Code] = JOB_REFUSALS.split_at(1).1;
+pub(super) const REFUSALS: &[Code] = JOB_REFUSALS.split_at(1).1;
 const JOB_REFUSALS: &[Code] = &[
     Code::Paused,
     Code::Held,
@@ -39,7 +39,8 @@ pub(super) fn operations() -> Vec<Operation> {
             acquire,
         )
         .ignores_headers()
-        .refuses(REFUSALS),
+        .refuses(REFUSALS)
+        .refuses(&[Code::NotHeld]),
         Operation::checked(
             "/v1/elections/campaign",
             "Campaign to become the leader of an election.",
@@ -82,10 +83,12 @@ macro_rules! claim_request {
         }
     };
 }
+pub(super) use claim_request;
 
 claim_request! {
     #[schemars(transform = rules::resource_or_advisory, transform = rules::shared_or_place)]
     #[schemars(transform = rules::offer_needs_quarantine, transform = rules::member_of_pool)]
+    #[schemars(transform = rules::step_or_place)]
     struct Acquire {
         /// The resource that the lock protects. Send the fence to this resource with every write.
         /// Required unless `advisory` is true.
@@ -102,6 +105,8 @@ claim_request! {
         member: Option<bool>,
         /// With `member`, the most places that this member is asked to hold. The default is 256.
         max_places: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
+        /// Acquire the lock as a step of the key's reservation with this ID. A step waits only for other steps.
+        reservation: Option<Name>,
         /// Keep the key locked if the session expires, is evicted or loses its tie, until an operator releases the key.
         quarantine: Option<bool>,
         /// With `quarantine`, skip this claim if its turn comes between two requests, and you do not ask again within a
@@ -136,26 +141,26 @@ claim_request! {
     }
 }
 
+pub(super) fn class_of(has_resource: bool, advisory: Option<bool>) -> Result<Class, Problem> {
+    match (has_resource, advisory == Some(true)) {
+        (true, false) => Ok(Class::Fenced),
+        (false, true) => Ok(Class::Advisory),
+        (true, true) => Err(Problem::bad_field("advisory", "send either `advisory` or `resource`, not both")),
+        (false, false) => Err(Problem::bad_field(
+            "resource",
+            "this field is missing"
+                .hint(r#"name the resource that the lock protects, or set "advisory": true"#),
+        )),
+    }
+}
+
 fn acquire(
     call: Call,
     mut request: Acquire,
 ) -> Result<impl Future<Output = Result<Claimed, Problem>>, Problem> {
     let owner = request.owner()?;
     let resource = request.resource.map(|name| name.0);
-    let class = match (&resource, request.advisory == Some(true)) {
-        (Some(_), false) => Class::Fenced,
-        (None, true) => Class::Advisory,
-        (Some(_), true) => {
-            return Err(Problem::bad_field("advisory", "send either `advisory` or `resource`, not both"));
-        }
-        (None, false) => {
-            return Err(Problem::bad_field(
-                "resource",
-                "this field is missing"
-                    .hint(r#"name the resource that the lock protects, or set "advisory": true"#),
-            ));
-        }
-    };
+    let class = class_of(resource.is_some(), request.advisory)?;
     let mode = if request.shared == Some(true) { Mode::Shared } else { Mode::Exclusive };
     let size = request.of.and_then(|of| PoolSize::new(of.0 as u16));
     if size.is_some() && mode == Mode::Shared {
@@ -165,13 +170,18 @@ fn acquire(
         ));
     }
     let on_death = if request.quarantine == Some(true) { OnDeath::Quarantine } else { OnDeath::Release };
+    let step = request.reservation.map(|id| id.0);
+    if size.is_some() && step.is_some() {
+        let why = "a pool cannot be reserved".hint("remove `reservation` or `of`");
+        return Err(Problem::bad_field("reservation", why));
+    }
     let max_places = request.max_places.and_then(|most| PoolSize::new(most.0 as u16));
     let wanted = match (size, request.member == Some(true)) {
         (_, false) if max_places.is_some() => {
             let why = "only a member has a ceiling".hint("remove `max_places`, or add `member`");
             return Err(Problem::bad_field("max_places", why));
         }
-        (None, false) => Wanted::Lock { class, resource, mode, on_death },
+        (None, false) => Wanted::Lock { class, resource, mode, on_death, step },
         (Some(size), false) => Wanted::Place { class, resource, size, on_death },
         (Some(size), true) if on_death == OnDeath::Release && request.wait_ms.is_none() => {
             Wanted::Membership { class, resource, size, max_places: max_places.unwrap_or(MAX_PLACES_DEFAULT) }

@@ -21,6 +21,7 @@ mod reasons;
 mod record;
 mod recovery;
 mod refusals;
+pub(crate) mod reservations;
 mod resources;
 pub(crate) mod revocations;
 mod schedules;
@@ -169,6 +170,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ttl_max::all(),
         revocations::all(),
         fleets::all(),
+        reservations::all(),
     ]
     .concat()
 }

@@ -52,6 +52,21 @@ pub(crate) struct SessionArgs {
     pub(crate) with_stdin: bool,
 }
 
+impl SessionArgs {
+    /// The session of a verb that only waits for a key.
+    pub(crate) fn without_command() -> SessionArgs {
+        SessionArgs {
+            ttl: Duration::from_secs(30),
+            owner: None,
+            kill_after: Duration::ZERO,
+            leave: false,
+            wait_all: false,
+            with_parent: false,
+            with_stdin: false,
+        }
+    }
+}
+
 /// What to do while the key is taken. The letters are those of flock(1).
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("waiting").args(["no_wait", "wait"]))]

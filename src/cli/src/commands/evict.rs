@@ -18,7 +18,7 @@ const EVICTION: Words = ("eviction", "evicted");
 pub(crate) struct EvictArgs {
     /// The session ID, as `sessions` or `describe` shows it.
     pub(crate) session: Option<String>,
-    /// End all sessions of this authenticated name, such as token:reports.
+    /// End all sessions and reservations of this authenticated name, such as token:reports.
     ///
     /// Its clients can open new sessions, so first remove the name's permissions from the access policy.
     #[arg(long, value_name = "NAME")]
@@ -60,7 +60,8 @@ async fn evict_name(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
     if say_all_ended(global, report, &as_of, EVICTION)? == 0 {
         remark(
             format!(
-                "no session was evicted: {} has no live session that was opened up to that revision",
+                "no session was evicted: {} has no live session that was opened up to that revision. Its \
+                 reservations, if any, have ended",
                 output::word(name)
             )
             .hint("give the exact name that `palisade sessions` shows, which is the first name of a client"),

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Args;
 use palisade_client::{AcquireError, Guard, LostReason, Session};
 use palisade_os::stdio;
-use palisade_types::Explain;
+use palisade_types::{Explain, Name};
 
 use crate::args::{FenceArgs, Global, KeyArg, SessionArgs, WaitArgs, size};
 use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
@@ -14,7 +14,7 @@ use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
 use crate::process;
 
-const PURPOSE: &str = "Purpose (one is required)";
+pub(super) const PURPOSE: &str = "Purpose (one is required)";
 
 #[derive(Args, Debug)]
 #[command(override_usage = "palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> -- <COMMAND>...
@@ -44,6 +44,12 @@ pub(crate) struct LockArgs {
     #[arg(long, visible_alias = "pool-size", value_name = "N", value_parser = size)]
     #[arg(conflicts_with = "shared", help_heading = "Lock type")]
     pub(crate) of: Option<u16>,
+    /// Run as a step of the key's reservation with this ID (see `palisade reserve`).
+    ///
+    /// A step waits only for other steps. If the reservation has ended, the command does not run, and the exit status
+    /// is 84.
+    #[arg(long, value_name = "ID", value_parser = Name::new, conflicts_with = "of", help_heading = "Lock type")]
+    pub(crate) reservation: Option<Name>,
     /// Keep the key locked if this session expires, until an operator releases the key.
     ///
     /// An operator releases the key with `report-dead` or `force-release`.
@@ -85,26 +91,30 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
     acquire_and_hold(global, wanted, get).await
 }
 
-/// What clap cannot check.
-fn check(args: &LockArgs) -> Result<(), Failure> {
-    if args.resource.is_none() && !args.advisory {
+pub(super) fn check_purpose(resource: Option<&str>, advisory: bool) -> Result<(), Failure> {
+    if resource.is_none() && !advisory {
         return Err(Failure::usage("either --resource or --advisory is required".hint(
             "name what the lock protects with --resource NAME, or use --advisory if \
              running twice is harmless",
         )));
     }
+    resource.map_or(Ok(()), |resource| check_name("--resource", resource))
+}
+
+/// What clap cannot check.
+fn check(args: &LockArgs) -> Result<(), Failure> {
+    check_purpose(args.resource.as_deref(), args.advisory)?;
     if args.hold != args.command.is_empty() {
         return Err(Failure::usage(
             "either a command or --hold is required, but not both"
                 .hint("put a command after --, or use --hold to hold the lock without a command"),
         ));
     }
-    args.resource.as_deref().map_or(Ok(()), |resource| check_name("--resource", resource))?;
     args.session.check("KEY", &args.key)
 }
 
 /// A lock that is held here.
-struct Lock {
+pub(super) struct Lock {
     guard: Guard,
     quarantine: bool,
 }
@@ -142,7 +152,7 @@ async fn acquire(session: &Session, args: &LockArgs, queued: LastHolder) -> Resu
     // Two types by design: what is given to one must be given to the other.
     macro_rules! asked {
         ($request:expr) => {{
-            let mut request = $request.on_queued(on_queued);
+            let mut request = $request.on_queued(on_queued).reservation(args.reservation.clone());
             if args.shared {
                 request = request.shared();
             }

@@ -22,7 +22,7 @@ pub(crate) fn operator_of(client: &Client, by: &By) -> Result<Operator, Failure>
     Ok(client.operator(&by)?)
 }
 
-fn default_by() -> String {
+pub(super) fn default_by() -> String {
     let user = variable("USER").or_else(|| variable("LOGNAME"));
     let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
     format!("{user}@{}", connect::host())

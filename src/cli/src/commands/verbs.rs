@@ -40,6 +40,7 @@ use super::once::OnceArgs;
 use super::pool::PoolArgs;
 use super::put::PutArgs;
 use super::report_dead::ReportDeadArgs;
+use super::reserve::{ReserveArgs, UnreserveArgs};
 use super::resources::ResourcesArgs;
 use super::restore::RestoreArgs;
 use super::retire::RetireArgs;
@@ -112,6 +113,16 @@ pub(crate) enum Verb {
     /// The command receives the lock's fencing token (fence) in PALISADE_FENCE. If the lock is lost, the command is
     /// stopped.
     Lock(LockArgs),
+    /// Keep a lock for a pipeline or a person while no process runs.
+    ///
+    /// The command waits for the key as `lock` does, reserves it, and prints the reservation's ID. Until the
+    /// reservation ends, only `lock --reservation ID` gets the key. For details, see use/reservations.md in the manual.
+    Reserve(ReserveArgs),
+    /// End a reservation.
+    ///
+    /// A step that is running keeps its lock. If the reservation has already ended, the command succeeds and changes
+    /// nothing. To end the reservation of another name, you need the permission `operate`.
+    Unreserve(UnreserveArgs),
     /// Run a job once per slot, even if many hosts start it.
     ///
     /// A slot is one occurrence of a job, such as today's backup. Start the same `once` command on every host. One host
@@ -206,9 +217,9 @@ pub(crate) enum Verb {
     /// policy limits. Without a policy, sessions are grouped by owner tag, and connections by address. If you may not
     /// read all keys, you see only your own accounts.
     ///
-    /// `3/10` means that 3 are in use, and the quota is 10. STORED counts notes, jobs, pools and lasting keys. A quota
-    /// applies to each node and shard separately, so the command shows the highest use. REFUSED is the total of all
-    /// nodes.
+    /// `3/10` means that 3 are in use, and the quota is 10. STORED counts notes, jobs, pools, reservations and lasting
+    /// keys. A quota applies to each node and shard separately, so the command shows the highest use. REFUSED is the
+    /// total of all nodes.
     Usage(UsageArgs),
     /// List protected resources and their conflicts.
     ///

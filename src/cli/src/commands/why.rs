@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use palisade_client::views::KeyView;
 use palisade_client::{
-    Client, Deadlock, DeadlockLink, Grant, Mode, ShardId, Standing, Wait, Why, WhyHolder, WhyStep,
+    Client, Deadlock, DeadlockLink, Grant, Mode, SessionId, ShardId, Standing, Wait, Why, WhyHolder, WhyStep,
 };
 use palisade_types::{Diagnostic, Explain};
 
@@ -72,8 +72,16 @@ fn kind(deadlock: &Deadlock) -> &'static str {
     if deadlock.is_certain { "deadlock" } else { "possible deadlock" }
 }
 
-fn who(owner: Option<&str>, session: palisade_client::SessionId) -> String {
-    owner.map_or_else(|| format!("session {session}"), |owner| format!("{owner} (session {session})"))
+fn who(owner: Option<&str>, session: SessionId) -> String {
+    match owner {
+        Some(summary) if session == SessionId::default() => summary.to_owned(),
+        Some(owner) => format!("{owner} (session {session})"),
+        None => format!("session {session}"),
+    }
+}
+
+fn is_reservation(grant: &Grant) -> bool {
+    grant.session == SessionId::default()
 }
 
 fn deadlock_text(deadlock: &Deadlock) -> Diagnostic {
@@ -129,6 +137,11 @@ fn why_text(why: &Why, notes: Vec<String>) -> String {
         "".hint(format!(
             "once that process is dead, run: palisade report-dead --session {session} --evidence TEXT"
         ))
+    } else if let Some(last) = end_of_chain(why).filter(|last| is_reservation(&last.grant)) {
+        let key = word(&last.grant.key);
+        "".hint(format!(
+            "if the reservation is no longer needed, run: palisade unreserve {key} --reservation ID"
+        ))
     } else if let Some(last) = end_of_chain(why) {
         let holder = who(last.grant.owner.as_deref(), last.grant.session);
         "".hint(format!("no lock is known to block {holder}; if it takes too long, check that process"))
@@ -165,7 +178,7 @@ impl<'a> Tree<'a> {
         }
         for WhyHolder { grant, waits, .. } in &step.holders {
             self.say(0, &format!("{}{waiting}", grant_text(grant)));
-            if waits.is_empty() && grant.standing == Standing::Live {
+            if waits.is_empty() && grant.standing == Standing::Live && !is_reservation(grant) {
                 self.say(
                     2,
                     if self.why.more {

@@ -30,7 +30,8 @@ pub(crate) fn lock(row: &LockRow, role: Role) -> Vec<String> {
         let more = if row.holding > 1 { format!(" and {} more", row.holding - 1) } else { String::new() };
         let standing =
             if it.standing == Standing::Live { String::new() } else { format!(", {}", it.standing) };
-        format!("{} ({}){standing}{more}", who(it.owner.as_deref()), it.session)
+        let session = if it.reservation().is_some() { String::new() } else { format!(" ({})", it.session) };
+        format!("{}{session}{standing}{more}", who(it.owner.as_deref()))
     };
     let (time, holder) = row
         .holder

@@ -86,6 +86,7 @@ pub(crate) enum Brief<'a> {
     Resized { key: &'a str, size: u16, from: u16, revision: u64 },
     Drained { key: &'a str, place: u16, drained: bool, revision: u64 },
     Paused { key: &'a str, paused: bool, revision: u64 },
+    Reserved { key: &'a str, reservation: &'a str, reserved: bool },
     Expected { key: &'a str, expected: bool, revision: u64 },
 
     // Members.

@@ -52,6 +52,9 @@ layout! {
         34 => SeenTtl { ttl_ms },
         35 => Register { session, ticket, registration, replace, key, value },
         36 => JoinPool { session, ticket, class as CLASS_OF_MEMBER, size, max_places, key, resource },
+        40 => AcquireStep {
+            session, ticket, class | mode | wait | on_death as FLAGS_OF_STEP, key, resource, reservation
+        },
     }
     except Acquire;
 }
@@ -84,6 +87,7 @@ const PUT_BYTES_MAX: usize = 1 + CLAIM_BYTES + NAME_FIELD_MAX + 4 + VALUE_BYTES_
 const REGISTER_BYTES_MAX: usize = PUT_BYTES_MAX + 9;
 pub(super) const WRITE_BYTES_MAX: usize = 1 + CLAIM_BYTES + Write::ENCODED_MAX;
 const _: () = assert!(OPERATOR_BYTES_MAX > OPEN_BYTES_MAX && OPERATOR_BYTES_MAX > ACQUIRE_BYTES_MAX);
+const _: () = assert!(OPERATOR_BYTES_MAX >= 2 + CLAIM_BYTES + 3 * NAME_FIELD_MAX, "a step fits");
 const _: () = assert!(WRITE_BYTES_MAX > REGISTER_BYTES_MAX && PUT_BYTES_MAX > OPERATOR_BYTES_MAX);
 pub(super) const ROLL_BYTES_MAX: usize = 3 + 16 * LEADERSHIPS_MAX;
 const _: () = assert!(PUT_BYTES_MAX > ROLL_BYTES_MAX && ROLL_BYTES_MAX >= 3 + 8 * HEARD_MAX);
@@ -250,6 +254,15 @@ const FLAGS_OF_PLACE: Custom<(Class, bool, OnDeath)> = Custom(
 const CLASS_OF_MEMBER: Custom<Class> = Custom(
     |w, &class| w.u8(flags_of_acquire(class, Mode::Exclusive, false, OnDeath::Release)),
     |r| Ok(of_flags(r.u8()?, FLAG_FENCED)?.0),
+);
+
+const FLAGS_OF_STEP: Custom<(Class, Mode, bool, OnDeath)> = Custom(
+    |w, &(class, mode, wait, on_death)| w.u8(flags_of_acquire(class, mode, wait, on_death)),
+    |r| {
+        let flags = r.u8()?;
+        let (class, wait, on_death) = of_flags(flags, PLACE_FLAGS | FLAG_SHARED)?;
+        Ok((class, if flags & FLAG_SHARED != 0 { Mode::Shared } else { Mode::Exclusive }, wait, on_death))
+    },
 );
 
 /// A number that is present only if the action ends a session.

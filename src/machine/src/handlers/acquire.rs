@@ -96,12 +96,23 @@ impl Machine {
             return Reply::Granted { session, ticket, fence: self.fence(claim) };
         }
         let place = self.claims.place(claim);
-        Reply::Queued { session, ticket, place, holder: self.holder_box(record.lock, at.clock_ms) }
+        Reply::Queued {
+            session,
+            ticket,
+            place,
+            holder: self.holder_box(record.lock, record.flags, at.clock_ms),
+        }
     }
 
     /// Why a new claim gets neither its key nor a place in the queue, and how that finishes its ticket.
     fn refusal(&self, at: When, owner: Slot, ticket: Ticket, wish: &Wish<'_>) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
+        if let Some(id) = wish.step
+            && let Err(refusal) =
+                self.own_reservation(self.access.caller_of(owner), wish.key.name(&self.locks), id)
+        {
+            return refuse(refusal);
+        }
         if (wish.pool.is_some() || !self.pools.sizes.is_empty())
             && let Some(refusal) = self.no_place(wish).or_else(|| self.no_member(owner, wish))
         {
@@ -140,7 +151,7 @@ impl Machine {
             return over_limit.or_else(|| self.over_value(wish)).and_then(refuse);
         }
         let session = self.id(self.sessions.records[owner].opened);
-        let holder = self.holder_box(slot, at.clock_ms);
+        let holder = self.holder_box(slot, wish.flags, at.clock_ms);
         Some((Outcome::Denied, Reply::Denied { session, ticket, waiting: lock.queue.len, holder }))
     }
 
@@ -226,7 +237,12 @@ impl Machine {
             if registers {
                 self.register(lock, claim);
             }
-            return Reply::Queued { session, ticket, place, holder: self.holder_box(lock, at.clock_ms) };
+            return Reply::Queued {
+                session,
+                ticket,
+                place,
+                holder: self.holder_box(lock, flags, at.clock_ms),
+            };
         }
         if flags & flag::PLACE != 0 {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, lock, claim) };
@@ -243,6 +259,7 @@ impl Machine {
 
     /// Whether a claim that arrives now would be granted at once: nobody holds the key, or those who do
     /// share it, as it would, and nobody waits ahead of it. A pool's queue is not ahead of a member.
+    /// A reservation admits only its steps.
     #[inline(always)]
     fn may_enter(&self, slot: Slot, flags: u8) -> bool {
         let lock = &self.locks.records[slot];
@@ -251,12 +268,10 @@ impl Machine {
         }
         let joins = || {
             let alike = flags & flag::SHARED != 0 && self.claims.records[lock.holder].is_shared();
-            alike
-                && (lock.queue.len == 0
-                    || lock.role == Role::Pool
-                    || self.mutants.has(Mutant::SharedOvertakesExclusive))
+            let is_first = lock.queue.len == 0 || lock.role == Role::Pool || self.is_closed(lock);
+            alike && (is_first || self.mutants.has(Mutant::SharedOvertakesExclusive))
         };
-        lock.holder == NONE || joins()
+        (!lock.has_reservation() || flags & flag::STEP != 0) && (lock.holder == NONE || joins())
     }
 
     /// Which limit forbids one more claim, if any does; of one that would join a queue, how many wait.
@@ -274,9 +289,15 @@ impl Machine {
         None
     }
 
-    /// Puts a claim at the end of its key's queue and returns its place. A key in the backlog that
-    /// somebody waits for goes before those that nobody waits for.
+    /// Puts a claim at the end of its key's queue, or a step behind the other steps, and returns its place. A key in
+    /// the backlog that somebody waits for goes before those that nobody waits for.
     fn join_queue(&mut self, lock: Slot, claim: Slot) -> u32 {
+        if self.is_step(claim)
+            && let Some((place, outsider)) = self.first_outsider(lock)
+        {
+            self.claims.enqueue_before(&mut self.locks.records[lock].queue, outsider, claim);
+            return place as u32;
+        }
         let Lock { queue, class, .. } = &mut self.locks.records[lock];
         self.claims.enqueue(queue, *class, claim);
         let place = queue.len - 1;
@@ -286,7 +307,12 @@ impl Machine {
         place
     }
 
-    fn holder_box(&self, lock: Slot, clock_ms: u64) -> Box<HolderInfo> {
+    /// What keeps a claim out. For all but its steps that is a reservation, even while a step holds the key.
+    fn holder_box(&self, lock: Slot, flags: u8, clock_ms: u64) -> Box<HolderInfo> {
+        let record = &self.locks.records[lock];
+        if record.has_reservation() && flags & flag::STEP == 0 {
+            return Box::new(self.reservation(&record.key, clock_ms).expect("the key is marked").holder());
+        }
         Box::new(self.holder_info(lock, clock_ms).unwrap_or_else(|| nobody(self.locks.records[lock].epoch)))
     }
 }

@@ -204,7 +204,7 @@ impl Machine {
         loop {
             let record = &self.locks.records[lock];
             let (next, is_held) = (record.queue.head, record.holder != NONE);
-            if next == NONE || (is_held && !self.can_share(lock, next)) {
+            if next == NONE || (is_held && !self.can_share(lock, next)) || self.is_closed(record) {
                 self.set_due(lock, false);
                 break;
             }
@@ -224,7 +224,7 @@ impl Machine {
             effects.push(self.announce_turn(at, next, fence));
         }
         let record = &self.locks.records[lock];
-        if record.holder == NONE {
+        if record.holder == NONE && !record.has_reservation() {
             self.locks.make_idle(lock, self.limits.idle_keys, self.version >= ClusterVersion::PACKING);
         } else if was_awaited && record.queue.len == 0 {
             self.sort_backlog(lock);
@@ -266,7 +266,8 @@ impl Machine {
     /// `unwanted`. Call this when a key's queue becomes empty or non-empty: it moves the key's claims over.
     pub(crate) fn sort_backlog(&mut self, lock: Slot) {
         let record = &self.locks.records[lock];
-        if record.role == Role::Pool {
+        // Pools and reserved keys can have waiters and no holder.
+        if record.holder == NONE {
             return;
         }
         let state = |claim: Slot| self.claims.records[claim].state;

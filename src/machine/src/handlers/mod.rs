@@ -27,6 +27,7 @@ pub(crate) mod put;
 pub(crate) mod receipts;
 pub(crate) mod release;
 pub(crate) mod repeats;
+pub(crate) mod reservations;
 pub(crate) mod resources;
 mod retired_places;
 pub(crate) mod roll;

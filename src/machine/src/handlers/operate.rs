@@ -125,6 +125,10 @@ impl Machine {
         epoch: Epoch,
         effects: &mut Vec<Effect>,
     ) -> Result<Revision, Refusal> {
+        if self.is_reserved_at(key, epoch) {
+            self.end_reservation(at, key, TransitionKind::Forced, effects);
+            return Ok(at.revision);
+        }
         let Some(slot) = self.locks.find_slot(key.as_bytes()) else {
             return Err(Refusal::NotHeld { asked: epoch, last: self.locks.last_epoch(key) });
         };
@@ -248,12 +252,18 @@ impl Machine {
     }
 
     pub(crate) fn is_in_use(&self, slot: Slot) -> bool {
-        self.holding(slot) > 0 || self.shown_holding(slot) > 0 || self.shown_waiting(slot) > 0
+        self.holding(slot) > 0
+            || self.shown_holding(slot) > 0
+            || self.shown_waiting(slot) > 0
+            || self.locks.records[slot].has_reservation()
     }
 
     /// Removes the record of a free key, with its note, its slots and its pause, or its size and its drained places.
     pub(crate) fn forget_key(&mut self, slot: Slot, key: &Key) {
         self.unmark_all(slot, key);
+        if self.locks.records[slot].has_reservation() {
+            self.unmark_reserved(slot);
+        }
         self.write_note(slot, None, &[]);
         let kept = self.kept();
         self.jobs.forget(key);

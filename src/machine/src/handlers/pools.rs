@@ -150,6 +150,7 @@ impl Machine {
         let prefix = format!("{pool}{PLACE_MARK}");
         let is_free_place = |lock: &Lock| {
             lock.holder == NONE
+                && !lock.has_reservation()
                 && lock.role == Role::Lock
                 && place_of(&lock.key).is_some_and(|(of, _)| of == pool)
         };

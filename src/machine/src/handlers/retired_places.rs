@@ -12,7 +12,7 @@ use palisade_types::{ClusterVersion, Key, PoolSize, Refusal};
 use crate::containers::prefix::with_prefix;
 use crate::containers::slab::NONE;
 use crate::machine::Machine;
-use crate::records::locks::Role;
+use crate::records::locks::{Lock, Role};
 use crate::records::packed::By;
 
 impl Machine {
@@ -30,8 +30,8 @@ impl Machine {
         place.map(|slot| &self.locks.records[slot].key)
     }
 
-    /// The places that go with a pool, whatever its size is now. Fails if one is held, which an ordinary lock of that
-    /// name can be once the pool is gone.
+    /// The places that go with a pool, whatever its size is now. Fails if one is held or reserved, which an ordinary
+    /// lock of that name can be once the pool is gone.
     pub(crate) fn places_to_retire(&self, pool: &str) -> Result<Vec<Key>, Refusal> {
         if self.version < ClusterVersion::RETIRED_PLACES {
             return Ok(Vec::new());
@@ -41,9 +41,8 @@ impl Machine {
         let count = self.locks.walk(By::Key, &prefix, None).take(most.into()).count();
         let records = (0..most).filter_map(|place| self.locks.view_of(&place_key(pool, place).ok()?));
         let places = records.take(count).map(|view| view.lock).filter(|lock| lock.role == Role::Lock);
-        places
-            .map(|lock| if lock.holder == NONE { Ok(lock.key.clone()) } else { Err(Refusal::InUse) })
-            .collect()
+        let is_free = |lock: &Lock| lock.holder == NONE && !lock.has_reservation();
+        places.map(|lock| if is_free(&lock) { Ok(lock.key.clone()) } else { Err(Refusal::InUse) }).collect()
     }
 
     /// Whether a key without a record has left claims to resources, or notes on its places.

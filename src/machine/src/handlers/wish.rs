@@ -26,6 +26,8 @@ pub(crate) struct Wish<'a> {
     pub(crate) once: Option<Box<SlotWish>>,
     /// Of a claim to a place: the size that the pool gets if it is new.
     pub(crate) pool: Option<PoolSize>,
+    /// Of a step: the ID of its reservation.
+    pub(crate) step: Option<&'a str>,
     /// Whether to put the resource on record.
     pub(crate) registers: bool,
 }
@@ -42,6 +44,7 @@ impl<'a> Wish<'a> {
             value: None,
             once: None,
             pool: None,
+            step: None,
             registers: false,
         }
     }

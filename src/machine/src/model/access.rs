@@ -195,6 +195,10 @@ impl Model {
                 let refusal = self.lacks(&caller, update.need()).or(is_a_lock.then(expectations::is_a_lock));
                 refusal.map_or(Reply::OperatorDone { action: at.revision }, Reply::Refused)
             }
+            Deed::Reserve { session, holds, new } => {
+                self.make_reservation(at, (session, holds), new, effects)
+            }
+            Deed::ChangeReservation(order) => self.change_reservation(at, &caller, order, effects),
             Deed::ResizePool { key, from, to } => self.resize(at, &caller, &key, [from, to], effects),
         };
         effects.insert(first, Effect::Reply(reply));

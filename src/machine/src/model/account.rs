@@ -28,7 +28,9 @@ impl Model {
             + self
                 .locks
                 .values()
-                .map(|lock| lock.note_cost() + lock.job_cost() + lock.service_cost())
+                .map(|lock| {
+                    lock.note_cost() + lock.job_cost() + lock.service_cost() + lock.reservation_cost()
+                })
                 .sum::<u64>()
             + self.values.cost()
             + self.registry_cost()

@@ -146,6 +146,7 @@ impl Model {
     pub(super) fn too_many_kept(&self, key: &Key, before: &[&Key]) -> Option<Refusal> {
         let notes = self.locks.iter().filter(|(_, lock)| lock.note.is_some());
         let jobs = self.locks.iter().filter(|(_, lock)| !lock.runs.is_empty() || lock.size.is_some());
+        let jobs = jobs.chain(self.locks.iter().filter(|(_, lock)| lock.reservation.is_some()));
         let values = self.values.sorted();
         let lasting = values.iter().filter(|row| row.session == LASTING).map(|row| &row.key);
         let keys = notes.chain(jobs).map(|(key, _)| key).chain(lasting).chain(before.iter().copied());
@@ -155,7 +156,7 @@ impl Model {
     /// The limit that a claim would exceed.
     pub(super) fn too_many_for(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
         let further = match self.locks.get(key) {
-            Some(_) => self.too_many_waiters(claim.session, key).filter(|_| !self.may_enter(key, claim.mode)),
+            Some(_) => self.too_many_waiters(claim.session, key).filter(|_| !self.may_enter(key, claim)),
             None => self.too_many_kept(key, &[]).filter(|_| claim.once.is_some() || claim.pool.is_some()),
         };
         let runs = self.locks.get(key).map_or(&[][..], |lock| &lock.runs);

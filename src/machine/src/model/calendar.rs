@@ -21,6 +21,8 @@ impl Model {
                 stamps.extend(lock.holders.iter_mut().chain(&mut lock.queue).map(|claim| &mut claim.since.1));
                 stamps.extend(lock.tenures.iter_mut().flat_map(|it| [&mut it.granted.1, &mut it.ended.1]));
                 stamps.extend(lock.runs.iter_mut().map(|run| &mut run.ago_ms));
+                let reserved = lock.reservation.iter_mut();
+                stamps.extend(reserved.flat_map(|(_, it)| it.ends_in_ms.iter_mut().chain([&mut it.ago_ms])));
                 stamps.extend(
                     lock.out
                         .values_mut()

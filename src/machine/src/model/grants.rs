@@ -25,6 +25,7 @@ impl Model {
             on_offer: false,
             is_reserved: false,
             pool: None,
+            step: None,
             since: (at.revision, at.clock_ms),
             epoch: 0,
             barrier: 0,
@@ -77,8 +78,12 @@ impl Model {
         }
         let (s, not_allowed) = (&s.clone(), self.may_not_lock(session, &key));
         let claim = Claim { has_room: not_allowed.is_none() && self.make_room(&key, &claim), ..claim };
-        if let Some(refusal) =
-            not_allowed.or_else(|| self.no_place(&key, &claim)).or_else(|| self.no_member(&key, &claim))
+        let no_step =
+            claim.step.as_ref().and_then(|id| self.own_reservation(self.caller_of(session), &key, id).err());
+        if let Some(refusal) = not_allowed
+            .or(no_step)
+            .or_else(|| self.no_place(&key, &claim))
+            .or_else(|| self.no_member(&key, &claim))
         {
             self.finish(session, ticket, Outcome::Refused);
             return Reply::Refused(refusal);
@@ -92,15 +97,16 @@ impl Model {
             self.finish(session, ticket, if denied { Outcome::Denied } else { Outcome::Refused });
             return reply;
         }
-        let enters = self.may_enter(&key, claim.mode);
+        let (enters, is_step) = (self.may_enter(&key, &claim), claim.step.is_some());
         let rank = if self.version.0 >= 8 { 0 } else { 2 };
         let new = Lock { size: claim.pool, rank, ..Lock::new(class, self.epoch_floor) };
         let lock = self.locks.entry(key.clone()).and_modify(|lock| lock.rank = 2).or_insert(new);
         if self.version.0 >= 12 && lock.sizes.is_empty() {
             lock.sizes.extend(claim.pool.into_iter().chain(lock.size));
         }
+        let place = lock.queue.iter().filter(|it| !is_step || it.step.is_some()).count();
         let is_member = lock.size.is_some() && claim.mode == Mode::Shared;
-        lock.queue.insert(if is_member { 0 } else { lock.queue.len() }, Claim { has_room: false, ..claim });
+        lock.queue.insert(if is_member { 0 } else { place }, Claim { has_room: false, ..claim });
         if enters && lock.size.is_some() && !is_member {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, &key) };
         }
@@ -111,20 +117,23 @@ impl Model {
             self.locks.get_mut(&key).expect("granted").start_run(at, &key, self.version);
             return Reply::Granted { session, ticket, fence };
         }
-        let place = lock.queue.len() as u32 - 1;
         self.register();
         self.sort_backlog();
-        let holder = self.in_the_way(&key, at.clock_ms);
-        Reply::Queued { session, ticket, place, holder: Box::new(holder) }
+        let holder = self.in_the_way(&key, is_step, at.clock_ms);
+        Reply::Queued { session, ticket, place: place as u32, holder: Box::new(holder) }
     }
 
     /// Whether a claim that comes now is granted at once.
-    pub(super) fn may_enter(&self, key: &Key, mode: Mode) -> bool {
+    pub(super) fn may_enter(&self, key: &Key, claim: &Claim) -> bool {
         let Some(lock) = self.locks.get(key) else { return true };
         if lock.size.is_some() {
-            return mode == Mode::Shared || lock.queue.is_empty() && self.has_room(key);
+            return claim.mode == Mode::Shared || lock.queue.is_empty() && self.has_room(key);
         }
-        let joins = lock.queue.is_empty() && mode == Mode::Shared;
+        if lock.reservation.is_some() && claim.step.is_none() {
+            return false;
+        }
+        let is_first = lock.queue.iter().all(|other| claim.step.is_some() && other.step.is_none());
+        let joins = is_first && claim.mode == Mode::Shared;
         lock.holders.first().is_none_or(|holder| joins && holder.mode == Mode::Shared)
     }
 
@@ -190,7 +199,8 @@ impl Model {
         let mut has_granted = false;
         loop {
             let lock = &self.locks[key];
-            let Some(next) = lock.queue.first() else { break };
+            let may_go = |next: &&Claim| lock.reservation.is_none() || next.step.is_some();
+            let Some(next) = lock.queue.first().filter(may_go) else { break };
             let (is_pool, on_offer) = (lock.size.is_some(), next.on_offer);
             let excludes = |holder: &Claim| (next.mode, holder.mode) != (Mode::Shared, Mode::Shared);
             let holder = lock.holders.first().filter(|_| !is_pool);
@@ -224,7 +234,8 @@ impl Model {
         self.due.retain(|k| k != key);
         self.sort_backlog();
         let lock = &self.locks[key];
-        if !lock.holders.is_empty() || lock.note.is_some() || !lock.runs.is_empty() || lock.size.is_some() {
+        let is_kept = lock.note.is_some() || !lock.runs.is_empty() || lock.size.is_some();
+        if !lock.holders.is_empty() || is_kept || lock.reservation.is_some() {
             return;
         }
         self.idle.push(key.clone());

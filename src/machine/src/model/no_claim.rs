@@ -19,7 +19,7 @@ impl Model {
         }
         let same = |known: &Key, c: &Claim| {
             self.pool_of(known).as_ref().unwrap_or(known) == key
-                && c.pool.is_some() == claim.pool.is_some()
+                && (c.pool.is_some(), c.step.is_some()) == (claim.pool.is_some(), claim.step.is_some())
                 && self.locks[known].class == class
                 && (c.mode, c.wait, c.on_death, c.was) == (claim.mode, claim.wait, claim.on_death, None)
                 && (&c.resource, &c.value, &c.once) == (&claim.resource, &claim.value, &claim.once)
@@ -37,7 +37,7 @@ impl Model {
             if !same(&known, &lock.queue[place]) {
                 return mismatch;
             }
-            let holder = Box::new(self.in_the_way(&known, at.clock_ms));
+            let holder = Box::new(self.in_the_way(&known, claim.step.is_some(), at.clock_ms));
             return Some(Reply::Queued { session, ticket, place: place as u32, holder });
         }
         if let Some(reply) = self.repeated(s, ticket) {
@@ -71,8 +71,8 @@ impl Model {
             if lock.class != class {
                 return Some(Reply::Refused(Refusal::ClassMismatch { has: lock.class }));
             }
-            if !claim.wait && !self.may_enter(key, claim.mode) {
-                let holder = Box::new(self.in_the_way(key, at.clock_ms));
+            if !claim.wait && !self.may_enter(key, claim) {
+                let holder = Box::new(self.in_the_way(key, claim.step.is_some(), at.clock_ms));
                 let waiting = lock.queue.len() as u32;
                 return Some(Reply::Denied { session, ticket, waiting, holder });
             }
@@ -86,7 +86,7 @@ impl Model {
             return Some(Reply::Refused(Refusal::QuotaExceeded { what, limit: self.limits.claims.into() }));
         }
         let queue_max = self.limits.waiters_per_key;
-        if lock.is_some_and(|l| !self.may_enter(key, claim.mode) && l.queue.len() >= queue_max as usize) {
+        if lock.is_some_and(|l| !self.may_enter(key, claim) && l.queue.len() >= queue_max as usize) {
             let what = "the queue of this key".to_string();
             return Some(Reply::Refused(Refusal::QuotaExceeded { what, limit: queue_max.into() }));
         }

@@ -78,6 +78,12 @@ impl Model {
                     None => Err(Refusal::SessionEnded { session, cause: Cause::Forgotten }),
                 }
             }
+            OperatorAct::ForceRelease { key, epoch }
+                if self.reservation(key, 0).is_some_and(|it| it.epoch == *epoch) =>
+            {
+                self.end_reservation(at, key, TransitionKind::Forced, effects);
+                Ok(action)
+            }
             OperatorAct::ForceRelease { key, epoch } => {
                 let last = Epoch(self.locks.get(key).map_or(self.epoch_floor, |lock| lock.epoch));
                 let refusal = Refusal::NotHeld { asked: *epoch, last };
@@ -134,7 +140,11 @@ impl Model {
             }
             return Err(refusal);
         };
-        if !self.holders(key).is_empty() || !lock.holders.is_empty() || !lock.queue.is_empty() {
+        if !self.holders(key).is_empty()
+            || !lock.holders.is_empty()
+            || !lock.queue.is_empty()
+            || lock.reservation.is_some()
+        {
             return Err(Refusal::InUse);
         }
         if !lock.out.is_empty() {
@@ -161,7 +171,8 @@ impl Model {
 
     fn retire_places(&mut self, pool: &Key) -> Result<(), Refusal> {
         let places: Vec<Key> = self.places(pool).into_iter().cloned().collect();
-        if places.iter().any(|place| !self.holders(place).is_empty()) {
+        if places.iter().any(|place| !self.holders(place).is_empty() || self.reservation(place, 0).is_some())
+        {
             return Err(Refusal::InUse);
         }
         places.iter().for_each(|place| self.retire_record(place));

@@ -51,7 +51,10 @@ impl Model {
 
     pub(super) fn no_place(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
         let is_in_the_way = |(other, lock): &(&Key, &Lock)| {
-            let is_plain = lock.holders.is_empty() && lock.runs.is_empty() && lock.size.is_none();
+            let is_plain = lock.holders.is_empty()
+                && lock.runs.is_empty()
+                && lock.size.is_none()
+                && lock.reservation.is_none();
             other.starts_with(&format!("{key}#")) && !(is_plain && is_place(other, key).is_some())
         };
         let misfit = match (self.locks.get(key).map(|lock| lock.size), claim.pool) {

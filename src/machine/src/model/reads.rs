@@ -44,8 +44,9 @@ impl Model {
         description.resource = lock.resource.clone();
         description.epoch = Epoch(lock.epoch);
         let (holders, waiters) = self.shown(key);
+        let holders = self.infos(key, &holders, clock_ms);
         description.holding = holders.len() as u32;
-        description.holders = holders.iter().take(100).map(|claim| info(claim, clock_ms)).collect();
+        description.holders = holders.into_iter().take(100).collect();
         let leader = lock.granted().next().filter(|_| lock.class == Class::Election);
         description.value = leader.and_then(|c| c.proclaimed.clone().or(c.value.clone()));
         description.waiting = waiters.len() as u32;
@@ -78,9 +79,16 @@ impl Model {
         self.holders(key).first().map(|(_, claim)| info(claim, clock_ms))
     }
 
+    /// A reservation is shown as the first holder.
+    fn infos(&self, key: &Key, holders: &[&Claim], clock_ms: u64) -> Vec<HolderInfo> {
+        let stand_in = self.reservation(key, clock_ms).map(|it| it.holder());
+        stand_in.into_iter().chain(holders.iter().map(|claim| info(claim, clock_ms))).collect()
+    }
+
     /// The holder that the answer to a claim names.
-    pub(super) fn in_the_way(&self, key: &Key, clock_ms: u64) -> HolderInfo {
-        self.holder(key, clock_ms)
+    pub(super) fn in_the_way(&self, key: &Key, is_step: bool, clock_ms: u64) -> HolderInfo {
+        (self.reservation(key, clock_ms).filter(|_| !is_step).map(|it| it.holder()))
+            .or_else(|| self.holder(key, clock_ms))
             .unwrap_or_else(|| crate::handlers::pools::nobody(Epoch(self.locks[key].epoch)))
     }
 
@@ -90,12 +98,13 @@ impl Model {
         for (key, lock) in &self.locks {
             if after.is_none_or(|after| key.as_str() > after) {
                 let (holders, waiters) = self.shown(key);
+                let holders = self.infos(key, &holders, clock_ms);
                 all.push(LockRow {
                     key: key.clone(),
                     class: lock.class,
                     epoch: Epoch(lock.epoch),
                     holding: holders.len() as u32,
-                    holder: holders.first().map(|claim| info(claim, clock_ms)),
+                    holder: holders.first().cloned(),
                     waiting: waiters.len() as u32,
                 });
             }

@@ -16,6 +16,7 @@ impl Model {
             Command::Acquire { .. }
             | Command::AcquirePlace { .. }
             | Command::JoinPool { .. }
+            | Command::AcquireStep { .. }
             | Command::Campaign { .. }
             | Command::Downgrade { .. } => Asked::Claim,
             Command::Once { key, slot, .. } => Asked::Slot(key, slot),

@@ -36,6 +36,8 @@ impl Model {
             let (key, asked) = pool.filter(|(_, pool)| pool.size.is_some()).unwrap_or((key, lock));
             if asked.class != Class::Election && lock.size.is_none() && !asked.queue.is_empty() {
                 grants.extend(lock.granted().map(|claim| (key.clone(), claim.session, Epoch(claim.epoch))));
+                let reserved = self.reservation(key, 0);
+                grants.extend(reserved.map(|it| (key.clone(), SessionId::default(), it.epoch)));
             }
         }
         grants

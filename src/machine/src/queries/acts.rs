@@ -21,6 +21,7 @@ impl Machine {
             OperatorAct::Evict { session } => self.find_session(*session).is_some(),
             OperatorAct::ForceRelease { key, epoch } => {
                 find(key).is_some_and(|slot| self.holder_at(slot, *epoch).is_some())
+                    || self.is_reserved_at(key, *epoch)
             }
             OperatorAct::Transfer { .. }
             | OperatorAct::Restore { .. }

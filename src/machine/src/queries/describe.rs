@@ -90,14 +90,18 @@ impl Machine {
             epoch: happened.epoch,
             ago_ms: self.calendar.ago(clock_ms, happened.clock_ms),
         });
-        let info = |claim| self.claim_info(claim, clock_ms);
+        let (info, stand_in) = (|claim| self.claim_info(claim, clock_ms), self.stand_in(slot, clock_ms));
         Description {
             key: lock.key.clone(),
             class: Some(lock.class),
             resource: lock.resource.clone(),
             epoch: lock.epoch,
-            holding: self.shown_holding(slot),
-            holders: self.shown_holders(slot).take(DESCRIBE_WAITERS_MAX).map(info).collect(),
+            holding: self.shown_holding(slot) + u32::from(stand_in.is_some()),
+            holders: stand_in
+                .into_iter()
+                .chain(self.shown_holders(slot).map(info))
+                .take(DESCRIBE_WAITERS_MAX)
+                .collect(),
             value: self.leader_value(lock).cloned(),
             waiting: self.shown_waiting(slot),
             waiters: waiters.collect(),
@@ -124,12 +128,14 @@ impl Machine {
 
     pub(crate) fn lock_row(&self, found: Found, clock_ms: u64) -> LockRow {
         let View { slot, lock, .. } = self.locks.view(found);
+        let stand_in = self.stand_in(slot, clock_ms);
         LockRow {
             key: lock.key.clone(),
             class: lock.class,
             epoch: lock.epoch,
-            holding: self.shown_holding(slot),
-            holder: self.shown_holders(slot).next().map(|claim| self.claim_info(claim, clock_ms)),
+            holding: self.shown_holding(slot) + u32::from(stand_in.is_some()),
+            holder: stand_in
+                .or_else(|| self.shown_holders(slot).next().map(|claim| self.claim_info(claim, clock_ms))),
             waiting: self.shown_waiting(slot),
         }
     }

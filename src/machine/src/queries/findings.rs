@@ -33,7 +33,8 @@ impl Machine {
         (load.waiters, load.quarantined) = (counts.waiting, counts.quarantined);
         let offered = self.ungranted(self.offers.all()).count() as u64;
         load.held = self.claims.records.len() as u64 - counts.waiting - counts.standing_by - offered;
-        load.longest_wait_ms = self.claims.heads().next().map_or(0, |claim| self.age_of(claim, now));
+        let longest = self.claims.heads().take(FIND_SCAN_MAX).find(|claim| !self.awaits_end(*claim));
+        load.longest_wait_ms = longest.map_or(0, |claim| self.age_of(claim, now));
         load.failed_jobs = self.jobs.failed().len() as u64;
         load
     }

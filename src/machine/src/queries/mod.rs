@@ -15,6 +15,7 @@ pub(crate) mod notes;
 pub(crate) mod page;
 pub(crate) mod pins;
 pub(crate) mod pools;
+mod reservations;
 pub(crate) mod resources;
 pub(crate) mod roll;
 pub(crate) mod search;

@@ -5,7 +5,7 @@ use palisade_types::{OutOfService, PoolRow};
 use crate::machine::Machine;
 use crate::records::service::{Mark, Service};
 
-/// How much is out of service.
+/// How much is out of service or reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ServiceCounts {
@@ -13,6 +13,9 @@ pub struct ServiceCounts {
     pub paused_jobs: u64,
     /// The age of the oldest of them.
     pub longest_ms: u64,
+    pub reservations: u64,
+    /// The age of the oldest reservation that has no end.
+    pub oldest_reservation_ms: u64,
 }
 
 impl Machine {
@@ -36,6 +39,11 @@ impl Machine {
             drained_places: *places as u64,
             paused_jobs: (marks.len() - places) as u64,
             longest_ms: by_age.values().next().map_or(0, |since| self.calendar.ago(now, *since)),
+            reservations: self.reservations.by_key.len() as u64,
+            oldest_reservation_ms: self
+                .reservations
+                .oldest_without_end()
+                .map_or(0, |it| self.calendar.ago(now, it.clock_ms)),
         }
     }
 }

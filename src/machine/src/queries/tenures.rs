@@ -24,12 +24,12 @@ impl Machine {
     /// Whether the last command has ended a grant, or changed a lasting key.
     #[inline]
     pub fn has_ended_tenures(&self) -> bool {
-        !self.releases.is_empty()
+        !self.releases.is_empty() || self.ended_reservation(0).is_some()
     }
 
     /// The grants that the last command has ended, and its changes of lasting keys.
     pub fn ended_tenures(&self, undated: u64) -> impl Iterator<Item = TenureRef<'_>> {
-        self.releases.iter().filter_map(move |release| {
+        let grants = self.releases.iter().filter_map(move |release| {
             let event = &self.news[release.event];
             let (epoch, how) = match event.what {
                 Happened::Released { epoch, how, .. } => (epoch, how),
@@ -51,7 +51,8 @@ impl Machine {
                 taken_by: self.operator_of(how, event.revision),
                 details: release.details.as_deref(),
             })
-        })
+        });
+        grants.chain(self.ended_reservation(undated))
     }
 
     /// The present holders that a query asks for, by falling epoch and at most `most`. Also returns how many holders
@@ -70,7 +71,10 @@ impl Machine {
             .filter(|(epoch, _)| *epoch < query.below.epoch)
             .collect();
         found.compact_sort_by_key(|(epoch, _)| Reverse(*epoch));
-        let tenures = found.iter().take(most).map(|(_, claim)| self.held_tenure(*claim, undated));
+        let reserved = self.reservation_tenure(&query.key, undated);
+        let reserved = reserved.filter(|it| it.from_ms <= query.until_ms && it.epoch < query.below.epoch);
+        let tenures =
+            found.iter().map(|(_, claim)| self.held_tenure(*claim, undated)).chain(reserved).take(most);
         (tenures.collect(), self.shown_holding(slot).saturating_sub(HISTORY_HOLDERS_MAX as u32))
     }
 
@@ -158,7 +162,7 @@ impl Machine {
     }
 
     /// The operator who has ended a grant at this revision, and the reason.
-    fn operator_of(&self, how: TransitionKind, revision: Revision) -> Option<(&Name, &Name)> {
+    pub(crate) fn operator_of(&self, how: TransitionKind, revision: Revision) -> Option<(&Name, &Name)> {
         let action = match how {
             TransitionKind::Forced => revision,
             TransitionKind::SessionEnded(Cause::Evicted { action } | Cause::ReportedDead { action }) => {

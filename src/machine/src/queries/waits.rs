@@ -4,9 +4,9 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::waits::{ClaimState, Held, HeldGrants, SessionGroup, WAIT_ROWS_MAX, WaitRow};
-use palisade_types::{Reply, SessionId, Ticket};
+use palisade_types::{HolderInfo, Reply, SessionId, Ticket};
 
-use crate::containers::slab::Slot;
+use crate::containers::slab::{NONE, Slot};
 use crate::machine::Machine;
 use crate::records::claims::{Claim, State, flag};
 
@@ -34,15 +34,36 @@ impl Machine {
         if self.claims.counts().waiting == 0 && also.is_none() {
             return (rows, None);
         }
+        let unawaited = also.filter(|lock| from == 0 && self.locks.records[*lock].queue.len == 0);
+        rows.extend(
+            unawaited.and_then(|lock| self.reservation_wait_row(lock, now)).filter(|row| is_shown(&row.key)),
+        );
         // A claim keeps its slot while queues move, so no page repeats a claim.
         for slot in from..self.claims.records.end() {
-            if rows.len() == WAIT_ROWS_MAX || (slot - from) as usize == FIND_SCAN_MAX {
+            if rows.len() >= WAIT_ROWS_MAX || (slot - from) as usize == FIND_SCAN_MAX {
                 return (rows, Some(slot));
             }
-            let row = self.claims.records.get(slot).and_then(|claim| self.wait_row(slot, claim, also, now));
-            rows.extend(row.filter(|row| is_shown(&row.key)));
+            let Some(claim) = self.claims.records.get(slot) else { continue };
+            let is_first = claim.state == State::Queued && claim.prev == NONE;
+            let reserved = is_first.then(|| self.reservation_wait_row(claim.lock, now)).flatten();
+            rows.extend(
+                self.wait_row(slot, claim, also, now)
+                    .into_iter()
+                    .chain(reserved)
+                    .filter(|row| is_shown(&row.key)),
+            );
         }
         (rows, None)
+    }
+
+    /// A reservation has no claim, so its row comes with that of its first waiter. It waits for nothing.
+    fn reservation_wait_row(&self, lock: Slot, now: u64) -> Option<WaitRow> {
+        let HolderInfo { session, owner, epoch, mode, held_ms, standing, .. } = self.stand_in(lock, now)?;
+        let (key, state) = (
+            self.locks.records[lock].key.clone(),
+            ClaimState::Holds(Held { epoch, mode, standing, place: None }),
+        );
+        Some(WaitRow { key, session, group: SessionGroup(0), owner, for_ms: held_ms, state })
     }
 
     fn wait_row(&self, slot: Slot, claim: &Claim, also: Option<Slot>, now: u64) -> Option<WaitRow> {

@@ -18,7 +18,8 @@ use crate::containers::steps::StepBudget;
 use crate::records::locks::bytes_of;
 use crate::records::past::When;
 
-/// The most waiters of one chunk; two neighbours that together fill half of it are merged.
+/// The most waiters of one chunk, not counting steps that jump the queue; two neighbours that together fill half of it
+/// are merged.
 pub(crate) const CHUNK_MAX: u32 = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +53,8 @@ pub(crate) mod flag {
     pub(crate) const ON_OFFER: u8 = 32;
     /// It came into the backlog as an offer, so it has no grant to end.
     pub(crate) const LAPSED: u8 = 64;
-    pub(crate) const ALL: u8 = 127;
+    /// It has named a reservation.
+    pub(crate) const STEP: u8 = 128;
 }
 
 /// One ticket's claim to one key: one cache line.
@@ -369,6 +371,23 @@ impl Claims {
         }
     }
 
+    /// Puts a claim into a lock's queue ahead of another, and into the chunk of that claim.
+    pub(crate) fn enqueue_before(&mut self, queue: &mut List, next: Slot, claim: Slot) {
+        let Claim { prev, chunk_or_hold, since, .. } = self.records[next];
+        let record = &mut self.records[claim];
+        (record.prev, record.next, record.chunk_or_hold) = (prev, next, chunk_or_hold);
+        self.records[next].prev = claim;
+        self.chunks[chunk_or_hold].count += 1;
+        self.counts.waiting += 1;
+        queue.len += 1;
+        if prev != NONE {
+            return self.records[prev].next = claim;
+        }
+        queue.head = claim;
+        self.heads.remove(&(since.revision, next));
+        self.heads.extend(self.head_of(queue));
+    }
+
     /// Takes a claim out of a queue, wherever it stands.
     pub(crate) fn dequeue(&mut self, queue: &mut List, claim: Slot) {
         let record = &mut self.records[claim];
@@ -461,11 +480,12 @@ impl Claims {
     /// Asserts that a list is whole; for a queue, that its chunks are.
     pub(crate) fn check_list(&self, list: &List, is_queue: bool) {
         let (mut before, mut len) = (NONE, 0);
+        let steps = self.iter(list).filter(|(_, claim)| claim.flags & flag::STEP != 0).count() as u32;
         for (slot, claim) in self.iter(list) {
             assert_eq!(claim.prev, before, "links go both ways");
             if is_queue {
                 let chunk = &self.chunks[claim.queue_chunk()];
-                assert!(chunk.count <= CHUNK_MAX);
+                assert!(chunk.count <= CHUNK_MAX + steps);
                 let ahead = if before == NONE { NONE } else { self.records[before].queue_chunk() };
                 assert!(ahead == claim.queue_chunk() || ahead == chunk.prev, "chunks follow the queue");
             }

@@ -52,6 +52,8 @@ pub(crate) mod mark {
     pub(crate) const NOTE: u8 = 2;
     /// The record is also the claim of its key to its resource: see `handlers/resources.rs`.
     pub(crate) const REGISTERED: u8 = 4;
+    /// Only steps are granted: see `handlers/reservations.rs`.
+    pub(crate) const RESERVATION: u8 = 8;
 }
 
 /// What a key is beside its class. Reads show only the class, because clients match on classes exhaustively.
@@ -95,6 +97,11 @@ impl Lock {
     }
 
     #[inline]
+    pub(crate) fn has_reservation(&self) -> bool {
+        self.marks & mark::RESERVATION != 0
+    }
+
+    #[inline]
     pub(crate) fn is_registered(&self) -> bool {
         self.marks & mark::REGISTERED != 0
     }
@@ -129,7 +136,7 @@ impl Lock {
     /// Whether the record must stay while nobody holds the key. It is not among the idle ones then.
     #[inline]
     pub(crate) fn is_kept(&self) -> bool {
-        self.has_note() | (self.role != Role::Lock)
+        self.has_note() | self.has_reservation() | (self.role != Role::Lock)
     }
 
     #[inline]

@@ -30,6 +30,7 @@ pub(crate) mod past;
 pub(crate) mod places;
 pub(crate) mod receipts;
 pub(crate) mod registry;
+pub(crate) mod reservations;
 pub(crate) mod roll;
 pub(crate) mod service;
 pub(crate) mod session;

@@ -21,7 +21,8 @@ pub(crate) enum Use {
     Key,
     /// A claim in a queue, which is a key as well.
     Waiter,
-    /// A note, a job or a lasting key. If they counted as keys, a full prefix would refuse the claim that removes a note.
+    /// A note, a job, a reservation or a lasting key. If they counted as keys, a full prefix would refuse the claim
+    /// that removes a note.
     Kept,
     /// The size of values, notes and jobs, as the account of the state counts it.
     Bytes,

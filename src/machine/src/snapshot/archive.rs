@@ -107,6 +107,7 @@ impl Machine {
         self.pools.sizes.freeze();
         self.service.marks.freeze();
         self.service.acts.freeze();
+        self.reservations.by_key.freeze();
         self.expectations.by_key.freeze();
         self.changes.freeze();
     }
@@ -139,6 +140,7 @@ impl Machine {
         self.pools.sizes.thaw(garbage);
         self.service.marks.thaw(garbage);
         self.service.acts.thaw(garbage);
+        self.reservations.by_key.thaw(garbage);
         self.expectations.by_key.thaw(garbage);
         self.changes.thaw(garbage);
     }
@@ -287,6 +289,7 @@ impl Machine {
             section::CHANGES => self.change_chunk(BYTES),
             section::LEAPS => freeze.leaps.take().map(|leaps| chunk(at, &Vec::from([leaps]))),
             section::TRACES => self.trace_chunk(BYTES),
+            section::RESERVATIONS => self.reservation_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

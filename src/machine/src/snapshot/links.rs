@@ -174,7 +174,10 @@ impl Machine {
         for (slot, lock) in locks.records.iter() {
             budget.one().await;
             require(
-                lock.queue.len == 0 || lock.holder != NONE || lock.role == Role::Pool,
+                lock.queue.len == 0
+                    || lock.holder != NONE
+                    || lock.role == Role::Pool
+                    || lock.has_reservation(),
                 "a free key has waiters",
             )?;
             let belongs = |c: &Claim| c.lock == slot && c.state == State::Queued;

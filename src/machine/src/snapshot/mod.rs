@@ -18,6 +18,7 @@ pub(crate) mod code;
 mod explained;
 mod links;
 mod records;
+mod reservations;
 mod restore;
 mod roll;
 mod semantics;
@@ -100,7 +101,8 @@ pub(crate) mod section {
     /// Only from format 9 on: see [`super::v9`].
     pub(crate) const LEAPS: u16 = 44;
     pub(crate) const TRACES: u16 = 45;
-    pub(crate) const LAST: u16 = TRACES;
+    pub(crate) const RESERVATIONS: u16 = 46;
+    pub(crate) const LAST: u16 = RESERVATIONS;
     /// Only from format 9 on, and before a chunk of [`SESSIONS`]: see [`super::v9::Ranges`].
     pub(crate) const RANGES: u16 = u16::MAX - 1;
     /// Always in format 8, and before the head: see [`super::v8`].

@@ -23,7 +23,7 @@ use crate::containers::slab::Slot;
 use crate::containers::steps::{Steps, at_once};
 use crate::machine::Machine;
 use crate::records::acts;
-use crate::records::claims::{Claim, List, flag};
+use crate::records::claims::{Claim, List};
 use crate::records::ended::EndedSession;
 use crate::records::holders::{Group, Hold};
 use crate::records::idle::Rank;
@@ -428,14 +428,16 @@ fn take_uncounted(
             to.all("schedules are not in order", v8::expectation, |it| m.restore_expectation(it))
         }
         section::LEAPS => {
-            to.all("a leap is newer than the snapshot", v9::leaps, |(leaps, ttl_max_ms, traces)| {
-                missing[usize::from(section::TRACES)] = traces;
+            to.all("a leap is newer than the snapshot", v9::leaps, |(leaps, ttl_max_ms, counts)| {
+                missing[usize::from(section::TRACES)..=usize::from(section::RESERVATIONS)]
+                    .copy_from_slice(&counts);
                 m.restore_leaps(leaps, ttl_max_ms)
             })
         }
         section::TRACES => {
             to.all("forgotten slots do not match their job", v9::trace, |it| m.restore_trace(it))
         }
+        section::RESERVATIONS => m.take_reservations(to),
         _ => to.all("lost claims do not match their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }
@@ -533,7 +535,7 @@ fn history(h: &v1::ArchivedHistory) -> Option<(Slot, History)> {
 
 fn claim(c: &v1::ArchivedClaim, locks: &Locks) -> Option<(Slot, Claim)> {
     let ticket = Ticket(c.ticket.to_native());
-    if ticket == Ticket(0) || ticket > TICKET_MAX || c.flags > flag::ALL {
+    if ticket == Ticket(0) || ticket > TICKET_MAX {
         return None;
     }
     let record = Claim {

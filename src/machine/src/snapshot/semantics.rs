@@ -44,12 +44,15 @@ impl Machine {
                 self.pool_fits(slot, lock),
                 "a pool has both free places and waiters, or a place is not a plain key",
             )?;
+            let is_served = lock.holder != NONE || !self.is_step(lock.queue.head);
+            require(is_served && self.steps_fit(lock), "a step waits in the wrong place")?;
             if lock.role == Role::Pool {
                 continue;
             }
             let both = [lock.holder, lock.queue.head];
-            let is_open =
-                lock.queue.len > 0 && both.into_iter().all(|claim| self.claims.records[claim].is_shared());
+            let is_open = lock.queue.len > 0
+                && !self.is_closed(lock)
+                && both.into_iter().all(|claim| self.claims.records[claim].is_shared());
             require(!is_open || lock.is_due(), "a waiter could be granted the lock, but is not due")?;
             require(!lock.is_due() || lock.holder != NONE, "a free key is due for a grant")?;
             require(self.runs_fit(lock), "a running job has no holder")?;

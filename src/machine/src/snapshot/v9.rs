@@ -31,8 +31,8 @@ pub(crate) struct Leaps {
     shown: u64,
     /// 0 unless an operator has set it.
     ttl_max_ms: u64,
-    /// The number of records in [`super::section::TRACES`].
-    traces: u64,
+    /// The numbers of records in [`super::section::TRACES`] and in [`super::section::RESERVATIONS`].
+    counts: [u64; 2],
 }
 
 impl Machine {
@@ -40,8 +40,8 @@ impl Machine {
         let leaps::Leaps { offset, floor, revision_lead, epoch_lead, birth, shown } = self.leaps;
         let [birth, shown] = [birth, shown].map(|it| it.map_or(0, |it| it.0 + 1));
         let ttl_max_ms = self.ttl_max_set_ms.map_or(0, u64::from);
-        let traces = self.jobs.forgotten.0.len() as u64;
-        Leaps { offset, floor: floor.0, revision_lead, epoch_lead, birth, shown, ttl_max_ms, traces }
+        let counts = [self.jobs.forgotten.0.len(), self.reservations.by_key.len()].map(|count| count as u64);
+        Leaps { offset, floor: floor.0, revision_lead, epoch_lead, birth, shown, ttl_max_ms, counts }
     }
 
     /// False if the record is newer than the snapshot.
@@ -51,7 +51,7 @@ impl Machine {
     }
 }
 
-pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u32>, u64)> {
+pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u32>, [u64; 2])> {
     let [birth, shown] =
         [archived.birth, archived.shown].map(|it| it.to_native().checked_sub(1).map(Revision));
     let [offset, floor, revision_lead, epoch_lead] =
@@ -64,7 +64,7 @@ pub(super) fn leaps(archived: &ArchivedLeaps) -> Option<(leaps::Leaps, Option<u3
         _ => return None,
     };
     let leaps = leaps::Leaps { offset, floor: Epoch(floor), revision_lead, epoch_lead, birth, shown };
-    is_in_range.then_some((leaps, ttl_max_ms, archived.traces.to_native()))
+    is_in_range.then_some((leaps, ttl_max_ms, archived.counts.map(|count| count.to_native())))
 }
 
 #[derive(Archive, Serialize)]

@@ -18,7 +18,14 @@ fn samples() -> Vec<Command> {
     let (session, ticket) = (SessionId { shard: ShardId(3), opened: Revision(77) }, Ticket(5));
     let offers = [Command::ExpectOffer { session, ticket }, Command::WithdrawOffer { session, ticket }];
     let leaps = [Command::Leap { date_ms: pools::DATE }, Command::SeenTtl { ttl_ms: 600_000 }];
-    samples_up_to_version_8().into_iter().chain([pin(true), pin(false)]).chain(offers).chain(leaps).collect()
+    let (longest, caller) = (name(&"k".repeat(NAME_BYTES_MAX)), names::caller(&["cn:a"]));
+    let reserved = [
+        reservations::in_reservation(acquire(session, 9, &longest, true), &longest),
+        reservations::reserve_for(session, 9, &longest, &longest, Some(9)),
+        reservations::end(&caller, "k", "run"),
+    ];
+    let newer = [pin(true), pin(false)].into_iter().chain(offers).chain(leaps).chain(reserved);
+    samples_up_to_version_8().into_iter().chain(newer).collect()
 }
 
 fn samples_up_to_version_8() -> Vec<Command> {

@@ -96,7 +96,8 @@ impl Watcher {
         let mut listed = BTreeMap::new();
         // A pool shows the holders of its places, whose keys the events have.
         for row in rows.into_iter().filter(|row| machine.pool(&row.key).is_none()) {
-            for holder in model.describe(&row.key, 0).holders {
+            // Events tell of grants, and a reservation is not a grant.
+            for holder in model.describe(&row.key, 0).holders.iter().filter(|it| it.reservation().is_none()) {
                 listed.insert((row.key.clone(), holder.epoch), holder.session);
             }
         }

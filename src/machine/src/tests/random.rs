@@ -3,6 +3,7 @@
 mod fleets;
 mod named;
 mod pooled;
+mod reserved;
 mod service;
 mod written;
 
@@ -37,6 +38,8 @@ struct Shape {
     writes: u64,
     /// Of a thousand commands, how many drain a place or pause a job, or undo that.
     service: u64,
+    /// Of a thousand commands, how many make, change or end a reservation.
+    reservations: u64,
     /// Whether the cluster has budgets from the start, and most acquires name one of many resources.
     budgets: bool,
     /// Whether the cluster has reserves from the start, and claims to resources are pinned and unpinned.
@@ -378,6 +381,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         let command = if shape.writes > 0 { run.written(shape, command) } else { command };
         let command = if shape.service > 0 { run.serviced(shape, command) } else { command };
         let command = if shape.fleets { run.in_fleet(command) } else { command };
+        let command = if shape.reservations > 0 { run.reserved(shape, command) } else { command };
         let command = if shape.named { run.named(shape, command) } else { command };
         let is_repeat = shape.repeats > 0 && run.rng.per_mille(shape.repeats);
         let repeat =
@@ -467,7 +471,8 @@ fn compare_claims(run: &Run) {
                     let holders = machine.describe(fence.key(), 0).holders;
                     let mut mine = holders.iter().filter(|h| h.session == view.session);
                     assert!(mine.any(|h| h.epoch == fence.epoch()), "{fence} is of a holder");
-                    assert!(fence.barrier() <= holders[0].epoch, "nobody holds below {fence}");
+                    let first = holders.iter().find(|h| h.reservation().is_none()).unwrap();
+                    assert!(fence.barrier() <= first.epoch, "nobody holds below {fence}");
                     held += 1;
                 }
                 crate::ClaimView::Queued | crate::ClaimView::Offered => queued += 1,
@@ -511,6 +516,7 @@ fn shapes() -> [Shape; 23] {
         repeats: 0,
         writes: 0,
         service: 0,
+        reservations: 0,
         budgets: false,
         reserves: false,
         accounts: false,

@@ -24,6 +24,7 @@ impl Replica {
             && let Ok(
                 Command::Acquire { key, .. }
                 | Command::AcquirePlace { key, .. }
+                | Command::AcquireStep { key, .. }
                 | Command::Campaign { key, .. }
                 | Command::Once { key, .. },
             ) = Command::decode(command)

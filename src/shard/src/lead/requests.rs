@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use palisade_machine::{CommandRef, Deed, Named};
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
+use palisade_types::reservation::ReservationChange;
 use palisade_types::{
     Cause, Class, ClusterVersion, ConnId, Explain, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId,
     SessionToken, Time,
@@ -157,6 +158,11 @@ impl Lead {
                 let deed = Deed::ExplainWait { session, ticket, holding };
                 self.submit_deed(replica, conn, deed, origin, priority)
             }
+            Request::Reserve { session, holds, mut new } => {
+                let caller = replica.machine.owner_of(session).unwrap_or(replica.clients.caller(conn));
+                new.by = Name::new(&on_record(caller, &new.by)).unwrap_or(new.by);
+                self.submit_deed(replica, conn, Deed::Reserve { session, holds, new: *new }, origin, priority)
+            }
             request if request.session().is_some() => {
                 self.take_kept(replica, arrived, (conn, id), proof, priority, &request)
             }
@@ -199,6 +205,12 @@ impl Lead {
             Request::SetService(mut order) => {
                 order.by = Name::new(&on_record(replica.clients.caller(conn), &order.by)).unwrap_or(order.by);
                 self.submit_deed(replica, conn, Deed::SetService(*order), origin, priority)
+            }
+            Request::ChangeReservation(mut order) => {
+                if let ReservationChange::End { by } = &mut order.change {
+                    *by = Name::new(&on_record(replica.clients.caller(conn), by)).unwrap_or(by.clone());
+                }
+                self.submit_deed(replica, conn, Deed::ChangeReservation(*order), origin, priority)
             }
             Request::UpdateJob(update) => {
                 self.submit_deed(replica, conn, Deed::UpdateJob(*update), origin, priority)
@@ -251,6 +263,7 @@ impl Lead {
                 (CommandRef::Register { session, ticket, key, value, registration, replace }, None)
             }
             Request::AcquirePlace { class: Class::Fenced, resource: None, .. }
+            | Request::AcquireStep { class: Class::Fenced, resource: None, .. }
             | Request::JoinPool { class: Class::Fenced, resource: None, .. } => {
                 return Err(bad(NO_RESOURCE));
             }
@@ -262,6 +275,31 @@ impl Lead {
                 let ((wait, wait_until), resource) = (until(arrived, wait), resource.as_deref());
                 let command =
                     CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death };
+                (command, wait_until)
+            }
+            Request::AcquireStep {
+                session,
+                ticket,
+                ref key,
+                class,
+                ref resource,
+                mode,
+                wait,
+                on_death,
+                ref reservation,
+            } => {
+                let ((wait, wait_until), resource) = (until(arrived, wait), resource.as_deref());
+                let command = CommandRef::AcquireStep {
+                    session,
+                    ticket,
+                    key,
+                    class,
+                    resource,
+                    mode,
+                    wait,
+                    on_death,
+                    reservation,
+                };
                 (command, wait_until)
             }
             _ => return Err(bad("expected a request about a note, a job or a pool")),

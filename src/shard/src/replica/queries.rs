@@ -74,6 +74,7 @@ impl Replica {
             | Query::ListNotes { .. }
             | Query::ListJobs { .. }
             | Query::ListPools { .. }
+            | Query::ListReservations { .. }
             | Query::ListJobRecords { .. }
             | Query::ListJobResults { .. } => list_readable(&self.machine, query, readable, read, clock_ms),
             Query::Search(search) => {
@@ -200,6 +201,12 @@ fn list_readable(
             });
             let rows = rows.into_iter().map(|row| machine.with_drained(row, clock_ms)).collect();
             Reply::Pools { read, rows, more }
+        }
+        Query::ListReservations { prefix, after, rows } => {
+            let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                machine.list_reservations(prefix, after.as_deref(), rows, clock_ms)
+            });
+            Reply::Reservations { read, rows, more }
         }
         Query::ListJobResults { failed, prefix, after, rows } => {
             let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {

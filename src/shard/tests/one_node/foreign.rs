@@ -61,6 +61,8 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         | R::ExplainWait { session, .. }
         | R::Acquire { session, .. }
         | R::AcquirePlace { session, .. }
+        | R::AcquireStep { session, .. }
+        | R::Reserve { session, .. }
         | R::Release { session, .. }
         | R::ReleaseOverheld { session, .. }
         | R::Cancel { session, .. }
@@ -91,7 +93,9 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         R::Read { query, .. } => match query {
             Q::DescribeSession { session } | Q::PartById { session } => vec![session],
             Q::TakenBy { session, .. } => vec![session],
-            Q::History(_) | Q::PoolMembers { .. } | Q::RecentHolders { .. } => vec![],
+            Q::History(_) | Q::PoolMembers { .. } | Q::RecentHolders { .. } | Q::ListReservations { .. } => {
+                vec![]
+            }
             // The first names only where a page begins. The second leaves out the sessions that it does not know.
             Q::ListSessions { .. } | Q::SessionActors { .. } => vec![],
             Q::Describe { .. } | Q::Get { .. } | Q::GetNote { .. } | Q::Pool { .. } => vec![],
@@ -113,7 +117,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         },
         R::OpenSession { .. } | R::OpenSessionFor { .. } | R::Watch { .. } | R::Unwatch { .. } => vec![],
         R::ClaimResource { .. } | R::ResizePool { .. } | R::SetAccess { .. } | R::SetLimits { .. } => vec![],
-        R::SetService(_) | R::UpdateJob(_) => vec![],
+        R::SetService(_) | R::UpdateJob(_) | R::ChangeReservation(_) => vec![],
         R::Status | R::StandBy | R::Unreached { .. } => vec![],
     }
 }

@@ -29,6 +29,8 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::JoinPool { session, .. }
         | Request::Share { session, .. }
         | Request::Register { session, .. }
+        | Request::AcquireStep { session, .. }
+        | Request::Reserve { session, .. }
         | Request::Put { session, .. }
         | Request::Write { session, .. }
         | Request::Delete { session, .. } => Some(*session),
@@ -45,6 +47,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::SetLimits { .. }
         | Request::ResizePool { .. }
         | Request::SetService(_)
+        | Request::ChangeReservation(_)
         | Request::UpdateJob(_)
         | Request::StandBy
         | Request::Unreached { .. }
@@ -62,6 +65,13 @@ pub(crate) fn all(session: SessionId) -> Vec<Request> {
     let key = |text| Key::new(text).expect("a valid test value");
     let value = || b"another".to_vec().into();
     let write = Write::new(&[], &[Change::Delete { key: "put" }]).expect("a valid test value");
+    let new = palisade_types::reservation::NewReservation {
+        key: key("reserved"),
+        id: key("id"),
+        by: key("me"),
+        reason: key("why"),
+        for_ms: None,
+    };
     vec![
         acquire(session, 4, "free", Wait::No),
         Request::Campaign { session, ticket: Ticket(5), key: key("new"), value: value(), wait: Wait::No },
@@ -78,6 +88,19 @@ pub(crate) fn all(session: SessionId) -> Vec<Request> {
         shares::join(session, 18),
         shares::ask(session, 18),
         shares::register(session, 19, 7),
+        acquire(session, 20, "reserved", Wait::No),
+        Request::Reserve { session, holds: Ticket(20), new: Box::new(new) },
+        Request::AcquireStep {
+            session,
+            ticket: Ticket(21),
+            key: key("reserved"),
+            class: Class::Advisory,
+            resource: None,
+            mode: Mode::Exclusive,
+            wait: Wait::No,
+            on_death: OnDeath::Release,
+            reservation: key("id").into(),
+        },
         Request::Downgrade { session, ticket: Ticket(9), holds: Ticket(1) },
         Request::Cancel { session, ticket: Ticket(10) },
         Request::Release { session, ticket: Ticket(2) },

@@ -182,6 +182,10 @@ fn every_kind_of_request_passes_only_if_it_frees_something_or_needs_no_log() {
             // These depend on their arguments and on the state. The tests below have the other cases.
             "Acquire" | "AcquirePlace" | "Campaign" | "Put" | "SetNote" => [Never; 2],
             "JoinPool" | "Register" => [Never; 2],
+            "AcquireStep" | "Reserve" | "ChangeReservation confirm" | "ChangeReservation extend" => {
+                [Never; 2]
+            }
+            "ChangeReservation end" => [Rationed; 2],
             "ResizePool" | "SetService" | "Operate retire" => [Never; 2],
             "Write" => [Rationed; 2],
             _ => {

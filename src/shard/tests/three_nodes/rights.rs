@@ -5,6 +5,7 @@ use std::num::NonZeroU16;
 use palisade_types::access::{Rule, Verb};
 use palisade_types::findings::LockState;
 use palisade_types::history::{HistoryPosition, HistoryQuery};
+use palisade_types::reservation::{NewReservation, ReservationChange, ReservationOrder};
 use palisade_types::schedules::{JobChange, JobUpdate};
 use palisade_types::search::Search;
 use palisade_types::write::{Change, Write};
@@ -65,19 +66,8 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
             let (class, size, on_death) = (Class::Advisory, PoolSize::MAX, OnDeath::Release);
             Request::AcquirePlace { session, ticket, key, class, resource: None, size, wait, on_death }
         }
-        "JoinPool" => {
-            let (class, size) = (Class::Advisory, PoolSize::MAX);
-            Request::JoinPool { session, ticket, key, class, resource: None, size, max_places: size }
-        }
-        "Share" => Request::Share { session, ticket, key },
-        "Register" => Request::Register {
-            session,
-            ticket,
-            key,
-            value,
-            registration: core::num::NonZeroU64::MIN,
-            replace: true,
-        },
+        "JoinPool" | "Share" | "Register" | "AcquireStep" | "Reserve" => of_fleets(what, session),
+        _ if what.starts_with("ChangeReservation") => of_fleets(what, session),
         "ResizePool" => Request::ResizePool { key, from: PoolSize::MAX, to: PoolSize::MAX },
         "SetService" => {
             let (as_of, by, reason) = (Revision(0), name("ann"), name("a test"));
@@ -131,6 +121,48 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
     }
 }
 
+fn of_fleets(what: &str, session: SessionId) -> Request {
+    let (key, ticket, holds, value, wait) = (key(), Ticket(2), Ticket(1), Value::from(&b"v"[..]), Wait::No);
+    match what {
+        "JoinPool" => {
+            let (class, size) = (Class::Advisory, PoolSize::MAX);
+            Request::JoinPool { session, ticket, key, class, resource: None, size, max_places: size }
+        }
+        "Share" => Request::Share { session, ticket, key },
+        "Register" => Request::Register {
+            session,
+            ticket,
+            key,
+            value,
+            registration: core::num::NonZeroU64::MIN,
+            replace: true,
+        },
+        "AcquireStep" => {
+            let (class, mode, on_death) = (Class::Advisory, Mode::Exclusive, OnDeath::Release);
+            let (resource, reservation) = (None, name("run").into());
+            Request::AcquireStep { session, ticket, key, class, resource, mode, wait, on_death, reservation }
+        }
+        "Reserve" => {
+            let new = NewReservation {
+                key,
+                id: name("run"),
+                by: name("ann"),
+                reason: name("a test"),
+                for_ms: None,
+            };
+            Request::Reserve { session, holds, new: new.into() }
+        }
+        _ => {
+            let change = match what {
+                "ChangeReservation confirm" => ReservationChange::Confirm,
+                "ChangeReservation extend" => ReservationChange::Extend { for_ms: 1 },
+                _ => ReservationChange::End { by: name("ann") },
+            };
+            Request::ChangeReservation(ReservationOrder { key, id: name("run"), change }.into())
+        }
+    }
+}
+
 fn query(what: &str, session: SessionId) -> Query {
     let (prefix, key, rows, start) = (Some(key()), key(), 9, Revision(0));
     match what {
@@ -159,6 +191,7 @@ fn query(what: &str, session: SessionId) -> Query {
         "Pool" => Query::Pool { key },
         "ListPoolMembers" => Query::PoolMembers { key },
         "ListPools" => Query::ListPools { prefix, after: None, rows },
+        "ListReservations" => Query::ListReservations { prefix, after: None, rows },
         "ListWaits" => Query::ListWaits { also: None, from: 0 },
         "Search" => Query::Search(Search { values: false, text: None, prefix, after: None, rows }.into()),
         "ListLocks" => Query::ListLocks { after: None, rows },

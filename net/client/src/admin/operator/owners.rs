@@ -79,7 +79,8 @@ impl Operator {
     /// Evicts every session of an authenticated name, such as `token:reports`, that was opened up to `cutoff` (see
     /// [`Operator::cutoff`]). A session belongs to the first name of the client that opened it.
     ///
-    /// The clients can open new sessions unless the access policy forbids that.
+    /// The name's reservations up to the cutoff end too. The clients can open new sessions unless the access policy
+    /// forbids that.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Operator::report_owner_dead_at`].
@@ -93,7 +94,8 @@ impl Operator {
         let done = async {
             crate::errors::error::name("reason", reason)?;
             let end = |session| self.act(OperatorAct::Evict { session }, reason);
-            ending::end_all(&self.sessions_named(name, cutoff).await?, &end, &mut ended).await
+            ending::end_all(&self.sessions_named(name, cutoff).await?, &end, &mut ended).await?;
+            self.end_reservations_of(name, cutoff, reason).await
         };
         let done = done.await;
         outcome(cutoff, ended, done)

@@ -89,6 +89,28 @@ const USE: &[Topic] = &[
     )
     .exits(HOLDING),
     topic(
+        "reserve",
+        ALL,
+        &[
+            "palisade reserve deploy --advisory --reservation run-7 --reason 'release 4.2'",
+            "palisade reserve deploy --advisory --for 12h --reason 'year-end freeze'",
+            "palisade reserve deploy --reservation run-7 --extend --for 2h",
+        ],
+    )
+    .exits(&[
+        "0   the key is reserved",
+        "1   the key is already held",
+        USAGE,
+        NO_CLUSTER,
+        NOT_ALLOWED,
+        "84  --extend was given, but the reservation has ended",
+    ]),
+    topic("unreserve", ALL, &["palisade unreserve deploy --reservation run-7"]).exits(&[
+        "0   the reservation has ended, now or earlier",
+        NO_CLUSTER,
+        NOT_ALLOWED,
+    ]),
+    topic(
         "once",
         NO_JSON,
         &[

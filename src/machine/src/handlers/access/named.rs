@@ -9,6 +9,8 @@
 //!                        6 set service: as in `palisade_types::service`
 //!                        7 update job: as in `palisade_types::schedules`
 //!                        9 explain wait: session, ticket u64, how many u8, so many grants u64
+//!                        40 reserve: session, ticket u64, and as in `palisade_types::reservation`
+//!                        41 change reservation: as in `palisade_types::reservation`
 //! ```
 
 use alloc::format;
@@ -17,6 +19,7 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::actions::Setting;
+use palisade_types::reservation::{NewReservation, ReservationOrder};
 use palisade_types::schedules::JobUpdate;
 use palisade_types::waits::HeldGrants;
 use palisade_types::{
@@ -74,6 +77,10 @@ pub enum Deed<'a> {
     SetService(ServiceOrder),
     /// Stores the schedule of a job, or a remark on one of its runs.
     UpdateJob(JobUpdate),
+    /// Turns the grant of this ticket into a reservation. It is judged by the names of the session.
+    Reserve { session: SessionId, holds: Ticket, new: NewReservation },
+    /// Confirms, extends or ends a reservation.
+    ChangeReservation(ReservationOrder),
 }
 
 impl<'a> Named<'a> {
@@ -122,6 +129,16 @@ impl<'a> Named<'a> {
                 w.u8(7);
                 update.encode(w);
             }
+            Deed::Reserve { session, holds, new } => {
+                w.u8(40);
+                w.session(*session);
+                w.u64(holds.0);
+                new.encode(w);
+            }
+            Deed::ChangeReservation(order) => {
+                w.u8(41);
+                order.encode(w);
+            }
         }
         bytes
     }
@@ -158,6 +175,12 @@ impl<'a> Named<'a> {
             },
             6 => Deed::SetService(ServiceOrder::decode(&mut r)?),
             7 => Deed::UpdateJob(JobUpdate::decode(&mut r)?),
+            40 => Deed::Reserve {
+                session: r.session()?,
+                holds: Ticket(r.u64()?),
+                new: NewReservation::decode(&mut r)?,
+            },
+            41 => Deed::ChangeReservation(ReservationOrder::decode(&mut r)?),
             other => return Err(DecodeError::Unknown { what: "deed", value: other.into() }),
         };
         r.finish()?;
@@ -200,6 +223,12 @@ impl Machine {
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
             Deed::UpdateJob(update) => self
                 .update_job(at, &caller, update)
+                .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
+            Deed::Reserve { session, holds, new } => self
+                .make_reservation(at, (session, holds), new, effects)
+                .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
+            Deed::ChangeReservation(order) => self
+                .change_reservation(at, &caller, order, effects)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
             Deed::ResizePool { key, from, to } => self
                 .resize(at, &caller, &key, [from, to], effects)

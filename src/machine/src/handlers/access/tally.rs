@@ -123,6 +123,7 @@ impl Machine {
             let lock = &self.locks.records[slot];
             tally.add(&lock.key, Use::Key, (self.holding(slot) + lock.queue.len).into());
             tally.add(&lock.key, Use::Waiter, lock.queue.len.into());
+            tally.add(&lock.key, Use::Kept, lock.has_reservation().into());
             if lock.has_note() || lock.role != Role::Lock {
                 let bytes = self.notes.share_of(&lock.key) + self.jobs.share_of(&lock.key);
                 tally.add(

@@ -13,7 +13,7 @@ fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize]
 }
 
-fn caller(rng: &mut Rng) -> Caller {
+pub(super) fn caller(rng: &mut Rng) -> Caller {
     let own = pick(rng, &["cn:0", "cn:1", "cn:2", "cn:1/x"]);
     match rng.below(8) {
         0 | 1 => Caller::anonymous(),

@@ -181,6 +181,8 @@ impl Run {
             assert_eq!(machine.list_values("", None, 1_000), (rows, false));
             let marks = self.world.machine.service.marks.keys();
             assert!(machine.service.marks.keys().eq(marks.filter(|(key, _)| shard_of(key, 3) == shard)));
+            let reserved = self.world.machine.reservations.by_key.keys();
+            assert!(machine.reservations.by_key.keys().eq(reserved.filter(|key| shard_of(key, 3) == shard)));
         }
     }
 }

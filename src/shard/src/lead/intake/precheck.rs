@@ -3,6 +3,7 @@
 use palisade_machine::Party;
 use palisade_types::access::{Ask, Need, Verb};
 use palisade_types::limits::{WRITE_CHANGES_MAX, is_for_cleanup};
+use palisade_types::reservation::{ReservationChange, ReservationOrder};
 use palisade_types::{ConnId, Refusal, Reply, SessionId, Ticket};
 use palisade_wire::{Permission, Request};
 
@@ -119,6 +120,12 @@ impl Lead {
                 Party::new(delegated(party.caller(), name)?).must(in_force, Need::Session)?;
             }
             Permission::ToAct(act) => party.must(in_force, machine.need_of_act(party.caller(), act))?,
+            Permission::ToChange(ReservationOrder { key, change: ReservationChange::End { .. }, .. })
+                if party.must(in_force, Need::Key(Verb::Operate, key)).is_ok() => {}
+            Permission::ToChange(order) => {
+                party.must(in_force, Need::Key(Verb::Lock, &order.key))?;
+                counted = Counted::of([order.key.as_str()]);
+            }
             Permission::ToAdminister(Some(policy))
                 if machine.applied_by(party.caller(), policy).is_some() =>
             {

@@ -60,6 +60,9 @@ pub(crate) fn heap_bytes(request: &Request) -> usize {
         Request::Acquire { key, resource, .. }
         | Request::AcquirePlace { key, resource, .. }
         | Request::JoinPool { key, resource, .. } => key.len() + len(resource),
+        Request::AcquireStep { key, resource, reservation, .. } => {
+            key.len() + len(resource) + reservation.len()
+        }
         Request::ClaimResource { key, resource: name }
         | Request::Once { key, slot: name, .. }
         | Request::OnceOnOffer { key, slot: name, .. } => key.len() + name.len(),

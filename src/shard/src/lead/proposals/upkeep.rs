@@ -34,6 +34,10 @@ impl Lead {
             self.propose_wait_over(replica, session, ticket);
         }
         self.sweep_backlog(replica, now);
+        let date = replica.machine.stamp(replica.clock.now_ms(now));
+        if replica.machine.expired_reservation(date).is_some() && self.has_room() {
+            self.push_no_op(replica);
+        }
     }
 
     /// Takes from the budget what the end of a session is to release at once: no more than it holds, and
@@ -112,7 +116,7 @@ impl Lead {
         }
     }
 
-    /// Makes sure that a command is on its way into the log.
+    /// Makes sure that a command is on its way into the log. It is a sweep, which also ends a reservation that is due.
     pub(crate) fn push_no_op(&mut self, replica: &mut Replica) {
         if !self.sweeping {
             self.sweeping = true;

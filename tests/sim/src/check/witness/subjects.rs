@@ -12,6 +12,7 @@ pub(super) fn subject_of_command(command: Command) -> Option<Subject> {
         Command::EndSession { session, .. } => Some(Subject::Session(session)),
         Command::Acquire { session, ticket, .. }
         | Command::AcquirePlace { session, ticket, .. }
+        | Command::AcquireStep { session, ticket, .. }
         | Command::Release { session, ticket }
         | Command::ReleaseOverheld { session, ticket }
         | Command::Cancel { session, ticket, .. }
@@ -67,6 +68,7 @@ pub(super) fn subject_of_request(request: &Request) -> Option<Subject> {
         | Request::Write { session, ticket, .. }
         | Request::SetNote { session, ticket, .. }
         | Request::AcquirePlace { session, ticket, .. }
+        | Request::AcquireStep { session, ticket, .. }
         | Request::Once { session, ticket, .. }
         | Request::OnceOnOffer { session, ticket, .. }
         | Request::StopRun { session, ticket, .. }

@@ -18,6 +18,7 @@ use crate::check::raft::RaftCheck;
 use crate::check::readiness::ReadinessCheck;
 use crate::check::reads::ReadsCheck;
 use crate::check::replay;
+use crate::check::reservations::ReservationsCheck;
 use crate::check::sessions::SessionsCheck;
 use crate::check::tally::{Rule, Tally};
 use crate::check::watches::Committed;
@@ -275,6 +276,8 @@ impl World {
             witness.judge_gains(options.mutants);
         }
         witness.pools = options.workload.pools.then(|| PoolsCheck::new(options.limits, options.mutants));
+        witness.reserved =
+            options.workload.reservations.then(|| ReservationsCheck::new(options.limits, options.mutants));
         World {
             now: Time::ZERO,
             queue: Queue::default(),

@@ -11,6 +11,8 @@ mod notes;
 mod operators;
 #[path = "seeds/pools.rs"]
 mod pools;
+#[path = "seeds/reservations.rs"]
+mod reservations;
 #[path = "seeds/rights.rs"]
 mod rights;
 #[path = "seeds/writes.rs"]
@@ -41,7 +43,7 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Rough => 100,
         Profile::Operators | Profile::Maintenance => 100,
         Profile::Rights => 24,
-        Profile::Pools => 24,
+        Profile::Pools | Profile::Reservations => 24,
         Profile::Tokens => 30,
         Profile::Stalls => 20,
         Profile::Invitations | Profile::Floods => 5,
@@ -257,7 +259,9 @@ fn raft_alone_breaks_no_rule() {
     let jobs = Profile::ALL
         .into_iter()
         .filter(|profile| !matches!(profile, Profile::Writes | Profile::Floods))
-        .filter(|profile| !matches!(profile, Profile::Operators | Profile::Maintenance))
+        .filter(|profile| {
+            !matches!(profile, Profile::Operators | Profile::Maintenance | Profile::Reservations)
+        })
         .flat_map(|profile| (1_000..1_000 + RAFT_EACH).map(move |seed| Job::raft(profile, seed)));
     let (reports, failed) = play(jobs);
     assert!(failed.is_empty(), "{failed}");

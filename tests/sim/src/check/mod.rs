@@ -23,6 +23,7 @@ pub mod raft;
 pub mod readiness;
 pub mod reads;
 pub mod replay;
+pub(crate) mod reservations;
 pub mod sessions;
 pub mod slots;
 pub mod tally;

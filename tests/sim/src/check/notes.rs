@@ -31,7 +31,8 @@ pub struct NotesCheck {
 impl NotesCheck {
     /// The model is about to apply a write under this fence.
     pub fn before_write(&mut self, model: &Model, session: SessionId, ticket: Ticket, fence: &Fence) {
-        let holders = model.describe(fence.key(), 0).holders;
+        let mut holders = model.describe(fence.key(), 0).holders;
+        holders.retain(|holder| holder.reservation().is_none());
         if matches!(&holders[..], [only] if only.epoch == fence.epoch() && only.mode == Mode::Exclusive) {
             self.entitled.insert((session, ticket));
         }

@@ -50,6 +50,7 @@ pub fn mark_of(reply: &Reply) -> Option<ReadMark> {
         | Reply::Audit { read, .. }
         | Reply::Runs { read, .. }
         | Reply::Pools { read, .. }
+        | Reply::Reservations { read, .. }
         | Reply::Resources { read, .. }
         | Reply::BackupPlanned { read, .. }
         | Reply::SnapshotChunk { read, .. }

@@ -36,6 +36,7 @@ use super::outcomes::{
 };
 use super::pools::PoolsCheck;
 use super::reads::mark_of;
+use super::reservations::ReservationsCheck;
 use super::sessions::SessionsCheck;
 use super::slots::SlotsCheck;
 use super::tally::{Rule, Tally};
@@ -59,6 +60,8 @@ enum Subject {
     Access,
     /// The size of a pool.
     Pool(Key),
+    /// The reservation of a key with an ID.
+    Reservation(Key, Name),
 }
 
 pub struct Witness {
@@ -91,6 +94,7 @@ pub struct Witness {
     pub(crate) notes: NotesCheck,
     slots: SlotsCheck,
     pub(crate) pools: Option<PoolsCheck>,
+    pub(crate) reserved: Option<ReservationsCheck>,
     rights: rights::Rights,
     conflicts: conflicts::Conflicts,
     /// Waiters that the end of a run has answered.
@@ -131,6 +135,7 @@ impl Witness {
             notes: NotesCheck::default(),
             slots: SlotsCheck::default(),
             pools: None,
+            reserved: None,
             rights: rights::Rights::default(),
             conflicts: conflicts::Conflicts::default(),
             slots_over: BTreeMap::new(),
@@ -232,6 +237,10 @@ impl Witness {
             gains::judge(machine, &self.model, at, command)?;
         }
         self.pools.iter_mut().try_for_each(|pools| pools.on_command(at, command))?;
+        if let Some(reserved) = &mut self.reserved {
+            *self.outcomes.entry(("reservation", "expired")).or_default() +=
+                reserved.on_command(at, command)?;
+        }
         let offers = self.offers_at_risk(decoded.as_ref());
         self.model.apply(at, command, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
         self.revision = self.model.revision();
@@ -437,6 +446,7 @@ impl Witness {
             }
             Request::Attach { session, token } => self.opened.get(session).is_some_and(|own| own != token),
             Request::Acquire { session, class, resource, .. }
+            | Request::AcquireStep { session, class, resource, .. }
             | Request::AcquirePlace { session, class, resource, .. } => {
                 elsewhere(session) || (*class == Class::Fenced && resource.is_none())
             }

@@ -65,6 +65,8 @@ pub struct Client {
     pub(crate) calls: BTreeSet<CallId>,
     /// Writes under way that release a claim.
     pub(crate) releasing: BTreeMap<WriteId, ClaimId>,
+    /// The call under way that turns a claim into a reservation.
+    pub(crate) reserving: Option<(CallId, ClaimId)>,
     pub(crate) host: Option<Host>,
     pub(crate) rng: Rng,
     /// For resources, apart, so that the rest of a seed's course stays what it was.
@@ -84,6 +86,7 @@ impl Client {
             claims: BTreeMap::new(),
             calls: BTreeSet::new(),
             releasing: BTreeMap::new(),
+            reserving: None,
             host: Host::draw(index, options),
             rng: rng.fork(),
             resources: Rng::new(options.seed ^ 0x2e50_u64.wrapping_add(index as u64) << 32),
@@ -153,6 +156,7 @@ impl World {
         c.claims.clear();
         c.calls.clear();
         c.releasing.clear();
+        c.reserving = None;
         self.writers.forget(client);
         self.trace.line(|| format!("c{client} dies"));
         self.hang_up_all(client, silent);
@@ -310,6 +314,7 @@ impl World {
             | Told::Displaced { .. }
             | Told::Greeted { .. } => {}
         }
+        self.finish_reserving(client);
         self.trace.event(now, 12, &[client as u64]);
         Ok(())
     }

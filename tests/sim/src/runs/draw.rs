@@ -121,16 +121,13 @@ impl Options {
             // Nobody but the plan takes copies away while a node is made whole; nor do leaders here go otherwise.
             options.upgrades.clear();
         }
-        if matches!(profile, Profile::Notes | Profile::Rights | Profile::Pools) {
+        if matches!(profile, Profile::Notes | Profile::Rights | Profile::Pools | Profile::Reservations) {
             kept::aim(&mut options, &mut apart);
         }
-        if profile == Profile::Pools {
-            pools::aim(&mut options, &mut apart);
-        }
-        if profile == Profile::Rights {
-            tenants::aim(&mut options, &mut apart);
-        }
         match profile {
+            Profile::Pools => pools::aim(&mut options, &mut apart),
+            Profile::Rights => tenants::aim(&mut options, &mut apart),
+            Profile::Reservations => options.workload.reservations = true,
             Profile::Cores => cores::aim(&mut options, &mut apart),
             Profile::Floods => floods::aim(&mut options, &mut apart),
             Profile::Tokens => http::aim(&mut options, &mut apart),
@@ -215,7 +212,7 @@ impl Options {
                 self.workload.ttl_max = Duration::from_secs(3);
                 self.clocks_ppm = 5_000;
             }
-            Profile::Watches | Profile::Notes | Profile::Rights | Profile::Pools => {
+            Profile::Watches | Profile::Notes | Profile::Rights | Profile::Pools | Profile::Reservations => {
                 self.workload.watchers = rng.between(1, 4) as usize;
                 if rng.per_mille(700) {
                     self.shard.watch_history = rng.between(16, 400) as usize;
@@ -376,6 +373,7 @@ fn draw_workload(rng: &mut Rng) -> WorkloadOptions {
         roughs: 0,
         notes: false,
         pools: false,
+        reservations: false,
         writes: false,
         schedule: None,
         sessions: rng.between(1, 2) as usize,

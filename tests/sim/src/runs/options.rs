@@ -64,11 +64,13 @@ pub enum Profile {
     Operators,
     /// Lasting faults in place of a storm, and every restart, change of members and transfer that the cluster permits.
     Maintenance,
+    /// As `Notes`, with reservations of the keys that everybody locks.
+    Reservations,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 23] = [
+    pub const ALL: [Profile; 24] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -92,6 +94,7 @@ impl Profile {
         Profile::Writes,
         Profile::Operators,
         Profile::Maintenance,
+        Profile::Reservations,
     ];
 
     /// Its name on the command line.
@@ -120,6 +123,7 @@ impl Profile {
             Profile::Writes => "writes",
             Profile::Operators => "operators",
             Profile::Maintenance => "maintenance",
+            Profile::Reservations => "reservations",
         }
     }
 
@@ -363,6 +367,8 @@ pub struct WorkloadOptions {
     pub notes: bool,
     /// Clients also use pools and stop runs, and nodes know the date.
     pub pools: bool,
+    /// Clients also reserve keys, and run steps.
+    pub reservations: bool,
     /// Clients and callers also make guarded writes.
     pub writes: bool,
     /// Some of the clients do nothing but run a scheduled job.

@@ -6,6 +6,7 @@ pub mod hosts;
 pub mod kept;
 pub(crate) mod pools;
 pub(crate) mod relays;
+pub(crate) mod reservations;
 pub(crate) mod tenants;
 pub(crate) mod workload;
 pub(crate) mod writers;

@@ -31,7 +31,7 @@ pub(crate) fn draw_key(rng: &mut Rng, o: &WorkloadOptions) -> Key {
     Key::new(&text).expect("a name")
 }
 
-fn draw_acquire(rng: &mut Rng, o: &WorkloadOptions) -> AcquireSpec {
+pub(crate) fn draw_acquire(rng: &mut Rng, o: &WorkloadOptions) -> AcquireSpec {
     let key = draw_key(rng, o);
     let advisory = match rng.per_mille(30) {
         true => rng.per_mille(500),
@@ -204,6 +204,10 @@ impl World {
         if o.pools && c.rng.per_mille(500) {
             self.pool_step(client);
             self.release_old(client);
+            return self.after_client(client);
+        }
+        if o.reservations && c.rng.per_mille(400) {
+            self.reservation_step(client);
             return self.after_client(client);
         }
         if o.notes && c.rng.per_mille(500) {

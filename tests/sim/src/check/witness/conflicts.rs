@@ -33,7 +33,9 @@ impl Conflicts {
             return;
         };
         let names = match command {
-            Command::Acquire { key, resource, .. } | Command::AcquirePlace { key, resource, .. } => {
+            Command::Acquire { key, resource, .. }
+            | Command::AcquirePlace { key, resource, .. }
+            | Command::AcquireStep { key, resource, .. } => {
                 resource.clone().map(|resource| (key.clone(), resource))
             }
             Command::Downgrade { holds, .. } => {

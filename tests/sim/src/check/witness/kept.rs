@@ -50,6 +50,11 @@ impl Witness {
         PoolSize::new(self.model.pools().iter().find(|row| row.key == *key)?.size)
     }
 
+    /// The reservations, as far as the log was taken in.
+    pub(crate) fn reservations(&self) -> Vec<palisade_types::reservation::Reservation> {
+        self.model.reservations(0)
+    }
+
     /// The epoch that an operator would see for a key or a pool.
     pub(crate) fn epoch_of(&self, key: &Key) -> Epoch {
         self.model.describe(key, 0).epoch

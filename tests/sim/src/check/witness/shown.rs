@@ -1,7 +1,8 @@
 //! Compares the answer to a read with the naive machine.
 
 use palisade_machine::model::Model;
-use palisade_types::{Class, Mode, Reply};
+use palisade_types::reservation::Reservation;
+use palisade_types::{Class, HolderInfo, Mode, Reply};
 use palisade_wire::Query;
 
 use crate::check::{notes, slots};
@@ -32,7 +33,7 @@ pub(super) fn shows(model: &Model, query: &Query, reply: &Reply) -> bool {
             let (mut own, own_more) = model.list_locks(after.as_deref(), *rows, 0);
             let mut shown = shown.clone();
             for row in own.iter_mut().chain(&mut shown) {
-                row.holder.iter_mut().for_each(|h| h.held_ms = 0);
+                row.holder.iter_mut().for_each(drop_times);
             }
             own == shown && own_more == *more
         }
@@ -55,6 +56,13 @@ pub(super) fn shows(model: &Model, query: &Query, reply: &Reply) -> bool {
             let listed = all.filter(|row| notes::is_listed(&row.key, prefix.as_deref(), after.as_deref()));
             notes::is_page(listed, *rows, shown, *more)
         }
+        (Query::ListReservations { prefix, after, rows }, Reply::Reservations { rows: shown, more, .. }) => {
+            let timeless =
+                |it: Reservation| Reservation { ago_ms: 0, ends_in_ms: it.ends_in_ms.map(|_| 0), ..it };
+            let all = model.reservations(0).into_iter().map(timeless);
+            let listed = all.filter(|row| notes::is_listed(&row.key, prefix.as_deref(), after.as_deref()));
+            notes::is_page(listed, *rows, &Vec::from_iter(shown.iter().cloned().map(timeless)), *more)
+        }
         (Query::Get { key }, Reply::Value { row, .. }) => model.get(key) == *row,
         (Query::ListValues { prefix, after, rows }, Reply::Values { rows: shown, more, .. }) => {
             let prefix = prefix.as_deref().unwrap_or_default();
@@ -67,9 +75,17 @@ pub(super) fn shows(model: &Model, query: &Query, reply: &Reply) -> bool {
     }
 }
 
+/// The owner text of a reservation has the time until its end.
+fn drop_times(holder: &mut HolderInfo) {
+    holder.held_ms = 0;
+    if holder.reservation().is_some() {
+        holder.owner = None;
+    }
+}
+
 /// A description without its times, which are the leader's to tell.
 fn timeless(mut d: palisade_types::Description) -> palisade_types::Description {
-    d.holders.iter_mut().for_each(|h| h.held_ms = 0);
+    d.holders.iter_mut().for_each(drop_times);
     d.waiters.iter_mut().for_each(|w| w.waited_ms = 0);
     d.transitions.iter_mut().for_each(|t| t.ago_ms = 0);
     d

@@ -32,6 +32,8 @@ pub(super) fn subject_of_command(command: Command) -> Option<Subject> {
         Command::Named { bytes } => match Named::decode(&bytes).ok()?.deed {
             Deed::SetAccess { .. } => Some(Subject::Access),
             Deed::ResizePool { key, .. } => Some(Subject::Pool(key)),
+            Deed::Reserve { new, .. } => Some(Subject::Reservation(new.key, new.id)),
+            Deed::ChangeReservation(order) => Some(Subject::Reservation(order.key, order.id)),
             _ => None,
         },
         Command::Sweep { .. }
@@ -51,6 +53,8 @@ pub(super) fn subject_of_request(request: &Request) -> Option<Subject> {
     match request {
         Request::SetAccess { .. } => Some(Subject::Access),
         Request::ResizePool { key, .. } => Some(Subject::Pool(key.clone())),
+        Request::Reserve { new, .. } => Some(Subject::Reservation(new.key.clone(), new.id.clone())),
+        Request::ChangeReservation(order) => Some(Subject::Reservation(order.key.clone(), order.id.clone())),
         Request::OpenSession { token, .. } | Request::OpenSessionFor { token, .. } => {
             Some(Subject::Token(*token))
         }

@@ -3,6 +3,8 @@
 
 #[path = "seeds/disasters.rs"]
 mod disasters;
+#[path = "seeds/fleets.rs"]
+mod fleets;
 #[path = "seeds/maintenance.rs"]
 mod maintenance;
 #[path = "seeds/notes.rs"]
@@ -44,6 +46,7 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Operators | Profile::Maintenance => 100,
         Profile::Rights => 24,
         Profile::Pools | Profile::Reservations => 24,
+        Profile::Fleets => 12,
         Profile::Tokens => 30,
         Profile::Stalls => 20,
         Profile::Invitations | Profile::Floods => 5,
@@ -260,7 +263,10 @@ fn raft_alone_breaks_no_rule() {
         .into_iter()
         .filter(|profile| !matches!(profile, Profile::Writes | Profile::Floods))
         .filter(|profile| {
-            !matches!(profile, Profile::Operators | Profile::Maintenance | Profile::Reservations)
+            !matches!(
+                profile,
+                Profile::Operators | Profile::Maintenance | Profile::Reservations | Profile::Fleets
+            )
         })
         .flat_map(|profile| (1_000..1_000 + RAFT_EACH).map(move |seed| Job::raft(profile, seed)));
     let (reports, failed) = play(jobs);

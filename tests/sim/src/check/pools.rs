@@ -81,7 +81,10 @@ impl Told {
 
     fn on_reply(&mut self, command: Command, reply: &Reply) {
         match (command, reply) {
-            (Command::AcquirePlace { key, size, .. }, Reply::Granted { .. }) => {
+            (
+                Command::AcquirePlace { key, size, .. } | Command::JoinPool { key, size, .. },
+                Reply::Granted { .. },
+            ) => {
                 self.sizes.entry(key).or_insert(size);
             }
             (Command::Named { bytes }, Reply::OperatorDone { .. }) => {

@@ -366,8 +366,14 @@ impl Witness {
             }
             // T2 judges which claims it names.
             (Request::Await { .. }, Reply::Awaiting { .. }) => Ok(()),
-            (Request::Await { session, .. }, Reply::Refused(Refusal::SessionEnded { cause, .. })) => {
-                self.is_ended(*session, *cause)
+            (
+                Request::Await { session, .. } | Request::Share { session, .. },
+                Reply::Refused(Refusal::SessionEnded { cause, .. }),
+            ) => self.is_ended(*session, *cause),
+            (Request::Share { session, ticket, key }, reply) => {
+                demand(self.is_share((*session, *ticket), key, reply), "G3", || {
+                    format!("{asked:?} got {reply:?}")
+                })
             }
             (Request::Attach { session, token }, reply) => self.attached(*session, *token, reply),
             (Request::AttachMany { sessions }, Reply::AttachedMany { refused }) => {

@@ -121,11 +121,11 @@ impl Options {
             // Nobody but the plan takes copies away while a node is made whole; nor do leaders here go otherwise.
             options.upgrades.clear();
         }
-        if matches!(profile, Profile::Notes | Profile::Rights | Profile::Pools | Profile::Reservations) {
+        if profile.has_notes() {
             kept::aim(&mut options, &mut apart);
         }
         match profile {
-            Profile::Pools => pools::aim(&mut options, &mut apart),
+            Profile::Pools | Profile::Fleets => pools::aim(&mut options, &mut apart),
             Profile::Rights => tenants::aim(&mut options, &mut apart),
             Profile::Reservations => options.workload.reservations = true,
             Profile::Cores => cores::aim(&mut options, &mut apart),
@@ -164,6 +164,21 @@ impl Options {
         let network = &mut self.network;
         (network.ordered, network.duplicate_per_mille, network.late_per_mille) = (false, 700, 900);
         self
+    }
+
+    fn aim_at_watches(&mut self, rng: &mut Rng) {
+        self.workload.watchers = rng.between(1, 4) as usize;
+        if rng.per_mille(700) {
+            self.shard.watch_history = rng.between(16, 400) as usize;
+        }
+        if rng.per_mille(500) {
+            self.shard.watch_behind = rng.between(4, 100) as usize;
+        }
+        if rng.per_mille(500) {
+            self.shard.watch_deliveries = rng.between(1, 3) as usize;
+        }
+        self.faults.crashes.get_or_insert(Rate::draw(rng, (3_000, 10_000), 50, 5_000));
+        self.faults.cuts.get_or_insert(Rate::draw(rng, (3_000, 10_000), 500, 8_000));
     }
 
     /// Bends the draw towards its profile.
@@ -212,20 +227,12 @@ impl Options {
                 self.workload.ttl_max = Duration::from_secs(3);
                 self.clocks_ppm = 5_000;
             }
-            Profile::Watches | Profile::Notes | Profile::Rights | Profile::Pools | Profile::Reservations => {
-                self.workload.watchers = rng.between(1, 4) as usize;
-                if rng.per_mille(700) {
-                    self.shard.watch_history = rng.between(16, 400) as usize;
-                }
-                if rng.per_mille(500) {
-                    self.shard.watch_behind = rng.between(4, 100) as usize;
-                }
-                if rng.per_mille(500) {
-                    self.shard.watch_deliveries = rng.between(1, 3) as usize;
-                }
-                faults.crashes.get_or_insert(Rate::draw(rng, (3_000, 10_000), 50, 5_000));
-                faults.cuts.get_or_insert(Rate::draw(rng, (3_000, 10_000), 500, 8_000));
-            }
+            Profile::Watches
+            | Profile::Notes
+            | Profile::Rights
+            | Profile::Pools
+            | Profile::Reservations
+            | Profile::Fleets => self.aim_at_watches(rng),
             Profile::Rough => {
                 self.workload.roughs = rng.between(1, 3) as usize;
                 self.workload.watchers = 1;

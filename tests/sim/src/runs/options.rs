@@ -66,11 +66,13 @@ pub enum Profile {
     Maintenance,
     /// As `Notes`, with reservations of the keys that everybody locks.
     Reservations,
+    /// As `Pools`, with members of the pools and with registrations.
+    Fleets,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 24] = [
+    pub const ALL: [Profile; 25] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -95,7 +97,14 @@ impl Profile {
         Profile::Operators,
         Profile::Maintenance,
         Profile::Reservations,
+        Profile::Fleets,
     ];
+
+    /// Whether it includes the work of [`Profile::Notes`].
+    pub(crate) fn has_notes(self) -> bool {
+        use Profile::*;
+        matches!(self, Notes | Rights | Pools | Reservations | Fleets)
+    }
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -124,6 +133,7 @@ impl Profile {
             Profile::Operators => "operators",
             Profile::Maintenance => "maintenance",
             Profile::Reservations => "reservations",
+            Profile::Fleets => "fleets",
         }
     }
 

@@ -1,6 +1,7 @@
 //! What the clients do in each profile.
 
 pub(crate) mod drills;
+pub(crate) mod fleets;
 pub(crate) mod floods;
 pub mod hosts;
 pub mod kept;

@@ -13,7 +13,7 @@ use crate::runs::options::Options;
 use crate::workloads::kept::{draw_consistency, name};
 use crate::world::World;
 
-const POOLS: [&str; 2] = ["pool-a", "pool-b"];
+pub(crate) const POOLS: [&str; 2] = ["pool-a", "pool-b"];
 const SIZE_MAX: u64 = 4;
 
 /// Bends a draw of the profile `notes` towards pools.
@@ -35,11 +35,11 @@ pub(crate) fn pool_or_key(key: &Key) -> Key {
     place_of(key).map_or_else(|| key.clone(), |(pool, _)| name(pool))
 }
 
-fn draw_size(rng: &mut Rng) -> PoolSize {
+pub(crate) fn draw_size(rng: &mut Rng) -> PoolSize {
     PoolSize::new(rng.between(1, SIZE_MAX) as u16).expect("a size")
 }
 
-fn draw_claim(rng: &mut Rng, pool: Key) -> AcquireSpec {
+pub(crate) fn draw_claim(rng: &mut Rng, pool: Key) -> AcquireSpec {
     let wait = [Wait::No, Wait::Millis(400), Wait::Forever, Wait::Forever][rng.below(4) as usize];
     let on_death = if rng.per_mille(30) { OnDeath::Quarantine } else { OnDeath::Release };
     AcquireSpec { resource: Some(pool.clone()), wait, on_death, ..AcquireSpec::new(pool, Class::Fenced) }

@@ -201,6 +201,10 @@ impl World {
             self.writer_step(client)?;
             return self.after_client(client);
         }
+        if self.options.profile == Profile::Fleets && c.rng.per_mille(300) {
+            self.fleet_step(client);
+            return self.after_client(client);
+        }
         if o.pools && c.rng.per_mille(500) {
             self.pool_step(client);
             self.release_old(client);

@@ -35,6 +35,7 @@ impl Conflicts {
         let names = match command {
             Command::Acquire { key, resource, .. }
             | Command::AcquirePlace { key, resource, .. }
+            | Command::JoinPool { key, resource, .. }
             | Command::AcquireStep { key, resource, .. } => {
                 resource.clone().map(|resource| (key.clone(), resource))
             }

@@ -1,6 +1,7 @@
 //! The witness passes commands, answers and pushes to the rules of notes and slots, and tells the workload of pools.
 
 use palisade_machine::Command;
+use palisade_types::pool::place_of;
 use palisade_types::{
     Epoch, Fence, Happened, Key, Note, OperatorAct, Outcome, PoolSize, Reply, Revision, SessionId, Ticket,
 };
@@ -45,6 +46,25 @@ impl Grant<'_> {
 }
 
 impl Witness {
+    /// Whether a member may get this answer when it asks for its share.
+    pub(super) fn is_share(
+        &self,
+        member @ (session, ticket): (SessionId, Ticket),
+        pool: &Key,
+        reply: &Reply,
+    ) -> bool {
+        let grants = || self.granted.range((session, Ticket(0))..=(session, Ticket(u64::MAX)));
+        let was_granted = |place: &u16| grants().any(|(_, it)| place_of(it.key()) == Some((pool, *place)));
+        match reply {
+            Reply::Share { share, .. } => {
+                self.granted.get(&member).is_some_and(|fence| fence.key() == pool)
+                    && share.take.max(share.free) <= share.of
+                    && share.give_back.iter().all(was_granted)
+            }
+            _ => self.model.outcome_of(session, ticket).is_some() || self.model.ended(session).is_some(),
+        }
+    }
+
     /// The size of a pool, as far as the log was taken in.
     pub(crate) fn pool_size(&self, key: &Key) -> Option<PoolSize> {
         PoolSize::new(self.model.pools().iter().find(|row| row.key == *key)?.size)

@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use palisade_client_core::{CallRequest, ClaimResult, Event, SessionHandle, WriteSpec};
+use palisade_types::reservation::{ReservationChange, ReservationOrder};
 use palisade_types::{ClusterVersion, Outcome, PoolSize, Refusal, Reply, Revision, SessionId, Ticket};
 use palisade_wire::{Push, Request, ServerHello, Wait};
 
@@ -69,4 +70,15 @@ fn an_old_node_is_never_asked_about_members() {
         panic!("{events:?}")
     };
     assert!(join == ask && matches!(join, Refusal::NotYet { needed: ClusterVersion::FLEETS, .. }), "{join}");
+}
+
+#[test]
+fn an_old_node_is_never_asked_about_reservations() {
+    let mut w = World::new();
+    let (handle, _) = open_at_old_node(&mut w);
+    w.core.acquire_step(w.now, handle, spec(Wait::Forever), key("run"));
+    let order = ReservationOrder { key: key("k"), id: key("run"), change: ReservationChange::Confirm };
+    w.core.call(w.now, CallRequest::ChangeReservation(Box::new(order)));
+    assert!(matches!(w.request(), (_, Request::Release { .. })));
+    w.no_request();
 }

@@ -65,7 +65,7 @@ pub(crate) struct Peer {
     pub(crate) term: Term,
     /// It has said that an acquire registers its resource, if that belongs to the same shard.
     pub(crate) registers: bool,
-    /// It knows registrations and the members of pools.
+    /// It knows registrations, reservations and the members of pools.
     knows_fleets: bool,
     inflight_max: usize,
 }
@@ -78,8 +78,18 @@ impl Peer {
     /// The refusal to report instead of sending a request whose kind the node does not know, which would break the link.
     pub(crate) fn too_old_for(self, request: &Request) -> Option<Refusal> {
         let (needed, present) = (ClusterVersion::FLEETS, ClusterVersion::OLDEST_SERVED);
-        (!self.knows_fleets && matches!(request.inner(), Request::JoinPool { .. } | Request::Share { .. }))
-            .then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })
+        let is_new = || {
+            use Request::*;
+            matches!(
+                request.inner(),
+                JoinPool { .. } | Share { .. } | AcquireStep { .. } | Reserve { .. } | ChangeReservation(_)
+            )
+        };
+        (!self.knows_fleets && is_new()).then(|| Refusal::NotYet {
+            needed,
+            present,
+            held_by: alloc::vec![self.node],
+        })
     }
 
     /// Whether it would relay a link to this node.

@@ -89,7 +89,7 @@ fn a_value_that_is_set_during_an_outage_is_put_in_a_new_session() {
 }
 
 #[test]
-fn the_keys_of_a_client_and_of_put_return_after_a_restore() {
+fn registrations_and_the_members_of_an_enlarged_pool_return_after_a_restore() {
     let _one = one_cluster();
     let mut cluster = Cluster::start();
     let client = blocking::Client::connect(ClientConfig::new(cluster.endpoints())).unwrap();
@@ -99,7 +99,12 @@ fn the_keys_of_a_client_and_of_put_return_after_a_restore() {
     let mut put = cluster.spawn("palisade put --ttl 5m served here -- sh -c 'echo up; exec sleep 600'");
     assert_eq!(put.line(), "up");
     let old = registration.cluster();
+    let mut member =
+        cluster.spawn("palisade share p --of 1 --advisory --ttl 3s -- sh -c 'echo up; exec sleep 600'");
+    assert_eq!(member.line(), "up");
     cluster.prints("palisade backup saved");
+    cluster.prints("palisade pool resize p 2");
+    assert_eq!(member.line(), "up");
     registration.set("new").unwrap();
     cluster.kill_all();
     let peers = [1, 2, 3].map(|peer| format!("{peer}={}", cluster.endpoint(peer))).join(",");
@@ -115,5 +120,6 @@ fn the_keys_of_a_client_and_of_put_return_after_a_restore() {
     }
     until("the registration knows its new cluster", || (registration.cluster() != old).then_some(()));
     assert_eq!(registration.lost_within(Duration::ZERO), None);
+    assert_eq!(member.line(), "up");
     assert!(put.ended().is_none(), "{}", put.stderr());
 }

@@ -47,6 +47,8 @@ pub struct Member {
     pub(super) sessions: SessionBuilder,
     key: String,
     of: u16,
+    /// The size that the cluster has last reported.
+    present: u16,
     resource: Option<String>,
     max_places: u16,
     pub(super) stop_timeout: Duration,
@@ -70,6 +72,7 @@ impl SessionBuilder {
             sessions: self.near(&key),
             key,
             of,
+            present: of,
             resource: resource.map(str::to_owned),
             max_places: MAX_PLACES_DEFAULT.get(),
             stop_timeout: Duration::from_secs(30),
@@ -155,7 +158,7 @@ impl Member {
             let mut pause = shared.given.backoff_max;
             let round = async {
                 let (session, share) = places.during(self.ask(standing)).await?;
-                (self.of, pause) = (share.of, Duration::from_millis(share.next_ms.into()));
+                (self.present, pause) = (share.of, Duration::from_millis(share.next_ms.into()));
                 share.give_back.iter().for_each(|place| drop(places.stops.remove(place)));
                 let wanted = usize::from(share.take).saturating_sub(places.own()).min(share.free.into());
                 self.take(&session, wanted, places, start).await
@@ -174,7 +177,8 @@ impl Member {
 
     /// Asks for this member's share, and joins the pool first if necessary.
     async fn ask(&self, standing: &mut Standing) -> Result<(Session, Box<Share>), CallError> {
-        let of = size(self.of)?;
+        // The pool may have shrunk meanwhile, or a restore may have undone its growth.
+        let of = size(self.of.min(self.present))?;
         let max_places = size(self.max_places).map_err(|_| bad("max_places must be from 1 to 10,000"))?;
         standing.membership.take_if(|membership| !membership.is_valid());
         let session = successor(&self.sessions, standing.session.as_ref()).await?;
@@ -221,7 +225,7 @@ impl Member {
         places: &mut Places<S, F>,
         start: &impl Fn(u16, Guard) -> (S, F),
     ) -> Result<(), CallError> {
-        let (of, mut requests, mut end) = (size(self.of)?, FuturesUnordered::new(), Ok(()));
+        let (of, mut requests, mut end) = (size(self.present)?, FuturesUnordered::new(), Ok(()));
         loop {
             while wanted > 0 && requests.len() < REQUESTS_MAX {
                 wanted -= 1;

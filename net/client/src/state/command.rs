@@ -168,11 +168,8 @@ pub(crate) enum ClaimSpec {
 impl ClaimSpec {
     pub(crate) fn of_lock(&self) -> Option<&AcquireSpec> {
         match self {
-            ClaimSpec::Acquire(spec)
-            | ClaimSpec::Place(spec, _)
-            | ClaimSpec::Step(spec, _)
-            | ClaimSpec::Member(spec, ..) => Some(spec),
-            ClaimSpec::Once(_) => None,
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) | ClaimSpec::Step(spec, _) => Some(spec),
+            ClaimSpec::Once(_) | ClaimSpec::Member(..) => None,
         }
     }
 

@@ -19,12 +19,14 @@ fn samples() -> Vec<Command> {
     let offers = [Command::ExpectOffer { session, ticket }, Command::WithdrawOffer { session, ticket }];
     let leaps = [Command::Leap { date_ms: pools::DATE }, Command::SeenTtl { ttl_ms: 600_000 }];
     let (longest, caller) = (name(&"k".repeat(NAME_BYTES_MAX)), names::caller(&["cn:a"]));
-    let reserved = [
+    let fleets = [
+        shares::join(session, 9, 8, 3),
+        registrations::register(session, 9, u64::MAX, true),
         reservations::in_reservation(acquire(session, 9, &longest, true), &longest),
         reservations::reserve_for(session, 9, &longest, &longest, Some(9)),
         reservations::end(&caller, "k", "run"),
     ];
-    let newer = [pin(true), pin(false)].into_iter().chain(offers).chain(leaps).chain(reserved);
+    let newer = [pin(true), pin(false)].into_iter().chain(offers).chain(leaps).chain(fleets);
     samples_up_to_version_8().into_iter().chain(newer).collect()
 }
 
@@ -102,8 +104,6 @@ fn samples_up_to_version_8() -> Vec<Command> {
         once::on_offer(session, 9, "mon", 1),
         once::stop(session, 9, 8, 143),
         pools::claim(session, 9, "gpus", 8),
-        shares::join(session, 9, 8, 3),
-        registrations::register(session, 9, u64::MAX, true),
         Command::AcquirePlace {
             session,
             ticket,

@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::search::{Claimant, Match, Matches, SEARCH_ROWS_MAX, Search};
-use palisade_types::{Class, Epoch, Key, LockRow, Value, ValueRow};
+use palisade_types::{Class, Epoch, HolderInfo, Key, LockRow, Value, ValueRow};
 
 use crate::machine::Machine;
 use crate::records::lookup::Found;
@@ -105,6 +105,11 @@ impl Machine {
             return found(None);
         }
         let Found::Slot(lock) = lock else { return Examined::Missed };
+        if let Some(HolderInfo { session, owner: Some(owner), .. }) = self.stand_in(lock, now)
+            && matcher.matches(Some(&owner))
+        {
+            return found(Some(Claimant { session, owner, is_waiting: false }));
+        }
         // A step cannot end within a key, so each key has a limit of its own.
         let work_max = matcher.work + FIND_SCAN_MAX;
         let holders = self.holders_of(lock).map(|claim| &self.claims.records[claim]);

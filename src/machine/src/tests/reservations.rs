@@ -63,7 +63,7 @@ fn unreserve(id: &str) -> Command {
 }
 
 /// A session of each name. The first has used its ticket 1 to reserve `k` as `run`.
-fn reserved<const N: usize>(names: [&str; N], for_ms: Option<u64>) -> (World, [SessionId; N]) {
+pub(super) fn reserved<const N: usize>(names: [&str; N], for_ms: Option<u64>) -> (World, [SessionId; N]) {
     let (mut w, sessions) = names::world(names);
     w.apply(&Command::RaiseVersion { version: ClusterVersion::FLEETS });
     w.take(sessions[0], 1, "k");

@@ -32,6 +32,14 @@ fn keys(matches: &Matches) -> Vec<String> {
 }
 
 #[test]
+fn a_reserved_key_is_found_by_the_id_the_author_and_the_reason() {
+    let (w, _) = super::reservations::reserved(["cn:a"], None);
+    for (text, found) in [("RUN", 1), ("ann", 1), ("release", 1), ("bob", 0)] {
+        assert_eq!(keys(&step(&w, &locks(text, None, 9), &[""])).len(), found, "{text}");
+    }
+}
+
+#[test]
 fn a_lock_is_found_by_any_part_of_its_key_and_by_the_owner_of_any_holder_or_waiter() {
     let mut w = World::new();
     let [first, ledger] =

@@ -45,6 +45,7 @@ fn a_failed_step_keeps_the_key(cluster: &Cluster) {
     cluster.ends(&format!("{LOCK} -n -- true"), 1, SUMMARY);
     cluster.ends(&format!("{RESERVE} -n"), 1, SUMMARY);
     has(&cluster.prints("palisade unreserve k --reservation run-2"), SUMMARY);
+    has(&cluster.prints("palisade unreserve typo --reservation run-1"), "nothing has changed");
     for view in ["describe k", "locks", "why k", "history k"] {
         has(&cluster.prints(&format!("palisade {view}")), SUMMARY);
     }
@@ -58,9 +59,13 @@ fn the_end_spares_the_running_step_and_refuses_the_waiting_one(cluster: &Cluster
     let step = format!("{LOCK} --reservation run-1 --");
     let mut running = cluster.spawn(&format!("{step} sh -c 'echo runs; {UNTIL_GO}; palisade check'"));
     running.line();
+    cluster.ends(&format!("{LOCK} --reservation run-1 -w 1ms -- true"), 1, "session");
     let mut waiting = cluster.spawn(&format!("{step} true"));
     cluster.until_waiting("k", 2);
-    cluster.prints("palisade unreserve k --reservation run-1");
+    until("both say why they wait", || {
+        (next.stderr().contains(SUMMARY) && waiting.stderr().contains("waiting")).then_some(())
+    });
+    has(&cluster.prints("palisade unreserve k --reservation run-1"), "no longer reserved");
     assert_eq!(waiting.wait().code(), Some(84), "{}", waiting.stderr());
     cluster.prints("touch go");
     assert!(running.wait().success(), "{}", running.stderr());

@@ -77,13 +77,12 @@ struct ReservationChanged {
 }
 
 #[derive(Serialize, JsonSchema)]
-#[serde(tag = "state", rename_all = "snake_case")]
-enum Reserved {
+struct Reserved {
     /// The key is reserved.
-    Reserved {
-        /// The revision at which the reservation was made.
-        revision: Digits,
-    },
+    #[schemars(extend("enum" = ["reserved"]))]
+    state: &'static str,
+    /// The revision at which the reservation was made.
+    revision: Digits,
 }
 
 /// The reservation, or the claim that still waits for the key.
@@ -91,8 +90,9 @@ struct Turn(Result<Revision, Claimed>);
 
 impl Answer for Turn {
     fn respond(self) -> Response {
-        self.0
-            .map_or_else(Claimed::respond, |it| Json(Reserved::Reserved { revision: Digits(it.0) }).respond())
+        self.0.map_or_else(Claimed::respond, |it| {
+            Json(Reserved { state: "reserved", revision: Digits(it.0) }).respond()
+        })
     }
 
     fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {

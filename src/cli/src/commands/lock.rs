@@ -86,7 +86,7 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
         wait,
         command,
         fence_at: &args.fence.fence_at,
-        tells_wait: process::shows_stderr(),
+        tells_wait: process::shows_stderr() || args.reservation.is_some(),
     };
     acquire_and_hold(global, wanted, get).await
 }

@@ -12,10 +12,10 @@ use super::operator::default_by;
 use crate::args::{By, Global, KeyArg, SessionArgs, WaitArgs, duration};
 use crate::connect::{self, advice};
 use crate::exec::answers::random;
-use crate::exec::hold::{Got, LastHolder, Wanted, holder_now, in_session, unless_ended};
+use crate::exec::hold::{Got, LastHolder, Wanted, holders_now, in_session, unless_ended};
 use crate::exit::{self, Failure};
+use crate::output;
 use crate::output::row::Brief;
-use crate::{output, process};
 
 /// How often a waiter checks whether another process has made its reservation. It would wait for itself otherwise.
 const RECHECK: Duration = Duration::from_secs(5);
@@ -110,7 +110,8 @@ pub(crate) async fn reserve(global: &Global, args: &ReserveArgs) -> Result<u8, F
         };
         Ok(Got::End(guard.reserve(new).await.map_err(|error| unconfirmed(&error, &id)).and_then(|()| say())))
     };
-    let (wait, tells_wait) = (&args.wait, process::shows_stderr());
+    // In the log of a pipeline, a silent wait would look like a hang.
+    let (wait, tells_wait) = (&args.wait, true);
     let wanted = Wanted { key: &key, session: &session, wait, command: &[], fence_at: &[], tells_wait };
     in_session(global, &client, &mut signals, wanted, get).await
 }
@@ -152,12 +153,17 @@ fn unconfirmed(error: &CallError, id: &str) -> Failure {
 
 pub(crate) async fn unreserve(global: &Global, args: &UnreserveArgs) -> Result<u8, Failure> {
     let (key, id) = (name("KEY", &args.key)?, name("--reservation", &args.reservation)?);
-    let change = ReservationChange::End { by: author(&args.by)? };
-    let client = connect::client(global)?;
-    client.change_reservation(ReservationOrder { key: key.clone(), id: id.clone(), change }).await?;
-    // A mistyped ID succeeds too, so say what still holds the key.
-    let holder = holder_now(global, &client, &key).await;
-    let rest = holder.map_or(String::new(), |it| format!("; it is held by {}", output::holder_text(&it)));
-    let text = format!("{key} is no longer reserved for {id}{rest}");
+    let (client, by) = (connect::client(global)?, author(&args.by)?);
+    let order = |change| ReservationOrder { key: key.clone(), id: id.clone(), change };
+    // A mistyped key or ID succeeds too, so the text must tell the difference. An operator is refused here.
+    let was_absent = matches!(exists(&client, &order(ReservationChange::Confirm)).await, Ok(false));
+    client.change_reservation(order(ReservationChange::End { by })).await?;
+    let text = if was_absent {
+        let holders = holders_now(global, &client, &key).await;
+        let rest = holders.first().map(|it| format!("; it is held by {}", output::holder_text(it)));
+        format!("{key} has no reservation {id}, so nothing has changed{}", rest.unwrap_or_default())
+    } else {
+        format!("{key} is no longer reserved for {id}")
+    };
     output::conclude(global, Brief::Reserved { key: &key, reservation: &id, reserved: false }, text)
 }

@@ -455,8 +455,11 @@ async fn who_holds(
     if !matches!(why, AcquireError::TimedOut | AcquireError::Held { holder: None, .. }) {
         return String::new();
     }
-    if let Some(holder) = holder_now(global, client, key).await {
-        return format!("; held by {}", holder_text(&holder));
+    // A step is not kept out by its own reservation, which is listed first.
+    let is_step = queued.get().is_some_and(|holder| holder.reservation().is_none());
+    let holders = holders_now(global, client, key).await;
+    if let Some(holder) = holders.iter().min_by_key(|holder| is_step && holder.reservation().is_some()) {
+        return format!("; held by {}", holder_text(holder));
     }
     match queued.get() {
         Some(holder) => format!("; it was held by {} when the wait began", holder_text(&holder)),
@@ -464,10 +467,10 @@ async fn who_holds(
     }
 }
 
-/// The first holder of a key, if the cluster names one within a bounded time.
-pub(crate) async fn holder_now(global: &Global, client: &Client, key: &str) -> Option<HolderInfo> {
+/// The holders of a key, if the cluster names them within a bounded time.
+pub(crate) async fn holders_now(global: &Global, client: &Client, key: &str) -> Vec<HolderInfo> {
     let asked = tokio::time::timeout(GOODBYE.min(global.timeout), client.describe(key)).await;
-    asked.ok()?.ok()?.value.holders.into_iter().next()
+    asked.ok().and_then(Result::ok).map_or(Vec::new(), |answer| answer.value.holders)
 }
 
 /// Whether what we did not get is held by what runs this command.

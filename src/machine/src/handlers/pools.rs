@@ -184,12 +184,16 @@ impl Machine {
         self.pools.has_room(pool, self.pools.sizes[&self.locks.records[pool].key].now)
     }
 
-    /// Gives the lowest free place to a claim that is in no queue.
+    /// Gives the lowest free place to a claim that is in no queue. If the pool has members, its free places take turns.
+    /// Otherwise, a place whose work always fails would be granted again and again, and higher places never.
     #[inline(never)]
     pub(crate) fn grant_place(&mut self, at: When, pool: Slot, claim: Slot) -> Fence {
-        let number = self.pools.lowest_free(pool);
+        let Lock { ref key, class, epoch, holder, .. } = self.locks.records[pool];
+        let number = match holder {
+            NONE => self.pools.lowest_free(pool),
+            _ => self.pools.free_in_turn(pool, self.pools.sizes[key].now, epoch.0),
+        };
         self.pools.take(pool, number, claim);
-        let Lock { ref key, class, epoch, .. } = self.locks.records[pool];
         let key = place_key(key, number).expect("a pool's key leaves room");
         let place = match self.locks.find(key.as_bytes()) {
             Some(found) => self.locks.unpack(found),

@@ -41,12 +41,14 @@ impl Model {
     }
 
     fn lowest_free(&self, pool: &Key) -> (u16, Key) {
+        self.free_places(pool).next().expect("no end")
+    }
+
+    fn free_places(&self, pool: &Key) -> impl Iterator<Item = (u16, Key)> {
         let in_service = (0..).filter(|place| !self.locks[pool].out.contains_key(&Some(*place)));
-        let mut places =
-            in_service.map(|place| (place, Key::new(&format!("{pool}#{place}")).expect("a name")));
-        places
-            .find(|(_, key)| self.locks.get(key).is_none_or(|lock| lock.holders.is_empty()))
-            .expect("no end")
+        let places =
+            in_service.map(move |place| (place, Key::new(&format!("{pool}#{place}")).expect("a name")));
+        places.filter(|(_, key)| self.locks.get(key).is_none_or(|lock| lock.holders.is_empty()))
     }
 
     pub(super) fn no_place(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
@@ -105,9 +107,13 @@ impl Model {
         self.places(pool).into_iter().filter(|key| self.locks[*key].note.is_some()).min()
     }
 
-    /// Gives the first of a pool's queue the lowest free place.
+    /// Gives the first of a pool's queue the lowest free place, or the next in turn if the pool has members.
     pub(super) fn grant_place(&mut self, at: When, pool: &Key) -> Fence {
-        let (_, key) = self.lowest_free(pool);
+        let record = &self.locks[pool];
+        let free: Vec<_> =
+            self.free_places(pool).take_while(|(place, _)| Some(*place) < record.size).collect();
+        let turn = if record.holders.is_empty() { 0 } else { record.epoch % free.len() as u64 };
+        let key = free[turn as usize].1.clone();
         let record = self.locks.get_mut(pool).expect("a pool");
         let (claim, class, epoch) = (record.queue.remove(0), record.class, record.epoch);
         record.resource = claim.resource.clone();

@@ -69,6 +69,15 @@ impl Pools {
         self.taken.get(&pool).map_or(0, Taken::lowest_free)
     }
 
+    /// One of the free places below the size, of which there must be one. Successive turns go through all of them.
+    pub(crate) fn free_in_turn(&self, pool: Slot, size: PoolSize, turn: u64) -> u16 {
+        let taken = self.taken.get(&pool);
+        let gaps = taken.into_iter().flat_map(|taken| taken.gaps.range(..size.get()).copied());
+        let mut free = gaps.chain(taken.map_or(0, |taken| taken.end)..size.get());
+        let count = free.clone().count() as u64;
+        free.nth((turn % count) as usize).expect("the pool has room")
+    }
+
     /// Holders of places that the pool has lost count too, so that no grant makes more holders than it has places.
     pub(crate) fn has_room(&self, pool: Slot, size: PoolSize) -> bool {
         let fits = |taken: &Taken| (taken.held.len() as u16).max(taken.lowest_free()) < size.get();

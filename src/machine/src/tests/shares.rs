@@ -92,6 +92,26 @@ impl Fleet {
 }
 
 #[test]
+fn places_whose_work_always_fails_do_not_keep_the_others_from_their_turn() {
+    for failing in [0..1, 0..5, 2..7, 8..9] {
+        let mut fleet = Fleet::new(9);
+        let member = fleet.join(256);
+        let mut working = 0;
+        for ticket in 2..40 {
+            let Reply::Granted { fence, .. } = fleet.w.reply(&claim(member, ticket, "orders", 9)) else {
+                panic!("a free place was not granted");
+            };
+            if failing.contains(&place_of(fence.key()).unwrap().1) {
+                fleet.w.release(member, ticket);
+            } else {
+                working += 1;
+            }
+        }
+        assert_eq!(working, 9 - failing.len(), "{failing:?}");
+    }
+}
+
+#[test]
 fn a_join_or_a_leave_moves_the_fewest_places_and_shares_differ_by_at_most_one() {
     let mut rng = Rng::new(128);
     for size in [1, 2, 7, 12, 31] {

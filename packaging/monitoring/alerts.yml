@@ -154,8 +154,9 @@ groups:
             were due but not started: {{ $value }}. Run `palisade jobs` to find them.{{ end }}
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
+      # A place whose work keeps failing has an owner for a moment at each attempt.
       - alert: PalisadeUnassignedPlaces
-        expr: sum by (job) (max by (job, core) (palisade_places_unassigned)) > 0
+        expr: sum by (job) (max by (job, core) (max_over_time(palisade_places_unassigned[90s]))) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -46,6 +46,10 @@ fn a_place_moves_with_the_note_that_its_command_sets_after_sigterm() {
     assert!(!first.stderr().contains("WARN") && !second.last_words().contains("WARN"), "{}", first.stderr());
 
     cluster.ends("palisade share p --of 3 --advisory -- true", 64, "3");
+    cluster.ends("palisade share q --of 3 --advisory --leave -- true", 64, "--leave");
+    let mut reader =
+        cluster.spawn("palisade share r --of 1 --advisory --ttl 4s -- readlink /proc/self/fd/0 <consume");
+    assert_eq!(reader.line(), "/dev/null");
     cluster.ends("palisade share q --of 3 --advisory --ttl 4s -- ./missing", 127, "cannot run");
     let session = cluster.object("describe 'p#0'")["holders"][0]["session"].clone();
     cluster.prints(&format!("palisade evict {session} --reason drill"));

@@ -25,7 +25,8 @@ pub(crate) struct SessionArgs {
     /// Wait this long between SIGTERM and SIGKILL if the lock or key is lost, or a shared place must move.
     ///
     /// SIGKILL is sent earlier if the lease expires first. After the command exits, background processes that are not
-    /// awaited get the same time to finish. A signal that is forwarded to the command does not start this timer.
+    /// awaited get the same time to finish. Except under `share`, a signal that is forwarded to the command does not
+    /// start this timer.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration, help_heading = "Session")]
     pub(crate) kill_after: Duration,
     /// Leave background processes running after the command exits.

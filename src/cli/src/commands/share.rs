@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use clap::Args;
 use palisade_client::CallError;
+use palisade_types::Explain;
 use palisade_types::pool::MAX_PLACES_DEFAULT;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::oneshot;
@@ -22,7 +23,7 @@ use crate::exit::{self, Failure};
     override_usage = "palisade share --of <N> <--resource <NAME>|--advisory> [OPTIONS] <KEY> -- <COMMAND>..."
 )]
 #[command(group = clap::ArgGroup::new("purpose").args(["resource", "advisory"]).required(true))]
-#[command(mut_arg("with_stdin", |arg| arg.hide(true)))]
+#[command(mut_arg("with_stdin", |arg| arg.hide(true)), mut_arg("leave", |arg| arg.hide(true)))]
 pub(crate) struct ShareArgs {
     /// Set the number of places, such as the number of partitions.
     ///
@@ -54,6 +55,11 @@ pub(crate) struct ShareArgs {
 pub(crate) async fn run(global: &Global, args: ShareArgs) -> Result<u8, Failure> {
     args.resource.as_deref().map_or(Ok(()), |resource| check_name("--resource", resource))?;
     args.session.check("KEY", &args.key)?;
+    if args.session.leave {
+        return Err(Failure::usage(
+            "--leave would let two processes work on one place".hint("remove --leave"),
+        ));
+    }
     // Each place needs up to eight descriptors. The commands inherit the limit, so it rises only as far as needed.
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let needed = (u64::from(args.max_places) * 8 + 1024).min(maximum.unwrap_or(u64::MAX));

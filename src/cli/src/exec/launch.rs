@@ -5,12 +5,12 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::leftovers::AtEnd;
+use super::leftovers::{AtEnd, Purpose};
 use super::supervisor;
 use super::supervisor::task::Task;
 use super::supervisor::tripwire::Tripwire;
@@ -68,7 +68,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    fn spawn(words: &[OsString], AtEnd { kill_after, .. }: AtEnd) -> io::Result<Process> {
+    fn spawn(words: &[OsString], AtEnd { kill_after, purpose, .. }: AtEnd) -> io::Result<Process> {
         let (socket, theirs) = UnixStream::pair()?;
         // Also when the file has been replaced meanwhile.
         let mut command = Command::new("/proc/self/exe");
@@ -78,6 +78,10 @@ impl Process {
         // Of a grant around this one, nothing may be taken for this one's.
         for name in OF_A_GRANT {
             command.env_remove(name);
+        }
+        // Many commands cannot share one input, and a command that reads a terminal would take Ctrl-C for itself.
+        if purpose == Purpose::Place {
+            command.stdin(Stdio::null());
         }
         // Whoever stops or signals our group does not mean the supervisor.
         command.process_group(0);

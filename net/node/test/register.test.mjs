@@ -126,6 +126,16 @@ describe("a registration", { concurrency: true }, () => {
     await assert.rejects(client.register("k", "v"), { code: "unavailable" });
   });
 
+  test("deletes the key if its first put is cancelled and may have been applied", async (t) => {
+    const [{ state, client, proxy }, cancel] = [await scene(t, {}, 3_600_000), new AbortController()];
+    state.put = () => cancel.abort();
+    await assert.rejects(client.register("k", "v", { signal: cancel.signal }), { name: "AbortError" });
+    delete state.put;
+    // It waits for the removal of the first.
+    await client.register("k", "again");
+    assert.equal(proxy.bodies("keys/delete")[0]?.key, "k");
+  });
+
   test("has a number of its own, and replaces only until a put has succeeded", async (t) => {
     const { state, client, puts } = await scene(t);
     state.put = { ...refusal("ticket_finished"), ticket: 1, outcome: "refused" };

@@ -101,7 +101,8 @@ impl Watcher {
                 listed.insert((row.key.clone(), holder.epoch), holder.session);
             }
         }
-        assert_eq!(self.holders, listed);
+        // The members of a pool hold its own key, and are compared with the present state below.
+        assert!(self.holders.iter().filter(|((key, _), _)| machine.pool(key).is_none()).eq(&listed));
         let (rows, _) = model.list_sessions(None, 1_000);
         let live = rows.into_iter().filter(|row| !row.quarantined);
         assert_eq!(self.sessions, live.map(|row| (row.session, row.ttl_ms)).collect());

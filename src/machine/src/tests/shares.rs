@@ -215,6 +215,13 @@ fn the_newest_places_are_given_back_and_a_member_that_lacks_places_asks_sooner()
 }
 
 #[test]
+fn a_place_in_another_pool_does_not_count_against_a_share() {
+    let (mut fleet, members) = Fleet::of(2, &[256]);
+    fleet.w.does(&claim(members[0], 50, "orders-eu", 1));
+    assert!(fleet.ask(members[0]).unwrap().give_back.is_empty());
+}
+
+#[test]
 fn a_member_may_name_any_size_from_the_smallest_to_the_present_and_joins_once() {
     let (mut fleet, members) = Fleet::of(6, &[256]);
     fleet.w.does(&resize(&admin(), "orders", 6, 9));

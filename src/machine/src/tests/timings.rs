@@ -79,10 +79,12 @@ fn a_downgrade_ends_a_hold_and_is_granted_without_a_wait() {
 }
 
 impl World {
-    /// Every grant and every release that watchers see is also timed.
+    /// Every grant and every release that watchers see is also timed, except those of a pool's members.
     pub(super) fn compare_timings(&self) {
-        let events =
-            |is_it: fn(&Happened) -> bool| self.model.news().iter().filter(|it| is_it(&it.what)).count();
+        let is_of_member =
+            |key: &Option<Key>| key.as_ref().is_some_and(|key| self.machine.pool(key).is_some());
+        let news = || self.model.news().iter().filter(|it| !is_of_member(&it.key));
+        let events = |is_it: fn(&Happened) -> bool| news().filter(|it| is_it(&it.what)).count();
         let timed = |phase| reported(self).iter().filter(|it| it.1 == phase).count();
         assert_eq!(
             timed(GrantedWait),

@@ -71,7 +71,7 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     assert_eq!(browser.value("document.querySelectorAll('main a').length"), 1);
     browser.value("document.querySelector('main a').click()");
     browser.sees(&section("Lasting key"), &["<b>7</b>", "Revision", "Last writer"]);
-    assert_eq!(browser.value("document.querySelectorAll('main a').length"), 0);
+    assert_eq!(browser.value("document.querySelectorAll('main a:not(.question a)').length"), 0);
 
     let mut marked = Process::start(
         cluster

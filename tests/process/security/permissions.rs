@@ -90,6 +90,14 @@ fn run(cluster: &mut Cluster, command: &str) {
         "share" => {
             "a/shared --of 1 --advisory --ttl 4s -- sh -c 'kill $(cut -d\" \" -f4 /proc/$PPID/stat)'".into()
         }
+        "reserve" => "a/reserved --advisory --reason r --reservation run".into(),
+        // In the row of `lock`, this finds the client's own reservation. In the row of `operate`, root makes a new one.
+        "unreserve" => {
+            cluster.prints(
+                "./as root reserve a/reserved --advisory --reason r --reservation run || test $? = 77",
+            );
+            "a/reserved --reservation run".into()
+        }
         "note" => {
             let both = "palisade note set m; palisade note get";
             cluster.prints(&format!("./as narrow lock --advisory a/lock -- sh -ec '{both}'"));

@@ -194,7 +194,8 @@ fn members_follow_a_resize_and_give_back_a_drained_place() {
     fleet.w.does(&resize(&admin(), "orders", 6, 10));
     assert_eq!((fleet.after(0), fleet.split()), (4, [5, 5].into()));
     fleet.w.does(&service::order(&admin(), "orders", Some(1), false, fleet.w.index));
-    assert_eq!(fleet.ask(members[0]).unwrap().give_back, [1]);
+    let holder = members.iter().find(|member| fleet.members[member].contains_key(&1)).unwrap();
+    assert_eq!(fleet.ask(*holder).unwrap().give_back, [1]);
     fleet.w.does(&resize(&admin(), "orders", 10, 5));
     fleet.after(0);
     let mut held = Vec::from_iter(fleet.members.values().flat_map(BTreeMap::keys).copied());
@@ -208,10 +209,8 @@ fn the_newest_places_are_given_back_and_a_member_that_lacks_places_asks_sooner()
     let newcomer = fleet.join(256);
     fleet.w.clock_ms += TTL_MS;
     let (old, new) = (fleet.ask(members[0]).unwrap(), fleet.ask(newcomer).unwrap());
-    assert_eq!(
-        (old.give_back, old.next_ms, new.take, new.free, new.next_ms),
-        ([5, 4, 3].into(), 1_000, 3, 0, 250)
-    );
+    let tickets = Vec::from_iter(old.give_back.iter().map(|place| fleet.members[&members[0]][place]));
+    assert_eq!((tickets, old.next_ms, new.take, new.free, new.next_ms), ([7, 6, 5].into(), 1_000, 3, 0, 250));
 }
 
 #[test]

@@ -260,7 +260,7 @@ commands! {
     Write { session: SessionId, ticket: Ticket, write: Write as WriteRef<'a> },
     /// Keeps the claim of a key to a resource on record because the key is held, or ends that. It has no answer.
     PinResource { resource: Name as &'a str, key: Key as &'a str, pinned: bool },
-    /// Says what the leader's wall clock shows. It dates records, and a restore compares revisions with it.
+    /// Says what the leader's wall clock shows. It dates records and ends reservations, and a restore compares revisions with it.
     Date {
         /// Since 1970.
         ms: u64,

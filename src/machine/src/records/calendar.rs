@@ -1,5 +1,6 @@
 //! Dates of records. The cluster clock stands still while no node runs, so a leader writes into the log how it relates to
-//! its wall clock, and records are stamped with the sum. Only the lead of a restore depends on it.
+//! its wall clock, and records are stamped with the sum. Only the lead of a restore and the ends of reservations depend
+//! on it.
 
 /// A stamp below this, which is in 2001, is a reading of the cluster clock from before the first date.
 pub(crate) const DATE_MIN: u64 = 1_000_000_000_000;

@@ -12,7 +12,7 @@ use super::operator::default_by;
 use crate::args::{By, Global, KeyArg, SessionArgs, WaitArgs, duration};
 use crate::connect::{self, advice};
 use crate::exec::answers::random;
-use crate::exec::hold::{Got, LastHolder, Wanted, holders_now, in_session, unless_ended};
+use crate::exec::hold::{Got, LastHolder, Wanted, holder_now, in_session, unless_ended};
 use crate::exit::{self, Failure};
 use crate::output;
 use crate::output::row::Brief;
@@ -159,8 +159,8 @@ pub(crate) async fn unreserve(global: &Global, args: &UnreserveArgs) -> Result<u
     let was_absent = matches!(exists(&client, &order(ReservationChange::Confirm)).await, Ok(false));
     client.change_reservation(order(ReservationChange::End { by })).await?;
     let text = if was_absent {
-        let holders = holders_now(global, &client, &key).await;
-        let rest = holders.first().map(|it| format!("; it is held by {}", output::holder_text(it)));
+        let holder = holder_now(global, &client, &key).await;
+        let rest = holder.map(|it| format!("; it is held by {}", output::holder_text(&it)));
         format!("{key} has no reservation {id}, so nothing has changed{}", rest.unwrap_or_default())
     } else {
         format!("{key} is no longer reserved for {id}")

@@ -467,8 +467,12 @@ async fn who_holds(
     }
 }
 
-/// The holders of a key, if the cluster names them within a bounded time.
-pub(crate) async fn holders_now(global: &Global, client: &Client, key: &str) -> Vec<HolderInfo> {
+/// The first holder of a key, if the cluster names one within a bounded time.
+pub(crate) async fn holder_now(global: &Global, client: &Client, key: &str) -> Option<HolderInfo> {
+    holders_now(global, client, key).await.into_iter().next()
+}
+
+async fn holders_now(global: &Global, client: &Client, key: &str) -> Vec<HolderInfo> {
     let asked = tokio::time::timeout(GOODBYE.min(global.timeout), client.describe(key)).await;
     asked.ok().and_then(Result::ok).map_or(Vec::new(), |answer| answer.value.holders)
 }

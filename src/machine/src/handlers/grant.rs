@@ -266,8 +266,8 @@ impl Machine {
     /// `unwanted`. Call this when a key's queue becomes empty or non-empty: it moves the key's claims over.
     pub(crate) fn sort_backlog(&mut self, lock: Slot) {
         let record = &self.locks.records[lock];
-        // Pools and reserved keys can have waiters and no holder.
-        if record.holder == NONE {
+        // A pool's members always count as wanted, and a reserved key can have waiters and no holder.
+        if record.role == Role::Pool || record.holder == NONE {
             return;
         }
         let state = |claim: Slot| self.claims.records[claim].state;

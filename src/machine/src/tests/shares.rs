@@ -112,6 +112,17 @@ fn places_whose_work_always_fails_do_not_keep_the_others_from_their_turn() {
 }
 
 #[test]
+fn waiters_come_and_go_while_a_dead_member_waits_for_its_sweep() {
+    let (mut fleet, members) = Fleet::of(1, &[256; 2]);
+    fleet.w.end(members[1], EXPIRED, 0);
+    let session = fleet.w.open(999);
+    assert!(matches!(fleet.w.reply(&claim(session, 1, "orders", 1)), Reply::Queued { .. }));
+    fleet.w.machine.check();
+    fleet.w.apply(&Command::Cancel { session, ticket: Ticket(1), timeout: false });
+    fleet.w.machine.check();
+}
+
+#[test]
 fn a_join_or_a_leave_moves_the_fewest_places_and_shares_differ_by_at_most_one() {
     let mut rng = Rng::new(128);
     for size in [1, 2, 7, 12, 31] {

@@ -116,6 +116,12 @@ impl Links {
         c.up_dead || c.down_dead || c.server_closed
     }
 
+    /// Whether a cut has swallowed the packet that opens this direct connection.
+    pub(crate) fn has_lost_first_packet(&self, conn: ConnId) -> bool {
+        let c = self.get(conn);
+        c.up_dead && !c.has_arrived && c.via.is_none() && c.proxy.is_none()
+    }
+
     /// Whether a node has accepted it, and both ends still have it.
     pub(crate) fn stands(&self, conn: ConnId) -> bool {
         let c = self.get(conn);

@@ -28,11 +28,13 @@ fn the_commands_of_the_guides_succeed() {
         std::fs::write(cluster.path(name), format!("#!/bin/sh\necho {name} has run")).unwrap();
         std::fs::set_permissions(cluster.path(name), Permissions::from_mode(0o755)).unwrap();
     }
-    let said = ["locks", "keys", "once", "pools", "reservations"].map(|guide| {
+    let newest = crate::support::manual::is_current().then_some("reservations");
+    let said = ["locks", "keys", "once", "pools"].into_iter().chain(newest).map(|guide| {
         let script = script(&format!("docs/use/{guide}.md")).replace("/usr/local/bin/", "./");
         cluster.prints(&format!("PATH=$PWD:$PATH\n{script}"))
     });
-    PROGRAMS.iter().for_each(|name| has(&said.concat(), &format!("{name} has run")));
+    let said: String = said.collect();
+    PROGRAMS.iter().for_each(|name| has(&said, &format!("{name} has run")));
     assert_eq!(cluster.prints("palisade get orders/next; echo; palisade get '{import}/checkpoint'"), "2\n42");
     has(&cluster.prints("palisade note get import-day"), " 100");
 }

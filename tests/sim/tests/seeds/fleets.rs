@@ -9,7 +9,7 @@ fn members_and_registrations_break_no_rule() {
     let cases = [
         (&outcomes, ("join pool", "granted")),
         (&outcomes, ("join pool", "bad request")),
-        (&outcomes, ("register", "done")),
+        (&outcomes, ("register", "put")),
         (&outcomes, ("register", "owned by other")),
         (&served, ("share", "share")),
     ];

@@ -456,9 +456,9 @@ async fn who_holds(
         return String::new();
     }
     // A step is not kept out by its own reservation, which is listed first.
-    let is_step = queued.get().is_some_and(|holder| holder.reservation().is_none());
+    let may_be_step = queued.get().is_none_or(|holder| holder.reservation().is_none());
     let holders = holders_now(global, client, key).await;
-    if let Some(holder) = holders.iter().min_by_key(|holder| is_step && holder.reservation().is_some()) {
+    if let Some(holder) = holders.iter().min_by_key(|holder| may_be_step && holder.reservation().is_some()) {
         return format!("; held by {}", holder_text(holder));
     }
     match queued.get() {

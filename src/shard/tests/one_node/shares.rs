@@ -44,12 +44,14 @@ fn only_renewals_make_a_newcomer_settle() {
         share.give_back
     };
     node.ask(sized(join(old, 1)));
-    (2..4).for_each(|ticket| _ = node.ask(sized(pools::place(old, ticket, Class::Advisory, Wait::No))));
+    let [_, newest] = [2, 3].map(|it| node.ask(sized(pools::place(old, it, Class::Advisory, Wait::No))));
+    let Reply::Granted { fence, .. } = newest else { panic!("{newest:?}") };
     (0..2).for_each(|_| assert!(gives_back_after(&mut node, 6, vec![old, new]).is_empty()));
     node.ask(sized(join(new, 1)));
     assert!(gives_back_after(&mut node, 8, vec![old, new]).is_empty());
     assert!(gives_back_after(&mut node, 4, vec![old]).is_empty());
-    assert_eq!(gives_back_after(&mut node, 1, vec![old, new]), [1]);
+    let [place] = gives_back_after(&mut node, 1, vec![old, new])[..] else { panic!("not one place") };
+    assert_eq!(format!("gpus#{place}"), fence.key().as_str());
 }
 
 #[test]

@@ -25,6 +25,8 @@ pub const FREED_PIECE: u64 = 1 << 20;
 /// A rest is so many times as long as the step before it, so a job takes a quarter of the time of any disk.
 const REST_PER_WORK: u32 = 3;
 const REST_MAX: Duration = Duration::from_millis(5);
+/// The rest of a job that nobody waits for. Its 100 writes a second fit beside the log into a disk's quota of 1,000.
+const REST_AT_LEISURE: Duration = Duration::from_millis(10);
 /// A job does not rest while it has moved less than so many bytes for each byte of the log. A late segment would stop
 /// the log, and a late snapshot would let the log fill the memory.
 const MOVED_PER_LOGGED: i64 = 4;
@@ -57,12 +59,18 @@ pub struct Pace {
     /// The bytes by which the job is ahead of the log.
     lead: i64,
     moved: u64,
+    rest_min: Duration,
 }
 
 impl Pace {
     /// A job that gives way to this log.
     pub fn beside(log: &Arc<LogTraffic>) -> Pace {
-        Pace { log: Arc::clone(log), last: None, lead: 0, moved: 0 }
+        Pace { log: Arc::clone(log), last: None, lead: 0, moved: 0, rest_min: Duration::ZERO }
+    }
+
+    /// The same for a job that only has to keep ahead of the log.
+    pub fn at_leisure(log: &Arc<LogTraffic>) -> Pace {
+        Pace { rest_min: REST_AT_LEISURE, ..Pace::beside(log) }
     }
 
     /// A job that may share its disk with the log of another process, and so always rests.
@@ -95,7 +103,7 @@ impl Pace {
         self.lead = (lead + bytes as i64).clamp(-LEAD_MAX, LEAD_MAX);
         let is_log_busy = now.0 < self.log.busy_until.load(Ordering::Relaxed);
         match is_log_busy && self.lead > 0 {
-            true => (now.since(began) * REST_PER_WORK).min(REST_MAX),
+            true => (now.since(began) * REST_PER_WORK).min(REST_MAX).max(self.rest_min),
             false => Duration::ZERO,
         }
     }
@@ -187,6 +195,15 @@ mod tests {
         assert_eq!([2, 3, 4, 5].map(|ms| rest(&mut pace, ms)), [0, 0, 0, 3]);
         log.add(Time::from_millis(900), 1 << 30);
         assert_eq!(rest(&mut pace, 1_000), 3, "the job was idle");
+    }
+
+    #[test]
+    fn a_job_at_leisure_rests_longer_but_not_beside_an_idle_log_or_behind_a_busy_one() {
+        let log = Arc::default();
+        let mut pace = Pace::at_leisure(&log);
+        assert_eq!(rest(&mut pace, 0), 0);
+        log.add(Time::from_millis(1), PIECE as u64);
+        assert_eq!([2, 3, 4, 5].map(|ms| rest(&mut pace, ms)), [0, 0, 0, 10]);
     }
 
     #[test]

@@ -200,7 +200,7 @@ impl Files {
     fn fill(&self, file: &str, open: &File, size: u64, header: &Bytes, ahead: bool) -> Result<(), DiskFault> {
         // The allocation first: a full disk is met before a byte is written.
         allocate(open, size).map_err(fault(file, "fallocate"))?;
-        let (zeros, mut pace) = (Pages::zeros(PIECE / PAGE), Pace::beside(&self.traffic));
+        let (zeros, mut pace) = (Pages::zeros(PIECE / PAGE), Pace::at_leisure(&self.traffic));
         for at in (0..size).step_by(PIECE) {
             let piece = (size - at).min(PIECE as u64) as usize;
             let write = || write_pages(file, open, at, &zeros.as_bytes()[..piece]);

@@ -28,9 +28,11 @@ struct Load {
     independent: (u64, u64),
     /// Whether those cycles are evenly spaced.
     is_even: bool,
+    /// How much longer the first block takes.
+    stall_us: u64,
 }
 
-const IDLE: Load = Load { round_us: 300, looping: (0, 1), independent: (0, 1), is_even: false };
+const IDLE: Load = Load { round_us: 300, looping: (0, 1), independent: (0, 1), is_even: false, stall_us: 0 };
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Command {
@@ -69,10 +71,11 @@ impl Load {
 
     fn run(self) -> Seen {
         let (mut pace, mut rng, mut seen) = (Pace::new(BOUNDS, at(0)), Rng::new(1), Seen::default());
-        let mut arrivals = self.arrivals(&mut rng);
+        let (mut arrivals, mut stall_us) = (self.arrivals(&mut rng), self.stall_us);
         let (mut open, mut pending, mut sealed_us) = (Vec::<Command>::new(), Vec::<Command>::new(), 0);
         for us in (0..WARM_UP_US + 1_000_000).step_by(5) {
-            if !pending.is_empty() && us >= sealed_us + self.round_us {
+            if !pending.is_empty() && us >= sealed_us + self.round_us + stall_us {
+                stall_us = 0;
                 pace.durable(at(us));
                 for done in pending.drain(..).filter(|it| it.is_looping || it.urgency == Urgency::Usual) {
                     let is_release = done.urgency == Urgency::Release;
@@ -164,6 +167,17 @@ fn independent_callers_keep_to_the_budget_and_an_acquire_waits_for_half_a_gap() 
 }
 
 #[test]
+fn after_the_rest_for_a_stall_callers_wait_no_longer_than_without_it() {
+    for round_us in [150, 300, 500] {
+        for load in independent(&[1_000, 3_000, 10_000]).map(|load| Load { round_us, ..load }) {
+            let [calm, stalled] =
+                [0, 8_000].map(|it| median(&Load { stall_us: it, ..load }.run().acquires_us));
+            assert!(stalled <= calm + 100, "{load:?}: {stalled} against {calm}");
+        }
+    }
+}
+
+#[test]
 fn no_command_waits_longer_than_four_gaps() {
     for load in independent(&[300, 400, 700, 3_000]) {
         for looping in [(0, 1), (5, 5)] {
@@ -204,33 +218,31 @@ fn a_slow_disk_gets_a_rest_between_blocks() {
     }
 }
 
-/// Seals a block whenever the budget allows, for ten seconds. Each tenth of a second, the disk takes so many blocks and
-/// then stalls. Returns the blocks of the last five seconds, and for how long they stalled.
-fn under_quota(pace: &mut Pace, from_us: u64, quota: u64) -> (u64, u64) {
+/// Seals a block whenever the budget allows, for a minute. Each tenth of a second, the disk takes so many blocks and then
+/// stalls. Returns the blocks, and for how long they stalled.
+fn under_quota(pace: &mut Pace, from_us: u64, quota: u64, urgency: Urgency) -> (u64, u64) {
     let (mut us, mut used, mut seen) = (from_us, (0, 0), (0, 0));
-    while us < from_us + 10_000_000 {
+    while us < from_us + 60_000_000 {
         us = us.max(pace.due(Urgency::Usual).since(at(0)).as_micros() as u64);
-        pace.sealed(at(us), Urgency::Usual, 1, 0);
+        pace.sealed(at(us), if seen.0 % 2 == 0 { urgency } else { Urgency::Usual }, 1, 0);
         let stall_us = if used == (us / 100_000, quota) { 100_000 - us % 100_000 } else { 0 };
         let tenth = (us + stall_us) / 100_000;
         used = (tenth, if tenth == used.0 { used.1 + 1 } else { 1 });
         us += stall_us + 300;
         pace.durable(at(us));
-        if us > from_us + 5_000_000 {
-            seen = (seen.0 + 1, seen.1 + stall_us);
-        }
+        seen = (seen.0 + 1, seen.1 + stall_us);
     }
     seen
 }
 
 #[test]
-fn a_disk_with_a_quota_rarely_stalls_and_gets_the_whole_budget_back_when_the_quota_ends() {
-    for quota in [50, 80, 120] {
+fn a_disk_with_a_quota_stalls_too_rarely_for_the_99th_percentile_and_gets_the_budget_back_without_it() {
+    for (quota, urgency) in [42, 50, 80, 120].into_iter().zip([Urgency::Release, Urgency::Usual].repeat(2)) {
         let mut pace = Pace::new(BOUNDS, at(0));
-        let (blocks, stalled_us) = under_quota(&mut pace, 0, quota);
-        assert!(blocks >= quota * 50 * 3 / 4 && stalled_us < 150_000, "{quota}: {blocks}, {stalled_us}");
-        let (blocks, _) = under_quota(&mut pace, 10_000_000, u64::MAX);
-        assert!(blocks >= BUDGET * 5 * 19 / 20, "{quota}: {blocks}");
+        let (blocks, stalled_us) = under_quota(&mut pace, 0, quota, urgency);
+        assert!(blocks >= 390 * 60 && stalled_us < 400_000, "{quota}: {blocks}, {stalled_us}");
+        let (blocks, _) = under_quota(&mut pace, 150_000_000, u64::MAX, Urgency::Usual);
+        assert!(blocks >= BUDGET * 59, "{quota}: {blocks}");
     }
 }
 
@@ -333,9 +345,11 @@ fn a_stall_counts_once_and_outlasts_a_leadership() {
     let mut pace = Pace::new(BOUNDS, at(0));
     pace.sealed(at(0), Urgency::Usual, 1, 0);
     pace.durable(at(5_200));
-    pace.durable(at(9_000));
+    pace.durable(at(300_000));
     pace.restart();
-    assert_eq!(pace.gap(), BOUNDS.gap + PER_STALL);
+    assert_eq!(pace.gap(), 4 * BOUNDS.gap);
+    pace.sealed(at(400_000), Urgency::Usual, 1, 0);
+    assert!(pace.gap() < 2 * BOUNDS.gap);
 }
 
 #[test]

@@ -68,7 +68,7 @@ impl BenchError {
         }
     }
 
-    /// As docs/deploy/measure.md lists them.
+    /// As bench/README.md lists them.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             BenchError::Violation(_) | BenchError::Usage(_) => ExitCode::from(2),

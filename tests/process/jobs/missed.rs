@@ -51,11 +51,11 @@ fn a_run_that_no_host_started_is_reported_until_a_slot_starts() {
     cluster.prints("! palisade once sync --slot 2026-01-02T00:00Z --tries 1 -- false");
     cluster.prints("palisade once paused --slot a -- true; palisade job pause paused --reason r");
     has(&cluster.prints(&expect("never")), "no job with this key has run yet");
-    let readme = examples("README.md", &["console"]);
-    let shown = |start: &str| readme.iter().find(|it| it.command.starts_with(start)).expect("an example");
+    let page = examples("docs/use/once.md", &["console"]);
+    let shown = |start: &str| page.iter().find(|it| it.command.starts_with(start)).expect("an example");
     let (once, jobs) = (shown("palisade once nightly"), shown("palisade jobs nightly"));
     // A long host name would wrap inside a word, and a run just before the night's slot would hide the miss.
-    let once = once.command.replace("-- ./backup", "--owner host-3:812 -- true");
+    let once = once.command.replace("-- /usr/local/bin/backup", "--owner host-3:812 -- true");
     cluster.prints(&format!("TZ=UTC PALISADE_MAX_EARLY=1s {once}"));
     cluster.prints(&["nightly", "sync", "paused"].map(expect).join("; "));
     let missed = || cluster.object("jobs sync")["missed"]["slot"].as_str().map(String::from);

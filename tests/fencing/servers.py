@@ -225,13 +225,13 @@ class Gate(Server):
 
     def __init__(self, minio, options=""):
         super().__init__()
-        new_ledger, start = snippet("fencing/s3.md", "palisade gate").splitlines()
+        new_ledger, start = snippet("fencing/gate.md", "$STORE").splitlines()
         self.prepare("sh", "-c", new_ledger)
         self.variables = {"STORE": minio.client["STORE"]}
         self.command = ["sh", "-c", f"exec {start} --listen {self.address} --admin {self.host}:{PORT + 1} {options}"]
 
     def example(self, words):
-        return snippet("fencing/s3.md", words).replace("127.0.0.1:7600", self.address)
+        return snippet("fencing/gate.md", words).replace("127.0.0.1:7600", self.address)
 
 
 class Cluster:

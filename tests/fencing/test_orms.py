@@ -9,7 +9,7 @@ import pytest
 
 from servers import shell, snippet
 
-DJANGO, ALCHEMY = "fencing/django.md", "fencing/sqlalchemy.md"
+PAGE = "fencing/orm.md"
 PATH = f"PATH={Path(sys.executable).parent}:$PATH;"
 
 
@@ -28,10 +28,10 @@ def test_django_migrates_and_its_tests_fail_where_production_would(shop, tmp_pat
         print("import pymysql; pymysql.install_as_MySQLdb()", file=settings)
         print("INSTALLED_APPS, MIDDLEWARE = ['billing', 'palisade.django'], []", file=settings)
         print("DATABASES =", {"default": shop.django}, file=settings)
-    write(tmp_path, {"billing/models.py": snippet(DJANGO, "class Invoice("), "config/urls.py": "urlpatterns = []"})
-    run(snippet(DJANGO, "makemigrations"))
+    write(tmp_path, {"billing/models.py": snippet(PAGE, "class Invoice("), "config/urls.py": "urlpatterns = []"})
+    run(snippet(PAGE, "makemigrations"))
     backfill = f"""from django.db import migrations, models
-{snippet(DJANGO, "def backfill")}
+{snippet(PAGE, "def backfill")}
 class Migration(migrations.Migration):
     dependencies = [("billing", "0002_protect_invoice")]
     operations = [
@@ -42,10 +42,10 @@ class Migration(migrations.Migration):
     ]"""
     fixture = [{"model": "billing.invoice", "pk": 7, "fields": {"text": ""}}]
     files = {
-        "migrations/0002_protect_invoice.py": snippet(DJANGO, "RunSQL"),
+        "migrations/0002_protect_invoice.py": snippet(PAGE, "RunSQL"),
         "migrations/0003_backfill.py": backfill,
-        "invoices.py": snippet(DJANGO, "def amend"),
-        "tests.py": snippet(DJANGO, "InvoiceTests"),
+        "invoices.py": snippet(PAGE, "def amend"),
+        "tests.py": snippet(PAGE, "InvoiceTests"),
         "fixtures/invoice.json": json.dumps(fixture),
     }
     write(tmp_path / "billing", files)
@@ -70,13 +70,13 @@ target_metadata = MetaData()
 Table("account", target_metadata, Column("id", Integer, primary_key=True, autoincrement=False), Column("note", Text))
 """
     env = (tmp_path / "migrations/env.py").read_text()
-    env = env.replace("target_metadata = None", models + snippet(ALCHEMY, "def include_name"))
+    env = env.replace("target_metadata = None", models + snippet(PAGE, "def include_name"))
     if has_filter:
         env = env.replace("context.configure(", "context.configure(include_name=include_name,")
     (tmp_path / "migrations/env.py").write_text(env)
-    run(snippet(ALCHEMY, "palisade sql") + 'alembic revision -m "protect account"')
+    run(snippet(PAGE, "palisade sql") + 'alembic revision -m "protect account"')
     with next(tmp_path.glob("migrations/versions/*.py")).open("a") as revision:
-        revision.write(snippet(ALCHEMY, "def upgrade"))
+        revision.write(snippet(PAGE, "def upgrade"))
     run("alembic upgrade head")
     shop.take_over("books", 2)
     run("alembic revision --autogenerate; alembic upgrade head", check=has_filter)

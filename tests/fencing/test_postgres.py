@@ -36,7 +36,7 @@ def write(connection, *fences, statement=WRITE):
 
 def test_the_readme_protects_a_table_and_its_example_refuses_the_replaced_holder(empty, cluster):
     example, variables = ROOT / "net/python/examples/deposit.py", empty.variables | cluster.variables
-    for page in ("../README.md", "fencing/sqlalchemy.md"):
+    for page in ("../README.md", "fencing/orm.md"):
         assert snippet(page, "fence_at") in example.read_text()
     for _ in ("prepares the database", "finds it prepared"):
         assert "the late write was refused: the fence books@" in shell(f"{sys.executable} {example}", **variables)
@@ -69,7 +69,7 @@ def save(body):
 {snippet("fencing/overview.md", "def test_")}
 with palisade.testing.Cluster() as cluster, cluster.as_default():
     test_a_late_write_is_refused(cluster)
-    exec({snippet("fencing/overview.md", "fence_at") + snippet("fencing/overview.md", "remaining")!r})"""
+    exec({snippet("fencing/overview.md", "fence_at") + snippet(PAGE, "remaining")!r})"""
     run = f'{sys.executable} -c "$PROGRAM"'
     shell(run, PROGRAM=program, **empty.variables)
     assert "LockLost" in shell(run, check=False, PROGRAM=program.replace(", fence_at=db", ""), **empty.variables)

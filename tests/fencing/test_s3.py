@@ -31,7 +31,7 @@ def test_boto3_and_curl_write_plain_objects(minio, gate, cluster, tmp_path):
 
     def curl(fence, **changed):
         (tmp_path / "report.csv").write_text(fence)
-        return shell(gate.example("curl"), tmp_path, False, PALISADE_FENCE=fence, **minio.client | changed)
+        return shell(gate.example("aws-sigv4"), tmp_path, False, PALISADE_FENCE=fence, **minio.client | changed)
 
     # Later than any epoch that the cluster has granted.
     old, new = (f"report@{epoch}/{epoch}" for epoch in (2**62, 2**62 + 1))

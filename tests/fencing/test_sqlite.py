@@ -13,7 +13,7 @@ import pytest
 
 from servers import Cluster, find, migration, shell, snippet
 
-PAGE = "fencing/sqlite.md"
+PAGE = "fencing/mysql.md"
 STRICT = """
 CREATE TABLE palisade_floor (key TEXT PRIMARY KEY, floor INTEGER NOT NULL) STRICT;
 CREATE TABLE palisade_operation (
@@ -72,7 +72,7 @@ def test_the_script_of_the_page_writes_only_with_a_current_fence(db: Reports, tm
         return shell(script, tmp_path, False, PALISADE_FENCE=fence, PALISADE_FENCE_CLUSTER=A)
 
     db.executescript(tables)
-    set_up, once = snippet(PAGE, "palisade sql"), snippet(PAGE, "changes()")
+    set_up, once = snippet(PAGE, "palisade sql sqlite"), snippet(PAGE, "changes()")
     shell(set_up * 2, tmp_path)
     for fence in ("db/report@11/10", "db/report@10/10"):
         assert write(fence, once) == ""
@@ -88,7 +88,7 @@ def test_the_script_of_the_page_writes_only_with_a_current_fence(db: Reports, tm
 
 
 def test_the_program_of_the_page_writes(db: Reports, tmp_path: Path, cluster: Cluster) -> None:
-    shell(snippet(PAGE, "palisade sql"), tmp_path)
+    shell(snippet(PAGE, "palisade sql sqlite"), tmp_path)
     program = "import palisade, sqlite3\n" + snippet(PAGE, "fence_at") * 2
     shell(f'{sys.executable} -c "$PROGRAM"', tmp_path, PROGRAM=program, **cluster.variables)
     assert db.rows("report") == [("daily", "new")]

@@ -177,7 +177,7 @@ def test_another_cluster_is_refused_until_it_is_adopted(db):
             take_over(one, fence, cluster=adopted)
     assert db.execute("TABLE palisade_floor").fetchall() == [("k", 5)]
     write(one, "k@5/5", statement="SELECT palisade_first_time('k@5/5', 'report', 'Monday')")
-    db.execute(snippet(PAGE, "palisade_adopt"))
+    db.execute(f"SELECT palisade_adopt('{adopted}')")
     for _ in ("before the first takeover", "after it"):
         with refused("PF428"):
             write(one, "k@5/5")

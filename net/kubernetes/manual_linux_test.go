@@ -17,6 +17,7 @@ import (
 
 const (
 	manual      = "../../docs/clients/kubernetes.md"
+	readme      = "README.md"
 	withElector = "With client-go"
 	withManager = "With controller-runtime"
 )
@@ -27,9 +28,9 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// snippets returns the code blocks of one section of the manual.
+// snippets returns the code blocks of one section of the manual or the README.
 func snippets(t *testing.T, heading, language string) (blocks []string) {
-	_, section, _ := strings.Cut(read(t, manual), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(read(t, manual)+read(t, readme), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, match[1])

@@ -53,8 +53,8 @@ func TestTheManualNamesTheTestedVersions(t *testing.T) {
 	for _, project := range []string{"testdata/oldest", "testdata/newest"} {
 		row := fmt.Sprintf("| %s | %s | %s |", version(t, project, "k8s.io/client-go"),
 			version(t, project, "sigs.k8s.io/controller-runtime"), strings.TrimSuffix(version(t, project, "go"), ".0"))
-		if !strings.Contains(read(t, manual), row) {
-			t.Error("the manual lacks the row", row)
+		if !strings.Contains(read(t, readme), row) {
+			t.Error("the README lacks the row", row)
 		}
 	}
 }

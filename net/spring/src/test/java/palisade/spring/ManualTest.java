@@ -56,8 +56,8 @@ final class ManualTest extends NodeTest {
     @BeforeAll
     static void compile(@TempDir Path folder) throws IOException {
         var source = new StringBuilder(PACKAGES.replaceAll("\\S+", "import $0.*;")).append(REST);
-        Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("../../docs/clients/spring.md")))
-                .results().forEach(block -> add(source, block.group(1)));
+        var pages = Files.readString(Path.of("../../docs/clients/spring.md")) + Files.readString(Path.of("README.md"));
+        Pattern.compile("(?s)```java\n(.*?)```").matcher(pages).results().forEach(block -> add(source, block.group(1)));
         // Applications name the registry's type differently in the two versions of Spring Integration.
         source.append(LockRegistry.class.getTypeParameters().length == 0 ? "record Typed(LockRegistry plain) { }"
                 : "record Typed(LockRegistry<?> any, ExpirableLockRegistry<DistributedLock> jdbc) { }");

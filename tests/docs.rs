@@ -368,8 +368,9 @@ fn every_message_that_is_explained_is_one_of_ours() {
     for dir in ["src", "types/src", "net/client/src", "net/client-core/src", "net/tls/src", "wal/src"] {
         sources(&root().join(dir), &mut code);
     }
-    let page = read("docs/operate/troubleshooting.md");
-    let cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
+    let page = read("docs/on-call.md");
+    let (_, table) = page.split_once("\n## Error messages\n").expect("the messages");
+    let cells = table.lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
     let (mut wrong, mut looked_up) = (Vec::new(), 0);
     for cell in cells {
         // A message with back ticks of its own stands between two of them.
@@ -387,7 +388,7 @@ fn every_message_that_is_explained_is_one_of_ours() {
         }
     }
     assert!(wrong.is_empty(), "said nowhere: {wrong:#?}");
-    assert!(looked_up > 35, "only {looked_up} messages were found");
+    assert!(looked_up > 15, "only {looked_up} messages were found");
 }
 
 #[test]

@@ -63,6 +63,21 @@ func TestTheManualsProgramInstallsIntoAnEmptyProject(t *testing.T) {
 	}
 }
 
+// guardedWrite runs with the manual's examples, although the manual only names the call.
+const guardedWrite = `
+lock, err := client.Lock(ctx, "{import}/lock", palisade.LockOptions{Resource: "checkpoint"})
+must(err)
+defer lock.Unlock(ctx)
+revision, err := lock.Set(ctx, "{import}/offset", "100")
+must(err)
+_, err = lock.Write(ctx, palisade.Write{
+	Set:        map[string]string{"{import}/result": "complete"},
+	Delete:     []string{"{import}/offset"},
+	IfRevision: map[string]uint64{"{import}/offset": revision},
+})
+must(err)
+`
+
 func TestTheManualsExamplesRun(t *testing.T) {
 	needCluster(t)
 	source := `package main
@@ -75,17 +90,14 @@ func TestTheManualsExamplesRun(t *testing.T) {
 			must(err)
 			defer client.Close()
 	`
-	for _, example := range blocks(t, "go") {
+	for _, example := range append(blocks(t, "go"), guardedWrite) {
 		if !strings.HasPrefix(example, "package ") {
 			source += "must(func() error {\n" + example + "return nil }())\n"
 		}
 	}
 	app := project(t, source+"}")
 	output := shell(t, app, blocks(t, "sh")[0]+"go run .")
-	for _, line := range []string{
-		"partition 5 starts at offset",
-		"imports so far:", "work account/7@", "work bill/acme@", "work scheduler@", "api/host-1:10.0.0.7:80", "ran here:",
-	} {
+	for _, line := range []string{"partition 5 starts at offset", "work scheduler@", "ran here:"} {
 		equal(t, strings.Count(output, line), 1)
 	}
 

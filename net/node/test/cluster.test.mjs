@@ -245,8 +245,8 @@ test("locks, records, events and errors can be written as JSON", CLUSTER, async 
 });
 
 test("the examples of the manual run", CLUSTER, async () => {
-  // Those that need other packages run in the test of the package, and `testing.test.mjs` runs its own.
-  const [first, ...others] = examples("js").filter((example) => !/"pg"|jest\.|startCluster/.test(example));
+  // The one that needs `pg` runs in the test of the package, and `testing.test.mjs` runs its own.
+  const [first, ...others] = examples("js").filter((example) => !/"pg"|startCluster/.test(example));
   assert.match(await program(first), /^write with the fence report@\d+\/\d+$/);
   assert.ok(others.length >= 4);
   const start = first.slice(0, first.indexOf("await"));

@@ -96,7 +96,21 @@ async function compiles(project, node) {
 }
 
 async function passesInJest(project, node) {
-  const renews = `
+  const tests = `
+    const { Client } = require("palisade-client");
+
+    const client = new Client();
+    afterAll(() => client.close());
+    afterEach(() => jest.useRealTimers());
+
+    test("the lock survives an hour of fake time", async () => {
+      jest.useFakeTimers();
+      await client.lock("test/report", { advisory: true }, async (lock) => {
+        jest.advanceTimersByTime(3_600_000);
+        expect(lock.valid).toBe(true);
+      });
+    });
+
     test("fake timers from the start stop no renewal", async () => {
       jest.useFakeTimers();
       jest.resetModules();
@@ -113,7 +127,7 @@ async function passesInJest(project, node) {
       await closed;
       expect(lock.signal.reason.name).toBe("LostError");
     });`;
-  writeFileSync(join(project, "lock.test.js"), example("jest.") + renews);
+  writeFileSync(join(project, "lock.test.js"), tests);
   await node("node_modules/jest/bin/jest.js", "--no-cache", "--testTimeout=60000");
 }
 

@@ -1,4 +1,11 @@
-"""A Celery application whose beat can change hosts. docs/clients/schedulers.md has the command that starts beat."""
+"""A Celery application whose beat can change hosts. docs/clients/python.md has the command that starts beat.
+
+The default scheduler keeps the last run times in a local file. A new leader with an outdated file would resend tasks,
+and one without a file would skip the tasks that are due. This scheduler also saves the times in the election's note.
+
+Beat then starts only under `palisade elect`, and needs `palisade` in PATH. A note can be at most 16 KiB, which is
+enough for 290 entries with names of 40 ASCII characters. With a larger schedule, beat fails at startup.
+"""
 
 import json
 import subprocess

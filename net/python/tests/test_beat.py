@@ -1,4 +1,4 @@
-"""The Celery beat recipes of docs/clients/schedulers.md, with the real packages."""
+"""The Celery beat recipes of docs/clients/python.md, with the real packages."""
 
 import json
 import os
@@ -16,12 +16,12 @@ from pathlib import Path
 
 from palisade.testing import Cluster
 
-from .support import HOUR, PATIENCE, need, skip, snippet, until
+from .support import HOUR, PATIENCE, ROOT, need, skip, snippet, until
 
-ELECTED = snippet("schedulers.md", "-- celery")
+ELECTED = snippet("python.md", "-- celery")
 SINGLE = ELECTED.partition(" -- ")[2]
 
-# These are appended to the page's programs.
+# These are appended to the example programs.
 REPORT = """
 import os, celery.signals
 
@@ -117,7 +117,7 @@ class Hosts:
 
 
 class DefaultScheduler(Hosts, unittest.TestCase):
-    APPLICATION = snippet("schedulers.md", "class ElectedScheduler")
+    APPLICATION = (ROOT / "examples/celery_beat.py").read_text()
 
     def set_clock(self, hours):
         """Sets the time for beats that start later, in hours after a noon in Tokyo."""
@@ -144,7 +144,7 @@ class DefaultScheduler(Hosts, unittest.TestCase):
         self.assertEqual(one.catch_up(), [], "an outdated file is ignored")
 
         one.stop()
-        subprocess.run(snippet("schedulers.md", "note set ''"), shell=True, env=self.environment, check=True)
+        subprocess.run(snippet("python.md", "note set ''"), shell=True, env=self.environment, check=True)
         self.set_clock(64.5)
         self.assertEqual(self.run_and_stop("one", single), ["b"], "the last leader's file is current")
         self.assertEqual(self.run_and_stop("one"), [], "no outdated note is left")
@@ -213,7 +213,7 @@ class DjangoCeleryBeat(Hosts, unittest.TestCase):
 
     def test_no_task_is_missed_or_repeated_from_a_single_beat_through_a_crash_and_back(self):
         need("django_celery_beat")
-        self.install(snippet("schedulers.md", "DatabaseScheduler"))
+        self.install((ROOT / "examples/celery_django.py").read_text())
         (self.folder / "settings.py").write_text(DJANGO_SETTINGS)
         self.environment["DJANGO_SETTINGS_MODULE"] = "settings"
         subprocess.run([sys.executable, "-c", STORE_THE_SCHEDULE], env=self.environment, check=True)

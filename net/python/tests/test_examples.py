@@ -86,10 +86,8 @@ class Examples(WithCluster, unittest.TestCase):
 class Manual(unittest.TestCase):
     def test_its_code_is_that_of_the_examples(self):
         examples = [path.read_text() for path in EXAMPLES.glob("*.py")]
-        pages = "".join(
-            (ROOT.parents[1] / "docs/clients" / page).read_text() for page in ("python.md", "schedulers.md")
-        )
-        blocks = re.findall(r"```python\n(.*?)```", pages, re.DOTALL)
+        page = (ROOT.parents[1] / "docs/clients/python.md").read_text()
+        blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
         self.assertGreater(len(blocks), 5)
         for block in blocks:
             self.assertTrue(any(block in example for example in examples), block)

@@ -1,4 +1,4 @@
-"""The APScheduler recipe of docs/clients/schedulers.md, and `fenced` with Django on SQLite."""
+"""The APScheduler recipe of docs/clients/python.md, and `fenced` with Django on SQLite."""
 
 import os
 import tempfile
@@ -43,7 +43,7 @@ class Recipes(WithCluster, unittest.TestCase):
             BlockingScheduler.start = fire_at_the_start
             exec(os.environ["PROGRAM"])
         """
-        program = snippet("schedulers.md", "BlockingScheduler")
+        program = snippet("python.md", "BlockingScheduler")
         before = self.client.runs("nightly-report")
         printed = "".join(self.output(host) for host in [self.script(source, PROGRAM=program) for _ in range(2)])
         after = self.client.runs("nightly-report")

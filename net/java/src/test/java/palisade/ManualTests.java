@@ -59,9 +59,8 @@ final class ManualTests {
         try (var cluster = TestCluster.start(); var client = cluster.client()) {
             String output = shell(folder, cluster.url(), blocks("sh").get(0)
                     + "java -cp palisade-client.jar Main.java; java -cp palisade-client.jar Rest.java");
-            for (String line : List.of("write with fence report@", "work account/3@", "prices is fresh",
-                    "work invoices@", "work export@", "work orders#",
-                    "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "valid: false")) {
+            for (String line : List.of("write with fence report@", "work orders#",
+                    "the leader is 10.0.0.7:9000", "ran here: true", "valid: false")) {
                 has(output, line);
             }
             equal(client.list("").stream().map(Item::value).toList(), List.of("1", "3"));

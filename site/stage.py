@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parent.parent
 SUMMARY = "docs/SUMMARY.md"
 API_PAGE = "site/api.md"
 # mdBook turns index.md into a folder's front page.
-RENAMED = {"docs/README.md": "index.md", "README.md": "start/overview.md", API_PAGE: "reference/api.md"}
+RENAMED = {"README.md": "index.md", API_PAGE: "reference/api.md"}
 # On the API page, a link to one of these source paths leads to the reference that is generated from it.
 REFERENCES = {
     "net/python/palisade": "api/python/palisade.html",

@@ -1,10 +1,12 @@
 //! The manual says what is so: it names every key of the configuration, every metric and every exit status, its links lead
 //! somewhere, and its pages can be read on a screen.
 
-#[path = "docs/features.rs"]
-mod features;
+#[path = "docs/comments.rs"]
+mod comments;
 #[path = "docs/json.rs"]
 mod json;
+#[path = "docs/permissions.rs"]
+mod permissions;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -148,9 +150,9 @@ fn names_a_version(text: &str) -> bool {
 }
 
 #[test]
-fn only_the_pages_on_upgrades_and_compatibility_name_a_cluster_version() {
+fn only_the_page_on_upgrades_names_a_cluster_version() {
     assert!(names_a_version("It needs [cluster\nversion 6](upgrade.md)."));
-    let exempt = ["docs/internals", "docs/operate/upgrade.md", "docs/reference/compatibility.md"];
+    let exempt = ["docs/internals", "docs/operate/upgrade.md"];
     let exempt = exempt.map(|path| root().join(path));
     let pages = manual().into_iter().filter(|page| !exempt.iter().any(|path| page.starts_with(path)));
     let naming: Vec<_> = pages.filter(|page| names_a_version(&read(page))).collect();
@@ -210,7 +212,7 @@ fn template() -> String {
 #[test]
 fn every_command_is_in_the_table_of_commands() {
     let page = read("docs/reference/cli.md");
-    let (_, rest) = page.split_once("\n## Commands").expect("the commands");
+    let (_, rest) = page.split_once("\n## Commands and options").expect("the commands");
     let (table, _) = rest.split_once("\n## ").expect("what follows them");
     let code = read("src/cli/src/commands/verbs.rs");
     let (_, verbs) = code.split_once("enum Verb {").expect("the verbs");
@@ -225,7 +227,10 @@ fn every_command_is_in_the_table_of_commands() {
                 (at > 0 && c.is_uppercase()).then_some('-').into_iter().chain(c.to_lowercase())
             });
             let command: String = dashed.collect();
-            assert!(table.contains(&format!("`{command}`")), "{command}");
+            assert!(
+                [' ', '`'].iter().any(|end| table.contains(&format!("\n| `{command}{end}"))),
+                "{command}"
+            );
             commands += 1;
         }
     }

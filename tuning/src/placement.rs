@@ -7,13 +7,13 @@ use serde::Serialize;
 /// A plan. Nothing is pinned by making it: the executors' CPUs go into `cores` of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Placement {
-    /// The CPU of each executor; `None` where the kernel places it.
+    /// The CPU of each executor. An executor without a CPU is placed by the kernel.
     pub executors: Vec<Option<usize>>,
     /// The CPUs left to a load generator on the same host; empty where the kernel places it.
     pub generator: Vec<usize>,
-    /// The CPU of the administration thread: always `None`, it works rarely and anywhere.
+    /// The CPU of the administration thread. It is never set, because that thread rarely has work.
     pub administration: Option<usize>,
-    /// Why it is like this.
+    /// The reason for this placement.
     pub why: String,
 }
 

@@ -34,7 +34,12 @@ impl Report {
         self.checks.iter().filter(|c| c.verdict == verdict).count()
     }
 
-    /// The report for programs: `fit`, `bad`, `advice`, and the `checks` with all they say.
+    /// The report for programs.
+    ///
+    /// - `fit`: Whether the host can run a node.
+    /// - `bad`, `advice`: The numbers of checks with these results.
+    /// - `checks`: An array with each check's `name`, what it has `found`, its `verdict`, and `why` it matters.
+    ///   `remedy` and `undo` are strings or null.
     #[must_use]
     pub fn to_json(&self) -> Value {
         json!({

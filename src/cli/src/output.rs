@@ -456,7 +456,9 @@ fn protectors(row: &ResourceRow) -> String {
 rows! {
     /// A value as text, or in hexadecimal if it is not UTF-8.
     pub(crate) struct BytesJson(bytes: Option<&[u8]>) {
+        /// The value as text. Null if the value is not UTF-8.
         value: Option<String> = bytes.and_then(|bytes| str::from_utf8(bytes).ok()).map(String::from),
+        /// The bytes of a value that is not UTF-8.
         hex: Option<String> = bytes
             .filter(|bytes| str::from_utf8(bytes).is_err())
             .map(|bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect()),
@@ -479,10 +481,14 @@ rows! {
         key: String = row.key.to_string(),
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         lasting: bool = row.is_lasting(),
+        /// The session of an ephemeral key. Null for a lasting key.
         session: Option<String> = (!row.is_lasting()).then(|| row.session.to_string()),
         owner: Option<String> = row.owner.as_deref().map(String::from),
+        /// The revision at which the key was created.
         created: u64 = row.created.0,
+        /// The revision of the last change, which is the value for `--if-revision`.
         modified: u64 = row.modified.0,
+        /// Whether the session has ended, so that the key is about to be deleted.
         ending: bool = row.ending,
         ..value: BytesJson = BytesJson::new(Some(&row.value)),
     }

@@ -7,6 +7,14 @@ use palisade_types::{Diagnostic, Explain};
 use serde_json::{Map, Value, json};
 
 /// The fields that say how a node uses its host.
+///
+/// - `io`, `io_why`: How the node writes to disk, and why.
+/// - `tls`, `plain_clients`: The TLS mode, and the number of clients without TLS.
+/// - `certificate_expires_seconds`: The time until the first certificate expires, or null.
+/// - `links`: An array with each peer's `node`, whether the link has `tls`, and why it is `down` or null.
+/// - `differences`: An array of settings that differ between nodes, each with `setting`, `nodes` and `text`.
+/// - `history`: Null, or the history's `bytes`, `reach_seconds` and `notable_reach_seconds`, whether it is `copying`,
+///   and why it has `stopped` or null.
 pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
     let mut fields = vec![("io", json!(host.io)), ("io_why", json!(host.io_why))];
     if let Some(tls) = &host.tls {
@@ -41,6 +49,10 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
 }
 
 /// The fields of a health status.
+///
+/// - `ready`: Whether the node can serve clients.
+/// - `health`: An object with `node`, `cluster` and `warning`. Each is null, or has a `reason` and a `text`.
+/// - `problems`: An array of Problem objects.
 pub fn health_fields(health: &Health) -> Map<String, Value> {
     let of = |trouble: &Option<Trouble>| {
         json!(trouble.as_ref().map(|it| json!({ "reason": it.reason.word(), "text": it.text.to_string() })))
@@ -65,7 +77,16 @@ pub fn expiry_warning(which: &str, seconds: i64) -> Diagnostic {
         .hint("replace the certificate in its file. No restart is needed")
 }
 
-/// The fields that both show.
+/// The fields that both the admin port and `palisade status` show.
+///
+/// - `node`, `role`, `term`, `leader`: The node's ID, role and term, and the ID of its leader or null.
+/// - `repair`: Why the node is in repair, or null.
+/// - `last`, `durable`, `commit`, `applied`, `snapshot`: The last log index that the node has received, synced,
+///   committed, applied and put in a snapshot.
+/// - `sessions`, `keys`, `log_bytes`: The size of the state and the log.
+/// - `boot`: How often the node has started.
+/// - `cluster`: The cluster ID, which is the value for `PALISADE_CLUSTER_ID`.
+/// - `version`, `supports`: The cluster version in use, and the highest that the node supports.
 pub fn fields(s: &NodeStatus) -> Map<String, Value> {
     let fields = json!({
         "node": s.node.0,

@@ -40,24 +40,51 @@ pub const DOCUMENT_BYTES_MAX: usize = 16 * 1024;
 pub const ENCODED_BYTES_MAX: usize = DOCUMENT_BYTES_MAX + OVERRULED_BYTES_MAX + 600;
 
 /// An action that a rule of the access policy can allow.
+///
+/// Each variant lists the commands that it allows. The manual's table of permissions is generated from these lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Verb {
-    /// Describe, list, get, observe and watch keys.
+    /// Inspect and watch keys.
+    ///
+    /// - For the key: `describe`, `why`, `history`, `locks`, `jobs`, `pool list`, `get`, `ls`, `watch`, `observe`,
+    ///   `note get`. Lists and watches leave out all other keys.
+    /// - For all keys: `sessions`, `resources`, `acts`, `audit`.
+    /// - For at least one key: `status`, `limits`, `/status`, `/metrics`.
     Read,
     /// Take locks, campaign, run jobs and write notes.
+    ///
+    /// - For the key: `lock`, `elect`, `once`, `share`, `reserve`, `unreserve`, and `note` for a key that the client
+    ///   holds.
     Lock,
-    /// Put ephemeral keys.
+    /// Write ephemeral and lasting keys.
+    ///
+    /// - For the key: `put`, `set`, `delete`. The guards of a write also need `read`.
     Put,
-    /// Force releases, retire keys, evict sessions and report them dead.
+    /// Act on the locks, pools, jobs and sessions of other clients.
+    ///
+    /// - For the key: `force-release`, `unreserve` for another name, `retire --epoch`, `pool resize --from`, `pool
+    ///   drain`, `pool undrain`, `job pause`, `job resume`, `job expect`. Without `--epoch` or `--from`, the command
+    ///   also needs `read`.
+    /// - For all keys: `evict`, `report-dead`. With `--name` or `--owner`, they also need `read` for all keys.
     Operate,
     /// Change the cluster's members, and transfer leadership.
+    ///
+    /// - For the cluster: `member`, `transfer`, `status`, `limits`, `/status`, `/metrics`.
     Members,
     /// Take backups.
+    ///
+    /// - For the cluster: `backup`, `status`, `limits`, `/status`, `/metrics`. A backup contains all keys and values.
     Backup,
-    /// Read and replace the access policy.
+    /// Read and replace the access policy, and change the cluster's limits.
+    ///
+    /// - For the cluster: `access show`, `access apply`, `access token`, `access test` without `--file`, `limits`,
+    ///   `limits set`.
     Access,
     /// Open sessions on behalf of names under the caller's own name.
+    ///
+    /// - For the cluster: Sessions for a name such as `cn:agent/job`, which `cn:agent` opens through the binary
+    ///   protocol.
     Delegate,
 }
 

@@ -1,4 +1,4 @@
-//! Who uses how much of the resources that all clients share (`docs/security/teams.md`).
+//! Who uses how much of the resources that all clients share (`docs/security/access.md`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;

@@ -24,7 +24,7 @@ use crate::process::descriptors;
 use crate::report::{Report, report};
 use crate::tls;
 
-const MANUAL: &str = include_str!("../../../../docs/security/teams.md");
+const MANUAL: &str = include_str!("../../../../docs/security/access.md");
 const NODES: usize = 3;
 const TEAMS: usize = 10;
 const AT_FAULT: &str = "team-0";

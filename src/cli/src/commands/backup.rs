@@ -214,6 +214,8 @@ rows! {
 
     pub(super) struct BackupJson(file: &str, header: &BackupHeader) {
         file: String = file.to_owned(),
+        /// The format ID, which a new cluster shares if it is formatted with the same options. This is not the cluster
+        /// ID.
         cluster: String = header.cluster.to_string(),
         name: String = header.name.to_string(),
         index: u64 = header.end.index.0,

@@ -137,30 +137,46 @@ fn gap_text(gap: &HistoryGap, missing: &str, node: &str) -> String {
 
 rows! {
     struct TenureJson(tenure: &Tenure) {
+        /// The key. For a pool, the key of the place.
         key: String = tenure.key.to_string(),
         session: String = tenure.session.to_string(),
         epoch: u64 = tenure.epoch.0,
         mode: String = tenure.mode.to_string(),
+        /// When the grant began, in UTC.
         since: String = time(tenure.from_ms).utc(),
+        /// The same time, in milliseconds since 1970.
         since_ms: u64 = tenure.from_ms,
+        /// When the grant ended, in UTC. Null while the lock is still held.
         until: Option<String> = tenure.end.map(|end| time(end.at_ms).utc()),
+        /// The same time, in milliseconds since 1970.
         until_ms: Option<u64> = tenure.end.map(|end| end.at_ms),
+        /// How long the lock was held.
         held_ms: Option<u64> = tenure.held_until_ms().map(|until| until - tenure.from_ms),
+        /// How the grant ended: `released`, `downgraded`, `forced` or `session-ended`.
         ended: Option<&'static str> = tenure.end.map(|end| transition_name(end.how)),
+        /// Why the session ended.
         cause: Option<&'static str> = tenure.end.and_then(|end| cause_of(end.how)).map(cause_name),
+        /// Whether the grant was a leadership.
         election: bool = tenure.details.is_election,
+        /// For a job, the run's slot, state and exit status.
         run: Option<SlotJson> = tenure.details.run.as_ref().map(|run| SlotJson::new(&run.slot, run.state)),
+        /// Whether the holder reached its maximum hold time.
         overheld: bool = tenure.details.is_overheld,
+        /// The quarantine that the grant entered.
         quarantine: Option<QuarantineJson> = tenure.details.quarantine.map(QuarantineJson::new),
+        /// The outage of the cluster in which the session expired.
         outage: Option<Outage> = tenure.details.outage.map(Outage::new),
         ..grantee: GranteeJson = GranteeJson::new(Some(tenure), tenure.taken_by.as_ref()),
     }
 
     struct KeyChangeJson(row: &Tenure, change: KeyChange) {
         key: String = row.key.to_string(),
+        /// Either `set` or `delete`.
         change: &'static str = change.word(),
         revision: u64 = row.position().revision.0,
+        /// When the key changed, in UTC.
         time: String = time(row.from_ms).utc(),
+        /// The same time, in milliseconds since 1970.
         time_ms: u64 = row.from_ms,
         owner: Option<String> = row.owner.as_deref().map(String::from),
         ..actor: Option<ActorJson> = row.actor.as_ref().map(ActorJson::new),

@@ -153,6 +153,8 @@ rows! {
         record: &'static str = "node",
         node: u32 = view.identity.node.0,
         name: String = view.identity.cluster_name.to_string(),
+        /// The format ID, which a new cluster shares if it is formatted with the same options. This is not the cluster
+        /// ID.
         cluster: String = view.identity.cluster.to_string(),
         incarnation: String = view.identity.incarnation.to_string(),
         shards: u32 = view.identity.shards,

@@ -94,6 +94,8 @@ rows! {
     struct FormattedJson(dir: &Path, identity: &Identity) {
         dir: String = dir.display().to_string(),
         node: u32 = identity.node.0,
+        /// The format ID, which a new cluster shares if it is formatted with the same options. This is not the cluster
+        /// ID.
         cluster: String = identity.cluster.to_string(),
         name: String = identity.cluster_name.to_string(),
         incarnation: String = identity.incarnation.to_string(),

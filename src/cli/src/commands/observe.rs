@@ -74,9 +74,12 @@ rows! {
         election: String = name.to_owned(),
         epoch: u64 = told.epoch.0,
         cursor: Option<String> = told.cursor.as_ref().map(ToString::to_string),
+        /// Whether the observer has skipped earlier changes.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         coalesced: bool = told.coalesced,
-        ?present: Option<&'static str> = told.present.map(Listing::word),
+        /// Why this is the current state instead of a change: `asked`, `compacted`, `lagged` or `interrupted`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        present: Option<&'static str> = told.present.map(Listing::word),
         ..leader: Option<LeaderJson> = told.leader.as_ref().map(LeaderJson::new),
     }
 

@@ -105,6 +105,7 @@ rows! {
         sessions: u64 = state.restored.sessions,
         longest_ttl_ms: u32 = all.longest_ttl_ms,
         settings: Option<String> = all.settings.clone(),
+        /// The cluster ID, or null if the backup has none.
         identity: Option<String> = all.identity.map(|id| id.to_string()),
         lasting_keys: u64 = contents.lasting_keys,
         jobs: u64 = contents.jobs,

@@ -141,8 +141,11 @@ fn why_text(why: Listing) -> &'static str {
 
 #[derive(Serialize)]
 #[serde(untagged)]
+#[rustfmt::skip] // The manual's generator reads each variant from one line.
 enum ItemJson {
+    /// - `why`: Why the watch sends the current state: `asked`, `compacted`, `lagged` or `interrupted`.
     Listing { what: &'static str, why: &'static str },
+    /// - `cursor`: The position from which the command can resume.
     Cursor { what: &'static str, cursor: String },
     Event(Box<EventJson>),
 }
@@ -161,13 +164,18 @@ fn item_json(item: &WatchItem) -> ItemJson {
 
 rows! {
     struct EventJson(event: &Event, coalesced: bool, cursor: Option<&Cursor>) {
+        /// In a listing: `held`, `free` or `leads` for a lock, `stands` for a key with a value, and `lives` for a
+        /// session. In a change: `granted`, `released`, `retired`, `elected` or `proclaimed` for a lock, `put`,
+        /// `deleted` or `vanished` for a key with a value, and `opened` or `ended` for a session.
         what: &'static str = event.what.word(),
         revision: u64 = event.revision.0,
         key: Option<String> = event.key.as_deref().map(String::from),
+        /// One of `lock`, `ephemeral` and `lasting`. Null for a session.
         space: Option<&'static str> = event.key.as_ref().map(|_| event.space()),
         session: Option<String> = (!event.is_lasting()).then(|| event.session.to_string()),
         owner: Option<String> = event.owner.as_deref().map(String::from),
         cause: Option<&'static str> = event.what.cause_word(cause_name),
+        /// The number in `palisade acts` of the operator action that caused the change.
         action: Option<u64> = action_of(event),
         ..value: Option<BytesJson> = event.what.value().map(|value| BytesJson::new(Some(value))),
         ..details: Option<Details> = details(&event.what),
@@ -175,6 +183,7 @@ rows! {
     }
 
     struct NoteItemJson(item: &NoteItem) {
+        /// In a listing, `note`. In a change, `noted` or `note-removed`.
         what: &'static str = item.event.word(),
         revision: u64 = item.event.revision.0,
         space: &'static str = "note",
@@ -186,6 +195,7 @@ rows! {
 
     /// Where in the stream a change stands.
     struct PositionJson(coalesced: bool, cursor: Option<&Cursor>) {
+        /// Whether the watch has skipped earlier changes.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         coalesced: bool = coalesced,
         ?cursor: Option<String> = cursor.map(ToString::to_string),

@@ -9,14 +9,18 @@ use crate::output::word;
 rows! {
     /// A name and its address.
     pub(crate) struct ActorJson(actor: &Actor) {
+        /// The client's authenticated name.
         name: String = actor.name.to_string(),
+        /// The client's address, or the address of its proxy.
         from: Option<String> = actor.from.as_deref().map(String::from),
     }
 
     /// Who had a grant, and the operator who ended the grant.
     pub(crate) struct GranteeJson(tenure: Option<&Tenure>, taken: Option<&TakenBy>) {
         owner: Option<String> = tenure.and_then(|tenure| tenure.owner.as_deref()).map(String::from),
+        /// The operator who ended the grant.
         by: Option<String> = taken.map(|taken| taken.by.to_string()),
+        /// The reason that the operator gave.
         reason: Option<String> = taken.map(|taken| taken.reason.to_string()),
         ..actor: Option<ActorJson> = tenure.and_then(|tenure| tenure.actor.as_ref()).map(ActorJson::new),
     }

@@ -62,6 +62,7 @@ pub(crate) fn in_shard(row: impl Serialize, shard: ShardId, shards: u32) -> impl
 /// The rows that are only a few plain values. A command fills one in next to the text that it prints instead.
 #[derive(Serialize)]
 #[serde(untagged)]
+#[rustfmt::skip] // The manual's generator reads each variant from one line.
 pub(crate) enum Brief<'a> {
     Log { timestamp: String, level: &'a str, message: &'a str },
     Shard { shard: u32 },
@@ -69,7 +70,12 @@ pub(crate) enum Brief<'a> {
     // Reads.
     Next { next: &'a str },
     More { more: bool },
+    /// - `unlisted`: The number of current holders that were left out. At most 10,000 are listed.
     Unlisted { unlisted: u32 },
+    /// - `gap`: `forgotten` if the period is older than the node's history. `thinned` if only selected grants remain.
+    ///   `missed` if the node was down, or its disk was full or too slow. `damaged` if a history file is damaged. `off`
+    ///   if the node keeps no history.
+    /// - `from`, `until`: The period, in UTC.
     Gap { gap: &'a str, from: Option<String>, until: String, node: u32 },
     Waited { waited_ms: Option<u64> },
     Modified { key: &'a str, modified: u64 },
@@ -82,6 +88,7 @@ pub(crate) enum Brief<'a> {
     Applied { revision: u64, changed: bool },
     Action { action: u64 },
     Ended { ended: String },
+    /// - `as_of`: The value for `--as-of`. It is an integer, or a string if the cluster has several shards.
     Reported { sessions: usize, as_of: Value },
     Resized { key: &'a str, size: u16, from: u16, revision: u64 },
     Drained { key: &'a str, place: u16, drained: bool, revision: u64 },
@@ -94,6 +101,8 @@ pub(crate) enum Brief<'a> {
     Moved { action: u64, node: u32, address: &'a str },
     Added { action: u64, node: u32, dir: String, incarnation: String },
     AddedToShards { node: u32, dir: String, shards: Vec<u32> },
+    /// - `come`: The node that becomes a voter.
+    /// - `go`: The node that is removed.
     Voters { action: u64, come: Option<u32>, go: Option<u32>, endpoints: &'a [String] },
     VotersOfShard { action: u64, come: Option<u32>, go: Option<u32> },
     VotersOfAll { come: Option<u32>, go: Option<u32>, stays_in: Option<Vec<u32>>, endpoints: &'a [String] },

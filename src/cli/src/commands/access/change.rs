@@ -33,8 +33,11 @@ struct Loss {
 
 rows! {
     pub(super) struct ChangeJson(change: &Change) {
+        /// The rules and limits that the file adds, each as one line of text.
         added: Vec<String> = change.added.clone(),
+        /// The rules and limits that the file removes.
         removed: Vec<String> = change.removed.clone(),
+        /// The live names that lose permissions. Null if the command could not check that.
         losses: Option<Vec<LossJson>> = change.losses.as_ref().map(|all| all.iter().map(LossJson::new).collect()),
     }
 

@@ -230,7 +230,10 @@ fn quota_fields(bounds: &Bounds) -> Fields {
 rows! {
     /// A document with the keys of its file.
     pub(super) struct DocumentJson(document: &Document) {
+        /// The rules, each with `who`, `except`, `may` and `keys`.
         allow: Vec<Value> = document.rules().iter().map(rule_fields).map(Value::from_iter).collect(),
+        /// The quotas, each with `who`, `prefix`, `except`, `sessions`, `keys`, `waiters`, `bytes`, `watches`,
+        /// `connections` and `requests_per_second`.
         limit: Vec<Value> = document.limits().iter().map(limit_fields).map(Value::from_iter).collect(),
     }
 }
@@ -431,11 +434,9 @@ mod tests {
 
     #[test]
     fn the_examples_of_the_manual_are_one_document() {
-        let access = include_str!("../../../../../docs/security/access.md");
-        for (page, limits) in [(access, 0), (include_str!("../../../../../docs/security/teams.md"), 4)] {
-            let text: String =
-                page.split("```toml").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-            assert_eq!(parse(&text).map(|document| document.limits().len()), Ok(limits));
-        }
+        let page = include_str!("../../../../../docs/security/access.md");
+        let text: String =
+            page.split("```toml").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        assert_eq!(parse(&text).map(|document| document.limits().len()), Ok(4));
     }
 }

@@ -89,11 +89,14 @@ rows! {
 
     /// What else the survey has found at the node's endpoint.
     struct SeenJson(survey: &Survey, seen: &EndpointStatus, deadlocks: Option<[usize; 2]>) {
+        /// The format ID, which a new cluster shares if it is formatted with the same options. The cluster ID is in
+        /// `cluster`.
         cluster_id: Option<String> = seen.cluster_id.map(|id| id.to_string()),
         deadlocks: Option<usize> = deadlocks.map(|[certain, _]| certain),
         possible_deadlocks: Option<usize> = deadlocks.map(|[_, possible]| possible),
         access_revision: Option<u64> = seen.access.map(|revision| revision.0),
         summary: Option<String> = survey.overview.as_ref().map(Overview::summary),
+        /// An array of Problem objects.
         cluster_problems: Value = status::problems(survey.overview.as_ref().map_or(&survey.reported, |it| &it.problems)),
         ..host: Option<Map<String, Value>> = seen.host.as_ref().map(status::host_fields),
         ..health: Option<Map<String, Value>> = seen.health.as_ref().map(status::health_fields),

@@ -1,4 +1,4 @@
-//! Checks the generated end of docs/reference/cli.md against the argument tree. `UPDATE=1` rewrites that part.
+//! Checks the options in docs/reference/cli.md against the argument tree. `UPDATE=1` rewrites that part.
 
 use clap::{Arg, Command};
 
@@ -11,6 +11,9 @@ const PAGE: &str = "docs/reference/cli.md";
 const MARKER: &str = "\
 <!-- The rest of this page is generated from the help texts by `UPDATE=1 cargo test --workspace --lib manual`. -->
 ";
+
+/// tests/docs/json.rs generates the text from this line on.
+const END: &str = "\n<!-- The JSON fields are generated";
 
 const INTRODUCTION: &str = "
 ## Commands and options
@@ -130,9 +133,10 @@ fn every_command_and_option_has_its_row_in_the_manual() {
     let path = format!("{}/../../{PAGE}", env!("CARGO_MANIFEST_DIR"));
     let page = std::fs::read_to_string(&path).unwrap();
     let (by_hand, written) = page.split_once(MARKER).unwrap_or_else(|| panic!("{PAGE} lacks {MARKER}"));
+    let (written, json) = written.split_at(written.find(END).unwrap_or_else(|| panic!("{PAGE} lacks {END}")));
     let generated = generated();
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, format!("{by_hand}{MARKER}{generated}")).unwrap();
+        std::fs::write(path, format!("{by_hand}{MARKER}{generated}{json}")).unwrap();
         return;
     }
     let missing: Vec<&str> = generated.lines().filter(|row| !written.contains(row)).collect();

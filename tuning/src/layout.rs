@@ -1,4 +1,4 @@
-//! Decides how many threads a node runs with `cores = "auto"`, and on which CPUs (docs/deploy/tuning.md).
+//! Decides how many threads a node runs with `cores = "auto"`, and on which CPUs (docs/deploy/sizing.md).
 
 use std::cmp::Reverse;
 

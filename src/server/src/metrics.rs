@@ -172,7 +172,7 @@ stored! {
     client_handshakes: counter "palisade_client_handshakes_total" in requests;
     /// Clients that are connected without TLS.
     ///
-    /// Standby connections are not counted. [Clients of the HTTP API](../security/tls.md#clients-of-the-http-api)
+    /// Standby connections are not counted. [Clients of the HTTP API](../security/tls.md#move-a-running-cluster-to-tls)
     /// share connections, so they are not counted individually.
     plain_clients: gauge "palisade_plain_clients" in requests;
     /// Current Raft term.
@@ -337,11 +337,11 @@ pub(crate) const DERIVED: &[Family<Shards>] = families! {
         |shards| per_cause(shards, |it| &it.work_ns, 1e9);
     /// Turns of the event loop that took more than 5 ms.
     ///
-    /// See the [causes](../deploy/tuning.md#find-the-cause-of-a-stall).
+    /// See the [causes](../deploy/sizing.md#find-the-cause-of-a-stall).
     counter "palisade_long_turns_total" {core, cause} in replication = |shards| per_cause(shards, |it| &it.long, 1.0);
     /// Leadership transfers that this node started because clients could not use it.
     ///
-    /// See the [reasons](../operate/operations.md#a-leader-that-clients-cannot-use).
+    /// See the [reasons](../on-call.md#a-leader-that-clients-cannot-use).
     counter "palisade_unfit_hand_overs_total" {core, reason} in health = |shards| {
         each(shards.iter().flat_map(|(shard, metrics)| {
             let counts = Unfit::ALL.iter().zip(&metrics.unfit_hand_overs);

@@ -1,4 +1,4 @@
-//! Pools: any free one of so many places (`docs/use/pools.md`). Each place is a key of its own, `POOL#PLACE`.
+//! Pools: any free one of so many places (`docs/use/locks.md`). Each place is a key of its own, `POOL#PLACE`.
 
 use alloc::format;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! The recipe for a file: `docs/fencing/recipes.md`.
+//! The recipe for a file: `docs/fencing/rule.md`.
 
 use palisade_fence::{Failed, Fence, FencedFile, FileError, Key, OperationId, Written};
 

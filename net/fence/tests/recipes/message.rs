@@ -1,4 +1,4 @@
-//! The recipe for a message to somebody who knows no fences: `docs/fencing/recipes.md`. The gate keeps zombies
+//! The recipe for a message to somebody who knows no fences: `docs/fencing/rule.md`. The gate keeps zombies
 //! from sending; the operation id, which the other side takes as the key of its memory, keeps a retry from counting twice.
 
 use std::collections::BTreeMap;

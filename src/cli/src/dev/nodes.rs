@@ -267,7 +267,7 @@ impl NodeRunner {
         if !is_set {
             command.env(SHOWS_VALUES, "yes");
         }
-        // Tables in huge pages, where the host allows it to those who ask: see docs/deploy/tuning.md.
+        // Tables in huge pages, where the host allows it to those who ask: see docs/deploy/sizing.md.
         if std::env::var_os(MALLOC_TUNABLES).is_none() {
             command.env(MALLOC_TUNABLES, "glibc.malloc.hugetlb=1");
         }

@@ -57,7 +57,7 @@ settings! {
     /// The address for clients and other nodes. Use `0.0.0.0` or `[::]` to listen on all interfaces.
     listen: String = String::new(), Network, Command, Words(r#"`"IP:PORT"`, with a port from 1 to 65435"#),
         "# The address for clients and other nodes. The admin port is 100 higher.";
-    /// The addresses on which the node [serves the HTTP API](../deploy/proxy.md#in-a-node). If empty, the node does not
+    /// The addresses on which the node [serves the HTTP API](../deploy/proxy.md). If empty, the node does not
     /// serve the API.
     http: String = String::new(), Http, Cluster,
         Words(r#"`"IP:PORT"` or `"unix:PATH"`. Separate several addresses with commas"#),
@@ -85,7 +85,7 @@ settings! {
         "# the log also has addresses, and the node tries both. If a host's address",
         "# changes, update it here and run `palisade member move ID=HOST:PORT`.";
 
-    /// The CPUs to which the node [pins its threads](../deploy/tuning.md#cores-smt-numa-pinning).
+    /// The CPUs to which the node [pins its threads](../deploy/sizing.md#cpus).
     cores: Cpus = Cpus::Listed(Vec::new()), Latency, Host,
         Words(r#"`"auto"`, or up to 64 different CPU numbers, such as `[2, 3, 4]`"#),
         "\n# The CPUs to pin threads to. The first CPU runs consensus, and the others serve",
@@ -118,16 +118,16 @@ settings! {
         "# files when they change. Relative paths start at this directory.";
     /// The node's certificate and certificate chain.
     tls_certificate: String = String::new(), Tls, Cluster, File("a PEM file");
-    /// The certificate's private key. Keep this file [secret](../security/certificates.md#secrets).
+    /// The certificate's private key. Keep this file [secret](../security/tls.md#connect).
     tls_key: String = String::new(), Tls, Cluster, File("an unencrypted PEM file");
-    /// The [CAs](../security/certificates.md#the-ca-file) that issue certificates to clients and nodes.
+    /// The [CAs](../security/tls.md#use-your-own-ca) that issue certificates to clients and nodes.
     tls_authorities: String = String::new(), Tls, Cluster, File("a PEM bundle");
     /// Additional CAs that issue certificates only to nodes. Set this key if your issuer cannot add a
     /// [member URI](#member-certificates) to certificates.
     tls_peer_authorities: String = String::new(), Tls, Cluster, File("a PEM bundle"),
         "# A file of CAs that issue certificates only to nodes.";
     /// If `tls_peer_authorities` is set, accepts a member only if the member's certificate comes from those CAs. Set
-    /// this key to `false` while you [move the nodes to their own CA](../security/certificates.md#a-ca-for-the-nodes).
+    /// this key to `false` while you [move the nodes to their own CA](../security/tls.md#a-ca-for-the-nodes).
     tls_peer_authorities_only: bool = true, Tls, Cluster, Flag,
         "# If that file is set, whether members must have certificates from its CAs.";
     /// Whether a TLS client must send a certificate or a token.
@@ -220,8 +220,8 @@ settings! {
     /// How many days a grant is kept after the grant has ended, plus up to one extra day. 0 turns the history off.
     history_days: u64 = 30, History, Cluster, Range(0, 3_650);
 
-    /// The key that [signs fencing tokens](../fencing/signed.md). Use the same key on all nodes, and keep the file
-    /// [secret](../security/certificates.md#secrets).
+    /// The key that [signs fencing tokens](../fencing/rule.md#signed-fences). Use the same key on all nodes, and keep
+    /// the file [secret](../security/tls.md#connect).
     fence_signing_key: String = String::new(), Fences, Cluster, File("an Ed25519 private key"),
         "# The private key for signing fences, the same on all nodes, with mode 0600.",
         "# Create it with `openssl genpkey -algorithm ed25519 -out FILE`.",

@@ -1,4 +1,4 @@
-//! Pools (`docs/use/pools.md`). A pool's record has the queue, and is held only by members (`members.rs`). A claim that
+//! Pools (`docs/use/locks.md`). A pool's record has the queue, and is held only by members (`members.rs`). A claim that
 //! is granted moves to the record of its place, an ordinary key.
 //! So everything that happens to a holder works on places as it does on locks.
 //!

@@ -1,4 +1,4 @@
-//! Drained places and paused jobs (`docs/use/pools.md`, `docs/use/once.md`). Neither takes anything from a holder that is at work.
+//! Drained places and paused jobs (`docs/use/locks.md`, `docs/use/once.md`). Neither takes anything from a holder that is at work.
 
 use alloc::format;
 use alloc::vec::Vec;

@@ -10,7 +10,7 @@ use crate::containers::prefix::with_prefix;
 use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::queries::page::page;
-use crate::records::reservations::Reserved;
+use crate::records::reservations::{EndedReservation, Reserved};
 
 impl Machine {
     /// The reservation of a key.
@@ -69,16 +69,20 @@ impl Machine {
         Some(self.tenure_of_reserved(key, record, &self.reservation_owner(key, record), undated).to_tenure())
     }
 
-    /// The same for the reservation that the last command has ended.
-    pub(crate) fn ended_reservation(&self, undated: u64) -> Option<TenureRef<'_>> {
-        let ended = self.reservations.ended.as_deref().filter(|ended| ended.at.revision == self.applied)?;
+    /// The reservation that the last command has ended.
+    #[inline]
+    pub(crate) fn ended_reservation(&self) -> Option<&EndedReservation> {
+        self.reservations.ended.as_deref().filter(|ended| ended.at.revision == self.applied)
+    }
+
+    pub(crate) fn tenure_of_ended<'a>(&'a self, ended: &'a EndedReservation, undated: u64) -> TenureRef<'a> {
         let (revision, how) = (self.applied, ended.how);
-        Some(TenureRef {
+        TenureRef {
             end: Some(TenureEnd { revision, at_ms: self.calendar.date_of(ended.at.clock_ms, undated), how }),
             taken_by: self.operator_of(how, revision),
             details: Some(&ended.details),
             ..self.tenure_of_reserved(&ended.key, &ended.record, &ended.owner, undated)
-        })
+        }
     }
 
     fn tenure_of_reserved<'a>(

@@ -24,10 +24,11 @@ impl Machine {
     /// Whether the last command has ended a grant, or changed a lasting key.
     #[inline]
     pub fn has_ended_tenures(&self) -> bool {
-        !self.releases.is_empty() || self.ended_reservation(0).is_some()
+        !self.releases.is_empty() || self.ended_reservation().is_some()
     }
 
     /// The grants that the last command has ended, and its changes of lasting keys.
+    #[inline]
     pub fn ended_tenures(&self, undated: u64) -> impl Iterator<Item = TenureRef<'_>> {
         let grants = self.releases.iter().filter_map(move |release| {
             let event = &self.news[release.event];
@@ -52,7 +53,8 @@ impl Machine {
                 details: release.details.as_deref(),
             })
         });
-        grants.chain(self.ended_reservation(undated))
+        // The row is large, and is built only when it is taken, because every release comes this way.
+        grants.chain(self.ended_reservation().into_iter().map(move |it| self.tenure_of_ended(it, undated)))
     }
 
     /// The present holders that a query asks for, by falling epoch and at most `most`. Also returns how many holders

@@ -89,11 +89,11 @@ impl Collector {
 
     /// Collects the grants that the last command has ended.
     pub(crate) fn collect(&mut self, replica: &Replica) {
-        for tenure in replica.machine.ended_tenures(self.undated) {
+        replica.machine.ended_tenures(self.undated).for_each(|tenure| {
             self.span.earliest_ms = self.span.earliest_ms.min(tenure.from_ms);
             self.span.upto_ms = self.span.upto_ms.max(tenure.end.map_or(0, |end| end.at_ms));
             file::put_row(&mut self.rows, &tenure);
-        }
+        });
     }
 
     /// A block with this reading of the cluster clock is applied.

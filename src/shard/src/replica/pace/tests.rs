@@ -218,16 +218,21 @@ fn a_slow_disk_gets_a_rest_between_blocks() {
     }
 }
 
-/// Seals a block whenever the budget allows, for a minute. Each tenth of a second, the disk takes so many blocks and then
+/// Seals a block whenever the budget allows, for a minute. In each period, the disk takes so many blocks and then
 /// stalls. Returns the blocks, and for how long they stalled.
-fn under_quota(pace: &mut Pace, from_us: u64, quota: u64, urgency: Urgency) -> (u64, u64) {
+fn under_quota(
+    pace: &mut Pace,
+    from_us: u64,
+    (quota, period_us): (u64, u64),
+    urgency: Urgency,
+) -> (u64, u64) {
     let (mut us, mut used, mut seen) = (from_us, (0, 0), (0, 0));
     while us < from_us + 60_000_000 {
         us = us.max(pace.due(Urgency::Usual).since(at(0)).as_micros() as u64);
         pace.sealed(at(us), if seen.0 % 2 == 0 { urgency } else { Urgency::Usual }, 1, 0);
-        let stall_us = if used == (us / 100_000, quota) { 100_000 - us % 100_000 } else { 0 };
-        let tenth = (us + stall_us) / 100_000;
-        used = (tenth, if tenth == used.0 { used.1 + 1 } else { 1 });
+        let stall_us = if used == (us / period_us, quota) { period_us - us % period_us } else { 0 };
+        let period = (us + stall_us) / period_us;
+        used = (period, if period == used.0 { used.1 + 1 } else { 1 });
         us += stall_us + 300;
         pace.durable(at(us));
         seen = (seen.0 + 1, seen.1 + stall_us);
@@ -239,10 +244,20 @@ fn under_quota(pace: &mut Pace, from_us: u64, quota: u64, urgency: Urgency) -> (
 fn a_disk_with_a_quota_stalls_too_rarely_for_the_99th_percentile_and_gets_the_budget_back_without_it() {
     for (quota, urgency) in [42, 50, 80, 120].into_iter().zip([Urgency::Release, Urgency::Usual].repeat(2)) {
         let mut pace = Pace::new(BOUNDS, at(0));
-        let (blocks, stalled_us) = under_quota(&mut pace, 0, quota, urgency);
+        let (blocks, stalled_us) = under_quota(&mut pace, 0, (quota, 100_000), urgency);
         assert!(blocks >= 390 * 60 && stalled_us < 400_000, "{quota}: {blocks}, {stalled_us}");
-        let (blocks, _) = under_quota(&mut pace, 150_000_000, u64::MAX, Urgency::Usual);
+        let (blocks, _) = under_quota(&mut pace, 150_000_000, (u64::MAX, 100_000), Urgency::Usual);
         assert!(blocks >= BUDGET * 59, "{quota}: {blocks}");
+    }
+}
+
+#[test]
+fn a_quota_for_each_second_is_learned_in_the_first_minute() {
+    for quota in [500, 800, 1_200, 1_500] {
+        let mut pace = Pace::new(BOUNDS, at(0));
+        let [_, (blocks, stalled_us)] =
+            [0, 60_000_000].map(|from| under_quota(&mut pace, from, (quota, 1_000_000), Urgency::Usual));
+        assert!(blocks >= 390 * 60 && stalled_us == 0, "{quota}: {blocks}, {stalled_us}");
     }
 }
 
@@ -350,6 +365,38 @@ fn a_stall_counts_once_and_outlasts_a_leadership() {
     assert_eq!(pace.gap(), 4 * BOUNDS.gap);
     pace.sealed(at(400_000), Urgency::Usual, 1, 0);
     assert!(pace.gap() < 2 * BOUNDS.gap);
+}
+
+/// A pace whose rest lasts from 5,200 to 255,200 microseconds.
+fn resting(bounds: Bounds) -> Pace {
+    let mut pace = Pace::new(bounds, at(0));
+    pace.sealed(at(0), Urgency::Usual, 1, 0);
+    pace.durable(at(5_200));
+    pace
+}
+
+#[test]
+fn a_rest_counts_from_the_end_of_the_stall_and_its_gap_follows_the_bounds() {
+    for (gap_us, resting_us) in [(400, 1_600), (GAP_US, 2_500), (1_000, 2_500)] {
+        let mut pace = resting(Bounds { gap: Duration::from_micros(gap_us), ..BOUNDS });
+        pace.sealed(at(255_199), Urgency::Usual, 1, 0);
+        assert_eq!(pace.gap().as_micros(), resting_us);
+        pace.sealed(at(255_200), Urgency::Usual, 1, 0);
+        assert!(pace.gap().as_micros() < resting_us, "{gap_us}");
+    }
+}
+
+#[test]
+fn a_crowd_is_awaited_during_a_rest_and_its_end_forgets_neither_the_load_nor_busy_sessions() {
+    let mut pace = resting(BOUNDS);
+    for _ in 0..12 {
+        pace.arrived(Some(SessionId::default()), 0, 0);
+        pace.sealed(at(255_000), Urgency::Usual, 5, 0);
+    }
+    assert!(pace.gathers());
+    pace.sealed(at(255_200), Urgency::Usual, 200, 0);
+    assert!(!pace.is_light());
+    assert!(pace.sessions.exist());
 }
 
 #[test]

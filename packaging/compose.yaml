@@ -2,7 +2,7 @@
 name: palisade
 
 x-node: &node
-  image: palisade:0.1.5
+  image: palisade:0.2.0
   # The image is built locally. One of this name in a registry would be somebody else's.
   pull_policy: never
   environment:

@@ -5,7 +5,7 @@
 
   <groupId>palisade</groupId>
   <artifactId>palisade-client</artifactId>
-  <version>0.1.5</version>
+  <version>0.2.0</version>
   <name>Palisade client</name>
   <description>The client of the Palisade lock service: locks with fencing tokens, elections, jobs and keys</description>
   <licenses>

@@ -5,7 +5,7 @@
 
   <groupId>palisade</groupId>
   <artifactId>palisade-spring</artifactId>
-  <version>0.1.5</version>
+  <version>0.2.0</version>
   <name>Palisade for Spring</name>
   <description>ShedLock, Spring Integration and Spring Boot on the Palisade lock service</description>
   <licenses>

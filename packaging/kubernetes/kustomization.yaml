@@ -15,7 +15,7 @@ images:
   - name: palisade
     # Replace this with the place that you have pushed the image to.
     newName: registry.invalid/palisade
-    newTag: 0.1.5
+    newTag: 0.2.0
 # The generated name changes with the content, so `roll` sees which pods have old settings.
 configMapGenerator:
   - name: palisade

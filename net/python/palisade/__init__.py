@@ -72,7 +72,7 @@ from ._sync import (
 from ._sync import DefaultClient as _DefaultClient
 from .sql import fenced
 
-__version__ = "0.1.5"
+__version__ = "0.2.0"
 
 # Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [

@@ -3,6 +3,6 @@
 from ._driver import Driver
 from ._lock import Lock
 
-__version__ = "0.1.5"
+__version__ = "0.2.0"
 
 __all__ = ["Driver", "Lock"]

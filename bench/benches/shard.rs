@@ -127,7 +127,10 @@ fn boot(now: Time) -> Shard {
     let raft = Config::new(identity.node, SHARD, identity.voters.clone());
     let wal = WalConfig::new(&identity, SHARD, 1);
     let config = ShardConfig::new(identity.node, raft, wal, identity.limits);
-    Shard::new(config, recovered, None, 1, now).expect("a configuration")
+    let mut shard = Shard::new(config, recovered, None, 1, now).expect("a configuration");
+    // A leader serves only once it knows the date.
+    shard.handle(now, Input::Date { ms: 1_800_000_000_000 }, &mut Actions::default());
+    shard
 }
 
 impl Server {
@@ -136,6 +139,7 @@ impl Server {
         let now = Time::from_millis(1);
         let mut server = Server { shard: boot(now), now, cycle: Cycle::of(Vec::new()), turns: 0, conn: CONN };
         while !server.shard.is_serving() {
+            assert!(server.now < Time::from_millis(60_000), "the shard does not lead");
             server.turn(Vec::new(), Duration::from_millis(100));
         }
         server.introduce();

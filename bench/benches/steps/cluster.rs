@@ -93,7 +93,7 @@ fn node(id: u32, limits: ClusterLimits, snapshot_bytes: u64, now: Time) -> Node 
     config.snapshot_bytes = snapshot_bytes;
     (config.watch.per_node, config.watch.per_connection) = (usize::MAX, usize::MAX);
     let shard = Shard::new(config, recovered, None, u64::from(id), now).expect("a configuration");
-    Node { shard, disk, inbox: Vec::new() }
+    Node { shard, disk, inbox: vec![Input::Date { ms: 1_800_000_000_000 }] }
 }
 
 impl Cluster {
@@ -117,6 +117,7 @@ impl Cluster {
             cluster.give(other, Input::Supports { node, version });
         }
         while cluster.leader() != Some(LEADER) {
+            assert!(cluster.now < Time::from_millis(600_000), "the first node does not lead");
             // Whoever else leads is cut off until another does.
             cluster.cut = cluster.leader();
             cluster.pass(Duration::from_secs(3));
@@ -172,6 +173,8 @@ impl Cluster {
 
     /// Every node takes a turn, and what it asks for is done before the next.
     pub(crate) fn round(&mut self, pass: Duration) {
+        let second = |time: Time| time.since(Time::ZERO).as_secs();
+        let is_new_second = second(self.now + pass) > second(self.now);
         self.now = self.now + pass;
         let now = self.now;
         for at in 0..self.nodes.len() {
@@ -183,6 +186,20 @@ impl Cluster {
             self.perform(at, &mut out);
             self.step(at, &mut out, |shard, out| shard.apply_turn(now, out));
             self.perform(at, &mut out);
+            if is_new_second || self.nodes[at].shard.is_report_due() {
+                self.report_health(at);
+            }
+        }
+    }
+
+    /// A leader serves only once it knows the voters' dates, which travel in these reports.
+    fn report_health(&mut self, at: usize) {
+        let (from, report) =
+            (NodeId(at as u32 + 1), self.nodes[at].shard.report_health(self.now, Vec::new()));
+        for to in (0..self.nodes.len()).filter(|to| *to != at) {
+            if self.cut != Some(at) && self.cut != Some(to) {
+                self.nodes[to].inbox.push(Input::Health { from, report: report.clone().into() });
+            }
         }
     }
 

@@ -87,6 +87,8 @@ def replace_member(cluster, old, new):
 
 def back_up_and_restore(scene, shards=None):
     cluster, backup, since = scene.cluster, scene.cluster.root / f"backup{now()}", now()
+    # A restore waits for this limit, which is 5 minutes by default.
+    cluster.must("limits", "set", "ttl-max=30s")
     cluster.must("backup", backup)
     # The restore undoes the grants of this half second, and must still give higher fences.
     time.sleep(0.5)

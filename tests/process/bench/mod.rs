@@ -66,6 +66,8 @@ fn until_no_sessions(cluster: &Cluster) {
 fn a_run_on_all_shards_stays_under_its_prefix_and_its_status_says_whether_the_goal_was_met() {
     let _half = half_the_host();
     let cluster = secured(2);
+    // No session may need more than the workload's TTL, however long the run is.
+    cluster.prints("palisade --credentials team --timeout 50s limits set ttl-max=30s");
     let work = format!("sustain design {TOKEN} --clients 10 --rate 20 --setup-rate 500 --duration 2");
     let dry = finish(&mut bench(&cluster, &format!("{work} --dry-run")));
     has(&dry.stderr, "up to 181 records");

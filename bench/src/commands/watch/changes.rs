@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use palisade_types::limits::TTL_MAX;
 use palisade_types::{Happened, Key, Refusal, Reply, RequestId, Selector, SessionId, SessionToken, Ticket};
 use palisade_wire::{Frame, Group, Request, Wait, decode_reply};
 
@@ -25,8 +24,12 @@ use crate::wire::{self, Handler, Outbox, Poller, Turn, template};
 
 /// The connection that changes the key; the watchers' come behind it.
 const WRITER: usize = 0;
+/// The other requests have the numbers of their tickets.
+const RENEWAL: RequestId = RequestId(u64::MAX);
 /// How long an answer may take, the watches to stand, and the last changes to arrive.
 const TIMEOUT: u64 = 60 * SECOND;
+/// The TTL of the writer's session, whatever the length of the run: a cluster limits TTLs.
+const TTL: u64 = 30 * SECOND;
 
 const LAYOUT: &str = "{watchers} watchers of one key on {connections} connections: {changes} changes, \
     {complete} of them told to everybody; {events} events ({events_per_s:.0} events/s), \
@@ -53,7 +56,7 @@ pub(super) fn run(options: &Options, visit: &Visit, changes_per_second: u64) -> 
     let beside = spawn();
     let usage = writer.measure(&mut poller, duration, &options.pids).inspect_err(|_| sys::interrupt());
     // All sessions are closed before any error is reported.
-    let (beside, closed) = (beside.map(Monitor::join).transpose(), writer.close(&mut poller));
+    let (closed, beside) = (writer.close(&mut poller), beside.map(Monitor::join).transpose());
     let (usage, beside, ()) = (usage?, beside?, closed?);
     if sys::is_interrupted() {
         return Err(BenchError::Interrupted);
@@ -126,6 +129,8 @@ enum Goal {
 struct Writer {
     key: Key,
     session: SessionId,
+    /// When to renew the session, while it is open.
+    renew_at: Option<u64>,
     ticket: Ticket,
     unanswered: Option<Request>,
     /// When to send that request again, after `Busy`.
@@ -141,6 +146,24 @@ struct Writer {
 }
 
 impl Writer {
+    fn new(load: &WatchLoad, key: Key, watchers: Watchers, clock: Clock) -> Writer {
+        Writer {
+            watchers,
+            key,
+            session: SessionId::default(),
+            renew_at: None,
+            ticket: Ticket(0),
+            unanswered: None,
+            retry_at: None,
+            first_epoch: u64::MAX,
+            schedule: Schedule { start: 0, per_second: load.changes_per_second },
+            deliveries: Deliveries::new(load.watchers, 0),
+            goal: Goal::Answer,
+            deadline: 0,
+            clock,
+        }
+    }
+
     /// Connects, and waits until all watches stand. Without a name the key is one of its own.
     fn start(
         load: &WatchLoad,
@@ -157,31 +180,12 @@ impl Writer {
         let (mut poller, leader) = connect::to_leader(endpoints, part, 1, clock, FIND_TIME)?;
         let nodes = if at_leader { vec![leader.address] } else { leader.members };
         let connections = WRITER + 1..WRITER + 1 + load.connections as usize;
-        let mut writer = Writer {
-            watchers: Watchers::start(
-                load.watchers,
-                &Selector::Key(key.clone()),
-                connections,
-                &nodes,
-                &mut poller,
-            )?,
-            key,
-            session: SessionId::default(),
-            ticket: Ticket(0),
-            unanswered: None,
-            retry_at: None,
-            first_epoch: u64::MAX,
-            schedule: Schedule { start: 0, per_second: load.changes_per_second },
-            deliveries: Deliveries::new(load.watchers, 0),
-            goal: Goal::Answer,
-            deadline: 0,
-            clock,
-        };
+        let selector = Selector::Key(key.clone());
+        let watchers = Watchers::start(load.watchers, &selector, connections, &nodes, &mut poller)?;
+        let mut writer = Writer::new(load, key, watchers, clock);
         // First, so that a refused watch leaves no session behind.
         writer.drive(&mut poller, Goal::WatchesStand(load.watchers), clock.now())?;
-        // The session is never renewed.
-        let ttl = TTL_MAX.min(load.warmup + load.duration + Duration::from_nanos(3 * TIMEOUT));
-        let (token, ttl_ms) = (SessionToken(token), ttl.as_millis() as u32);
+        let (token, ttl_ms) = (SessionToken(token), (TTL / MILLISECOND) as u32);
         // The key is taken and left once, so that its epochs are known.
         writer.call(&mut poller, Request::OpenSession { token, ttl_ms, owner: None, incarnation: None })?;
         for number in 0..2 {
@@ -204,6 +208,7 @@ impl Writer {
     }
 
     fn close(&mut self, poller: &mut Poller) -> Result<()> {
+        self.renew_at = None;
         self.call(poller, Request::CloseSession { session: self.session })
     }
 
@@ -230,43 +235,9 @@ impl Writer {
         self.ticket.0 += 1;
         template::acquire(self.session, self.ticket, self.key.clone(), Wait::No)
     }
-}
 
-/// The number of the change that an event is of; those of the preparation have none.
-fn number_of(what: &Happened, first_epoch: u64) -> Option<u64> {
-    match what {
-        Happened::Granted { epoch, .. } => Some(2 * epoch.0.checked_sub(first_epoch)?),
-        Happened::Released { epoch, .. } => Some(2 * epoch.0.checked_sub(first_epoch)? + 1),
-        _ => None,
-    }
-}
-
-impl Handler for Writer {
-    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, now: u64, _: &mut Outbox) -> Result<()> {
-        if connection != WRITER {
-            let events = self.watchers.receive(frame)?;
-            // An event has arrived when it is decoded: a peer's client says no earlier.
-            let now = self.clock.now();
-            for number in events.iter().filter_map(|event| number_of(&event.what, self.first_epoch)) {
-                self.deliveries.record(number, now);
-            }
-        } else if frame.kind.group() == Group::Reply {
-            match decode_reply(frame)? {
-                Reply::Opened { session, .. } => self.session = session,
-                Reply::Granted { fence, .. } => self.first_epoch = self.first_epoch.min(fence.epoch().0 + 1),
-                Reply::Finished { .. } | Reply::SessionClosed { .. } => {}
-                Reply::Refused(Refusal::Busy { retry_after_ms }) => {
-                    self.retry_at = Some(now + u64::from(retry_after_ms) * MILLISECOND);
-                    return Ok(());
-                }
-                other => return Err(BenchError::unexpected(other)),
-            }
-            self.unanswered = None;
-        }
-        Ok(())
-    }
-
-    fn on_turn(&mut self, now: u64, out: &mut Outbox) -> Result<Turn> {
+    /// Takes the next step towards the goal.
+    fn pursue(&mut self, now: u64, out: &mut Outbox) -> Result<Turn> {
         if let Some(request) = self.unanswered.take_if(|_| self.retry_at.is_some_and(|at| at <= now)) {
             self.send(request, out);
         }
@@ -302,10 +273,92 @@ impl Handler for Writer {
     }
 }
 
+/// The number of the change that an event is of; those of the preparation have none.
+fn number_of(what: &Happened, first_epoch: u64) -> Option<u64> {
+    match what {
+        Happened::Granted { epoch, .. } => Some(2 * epoch.0.checked_sub(first_epoch)?),
+        Happened::Released { epoch, .. } => Some(2 * epoch.0.checked_sub(first_epoch)? + 1),
+        _ => None,
+    }
+}
+
+impl Handler for Writer {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, now: u64, _: &mut Outbox) -> Result<()> {
+        if connection != WRITER {
+            let events = self.watchers.receive(frame)?;
+            // An event has arrived when it is decoded: a peer's client says no earlier.
+            let now = self.clock.now();
+            for number in events.iter().filter_map(|event| number_of(&event.what, self.first_epoch)) {
+                self.deliveries.record(number, now);
+            }
+        } else if frame.kind.group() == Group::Reply {
+            match decode_reply(frame)? {
+                Reply::Opened { session, .. } => {
+                    (self.session, self.renew_at) = (session, Some(now + TTL / 3))
+                }
+                Reply::Renewed { refused } => {
+                    let refusal = refused.into_iter().next();
+                    return refusal.map_or(Ok(()), |it| Err(BenchError::unexpected(Reply::Refused(it))));
+                }
+                Reply::Granted { fence, .. } => self.first_epoch = self.first_epoch.min(fence.epoch().0 + 1),
+                Reply::Finished { .. } | Reply::SessionClosed { .. } => {}
+                Reply::Refused(Refusal::Busy { retry_after_ms }) => {
+                    self.retry_at = Some(now + u64::from(retry_after_ms) * MILLISECOND);
+                    return Ok(());
+                }
+                other => return Err(BenchError::unexpected(other)),
+            }
+            self.unanswered = None;
+        }
+        Ok(())
+    }
+
+    fn on_turn(&mut self, now: u64, out: &mut Outbox) -> Result<Turn> {
+        let turn = self.pursue(now, out)?;
+        let (Turn::Until(next), Some(renew_at)) = (turn, &mut self.renew_at) else { return Ok(turn) };
+        // Nothing waits for the reply, so that a renewal delays no change.
+        if now >= *renew_at {
+            Request::Renew { sessions: vec![self.session] }.encode(RENEWAL, out.to(WRITER));
+            *renew_at = now + TTL / 3;
+        }
+        Ok(Turn::Until(next.min(*renew_at)))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use palisade_types::{Epoch, TransitionKind};
+    use palisade_wire::{Frames, encode_reply};
+
+    #[test]
+    fn the_session_is_renewed_three_times_in_each_ttl_and_a_renewal_does_not_answer_a_change() {
+        let (warmup, duration) = (Duration::ZERO, Duration::from_secs(3_600));
+        let load = WatchLoad { watchers: 1, connections: 1, changes_per_second: 1, warmup, duration };
+        let mut writer = Writer::new(&load, Key::new("k").unwrap(), Watchers::default(), Clock::start());
+        let (mut out, session) = (Outbox::without_sockets(1), writer.session);
+        let receive = |writer: &mut Writer, reply: Reply| {
+            let mut bytes = Vec::new();
+            encode_reply(&reply, RENEWAL, &mut bytes);
+            let frame = Frames::new(&bytes).next_frame().unwrap().unwrap();
+            writer.on_frame(WRITER, &frame, 0, &mut Outbox::default())
+        };
+        let opened = Reply::Opened { session, ttl_ms: 30_000, gone_within_ms: 30_000, short_ttl: false };
+        receive(&mut writer, opened).unwrap();
+        (writer.goal, writer.deadline) = (Goal::Delivered { changes: 2, end: u64::MAX }, u64::MAX);
+        assert_eq!(writer.on_turn(0, &mut out).unwrap(), Turn::Until(TTL / 3));
+        out.take(WRITER);
+
+        let mut renewal = Vec::new();
+        Request::Renew { sessions: vec![session] }.encode(RENEWAL, &mut renewal);
+        for time in (1..=360).map(|third| third * (TTL / 3)) {
+            assert_eq!(writer.on_turn(time, &mut out).unwrap(), Turn::Until(time + TTL / 3));
+            assert_eq!(out.take(WRITER), renewal);
+            receive(&mut writer, Reply::Renewed { refused: Vec::new() }).unwrap();
+        }
+        let refused = vec![Refusal::NotAttached { session }];
+        assert!(receive(&mut writer, Reply::Renewed { refused }).is_err());
+    }
 
     #[test]
     fn a_grant_and_its_release_are_two_changes_and_earlier_grants_are_none() {

@@ -165,6 +165,7 @@ impl Model {
         let (session, it) = lock.reservation.take().expect("reserved");
         let (granted, ended) = ((it.revision, it.ago_ms), (at.revision, at.clock_ms));
         keep(lock, Tenure { session, epoch: it.epoch.0, granted, ended, how });
+        lock.rank = lock.rank.max(1);
         for Claim { session, ticket, .. } in
             lock.queue.extract_if(.., |it| it.step.is_some()).collect::<Vec<_>>()
         {

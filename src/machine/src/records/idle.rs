@@ -20,7 +20,7 @@ pub(crate) enum Rank {
     /// The key was acquired once, and soon released.
     Brief,
     /// The key was acquired once, but as the first request of a session, or was held for [`NOTABLE_MS`], or was not
-    /// released by its holder. A nightly job's key has this rank until the second night.
+    /// released by its holder, or was reserved. A nightly job's key has this rank until the second night.
     Notable,
     /// The key was acquired again. Before cluster version 8, all records had this rank.
     Reused,

@@ -135,6 +135,20 @@ fn a_retry_changes_nothing_and_a_late_one_neither_revives_nor_ends_a_reservation
 }
 
 #[test]
+fn the_retry_of_a_forced_release_gets_the_first_answer_however_the_key_was_reserved() {
+    // The first ticket of a session gives a key's record a higher rank.
+    for ticket in [1, 2] {
+        let (mut w, [a]) = names::world(["anonymous"]);
+        w.apply(&Command::RaiseVersion { version: ClusterVersion::FLEETS });
+        w.take(a, ticket, "k");
+        w.does(&reserve_for(a, ticket, "k", "run", None));
+        let first = w.reply(&operators::force("k", 1));
+        assert!(matches!(first, Reply::OperatorDone { .. }) && !w.is_reserved());
+        assert_eq!(w.reply(&operators::force("k", 1)), first);
+    }
+}
+
+#[test]
 fn only_an_exclusive_grant_of_a_plain_lock_becomes_a_reservation() {
     let (mut w, [a]) = reserved(["anonymous"], None);
     w.does(&step(a, 2, "run"));

@@ -187,6 +187,11 @@ impl Witness {
         self.model.state_room()
     }
 
+    /// Whether the committed log has yet to raise the version, as the first command of a new cluster does.
+    pub(crate) fn is_new_cluster(&self) -> bool {
+        self.model.version() == ClusterVersion::FIRST
+    }
+
     /// How many answers were compared.
     pub fn answers(&self) -> u64 {
         self.answers

@@ -16,6 +16,8 @@ pub enum Obstacle {
     TailInDoubt,
     /// A node's files are damaged, and the intact nodes are not a quorum.
     Damage,
+    /// The cluster has never served, and its leader waits for a voter outside.
+    Forming,
     /// The log is at its limit, and no snapshot can shorten it enough.
     LogFull,
     /// The committed state had no room for the client's last attempt.
@@ -26,7 +28,7 @@ pub enum Obstacle {
 
 impl Obstacle {
     pub(super) fn needs_other_nodes(self) -> bool {
-        matches!(self, Obstacle::TailInDoubt | Obstacle::Damage)
+        matches!(self, Obstacle::TailInDoubt | Obstacle::Damage | Obstacle::Forming)
     }
 }
 
@@ -62,7 +64,19 @@ impl World {
             return Ok(Some(obstacle));
         }
         let Goal::Lock { client } = goal else { return Ok(None) };
+        if self.is_forming() {
+            return Ok(Some(Obstacle::Forming));
+        }
         Ok(self.calm.probes.obstacle(client, self.now))
+    }
+
+    fn is_forming(&self) -> bool {
+        let Some(trouble) = self.leader().and_then(|leader| self.shard_at(leader)?.health().cluster) else {
+            return false;
+        };
+        let is_named = |node: usize| trouble.to_string().contains(&format!("waits for node {}", node + 1));
+        self.witness.is_new_cluster()
+            && self.members().into_iter().any(|node| !self.is_healthy(node) && is_named(node))
     }
 
     /// Whether a node is healed, or is outside the quorum without a fault that matters to the healed nodes.

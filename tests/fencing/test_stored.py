@@ -10,6 +10,8 @@ from test_postgres import WRITE, A, B, refused, take_over, write
 
 # The last floor does not fit a double.
 FLOORS = {"k": 5, "teams/a@b": 12, "restored": 2**53 + 1}
+# About the first leap of a cluster that 0.1.5 has run.
+LEAP = 2**51
 INSERT = "INSERT INTO palisade_floor VALUES ('{key}', {floor});"
 DONE = "INSERT INTO palisade_operation (resource, id, epoch) VALUES ('report', 'Monday', 5);"
 FIRST_SQLITE = """
@@ -23,15 +25,18 @@ POSTGRES = {
     "released.sql": "SELECT palisade_admit('{key}', {floor}, {floor});",
     "released-0.1.4.sql": "SELECT palisade_admit('{fence}');",
     "released-0.1.5.sql": "CALL palisade_take_over('{fence}', '{cluster}');",
+    "released-0.2.0.sql": "CALL palisade_take_over('{fence}', '{cluster}');",
 }
 MYSQL = {
     "released-0.1.4-mysql.sql": "CALL palisade_admit('{fence}');",
     "released-0.1.5-mysql.sql": "CALL palisade_take_over('{fence} {cluster}');",
+    "released-0.2.0-mysql.sql": "CALL palisade_take_over('{fence} {cluster}');",
 }
 SQLITE = {
     "first": INSERT,
     "released-0.1.3-sqlite.sql": "INSERT INTO palisade_admit VALUES ('{key}', {floor}, {floor});",
     "released-0.1.5-sqlite.sql": "INSERT INTO palisade_fence VALUES ('{fence}');",
+    "released-0.2.0-sqlite.sql": "INSERT INTO palisade_take_over VALUES ('{fence}', '{cluster}');",
 }
 # Today's statements.
 TAKE_OVER = {
@@ -63,8 +68,8 @@ def at_floors(statement, offset=0, cluster=A):
 def keeps_floors(sql, statement):
     for stale in at_floors(statement, -1):
         assert "superseded" in sql(stale, check=False)
-    sql("".join(at_floors(statement) + at_floors(statement, 1)))
-    assert "belongs to" in sql(at_floors(statement, 2, B)[0], check=False)
+    sql("".join(at_floors(statement) + at_floors(statement, 1) + at_floors(statement, LEAP)))
+    assert "belongs to" in sql(at_floors(statement, LEAP + 1, B)[0], check=False)
 
 
 @pytest.mark.parametrize(
@@ -84,7 +89,7 @@ def test_a_server_keeps_the_floors_of_a_release(shop, release):
     sql("CREATE TABLE report (body text);\n" + read(release))
     sql("".join(at_floors((POSTGRES | MYSQL)[release])) + (DONE if is_postgres else ""))
     shop.protect("--table report --key k")
-    if "0.1.5" in release:
+    if "{cluster}" in (POSTGRES | MYSQL)[release]:
         assert "belongs to" in sql(at_floors(TAKE_OVER[shop.kind], 1, B)[0], check=False)
     keeps_floors(sql, TAKE_OVER[shop.kind])
     if is_postgres:
@@ -96,6 +101,7 @@ def test_sqlite_keeps_the_floors_of_a_release(tmp_path, release):
     def sql(text, check=True):
         return shell(f'{find("sqlite3")} -bail reports.db <<<"$SQL"', tmp_path, check, SQL=text)
 
+    sql("CREATE TABLE report (body text);")
     sql((FIRST_SQLITE if release == "first" else read(release)) + "".join(at_floors(SQLITE[release])) + DONE)
     sql(migration("sqlite"))
     keeps_floors(sql, TAKE_OVER["sqlite"])

@@ -13,18 +13,19 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import batched
 from pathlib import Path
 from typing import Any
 
 # The cluster versions that brought each feature.
-JOBS, POLICY, POOLS, LASTING, SCHEDULES = 4, 5, 6, 7, 11
+JOBS, POLICY, POOLS, LASTING, SCHEDULES, LEAPS = 4, 5, 6, 7, 11, 12
 NODES = (1, 2, 3)
 # The first phase ends up in a snapshot, and the second in the log after it.
 PHASES = ("early", "late")
-FIRST_PORT, GATE_PORT = 7801, 7810
+FIRST_PORT, GATE_PORT, PROXY_PORT = 7801, 7810, 7811
 PATIENCE = 120
 WHY = "--by olga --reason"
 
@@ -50,6 +51,12 @@ keys = ["teams/{team}/"]
 [[limit]]
 prefix = "teams/{team}/"
 bytes = "2MiB"
+"""
+# Too small for the slots that `store_forgotten` runs.
+QUOTA = """
+[[limit]]
+prefix = "PHASE/full/"
+bytes = "4KiB"
 """
 
 
@@ -109,7 +116,8 @@ class Release:
             # The longest that a node keeps its history.
             settings += "history_days = 3650\n"
         if "certs" in self.commands:
-            self.run("for name in root nightly; do palisade certs token $name $name.token >> tokens; done")
+            names = "root nightly" + (" early-revoked late-revoked" if "reserve" in self.commands else "")
+            self.run(f"for name in {names}; do palisade certs token $name $name.token >> tokens; done")
             settings += "tokens = '../tokens'\nadmins = ['token:root']\n"
         peers = ",".join(f"{node}={endpoint}" for node, endpoint in enumerate(self.endpoints, 1))
         shards = f"--shards {self.shards}" if self.shards > 1 else ""
@@ -149,14 +157,24 @@ class Release:
         end(holder)
         return grant
 
+    def abandon_when(self, arguments: str, key: str, holds: Callable[[dict[str, Any]], object]) -> None:
+        """The same for a command that prints no grant. It is killed when this is true for the key's description."""
+        command = self.spawn(arguments)
+        until(f"`{arguments}`", lambda: holds(self.rows(f"describe {key}")[0]))
+        end(command)
+
+    def listens(self, port: int) -> bool:
+        with suppress(ConnectionRefusedError), socket.create_connection((self.host, port)):
+            return True
+        return False
+
 
 def store_locks(it: Release, at: str) -> list[str]:
     """Like each `store_` function, stores keys below `at` and returns the commands that show them."""
     it.run(f"for n in 1 2 3; do palisade lock --owner past --resource {at}-db {at}/free -- true; done")
     it.abandon(f"lock --owner holder --resource {at}-files --hold {at}/held")
-    waiter = it.spawn(f"lock --owner waiter --ttl 1h --resource {at}-files --hold {at}/held")
-    until("the waiter", lambda: it.rows(f"describe {at}/held")[0]["waiting"])
-    end(waiter)
+    waiter = f"lock --owner waiter --ttl 1h --resource {at}-files --hold {at}/held"
+    it.abandon_when(waiter, f"{at}/held", lambda key: key["waiting"])
     for reader in ("reader-1", "reader-2"):
         it.abandon(f"lock --owner {reader} --advisory --shared --hold {at}/shared")
     it.abandon(f"elect --owner leader --value {at}-address {at}/election")
@@ -187,7 +205,8 @@ def store_jobs(it: Release, at: str) -> list[str]:
 
 
 def store_policy(it: Release, at: str) -> list[str]:
-    rules = RULES.replace("PHASE", at) + (TEAMS if it.version >= SCHEDULES else "")
+    rules = RULES + (TEAMS if it.version >= SCHEDULES else "") + (QUOTA if it.version >= LEAPS else "")
+    rules = rules.replace("PHASE", at)
     it.run(f"echo {shlex.quote(rules)} | palisade --token-file root.token access apply /dev/stdin")
     it.abandon(f"--token-file nightly.token lock --owner named --advisory --hold {at}/named")
     return [f"describe {at}/named", "access show"]
@@ -215,6 +234,93 @@ def store_schedules(it: Release, at: str) -> list[str]:
     return [f"describe {at}/scheduled", "access token list"]
 
 
+def store_reservations(it: Release, at: str) -> list[str]:
+    def reserve(key: str, options: str = "", client: str = "palisade") -> None:
+        it.run(f"{client} reserve {key} --advisory --reservation run-7 {WHY} '{at} deploy' {options}")
+
+    named, step = "palisade --token-file nightly.token", "lock --advisory --reservation run-7"
+    reserve(f"{at}/reserved")
+    it.run(f"palisade {step} --owner past {at}/reserved -- true")
+    reserve(f"{at}/reserved-by-name", client=named)
+    # One step holds the key, and a later step has passed a waiter that is not a step.
+    key = f"{at}/stepping"
+    reserve(key)
+    it.abandon(f"{step} --owner step --hold {key}")
+    it.abandon_when(f"lock --advisory --owner outsider --ttl 1h --hold {key}", key, lambda row: row["waiting"] == 1)
+    it.abandon_when(f"{step} --owner next-step --ttl 1h --hold {key}", key, lambda row: row["waiting"] == 2)
+
+    reserve(f"{at}/unreserved")
+    it.run(f"palisade unreserve {at}/unreserved --reservation run-7")
+    reserve(f"{at}/overruled", client=named)
+    it.run(f"palisade unreserve {at}/overruled --reservation run-7 --by olga")
+    reserve(f"{at}/broken")
+    it.run(f"palisade force-release {at}/broken --epoch {it.rows(f'describe {at}/broken')[0]['epoch']} {WHY} stuck")
+    reserve(f"{at}/expired", "--for 1s")
+    until("the end of a reservation", lambda: not it.rows(f"describe {at}/expired")[0]["holders"])
+
+    # These end after the archive is written. Each key names its term in minutes, and the second term is the longest.
+    timed = [f"timed/{at}/{minutes}" for minutes in (5, 366 * 24 * 60)]
+    reserve(timed[0], "--for 5m")
+    reserve(timed[1], "--for 1m")
+    it.run(f"palisade reserve {timed[1]} --reservation run-7 --extend --for 366d")
+    names = ("reserved", "reserved-by-name", "stepping", "unreserved", "overruled", "broken", "expired")
+    questions = [f"{verb} {at}/{name}" for name in names for verb in ("describe", "history")]
+    return [*questions, *(f"history {key}" for key in timed)]
+
+
+def store_fleets(it: Release, at: str) -> list[str]:
+    # While no place is held, a new fleet waits for further members for a tenth of its TTL.
+    it.abandon(f"lock --owner worker --advisory --of 3 --hold {at}/fleet")
+    member = f"share {at}/fleet --of 3 --max-places 2 --advisory --owner member --ttl 1h -- sleep 1h"
+    it.abandon_when(member, f"{at}/fleet", lambda pool: [row["held"] for row in pool.get("members", [])] == [2])
+    for owner in ("replaced", "registered"):
+        it.abandon(f"put --owner {owner} {at}/registration {owner}-value")
+    it.run(f"palisade lock --owner past --advisory --of 2 {at}/retired-pool -- palisade note set '{at} offset'")
+    it.run(f"palisade retire {at}/retired-pool {WHY} unused")
+    return [f"describe {at}/{key}" for key in ("fleet", "fleet#1", "retired-pool", "retired-pool#0")]
+
+
+def store_key_history(it: Release, at: str) -> list[str]:
+    return [f"history {at}/{key}" for key in ("mode", "deleted")]
+
+
+def store_forgotten(it: Release, at: str) -> list[str]:
+    """A forgotten name leaves a hash, and forgotten dates leave a span."""
+    job = f"{at}/full/job"
+    slots = ["first", *(f"2026-01-{day:02}" for day in range(1, 32))]
+    it.run(f"for slot in {' '.join(slots)}; do palisade once --owner cron --slot $slot {job} -- true; done")
+    for slot in slots[:3]:
+        it.run(f"palisade once --slot {slot} {job} -- true", 65)
+    return [f"describe {job}"]
+
+
+def store_revocation(it: Release, at: str) -> list[str]:
+    it.run(f"palisade access token revoke {at}-revoked")
+    return []
+
+
+def store_tickets(it: Release, at: str) -> list[str]:
+    """A session with more ranges of finished tickets than its record in a snapshot can have."""
+
+    def post(path: str, body: dict[str, Any]) -> dict[str, Any]:
+        with closing(HTTPConnection(it.host, PROXY_PORT, timeout=PATIENCE)) as connection:
+            connection.request("POST", path, json.dumps(body))
+            response = connection.getresponse()
+            answer: dict[str, Any] = json.load(response)
+            assert response.status == 200, answer
+            return answer
+
+    proxy = it.spawn(f"proxy --listen {it.host}:{PROXY_PORT}")
+    until("the proxy", lambda: it.listens(PROXY_PORT))
+    session = post("/v1/sessions/open", {"owner": "gaps", "ttl_ms": 3_600_000, "near": at})["session"]
+    for tickets in batched(range(2, 4202, 2), 100, strict=True):
+        calls = [{"path": "/v1/release", "body": {"session": session, "ticket": ticket}} for ticket in tickets]
+        answers = post("/v1/batch", {"calls": calls})["answers"]
+        assert all(answer["status"] == 200 for answer in answers), answers
+    end(proxy)
+    return []
+
+
 STORES = (
     (0, store_locks),
     (0, store_actions),
@@ -223,6 +329,12 @@ STORES = (
     (POOLS, store_pools),
     (LASTING, store_lasting),
     (SCHEDULES, store_schedules),
+    (LEAPS, store_reservations),
+    (LEAPS, store_fleets),
+    (LEAPS, store_key_history),
+    (LEAPS, store_forgotten),
+    (LEAPS, store_revocation),
+    (LEAPS, store_tickets),
 )
 
 
@@ -236,6 +348,8 @@ def write_cluster(it: Release) -> str:
     often = "snapshot_bytes = 65536\n"
     it.configure(lambda text: often + text)
     it.start()
+    if it.version >= LEAPS:
+        it.run("palisade limits set ttl-max=1h")
     questions = store(it, PHASES[0])
     early = it.settle()
 
@@ -250,6 +364,8 @@ def write_cluster(it: Release) -> str:
     it.configure(lambda text: text.removeprefix(often))
     it.start()
     questions += store(it, PHASES[1])
+    if it.version >= LEAPS:
+        it.run("palisade limits set ttl-max=45m")
     questions += ["sessions", "resources", "acts"]
     report = "".join(f"$ {line}\n{it.run(f'palisade --json {line}')}" for line in dict.fromkeys(questions))
     it.run("palisade backup running.backup")
@@ -285,11 +401,6 @@ def write_ledger(it: Release) -> None:
         connection.request(method, f"/{fence.split('@')[0]}", headers=headers)
         return connection
 
-    def listens() -> bool:
-        with suppress(ConnectionRefusedError), socket.create_connection((it.host, GATE_PORT)):
-            return True
-        return False
-
     with ThreadingHTTPServer((it.host, 0), Upstream) as upstream:
         threading.Thread(target=upstream.serve_forever, daemon=True).start()
         addresses = f"--listen {it.host}:{GATE_PORT} --admin {it.host}:{GATE_PORT + 100}"
@@ -298,7 +409,7 @@ def write_ledger(it: Release) -> None:
         routes = " ".join(f"--protect /{key}={key}" for key in ("orders", "shared", "restored", "unknown"))
         service = f"--upstream http://{it.host}:{upstream.server_port} {routes}"
         gate = it.spawn(f"gate --dir gate {addresses} {service}")
-        until("the gate", listens)
+        until("the gate", lambda: it.listens(GATE_PORT))
         for fence in ("orders@7/7", "orders@8/8", "shared@12/10", "restored@9007199254740993/9007199254740993"):
             for method in ("OPTIONS", "PUT"):
                 assert send(method, fence).getresponse().status == 204

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::backup::now;
 use crate::fencing::gate::{self, Resource};
 use crate::support::sharing::the_cluster_at;
 use crate::support::shell::has;
@@ -12,10 +13,22 @@ use crate::support::{Cluster, Permit, finish, free_ports, program, until};
 
 /// What is worked out for each answer: ages, the times that follow from them, the state of schedules, use,
 /// and what the nodes have in their files.
-const NOT_STORED: &[&str] =
-    &["ago_ms", "held_ms", "waited_ms", "time", "next_due", "recent", "missed", "used", "in_files_of"];
+const NOT_STORED: &[&str] = &[
+    "ago_ms",
+    "held_ms",
+    "waited_ms",
+    "joined_ms",
+    "time",
+    "next_due",
+    "recent",
+    "missed",
+    "used",
+    "in_files_of",
+];
 /// A key that no release has used.
 const NEW_KEY: &str = "new";
+/// The keys of reservations that end after the archive was written. A key's last part is its term in minutes.
+const TIMED: &str = "timed/";
 
 /// A command, and the lines of JSON that the release printed for it.
 struct Answer {
@@ -28,6 +41,8 @@ struct Stored {
     cluster: Cluster,
     shards: usize,
     answers: Vec<Answer>,
+    /// The history's row for each reservation below [`TIMED`].
+    timed: Vec<Value>,
     _permit: Permit,
 }
 
@@ -36,7 +51,7 @@ fn archives() -> Vec<PathBuf> {
     let files = folder.expect("a folder").map(|entry| entry.expect("an entry").path());
     let mut archives = Vec::from_iter(files.filter(|file| file.extension().is_some_and(|it| it == "xz")));
     archives.sort();
-    assert!(archives.len() >= 8, "an archive is missing: {archives:?}");
+    assert!(archives.len() >= 9, "an archive is missing: {archives:?}");
     archives
 }
 
@@ -52,6 +67,9 @@ fn answers_beside(archive: &Path) -> Vec<Answer> {
             // The revision of the read.
             forget(&mut rows[0], "revision");
         }
+        if command == "locks" {
+            rows.retain(|row| !is_timed(row));
+        }
         if command == "limits" {
             // See `has_large_sessions`.
             forget(&mut rows[0]["limits"], "keys_per_session");
@@ -64,17 +82,24 @@ fn answers_beside(archive: &Path) -> Vec<Answer> {
     answers.collect()
 }
 
+fn is_timed(row: &Value) -> bool {
+    row["key"].as_str().is_some_and(|key| key.starts_with(TIMED))
+}
+
 fn forget(row: &mut Value, field: &str) {
     row.as_object_mut().expect("an object").remove(field);
 }
 
-/// What a restore leaves of a lock: only a quarantine still holds it.
+/// What a restore leaves of a lock: only a quarantine or a reservation still holds it. A reservation is listed first.
 fn restored_lock(mut lock: Value) -> Value {
-    let is_held = lock["key"].as_str().is_some_and(|key| key.ends_with("/quarantined"));
+    let is_reserved = [&lock["holder"], &lock["holders"][0]].iter().any(|it| it["session"] == "0-0");
+    let is_held = is_reserved || lock["key"].as_str().is_some_and(|key| key.ends_with("/quarantined"));
     forget(&mut lock, "transitions");
+    forget(&mut lock, "members");
     for (name, field) in lock.as_object_mut().expect("an object") {
         match name.as_str() {
-            "holder" | "holders" if is_held => {}
+            "holder" if is_held => {}
+            "holders" if is_held => *field = json!([field[0]]),
             "holding" | "held" => *field = json!(u8::from(is_held)),
             "holder" | "value" => *field = Value::Null,
             "holders" | "waiters" => *field = json!([]),
@@ -85,27 +110,34 @@ fn restored_lock(mut lock: Value) -> Value {
     lock
 }
 
+/// The nodes in an archive, which do not run, and their number of shards.
+pub(super) fn unpack(archive: &Path) -> (Permit, Cluster, u16) {
+    eprintln!("opening {}", archive.display());
+    let dir = tempfile::tempdir().expect("a directory");
+    let end = finish(program("tar").arg("-xf").arg(archive).arg("-C").arg(dir.path()));
+    assert_eq!(end.code, Some(0), "{}", end.stderr);
+    let node = dir.path().join("node-1");
+    let settings = std::fs::read_to_string(node.join("palisade.toml")).expect("a configuration");
+    let settings: toml::Table = settings.parse().expect("TOML");
+    let first: SocketAddr = settings["listen"].as_str().expect("a text").parse().expect("an address");
+    let shards = if node.join("1").exists() { 2 } else { 1 };
+    (the_cluster_at(&first.ip().to_string()), Cluster::adopt(dir, first, shards), shards)
+}
+
 impl Stored {
     fn unpack(archive: &Path) -> Stored {
-        eprintln!("opening {}", archive.display());
-        let dir = tempfile::tempdir().expect("a directory");
-        let end = finish(program("tar").arg("-xf").arg(archive).arg("-C").arg(dir.path()));
-        assert_eq!(end.code, Some(0), "{}", end.stderr);
-        let node = dir.path().join("node-1");
-        let settings = std::fs::read_to_string(node.join("palisade.toml")).expect("a configuration");
-        let settings: toml::Table = settings.parse().expect("TOML");
-        let first: SocketAddr = settings["listen"].as_str().expect("a text").parse().expect("an address");
-        let shards = if node.join("1").exists() { 2 } else { 1 };
-        Stored {
-            _permit: the_cluster_at(&first.ip().to_string()),
-            cluster: Cluster::adopt(dir, first, shards),
-            shards: shards.into(),
-            answers: answers_beside(archive),
-        }
+        let (permit, cluster, shards) = unpack(archive);
+        let (timed, answers): (Vec<_>, _) =
+            answers_beside(archive).into_iter().partition(|answer| answer.command.contains(TIMED));
+        let timed = timed.into_iter().flat_map(|answer| answer.rows).collect();
+        Stored { cluster, shards: shards.into(), answers, timed, _permit: permit }
     }
 
     fn ask(&self, command: &str) -> Vec<Value> {
-        rows_of(self.cluster.prints(&format!("palisade --timeout 1m --json {command}")).lines())
+        let mut rows =
+            rows_of(self.cluster.prints(&format!("palisade --timeout 1m --json {command}")).lines());
+        rows.retain(|row| command != "locks" || !is_timed(row));
+        rows
     }
 
     /// The status of each shard on each node that answers.
@@ -130,6 +162,7 @@ impl Stored {
             compare(command, &rows.into(), &seen.into(), &mut wrong);
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        self.ends_reservations_by_the_date();
     }
 
     /// The same for a restored cluster, which has no live sessions, no history and other operator actions.
@@ -147,6 +180,32 @@ impl Stored {
             compare(command, &left, &self.ask(command).into(), &mut wrong);
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        self.ends_reservations_by_the_date();
+    }
+
+    /// A reservation with an end is there until that date. Afterwards, the history says that its time ran out.
+    fn ends_reservations_by_the_date(&self) {
+        for stored in &self.timed {
+            let key = stored["key"].as_str().expect("a key");
+            let minutes: u64 = key.rsplit('/').next().and_then(|it| it.parse().ok()).expect("a term");
+            let end_ms = stored["since_ms"].as_u64().expect("a date") + minutes * 60_000;
+            let seen = until(&format!("{key} is reserved until {end_ms}, and no longer"), || {
+                let is_over = now() * 1_000 > end_ms;
+                let mut rows = self.ask(&format!("history {key}")).into_iter();
+                rows.find(|row| row["epoch"] == stored["epoch"] && !(is_over && row["ended"].is_null()))
+            });
+            for field in ["owner", "session", "since_ms"] {
+                assert_eq!(seen[field], stored[field], "{key}");
+            }
+            if let Some(ended_ms) = seen["until_ms"].as_u64() {
+                assert!(ended_ms >= end_ms && seen["overheld"] == true, "{seen} has the end {end_ms}");
+                self.cluster.ends(
+                    &format!("palisade lock --advisory --reservation run-7 {key} -- true"),
+                    84,
+                    "",
+                );
+            }
+        }
     }
 
     /// The upgrade raises this one limit.
@@ -187,6 +246,39 @@ impl Stored {
             }
         }
     }
+
+    /// What no command shows: which slots are forgotten, how small a pool has been, and who owns a reservation.
+    fn decides_as_before(&self) {
+        for phase in ["early", "late"] {
+            if !self.rows(&format!("describe {phase}/job")).is_empty() {
+                assert_eq!(
+                    self.cluster.prints(&format!("palisade once --slot monday {phase}/job -- echo again")),
+                    ""
+                );
+            }
+            let Some(reserved) = self.rows(&format!("describe {phase}/reserved")).first() else { continue };
+            let lock =
+                |options: &str| format!("palisade lock -n --advisory {options} -- printenv PALISADE_EPOCH");
+            let step = |key: &str| lock(&format!("--reservation run-7 {phase}/{key}"));
+            self.cluster.ends(&lock(&format!("{phase}/reserved")), 1, "run-7");
+            let granted: u64 = self.cluster.prints(&step("reserved")).parse().expect("an epoch");
+            assert!(granted > reserved["epoch"].as_u64().expect("an epoch"), "a step has got {granted}");
+            self.cluster.ends(&step("reserved-by-name"), 77, "does not belong");
+            for key in ["unreserved", "overruled", "broken", "expired"] {
+                self.cluster.ends(&step(key), 84, "run-7");
+            }
+            self.cluster.ends(&lock(&format!("--of 2 {phase}/pool")), 64, "pool resize");
+            self.cluster.prints(&lock(&format!("--of 3 {phase}/pool")));
+            for slot in ["first", "2026-01-01", "2026-01-02"] {
+                self.cluster.ends(&format!("palisade once --slot {slot} {phase}/full/job -- true"), 65, slot);
+            }
+            self.cluster.ends(
+                &format!("palisade --token-file {phase}-revoked.token ls"),
+                77,
+                "has no effect",
+            );
+        }
+    }
 }
 
 /// Lists where `seen` differs from `stored`. A later release may add fields.
@@ -216,6 +308,7 @@ fn the_directories_of_every_release_open_whole() {
         stored.is_whole();
         stored.has_large_sessions();
         stored.grants_higher_fences();
+        stored.decides_as_before();
     }
 }
 
@@ -242,6 +335,7 @@ fn the_directories_of_every_release_open_without_a_node_that_returns_later() {
         stored.is_whole();
         assert_eq!(stored.ask(&format!("describe {NEW_KEY}"))[0]["class"], "advisory");
         stored.grants_higher_fences();
+        stored.decides_as_before();
     }
 }
 
@@ -262,6 +356,7 @@ fn the_backups_of_every_release_are_restored_whole() {
             stored.is_restored();
             stored.has_large_sessions();
             stored.grants_higher_fences();
+            stored.decides_as_before();
             stored.cluster.kill_all();
         }
     }
@@ -281,7 +376,7 @@ fn the_ledger_of_every_release_keeps_its_floors_and_its_write_with_an_unknown_ou
     for archive in archives() {
         let stored = Stored::unpack(&archive);
         let dir = stored.cluster.path("gate");
-        let _gate = gate::start_with(&dir, port, resource.port, "10m", &["--require-ledger"]);
+        let _gate = gate::start(&dir, port, resource.port, "10m");
         for (key, floor) in [("orders", 8_u64), ("shared", 10), ("restored", (1 << 53) + 1), ("unknown", 5)] {
             put(&format!("{key}@{0}/{0}", floor - 1), "412");
             put(&format!("{key}@{floor}/{floor}"), "200");

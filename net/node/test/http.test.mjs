@@ -2,12 +2,13 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import http from "node:http";
 import https from "node:https";
 import net from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { ADVISORY, clientOf, folder, listen, mock, program, recorder, run } from "./support.mjs";
+import { ADVISORY, clientOf, folder, granted, listen, mock, program, recorder, restorable, run } from "./support.mjs";
 
 test("a lone caller reuses one connection", async (t) => {
   const proxy = await mock(t);
@@ -48,4 +49,39 @@ test("a gate is trusted through an intermediate CA, but not by its common name",
   };
   assert.equal(await takeOver("DNS:localhost"), "trusted");
   await assert.rejects(takeOver("IP:127.0.0.1"), { code: "takeover_failed", message: /certificate/ });
+});
+
+test("every kind of request works under a tracer that adds its header to a copy of the headers", async (t) => {
+  // OpenTelemetry wraps `request` in this way.
+  const traced = (it) => (it.headers ? { ...it, headers: { ...it.headers, traceparent: "traced" } } : it);
+  const { request } = http;
+  t.mock.method(http, "request", (...given) => request(...given.map(traced)));
+  const routes = {
+    "sessions/tie": (_, response) => void response.write("{}\n"),
+    "jobs/slot": () => ({ slot: "s" }),
+    "jobs/once": granted,
+    watch: (_, response) =>
+      void response.writeHead(200, { "content-type": "text/event-stream" }).write("event: listed\ndata: {}\n\n"),
+  };
+  // Only a Unix socket can have a tie.
+  const proxy = await mock(t, routes, join(folder(t), "socket"));
+  restorable(proxy);
+  const gate = http.createServer((_, response) => response.end());
+  const heads = new Map();
+  for (const server of [proxy, gate]) server.on("request", ({ url, headers }) => heads.set(url, headers));
+
+  const client = clientOf(t, { url: proxy.url, token: "secret", tied: true });
+  await client.lock("k", { resource: "r", fenceAt: `${await listen(t, gate)}/gate` }, () => {});
+  await Promise.all([client.get("a"), client.get("b")]);
+  await client.once("nightly", { schedule: "@daily", zone: "UTC" }, () => {});
+  await client.watch({ key: "k" }).next();
+  await proxy.until("sessions/tie", 1);
+
+  for (const path of ["sessions/open", "sessions/tie", "locks/acquire", "batch", "jobs/slot", "watch"]) {
+    const { traceparent, authorization, host } = heads.get(`/v1/${path}`);
+    assert.deepEqual([traceparent, authorization, host], ["traced", "Bearer secret", "localhost"], path);
+  }
+  assert.equal(heads.get("/v1/jobs/slot")["palisade-job"], "nightly");
+  assert.equal(heads.get("/v1/watch")["palisade-cluster"], "a".repeat(16));
+  assert.deepEqual([heads.get("/gate").traceparent, heads.get("/gate")["palisade-fence"]], ["traced", "k@1/1"]);
 });

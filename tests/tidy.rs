@@ -327,7 +327,8 @@ fn first_segments(code: &str) -> Vec<&str> {
 }
 
 /// Cargo unifies features over the packages that it builds. So no manifest but the simulator's may ask for `mutants`,
-/// except for its tests, and a plain `cargo build` must leave the simulator out.
+/// except for its tests, and a plain `cargo build` must leave the simulator out. The same holds for the test aids behind
+/// `sim` and `model`, which the fuzzers and the benches may use too.
 #[test]
 fn what_ships_is_built_without_mutants() {
     for layer in LAYERS.iter().filter(|layer| layer.name != "palisade-sim") {
@@ -338,7 +339,23 @@ fn what_ships_is_built_without_mutants() {
         }
         let declared = usize::from(layer.name == "palisade-types");
         assert_eq!(format!("{manifest:?}").matches("mutants").count(), declared, "{}", layer.name);
-        assert!(!layer.imports.contains(&"palisade-sim"), "{}", layer.name);
+        assert!(
+            !layer.imports.contains(&"palisade-sim") && !layer.imports.contains(&"palisade-fuzz"),
+            "{}",
+            layer.name
+        );
+
+        // A crate may declare these features, but none of its other features or dependencies may turn them on.
+        let aids = ["sim", "model"];
+        if let Some(features) = manifest.get_mut("features").and_then(toml::Value::as_table_mut) {
+            features.retain(|name, _| !aids.contains(&name));
+        }
+        let mut lists = Vec::from_iter(
+            ["features", "dependencies", "build-dependencies", "target"].map(|it| manifest.get(it)),
+        );
+        lists.push(manifest.get("workspace").and_then(|workspace| workspace.get("dependencies")));
+        let has_aids = words(&format!("{lists:?}")).any(|word| aids.contains(&word));
+        assert!(!has_aids || layer.name == "palisade-fuzz", "{} turns on `sim` or `model`", layer.name);
     }
     assert!(manifest(".")["workspace"].get("default-members").is_none());
 }

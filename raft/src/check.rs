@@ -1,7 +1,7 @@
 //! Assertions over the whole node. The simulator calls them after every event.
 
 use crate::node::{Raft, State};
-use palisade_types::{Mutant, Time};
+use palisade_types::{LogIndex, Mutant, Term, Time};
 
 impl Raft {
     fn check_snapshots(&self) {
@@ -78,6 +78,20 @@ impl Raft {
                     );
                 }
             }
+        }
+    }
+
+    fn check_repair(&self) {
+        let stands = self.pre_vote.is_some() || !matches!(self.state, State::Follower(_));
+        assert!(self.may_stand() || !stands, "a node in repair does not stand");
+    }
+
+    fn check_transfer(&self, last: LogIndex, last_term: Term) {
+        let State::Leader(lead) = &self.state else { return };
+        let Some(transfer) = &lead.transfer else { return };
+        if let Some((node, end)) = transfer.invited {
+            assert!(lead.peers.contains_key(&node), "a voter is invited");
+            assert!(end == last && last_term == self.term, "nothing is proposed after an invitation");
         }
     }
 }

@@ -27,6 +27,7 @@ pub(crate) struct Leadership {
     /// The newest question for a read index of each follower.
     pub(crate) asked: BTreeMap<NodeId, AskId>,
     /// The commit index the term began with.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) inherited_commit: LogIndex,
     pub(crate) transfer: Option<Transfer>,
 }
@@ -46,6 +47,7 @@ impl Raft {
             rounds: Rounds::default(),
             lease: Lease::default(),
             asked: BTreeMap::new(),
+            #[cfg(any(test, feature = "sim"))]
             inherited_commit: self.commit,
             transfer: None,
         });

@@ -120,6 +120,7 @@ impl Lease {
         self.since = None;
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert!(self.sent.iter().zip(self.sent.iter().skip(1)).all(|(a, b)| a.0 < b.0 && a.1 <= b.1));
         assert!(self.sent.len() <= SENT_MAX, "few rounds are remembered");

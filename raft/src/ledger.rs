@@ -177,6 +177,7 @@ impl Ledger {
     }
 
     /// Asserts `accepted >= submitted >= durable`.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self, last: LogIndex) {
         assert!(
             last >= self.log_submitted && self.log_submitted >= self.log_durable,

@@ -77,11 +77,13 @@
 //! # Reading order
 //! 1. The interface: `config`, `message`, `ready`, then `node`, which holds the state and dispatches events.
 //! 2. The bookkeeping: `log`, `ledger`, `outbox`, `membership`.
-//! 3. Basic Raft: `election`, `follower`, `leader`, `progress`, `announce`. `check` asserts the invariants.
+//! 3. Basic Raft: `election`, `follower`, `leader`, `progress`, `announce`.
 //! 4. Reads: `rounds`, `follower_reads`, `lease`.
 //! 5. Snapshots: `snapshot`, `snapshot_send`, `snapshot_receive`.
 //! 6. Changes of leader and members: `suspicion`, `transfer`, `change`.
 //! 7. Failing disks: `condition`, `repair`, `lost_tail`, `contradiction`.
+//!
+//! The feature `sim` adds `check`, which asserts the invariants.
 
 extern crate alloc;
 #[cfg(test)]
@@ -90,6 +92,7 @@ extern crate std;
 mod announce;
 mod catch_up;
 mod change;
+#[cfg(any(test, feature = "sim"))]
 mod check;
 mod condition;
 mod config;

@@ -364,6 +364,7 @@ impl Raft {
     }
 
     /// Whether the log or the hard state in memory is ahead of what was handed out to be persisted.
+    #[cfg(any(test, feature = "sim"))]
     pub fn has_unsubmitted(&self) -> bool {
         self.must_persist()
     }

@@ -77,6 +77,7 @@ impl Outbox {
     }
 
     /// Asserts that nothing waits for what has happened.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self, ledger: &Ledger) {
         assert!(
             self.waiting_for_disk.iter().all(|w| !ledger.is_hard_durable(w.version)),

@@ -222,6 +222,7 @@ impl Progress {
     }
 
     /// Asserts what must always hold.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self, last: LogIndex) {
         assert!(self.next > self.match_index, "next is above match");
         assert!(self.match_index <= last && self.next.prev() <= last, "progress is within the log");

@@ -161,9 +161,4 @@ impl Raft {
             self.outbox.send_when_term_durable(&self.ledger, from, message);
         }
     }
-
-    pub(crate) fn check_repair(&self) {
-        let stands = self.pre_vote.is_some() || !matches!(self.state, State::Follower(_));
-        assert!(self.may_stand() || !stands, "a node in repair does not stand");
-    }
 }

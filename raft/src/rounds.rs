@@ -29,6 +29,7 @@ impl Rounds {
         self.started
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert!(self.confirmed <= self.started, "a round is confirmed after it began");
     }

@@ -22,6 +22,7 @@ pub(crate) struct Receiving {
 }
 
 impl Receiving {
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert!(
             self.written <= self.next && self.next <= self.id.chunks,

@@ -8,7 +8,7 @@
 //! time, also long after the leader has given up; therefore a lease is forgone before anything is
 //! sent, and for the rest of the term.
 
-use palisade_types::{LogIndex, Mutant, NodeId, Term, Time};
+use palisade_types::{LogIndex, Mutant, NodeId, Time};
 
 use crate::message::{Message, TimeoutNow, Vote};
 use crate::node::{Raft, State};
@@ -226,14 +226,5 @@ impl Raft {
     /// the term this node is in.
     pub(crate) fn is_invited(&self, vote: &Vote) -> bool {
         vote.invited && self.term.next() == vote.term
-    }
-
-    pub(crate) fn check_transfer(&self, last: LogIndex, last_term: Term) {
-        let State::Leader(lead) = &self.state else { return };
-        let Some(transfer) = &lead.transfer else { return };
-        if let Some((node, end)) = transfer.invited {
-            assert!(lead.peers.contains_key(&node), "a voter is invited");
-            assert!(end == last && last_term == self.term, "nothing is proposed after an invitation");
-        }
     }
 }

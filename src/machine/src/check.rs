@@ -1,12 +1,18 @@
 //! The invariants that the state alone can show. The numbers are those of the list of invariants in
 //! `tests/SIMULATION.md`.
 
-use palisade_types::Epoch;
+use palisade_types::limits::{JOBS_MAX, NOTES_MAX};
+use palisade_types::{Epoch, Revision};
 
 use crate::containers::slab::{NONE, Slot};
-use crate::machine::Machine;
-use crate::records::claims::{Claim, State};
+use crate::machine::{Machine, SessionView};
+use crate::records::access::Access;
+use crate::records::claims::{Claim, State, flag};
 use crate::records::locks::{Lock, Role};
+use crate::records::notes::Notes;
+use crate::records::offers::Offers;
+use crate::records::roll::LEADERSHIPS_MAX;
+use crate::records::service::{Mark, Service};
 
 impl Machine {
     /// Asserts every invariant that the state alone can show. Takes time in proportion to the state.
@@ -180,5 +186,112 @@ impl Machine {
         for (_, lock) in self.locks.records.iter() {
             assert!(lock.queue.len <= limits.waiters_per_key);
         }
+    }
+
+    fn check_access(&self) {
+        let Access { callers, owners, .. } = &self.access;
+        assert_eq!(callers.len(), owners.iter().flatten().count());
+        for (&slot, caller) in callers.iter() {
+            assert!(self.sessions.records.get(slot).is_some() && self.access.caller_of(slot) == caller);
+        }
+        self.check_accounts();
+    }
+
+    fn check_resources(&self) {
+        self.resources.check(self.limits_past.highest.resource_claims as usize);
+        assert!(self.resources.iter().all(|(_, resource, _)| self.locks.registered_for(resource).is_none()));
+    }
+
+    fn check_notes(&self) {
+        let Notes { by_key, value_bytes, key_bytes } = &self.notes;
+        for (key, note) in by_key.iter() {
+            let lock =
+                &self.locks.records[self.locks.find_slot(key.as_bytes()).expect("a note keeps its key")];
+            assert!(lock.has_note() && note.epoch <= lock.epoch && !note.value.is_empty());
+        }
+        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.has_note()).count(), by_key.len());
+        assert_eq!(*value_bytes, by_key.values().map(|note| note.value.len() as u64).sum::<u64>());
+        assert_eq!(*key_bytes, by_key.keys().map(|key| key.len() as u64).sum::<u64>());
+        assert!(by_key.len() <= NOTES_MAX);
+    }
+
+    fn check_jobs(&self) {
+        self.jobs.check();
+        self.expectations.check();
+        assert!(self.locks.records.iter().all(|(_, lock)| self.runs_fit(lock)));
+        assert!(self.claims.records.iter().all(|(slot, claim)| self.bid_fits(slot, claim)));
+        assert!(self.jobs.bids.iter().all(|(claim, bid)| self.claims.records[*claim].lock == bid.lock));
+        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.is_job()).count(), self.jobs.len());
+        assert!(self.jobs.len() <= JOBS_MAX);
+    }
+
+    fn check_offers(&self) {
+        let mut offers = Offers::default();
+        for (slot, claim) in self.claims.records.iter() {
+            assert!(self.offer_fits(claim), "only a claim on offer gets an offer");
+            self.offer(slot).iter().for_each(|offer| offers.insert(offer));
+        }
+        assert_eq!(offers, self.offers, "all offers are listed");
+    }
+
+    fn check_pools(&self) {
+        assert!(self.claims.records.iter().all(|(slot, claim)| self.place_fits(slot, claim)));
+        assert!(
+            self.locks.records.iter().all(|(slot, lock)| self.pool_fits(slot, lock)),
+            "S4: a pool lets in who may enter"
+        );
+        let pools = || self.locks.records.iter().filter(|(_, lock)| lock.role == Role::Pool);
+        assert_eq!(pools().count(), self.pools.sizes.len());
+        assert!(
+            pools().filter(|(_, lock)| lock.holder != NONE).map(|(slot, _)| slot).eq(self
+                .pools
+                .shared
+                .iter()
+                .copied())
+        );
+        let holds_place =
+            |(_, claim): &(_, &Claim)| claim.flags & flag::PLACE != 0 && claim.state != State::Queued;
+        let held: usize = pools().map(|(pool, _)| usize::from(self.pools.held(pool))).sum();
+        assert_eq!(
+            held,
+            self.claims.records.iter().filter(holds_place).count(),
+            "S1: a place has one holder"
+        );
+    }
+
+    fn check_service(&self) {
+        let Service { marks, by_age, places, bytes, .. } = &self.service;
+        for target in marks.keys() {
+            let lock = self.record_of_target(target).expect("a mark is of a pool or of a job");
+            assert!(self.pause_fits(&self.locks.records[lock]), "no run of a paused job can start");
+            assert!(target.1.is_none_or(|place| self.pools.lowest_free(lock) != place));
+        }
+        assert_eq!(marks.keys().filter(|(_, place)| place.is_some()).count(), *places);
+        assert_eq!((self.pools.drained(), self.jobs.paused()), (*places, marks.len() - places));
+        assert_eq!((by_age.len(), *bytes), (marks.len(), marks.values().map(Mark::bytes).sum::<u64>()));
+    }
+
+    fn check_reservations(&self) {
+        self.reservations.check();
+        for (_, lock) in self.locks.records.iter() {
+            assert_eq!(lock.has_reservation(), self.reservations.by_key.contains_key(&lock.key));
+            assert!(self.steps_fit(lock), "steps wait at the front of a reserved key");
+        }
+        assert!(self.reservations.by_key.keys().all(|key| self.locks.find_slot(key.as_bytes()).is_some()));
+    }
+
+    fn check_roll(&self) {
+        let leaderships = &self.roll.leaderships;
+        assert!(leaderships.len() <= LEADERSHIPS_MAX && leaderships.is_sorted_by(|a, b| a.began < b.began));
+        assert!(self.roll.present() <= self.applied && self.roll.all <= self.roll.present());
+        for (session, heard) in self.roll.listed() {
+            assert!(self.sessions.find(session).is_some(), "who has ended is struck off the roll");
+            assert!(heard <= self.roll.present(), "nobody was heard under a leadership to come");
+        }
+    }
+
+    /// The live sessions, in the order of their ids.
+    pub fn sessions_iter(&self) -> impl Iterator<Item = SessionView<'_>> {
+        self.sessions_after(Revision(0))
     }
 }

@@ -313,6 +313,7 @@ impl Command {
     }
 
     /// Whether these are the bytes of a leap.
+    #[cfg(any(test, feature = "sim"))]
     pub fn is_leap(bytes: &[u8]) -> bool {
         bytes.first() == Some(&bytes::LEAP)
     }

@@ -4,7 +4,7 @@
 //! effects come out. It has no clock and draws nothing at random: expiry arrives as a command, and
 //! the clock that blocks carry only says how long something has lasted.
 //!
-//! What always holds after a command has been applied ([`Machine::check`] asserts what the state
+//! What always holds after a command has been applied (`Machine::check` asserts what the state
 //! alone can show):
 //!
 //! - A key has one holder, or several that all share it. Every grant of a key has an epoch one above the grant before;
@@ -69,16 +69,19 @@
 //! 5. The whole state: `account`, `check`, `digest`, `discard`, `snapshot`, and `restored`, which starts a new cluster
 //!    from a backup.
 //!
-//! The feature `model` adds a second, naive machine that tests compare this one with.
+//! The feature `sim` adds `check` and `digest`, which only tests, the simulator and the fuzzers call.
+//! The feature `model` also adds a second, naive machine that tests compare this one with.
 
 extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
 mod account;
+#[cfg(any(test, feature = "sim"))]
 mod check;
 mod command;
 mod containers;
+#[cfg(any(test, feature = "sim"))]
 mod digest;
 mod discard;
 mod handlers;

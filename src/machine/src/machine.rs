@@ -534,12 +534,7 @@ impl Machine {
         Some(self.ended.find(session.opened)?.cause)
     }
 
-    /// The live sessions, in the order of their ids.
-    pub fn sessions_iter(&self) -> impl Iterator<Item = SessionView<'_>> {
-        self.sessions_after(Revision(0))
-    }
-
-    /// Those opened behind this revision, in order.
+    /// The live sessions that were opened after this revision, in the order of their ids.
     pub fn sessions_after(&self, after: Revision) -> impl Iterator<Item = SessionView<'_>> {
         self.sessions.after(after).map(|session| self.view(session))
     }

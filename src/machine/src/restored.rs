@@ -94,26 +94,14 @@ impl Machine {
     /// reservations, the registry of resources, the access document, the limits, and what operators did. Equal states
     /// and arguments give equal states. Unlike a command it does as much work as there is state.
     ///
+    /// If `share` is given, only that share of the state is kept, and this becomes that shard. The counts are of the
+    /// whole state.
+    ///
     /// # Errors
     /// [`FloorError`] when the floor would be above [`RESTORE_FLOOR_MAX`]; nothing has changed then.
     ///
     /// # Panics
     /// When the index is not above all before it, or a snapshot is being taken.
-    pub fn restore_as_new(
-        &mut self,
-        at: Applied,
-        floor: Epoch,
-        by: Name,
-        reason: Name,
-    ) -> Result<Restored, FloorError> {
-        self.restore_share(at, floor, by, reason, None)
-    }
-
-    /// The same, but only a share of the state is kept, if one is named, and this becomes that shard. The counts are of
-    /// the whole state.
-    ///
-    /// # Errors
-    /// As [`Machine::restore_as_new`], which also says when it panics.
     pub fn restore_share(
         &mut self,
         at: Applied,
@@ -154,6 +142,18 @@ impl Machine {
         self.acts.push(Record { revision: at.revision, clock_ms: at.clock_ms, act, by, reason });
         self.clear_news();
         Ok(Restored { floor, sessions, released: held - quarantined, quarantined, waits, values })
+    }
+
+    /// [`Machine::restore_share`] of the whole state, with the same errors and panics.
+    #[cfg(any(test, feature = "sim"))]
+    pub fn restore_as_new(
+        &mut self,
+        at: Applied,
+        floor: Epoch,
+        by: Name,
+        reason: Name,
+    ) -> Result<Restored, FloorError> {
+        self.restore_share(at, floor, by, reason, None)
     }
 
     /// The last date that this state knows, at this reading of the cluster clock.

@@ -169,6 +169,7 @@ impl AdmissionQueue {
 
     /// With bugs, for the simulator.
     #[must_use]
+    #[cfg(any(test, feature = "sim"))]
     pub fn with_mutants(self, mutants: Mutants) -> AdmissionQueue {
         AdmissionQueue { mutants, ..self }
     }

@@ -71,7 +71,9 @@ pub use replica::agreement::{Compared, StateReport};
 pub use replica::fitness::{Acceptance, Fact, Profile, Unfit};
 pub use replica::lag::LAG_MAX;
 pub use replica::reports::{HealthReport, Stamp};
-pub use replica::snapshot::load::{StateError, StateLoader, read_state};
+#[cfg(any(test, feature = "sim"))]
+pub use replica::snapshot::load::read_state;
+pub use replica::snapshot::load::{StateError, StateLoader};
 pub use replica::versions::version_needed;
 pub use restored::{
     Contents, FirstState, FirstStates, Restoration, RestoreError, check_growth, first_state, lead_of,

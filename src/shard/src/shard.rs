@@ -54,7 +54,7 @@ pub struct Shard {
 
 impl Shard {
     /// A shard from what its log held, and the state that its newest snapshot holds, if there is one:
-    /// see [`crate::read_state`]. `seed` is drawn anew at each start.
+    /// see [`crate::StateLoader`]. `seed` is drawn anew at each start.
     ///
     /// # Errors
     /// When the consensus configuration contradicts itself, or log and snapshot do not meet.
@@ -265,6 +265,7 @@ impl Shard {
     ///
     /// # Panics
     /// When one does not hold: this is a bug or damaged memory.
+    #[cfg(any(test, feature = "sim"))]
     pub fn check(&self) {
         self.replica.raft.check();
         self.replica.machine.check();

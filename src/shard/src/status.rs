@@ -92,6 +92,7 @@ impl Shard {
     }
 
     /// The chain hash of the last block applied.
+    #[cfg(any(test, feature = "sim"))]
     pub fn applied_chain(&self) -> u128 {
         self.replica.applied_chain
     }

@@ -37,6 +37,7 @@ impl Wal {
     }
 
     /// Whether a routine snapshot is pausing to spare the disk.
+    #[cfg(any(test, feature = "sim"))]
     pub fn is_snapshot_resting(&self) -> bool {
         self.snapshots.deadline() < Time::FAR
     }

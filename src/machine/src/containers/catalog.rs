@@ -19,7 +19,7 @@ use hashbrown::HashTable;
 use crate::containers::few::Few;
 use crate::containers::garbage::Garbage;
 use crate::containers::index::Index;
-use crate::containers::ranges::{Range, Ranges, TOP};
+use crate::containers::ranges::{Ranges, TOP};
 use crate::containers::runs::merged_pair;
 use crate::containers::slab::{NONE, Slot};
 
@@ -247,7 +247,10 @@ impl Catalog {
         garbage.add(self.buckets);
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check<'a>(&self, name_of: impl Fn(Slot) -> &'a [u8]) {
+        use crate::containers::ranges::Range;
+
         let (mut below, mut count): (&[u8], usize) = (&[], self.young.len());
         for &(_, slot) in &self.young {
             assert!(

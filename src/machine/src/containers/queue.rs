@@ -50,6 +50,7 @@ impl<T> Queue<T> {
         }
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.segments.iter().flatten()
     }

@@ -14,7 +14,6 @@ use crate::containers::slab::Slot;
 use crate::handlers::repeats::Purpose;
 use crate::machine::{Effect, Machine};
 use crate::records::locks::mark;
-use crate::records::notes::Notes;
 use crate::records::past::When;
 use crate::records::tally::Use;
 
@@ -135,18 +134,5 @@ impl Machine {
         let session = writer.map(|writer| self.id(writer.opened)).unwrap_or_default();
         let owner = writer.and_then(|writer| writer.owner.clone());
         self.noted.push(NoteEvent { revision: self.applied, key, session, owner, note, is_present: false });
-    }
-
-    pub(crate) fn check_notes(&self) {
-        let Notes { by_key, value_bytes, key_bytes } = &self.notes;
-        for (key, note) in by_key.iter() {
-            let lock =
-                &self.locks.records[self.locks.find_slot(key.as_bytes()).expect("a note keeps its key")];
-            assert!(lock.has_note() && note.epoch <= lock.epoch && !note.value.is_empty());
-        }
-        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.has_note()).count(), by_key.len());
-        assert_eq!(*value_bytes, by_key.values().map(|note| note.value.len() as u64).sum::<u64>());
-        assert_eq!(*key_bytes, by_key.keys().map(|key| key.len() as u64).sum::<u64>());
-        assert!(by_key.len() <= NOTES_MAX);
     }
 }

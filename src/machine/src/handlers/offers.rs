@@ -17,7 +17,7 @@ use crate::containers::slab::Slot;
 use crate::handlers::wish::Wish;
 use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
-use crate::records::offers::{Offer, Offers};
+use crate::records::offers::Offer;
 use crate::records::past::When;
 use crate::timings::Phase;
 
@@ -184,14 +184,5 @@ impl Machine {
             0 => claim.state != State::Offered || can_be_offered(),
             _ => claim.state == State::Ending && can_be_offered(),
         }
-    }
-
-    pub(crate) fn check_offers(&self) {
-        let mut offers = Offers::default();
-        for (slot, claim) in self.claims.records.iter() {
-            assert!(self.offer_fits(claim), "only a claim on offer gets an offer");
-            self.offer(slot).iter().for_each(|offer| offers.insert(offer));
-        }
-        assert_eq!(offers, self.offers, "all offers are listed");
     }
 }

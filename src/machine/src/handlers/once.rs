@@ -244,14 +244,4 @@ impl Machine {
             && !claim.is_shared()
             && (claim.state == State::Queued || self.jobs.newest(&lock.key).is_some_and(fits))
     }
-
-    pub(crate) fn check_jobs(&self) {
-        self.jobs.check();
-        self.expectations.check();
-        assert!(self.locks.records.iter().all(|(_, lock)| self.runs_fit(lock)));
-        assert!(self.claims.records.iter().all(|(slot, claim)| self.bid_fits(slot, claim)));
-        assert!(self.jobs.bids.iter().all(|(claim, bid)| self.claims.records[*claim].lock == bid.lock));
-        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.is_job()).count(), self.jobs.len());
-        assert!(self.jobs.len() <= JOBS_MAX);
-    }
 }

@@ -327,29 +327,4 @@ impl Machine {
         lock.role == Role::Lock
             || (self.pool_of(&lock.key).is_none() && (lock.role == Role::Job || is_sound()))
     }
-
-    pub(crate) fn check_pools(&self) {
-        assert!(self.claims.records.iter().all(|(slot, claim)| self.place_fits(slot, claim)));
-        assert!(
-            self.locks.records.iter().all(|(slot, lock)| self.pool_fits(slot, lock)),
-            "S4: a pool lets in who may enter"
-        );
-        let pools = || self.locks.records.iter().filter(|(_, lock)| lock.role == Role::Pool);
-        assert_eq!(pools().count(), self.pools.sizes.len());
-        assert!(
-            pools().filter(|(_, lock)| lock.holder != NONE).map(|(slot, _)| slot).eq(self
-                .pools
-                .shared
-                .iter()
-                .copied())
-        );
-        let holds_place =
-            |(_, claim): &(_, &Claim)| claim.flags & flag::PLACE != 0 && claim.state != State::Queued;
-        let held: usize = pools().map(|(pool, _)| usize::from(self.pools.held(pool))).sum();
-        assert_eq!(
-            held,
-            self.claims.records.iter().filter(holds_place).count(),
-            "S1: a place has one holder"
-        );
-    }
 }

@@ -233,13 +233,4 @@ impl Machine {
         steps.is_sorted_by(|ahead, behind| ahead >= behind)
             && (lock.has_reservation() || !self.is_step(lock.queue.head))
     }
-
-    pub(crate) fn check_reservations(&self) {
-        self.reservations.check();
-        for (_, lock) in self.locks.records.iter() {
-            assert_eq!(lock.has_reservation(), self.reservations.by_key.contains_key(&lock.key));
-            assert!(self.steps_fit(lock), "steps wait at the front of a reserved key");
-        }
-        assert!(self.reservations.by_key.keys().all(|key| self.locks.find_slot(key.as_bytes()).is_some()));
-    }
 }

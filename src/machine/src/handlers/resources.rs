@@ -191,9 +191,4 @@ impl Machine {
             }
         }
     }
-
-    pub(crate) fn check_resources(&self) {
-        self.resources.check(self.limits_past.highest.resource_claims as usize);
-        assert!(self.resources.iter().all(|(_, resource, _)| self.locks.registered_for(resource).is_none()));
-    }
 }

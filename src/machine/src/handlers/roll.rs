@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use palisade_types::{ClusterVersion, Revision};
 
 use crate::machine::{Effect, Machine};
-use crate::records::roll::{LEADERSHIPS_MAX, Leadership};
+use crate::records::roll::Leadership;
 
 impl Machine {
     /// Whether there are roll calls.
@@ -42,16 +42,6 @@ impl Machine {
             let told: Vec<Leadership> = told.iter().map(|bytes| Leadership::from_bytes(*bytes)).collect();
             self.roll.learn(&told);
             effects.push(Effect::Leaderships);
-        }
-    }
-
-    pub(crate) fn check_roll(&self) {
-        let leaderships = &self.roll.leaderships;
-        assert!(leaderships.len() <= LEADERSHIPS_MAX && leaderships.is_sorted_by(|a, b| a.began < b.began));
-        assert!(self.roll.present() <= self.applied && self.roll.all <= self.roll.present());
-        for (session, heard) in self.roll.listed() {
-            assert!(self.sessions.find(session).is_some(), "who has ended is struck off the roll");
-            assert!(heard <= self.roll.present(), "nobody was heard under a leadership to come");
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::machine::{Effect, Machine};
 use crate::records::claims::{Claim, State};
 use crate::records::locks::{Lock, Role};
 use crate::records::past::When;
-use crate::records::service::{Mark, Service, ServiceAct, Target};
+use crate::records::service::{Mark, ServiceAct, Target};
 
 pub(crate) fn no_target(place: Option<u16>) -> Refusal {
     let reason = match place {
@@ -152,17 +152,5 @@ impl Machine {
     /// Whether no claim could start a run of this key while it is paused.
     pub(crate) fn pause_fits(&self, lock: &Lock) -> bool {
         self.service.pause_of(&lock.key).is_none() || (lock.queue.len == 0 && self.open_offer(lock).is_none())
-    }
-
-    pub(crate) fn check_service(&self) {
-        let Service { marks, by_age, places, bytes, .. } = &self.service;
-        for target in marks.keys() {
-            let lock = self.record_of_target(target).expect("a mark is of a pool or of a job");
-            assert!(self.pause_fits(&self.locks.records[lock]), "no run of a paused job can start");
-            assert!(target.1.is_none_or(|place| self.pools.lowest_free(lock) != place));
-        }
-        assert_eq!(marks.keys().filter(|(_, place)| place.is_some()).count(), *places);
-        assert_eq!((self.pools.drained(), self.jobs.paused()), (*places, marks.len() - places));
-        assert_eq!((by_age.len(), *bytes), (marks.len(), marks.values().map(Mark::bytes).sum::<u64>()));
     }
 }

@@ -111,6 +111,7 @@ impl Machine {
 
     /// A page of records in the order of their keys, from behind `after`, of at most
     /// `PAGE_ROWS_MAX` rows; and whether more follow.
+    #[cfg(any(test, feature = "sim"))]
     pub fn list_locks(&self, after: Option<&str>, rows: u32, clock_ms: u64) -> (Vec<LockRow>, bool) {
         self.list_locks_under("", after, rows, clock_ms)
     }

@@ -88,6 +88,7 @@ impl Acts {
         self.0.iter().find(|record| record.act == *act).map(|record| record.revision)
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert!(self.0.len() <= OPERATOR_ACTS_KEPT);
         assert!(self.0.iter().is_sorted_by(|a, b| a.revision < b.revision), "one action an entry");

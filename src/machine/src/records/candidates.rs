@@ -130,6 +130,7 @@ impl Candidates {
         self.bytes
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert_eq!(self.bytes, self.by_claim.values().map(Candidate::bytes).sum::<u64>());
     }

@@ -478,6 +478,7 @@ impl Claims {
     }
 
     /// Asserts that a list is whole; for a queue, that its chunks are.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check_list(&self, list: &List, is_queue: bool) {
         let (mut before, mut len) = (NONE, 0);
         let steps = self.iter(list).filter(|(_, claim)| claim.flags & flag::STEP != 0).count() as u32;
@@ -499,6 +500,7 @@ impl Claims {
     }
 
     /// Asserts that no chunk outlived its members.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check_chunks(&self) {
         let members: usize = self.chunks.iter().map(|(_, c)| c.count as usize).sum();
         let queued = self.records.iter().filter(|(_, c)| c.state == State::Queued).count();

@@ -92,6 +92,7 @@ impl Ended {
     }
 
     /// Oldest first.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn iter(&self) -> impl Iterator<Item = &EndedSession> {
         self.ring.iter()
     }
@@ -150,6 +151,7 @@ impl Ended {
         assert!(was_newest || oldest.frees_token, "{LISTED}");
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert_eq!(self.by_id.len(), self.ring.len());
         let mut tokens = 0;

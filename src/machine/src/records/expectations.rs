@@ -65,6 +65,7 @@ impl Expectations {
         self.change(key, |record| *record = Expectation::default());
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert!(self.by_key.iter().all(|(key, record)| bytes(key, record) > 0));
         assert_eq!(self.bytes, self.by_key.iter().map(|(key, record)| bytes(key, record)).sum::<u64>());

@@ -169,10 +169,12 @@ impl Holders {
         })
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn groups(&self) -> usize {
         self.groups.len()
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self, group: Slot) {
         let record = &self.groups[group];
         assert!(record.len > 0 && record.ending <= record.len, "a group is never empty");

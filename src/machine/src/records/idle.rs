@@ -272,6 +272,7 @@ impl Idle {
         chunks.flat_map(|chunk| chunk.members).filter(|&member| member != NONE)
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert_eq!(self.iter().count(), self.len as usize);
         let (mut at, mut before, mut in_use) = (self.head, NONE, 0);

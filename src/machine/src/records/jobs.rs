@@ -7,7 +7,7 @@ mod forgetting;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use palisade_types::limits::{JOB_COST, KEY_COST, SLOT_COST, SLOTS_KEPT};
+use palisade_types::limits::{JOB_COST, KEY_COST, SLOT_COST};
 use palisade_types::slot_time::SlotTime;
 use palisade_types::{Epoch, Key, Name, Revision, RunState, SlotRun};
 
@@ -16,7 +16,7 @@ use crate::containers::garbage::Garbage;
 use crate::containers::prefix::with_prefix;
 use crate::containers::slab::Slot;
 use crate::records::calendar::Calendar;
-use crate::records::forgotten::{self, Forgotten};
+use crate::records::forgotten::Forgotten;
 use crate::records::locks::bytes_of;
 pub(crate) use forgetting::Among;
 
@@ -245,6 +245,7 @@ impl Jobs {
         Some(self.by_key.get(key).filter(|job| job.done.is_empty())?.first?.1)
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn paused(&self) -> usize {
         self.by_key.values().filter(|job| job.is_paused).count()
     }
@@ -381,7 +382,10 @@ impl Jobs {
         garbage.add(self.failed);
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
+        use palisade_types::limits::SLOTS_KEPT;
+
         for ((key, epoch), run) in self.runs.iter() {
             let job = &self.by_key[key];
             assert_eq!(job.by_slot[&run.slot], *epoch, "a slot has one run on record");
@@ -398,7 +402,7 @@ impl Jobs {
         assert!(self.failed.keys().eq(self.by_key.keys().filter(has_failed)));
         assert_eq!(self.bids.len(), self.bidders.len());
         assert!(self.bids.iter().all(|(claim, bid)| self.bidders[bid] == *claim));
-        let traces = self.forgotten.0.values().map(|span| forgotten::bytes(span.as_ref()));
+        let traces = self.forgotten.0.values().map(|span| super::forgotten::bytes(span.as_ref()));
         assert_eq!(self.slot_bytes, self.runs.values().map(Run::bytes).chain(traces).sum::<u64>());
         assert_eq!(self.slot_bytes, self.by_key.values().map(|job| job.slot_bytes).sum::<u64>());
         let sizes = self.by_key.iter().map(|(key, job)| (job.by_slot.len(), key.clone()));

@@ -570,6 +570,7 @@ impl Locks {
         self.idle[rank as usize].iter()
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         let all = || self.records.iter().map(|(_, lock)| lock);
         assert!(self.records.len() == self.by_key.len() && self.records.len() == self.histories.len());

@@ -9,7 +9,6 @@ use palisade_types::{Epoch, Key, Name};
 
 use crate::containers::runs::merged_pair;
 use crate::containers::slab::{NONE, Slot};
-use crate::records::idle::Rank;
 use crate::records::locks::{Lock, Locks};
 use crate::records::packed::{By, Position};
 use crate::records::past::History;
@@ -97,8 +96,9 @@ impl Locks {
     }
 
     /// All idle records, rank by rank, each rank in the order in which it is forgotten.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn idle(&self) -> impl Iterator<Item = Cow<'_, Lock>> {
-        let [brief, notable, reused] = Rank::ALL.map(|rank| self.idle_of(rank).map(Found::Slot));
+        let [brief, notable, reused] = super::idle::Rank::ALL.map(|rank| self.idle_of(rank).map(Found::Slot));
         let all = brief.chain(self.packed.iter().map(Found::Packed)).chain(notable).chain(reused);
         all.map(|found| self.view(found).lock)
     }

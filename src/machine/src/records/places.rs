@@ -60,6 +60,7 @@ impl Pools {
     }
 
     /// The drained places of all pools.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn drained(&self) -> usize {
         self.taken.values().map(|taken| taken.drained.len()).sum()
     }

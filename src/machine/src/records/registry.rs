@@ -130,6 +130,7 @@ impl Registry {
     }
 
     /// All claims in the order of their numbers.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Name, &Key)> {
         self.by_age.iter().map(|(number, (resource, key))| (*number, resource, key))
     }
@@ -322,6 +323,7 @@ impl Registry {
     }
 
     /// Asserts that the indexes agree and that no more is kept than may be.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self, most: usize) {
         assert!(self.len() <= most, "claims to resources are bounded");
         self.sole_by_resource.check(|slot| self.sole[slot].resource.as_bytes());

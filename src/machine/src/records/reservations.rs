@@ -92,6 +92,7 @@ impl Reservations {
         garbage.add(self.by_end);
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         assert_eq!(
             self.by_end,

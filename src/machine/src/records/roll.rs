@@ -138,6 +138,7 @@ impl Roll {
     }
 
     /// The sessions that are listed.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn listed(&self) -> impl Iterator<Item = (Revision, Revision)> {
         self.heard.iter().map(|(session, heard)| (*session, *heard))
     }

@@ -235,6 +235,7 @@ impl Sessions {
         self.quarantined.range(after.next()..).map(|(_, &slot)| &self.records[slot])
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         for (&opened, &slot) in &self.quarantined {
             let session = &self.records[slot];

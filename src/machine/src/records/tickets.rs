@@ -197,11 +197,13 @@ impl Tickets {
     }
 
     /// All up to the first are finished; and the further ranges.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn ranges(&self) -> (u64, &[(u64, u64)]) {
         (self.low, self.further())
     }
 
     /// The last to finish in the order of their finishing.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn outcomes(&self) -> impl Iterator<Item = (u64, Outcome)> {
         self.runs().flat_map(|&run| run.tickets().map(move |ticket| (ticket, run.outcome)))
     }
@@ -258,6 +260,7 @@ impl Tickets {
         is_finished.then_some(tickets)
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         let mut last = self.low;
         for &(from, to) in self.further() {

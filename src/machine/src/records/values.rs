@@ -251,11 +251,13 @@ impl Values {
     }
 
     /// Those that wait for a sweep, first to go first.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn ending(&self) -> impl Iterator<Item = &Key> {
         self.ending.iter()
     }
 
     /// Asserts that the indexes agree. `live` gives how many keys a live session counts as its own.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self, live: impl Fn(Revision) -> Option<u32>) {
         let mut totals = [Total::default(); 2];
         for (key, value) in &self.by_key {

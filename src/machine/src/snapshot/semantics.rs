@@ -1,4 +1,4 @@
-//! What must hold between records that are well linked: what [`Machine::check`] asserts beyond that.
+//! What must hold between records that are well linked: what `Machine::check` asserts beyond that.
 
 use super::links::{Checked, require};
 use crate::containers::slab::NONE;

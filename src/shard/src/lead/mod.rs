@@ -18,7 +18,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::Garbage;
-use palisade_raft::Role;
 use palisade_types::{BlockBuilder, ClusterVersion, ConnId, LogIndex, NodeId, Refusal, Reply, Term, Time};
 
 use self::claims::offers::Offers;
@@ -278,11 +277,12 @@ impl Lead {
     }
 
     /// See [`crate::Shard::check`].
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self, replica: &Replica) {
         assert_eq!(self.open.count() as usize, self.open_origins.len(), "every command has an origin");
         self.waiter_conns.check(&replica.machine);
         if self.serving {
-            assert_eq!(replica.raft.status().role, Role::Leader, "only a leader serves");
+            assert_eq!(replica.raft.status().role, palisade_raft::Role::Leader, "only a leader serves");
             self.offers.check(&replica.machine);
             let has_clock = |session| self.clocks.awaits_start(session) || self.clocks.runs(session);
             let lacks = replica.machine.sessions_iter().find(|live| !has_clock(live.session));

@@ -13,7 +13,6 @@ use alloc::borrow::ToOwned;
 use palisade_types::{Actor, AuditRow, Caller};
 
 use crate::machine::Machine;
-use crate::records::access::Access;
 
 impl Machine {
     /// Begins the row of [`Machine::audited`].
@@ -29,14 +28,5 @@ impl Machine {
         what.clone_into(&mut row.what);
         row.detail.clear();
         row
-    }
-
-    pub(crate) fn check_access(&self) {
-        let Access { callers, owners, .. } = &self.access;
-        assert_eq!(callers.len(), owners.iter().flatten().count());
-        for (&slot, caller) in callers.iter() {
-            assert!(self.sessions.records.get(slot).is_some() && self.access.caller_of(slot) == caller);
-        }
-        self.check_accounts();
     }
 }

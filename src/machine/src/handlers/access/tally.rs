@@ -3,10 +3,8 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use palisade_types::Key;
-use palisade_types::usage::AccountKind;
 
 use crate::containers::prefix::with_prefix;
 use crate::containers::slab::Slot;
@@ -145,7 +143,11 @@ impl Machine {
         }
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check_accounts(&self) {
+        use alloc::vec::Vec;
+        use palisade_types::usage::AccountKind;
+
         let budget = &mut StepBudget::default();
         let by_prefix = |tally: Option<&Tally>| tally.map(|tally| tally.by_prefix.clone());
         assert_eq!(

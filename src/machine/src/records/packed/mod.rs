@@ -248,6 +248,7 @@ impl Packed {
         self.numbers.into_iter().for_each(|numbers| numbers.discard(garbage));
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn check(&self) {
         for (at, page) in self.pages.iter().enumerate() {
             assert!(page.has(page.first, By::Key) && page.live == page.positions(By::Key).count());

@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
-use palisade_machine::{CommandRef, Garbage, Machine};
+use palisade_machine::{CommandRef, Garbage};
 use palisade_types::{Key, Mutant, SessionId, Ticket, Time};
 
 use crate::action::{Actions, Note};
@@ -88,7 +88,8 @@ impl Offers {
         garbage.add(self.misses);
     }
 
-    pub(crate) fn check(&self, machine: &Machine) {
+    #[cfg(any(test, feature = "sim"))]
+    pub(crate) fn check(&self, machine: &palisade_machine::Machine) {
         for (session, ticket) in machine.open_offers() {
             let is_withdrawing = self.withdrawing.iter().any(|it| (it.0, it.1) == (session, ticket));
             assert!(is_withdrawing || self.deadlines.runs(session, ticket), "every open offer is timed");

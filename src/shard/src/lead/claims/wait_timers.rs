@@ -27,6 +27,7 @@ impl Waits {
         self.by_time.insert((deadline, claim));
     }
 
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn runs(&self, session: SessionId, ticket: Ticket) -> bool {
         self.by_claim.contains_key(&(session, ticket))
     }

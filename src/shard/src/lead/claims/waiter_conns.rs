@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::fmt::Debug;
 
-use palisade_machine::{ClaimView, Garbage, Machine};
+use palisade_machine::Garbage;
 use palisade_types::{ConnId, SessionId, Ticket};
 
 /// How many entries of closed connections a step forgets.
@@ -49,6 +49,7 @@ impl<K: Copy + Debug + Ord + Send + Sync + 'static> ConnMap<K> {
         garbage.add(self.keys_of.into_values().flatten());
     }
 
+    #[cfg(any(test, feature = "sim"))]
     fn check(&self, waits: impl Fn(K) -> bool) {
         self.conn_of
             .keys()
@@ -130,7 +131,10 @@ impl WaiterConns {
     }
 
     /// Nothing outlives its wait.
-    pub(crate) fn check(&self, machine: &Machine) {
+    #[cfg(any(test, feature = "sim"))]
+    pub(crate) fn check(&self, machine: &palisade_machine::Machine) {
+        use palisade_machine::ClaimView;
+
         self.claims
             .check(|(session, ticket)| matches!(machine.claim(session, ticket), Some(ClaimView::Queued)));
         self.sessions.check(|session| machine.session(session).is_some());

@@ -5,7 +5,9 @@ use alloc::format;
 
 use palisade_machine::{Machine, Restore, SnapshotFault};
 use palisade_types::{LogIndex, SnapshotId, explain};
-use palisade_wal::{Identity, RecoverError, Source, read_snapshot};
+use palisade_wal::RecoverError;
+#[cfg(any(test, feature = "sim"))]
+use palisade_wal::{Identity, Source, read_snapshot};
 
 use crate::config::ShardConfig;
 
@@ -41,6 +43,7 @@ explain!(StateError {
 ///
 /// # Errors
 /// [`StateError`]; the node must not start.
+#[cfg(any(test, feature = "sim"))]
 pub fn read_state(
     source: &dyn Source,
     identity: &Identity,

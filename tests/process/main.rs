@@ -16,6 +16,7 @@ mod node;
 mod packaging;
 mod proxy;
 mod released;
+mod requirements;
 mod rust_client;
 mod security;
 mod shards;

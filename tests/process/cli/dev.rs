@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::network::{NODES, Network};
-use crate::support::night::is_installed;
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Process, finish, free_ports, marked, one_cluster, palisade, until};
 

@@ -42,7 +42,7 @@ fn the_commands_of_the_guides_succeed() {
 
 #[test]
 fn the_requests_of_the_http_reference_succeed() {
-    if !crate::support::containers::installed(&["curl", "jq"]) {
+    if !crate::support::requirements::installed(&["curl", "jq"]) {
         return;
     }
     let _one = one_cluster();

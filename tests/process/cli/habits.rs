@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use crate::proxy::kit::Proxy;
 use crate::support::browser::Browser;
-use crate::support::night::{followers, holder, is_installed, newest_cluster};
+use crate::support::night::{followers, holder, newest_cluster};
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, Finished, finish, format_alone, half_the_host, one_cluster, palisade, until};
 

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::support::night::{is_installed, newest_cluster};
+use crate::support::night::newest_cluster;
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster};
 

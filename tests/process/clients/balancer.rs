@@ -2,7 +2,8 @@
 
 use std::net::TcpStream;
 
-use super::language::{in_tree, is_installed};
+use super::language::in_tree;
+use crate::support::requirements::works;
 use crate::support::{Process, free_ports, program, until};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -21,7 +22,7 @@ impl Kind {
     }
 
     pub(super) fn is_installed(self) -> bool {
-        is_installed(&[self.name(), "-v"], self.name())
+        works(&[self.name(), "-v"], self.name())
     }
 
     fn block(self) -> String {

@@ -7,12 +7,13 @@ use serde_json::json;
 
 use super::driver::epoch_of;
 use super::http::Answer;
-use super::language::{in_tree, is_installed, succeeds};
+use super::language::{in_tree, succeeds};
 use super::lies::{foreign, in_turn, lie_to};
 use super::meddler::{ACQUIRE, Call, RELEASE, RENEW, opens};
 use super::scene::Scene;
 use super::stage::post;
 use crate::support::numbers::{epoch_in, is_next};
+use crate::support::requirements::works;
 use crate::support::shell::has;
 use crate::support::{Process, finish, program, shards, until};
 
@@ -33,7 +34,7 @@ impl Example {
 /// The steps share one compilation.
 #[test]
 fn the_example_keeps_the_rules_of_a_client() {
-    if !is_installed(&["javac", "-version"], "a JDK") {
+    if !works(&["javac", "-version"], "a JDK") {
         return;
     }
     let classes = tempfile::tempdir().unwrap();

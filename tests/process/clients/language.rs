@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use crate::support::{note, program};
+use crate::support::program;
+use crate::support::requirements::works;
 
 const GO_DRIVER: &str = "go-driver";
 const JAVA_CLASSES: &str = "java-classes";
@@ -24,15 +25,6 @@ pub(super) enum Language {
 
 pub(super) fn in_tree(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
-}
-
-/// Whether this line, a program with its arguments, succeeds. If not, it says what is SKIPPED.
-pub(super) fn is_installed(line: &[&str], what: &str) -> bool {
-    let is_there = program(line[0]).args(&line[1..]).output().is_ok_and(|end| end.status.success());
-    if !is_there {
-        note(&format!("SKIPPED: tests of the clients need {what}"));
-    }
-    is_there
 }
 
 /// With these variables, each start of Python would compile the client, and each start of Node would parse the CAs.
@@ -70,19 +62,16 @@ impl Language {
 
     fn has_tools(self) -> bool {
         match self {
-            Language::PythonSync | Language::PythonAio => is_installed(
-                &["python3", "-c", "import sys; sys.exit(sys.version_info < (3, 14))"],
-                "Python 3.14",
-            ),
+            Language::PythonSync | Language::PythonAio => {
+                works(&["python3", "-c", "import sys; sys.exit(sys.version_info < (3, 14))"], "Python 3.14")
+            }
             Language::Node => {
                 let compiler = in_tree("node_modules/typescript");
-                is_installed(&["npm", "--version"], "Node and npm")
-                    && is_installed(&["test", "-e", &compiler.to_string_lossy()], "`npm ci`")
+                works(&["npm", "--version"], "Node and npm")
+                    && works(&["test", "-e", &compiler.to_string_lossy()], "`npm ci`")
             }
-            Language::Go => is_installed(&["go", "version"], "Go"),
-            Language::Java => {
-                is_installed(&["javac", "-version"], "a JDK") && is_installed(&["mvn", "--version"], "Maven")
-            }
+            Language::Go => works(&["go", "version"], "Go"),
+            Language::Java => works(&["javac", "-version"], "a JDK") && works(&["mvn", "--version"], "Maven"),
         }
     }
 

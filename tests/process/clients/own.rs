@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::language::{Language, in_tree, is_installed, java, start_quickly, succeeds};
+use super::language::{Language, in_tree, java, start_quickly, succeeds};
 use super::stage::Stage;
+use crate::support::requirements::works;
 use crate::support::{half_the_host, note, one_cluster, our_program, program, shards};
 
 fn command(folder: &Path, line: &str) -> Command {
@@ -58,7 +59,7 @@ fn the_tests_of_the_java_client_pass() {
 #[test]
 #[ignore = "slow: .ci/long asks for it"]
 fn the_python_package_installs_into_an_empty_project() {
-    if Language::PythonSync.is_ready() && is_installed(&["python3", "-m", "pip", "--version"], "pip") {
+    if Language::PythonSync.is_ready() && works(&["python3", "-m", "pip", "--version"], "pip") {
         let _half = half_the_host();
         passes(&mut command(&in_tree("net/python"), "python3 tests/check_package.py"));
     }

@@ -4,8 +4,9 @@ use palisade_disk_faults::{Call, Fault, Rule};
 
 use super::Machines;
 use crate::support::half_the_host;
-use crate::support::night::{followers, is_installed};
+use crate::support::night::followers;
 use crate::support::prometheus::Prometheus;
+use crate::support::requirements::is_installed;
 
 #[test]
 #[ignore = "slow: .ci/long asks for it"]

@@ -10,7 +10,8 @@ use crate::proxy::kit::{Proxy, includes};
 use crate::storage::backup::{now, restore_all};
 use crate::support::asking::{eventually, run};
 use crate::support::browser::{Browser, section};
-use crate::support::night::{is_installed, newest_cluster};
+use crate::support::night::newest_cluster;
+use crate::support::requirements::is_installed;
 use crate::support::shell::{UNTIL_GO, has};
 use crate::support::{Cluster, half_the_host, one_cluster, until};
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::support::asking::run;
-use crate::support::night::is_installed;
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, half_the_host, one_cluster, until};
 

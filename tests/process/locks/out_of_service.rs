@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use crate::monitoring::on_call::post;
 use crate::proxy::kit::Proxy;
 use crate::support::asking::{run, until_newest};
-use crate::support::night::{is_installed, newest_cluster};
+use crate::support::night::newest_cluster;
+use crate::support::requirements::is_installed;
 use crate::support::shell::{UNTIL_GO, has};
 use crate::support::{Cluster, one_cluster, until};
 

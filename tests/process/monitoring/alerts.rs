@@ -10,10 +10,9 @@ use serde_json::Value;
 
 use crate::proxy::kit::Proxy;
 use crate::storage::repair::damage_first_batch;
-use crate::support::night::{
-    followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter,
-};
+use crate::support::night::{followers, give_up_a_job, holder, newest_cluster, quarantine, waiter};
 use crate::support::prometheus::{FILES, Prometheus, read};
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::tls_kit::{self, authority, certify};
 use crate::support::{Cluster, Process, finish, format_alone, half_the_host, one_cluster, program, until};

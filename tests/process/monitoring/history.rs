@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::support::night::{holder, is_installed, newest_cluster};
+use crate::support::night::{holder, newest_cluster};
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, shards, until};
 

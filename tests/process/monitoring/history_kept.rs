@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::cluster::members::join;
 use crate::monitoring::history::{fields, read_at};
 use crate::support::asking::{all_at, run};
-use crate::support::night::is_installed;
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{CALM, Cluster, PATIENCE, half_the_host, one_cluster, until};
 

@@ -2,9 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::support::night::{
-    followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter,
-};
+use crate::support::night::{followers, give_up_a_job, holder, newest_cluster, quarantine, waiter};
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, finish, one_cluster, until};
 

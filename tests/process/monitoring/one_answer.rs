@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use crate::proxy::kit::{Caller, Proxy};
 use crate::support::asking::until_newest;
 use crate::support::browser::Browser;
-use crate::support::night::{followers, give_up_a_job, is_installed, quarantine};
+use crate::support::night::{followers, give_up_a_job, quarantine};
+use crate::support::requirements::is_installed;
 use crate::support::shell::{UNTIL_GO, has};
 use crate::support::{CALM, Cluster, Process, finish, half_the_host, until};
 

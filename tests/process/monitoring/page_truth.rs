@@ -6,9 +6,8 @@ use serde_json::json;
 use crate::proxy::kit::Proxy;
 use crate::support::asking::{leader, run};
 use crate::support::browser::{Browser, section};
-use crate::support::night::{
-    followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter,
-};
+use crate::support::night::{followers, give_up_a_job, holder, newest_cluster, quarantine, waiter};
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, half_the_host, until};
 

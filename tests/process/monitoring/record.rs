@@ -4,7 +4,8 @@ use serde_json::json;
 
 use crate::monitoring::history::{fields, read_at};
 use crate::support::browser::{Browser, section};
-use crate::support::night::{give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter};
+use crate::support::night::{give_up_a_job, holder, newest_cluster, quarantine, waiter};
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, half_the_host, one_cluster, until};
 

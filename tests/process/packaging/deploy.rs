@@ -147,7 +147,7 @@ fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_packa
     let _half = half_the_host();
     let out = disk_directory();
     let [first, second] = ["1", "2"].map(|revision| package(revision, out.path()));
-    if crate::support::containers::installed(&["lintian"]) {
+    if crate::support::requirements::installed(&["lintian"]) {
         // On a busy machine it takes longer than the tests wait for any other process.
         let mut lintian = std::process::Command::new("lintian");
         let end = lintian.args(["--allow-root", "--fail-on", "error"]).arg(&first).output().unwrap();

@@ -5,8 +5,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::containers::installed;
 use crate::support::pods::{Pod, Site};
+use crate::support::requirements::installed;
 use crate::support::{half_the_host, until};
 
 const SETTINGS: &str = include_str!("../../../packaging/kubernetes/settings.env");

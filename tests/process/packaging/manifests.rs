@@ -4,8 +4,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::containers::{installed, output_of};
+use crate::support::containers::output_of;
 use crate::support::network::Switch;
+use crate::support::requirements::installed;
 use crate::support::{Process, finish, half_the_host, until};
 
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::kit::Proxy;
-use crate::support::{half_the_host, note, one_cluster, program};
+use crate::support::requirements::is_installed;
+use crate::support::{half_the_host, one_cluster, program};
 
 #[test]
 fn the_document_has_the_paths_of_the_manual() {
@@ -22,8 +23,8 @@ fn the_document_has_the_paths_of_the_manual() {
 #[test]
 #[ignore = "slow: .ci/long asks for it"]
 fn schemathesis_finds_nothing() {
-    if program("schemathesis").arg("--version").output().is_err() {
-        return note("SKIPPED: schemathesis is not installed: see net/proxy/schemathesis/requirements.txt");
+    if !is_installed("schemathesis") {
+        return;
     }
     let _half = half_the_host();
     let (cluster, root) = (super::cluster(), Path::new(env!("CARGO_MANIFEST_DIR")));

@@ -12,9 +12,9 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::support::numbers::{epoch_in, is_next};
+use crate::support::requirements::is_installed;
 use crate::support::{
-    Cluster, Finished, Process, finish, free_ports, half_the_host, note, one_cluster, our_program, palisade,
-    until,
+    Cluster, Finished, Process, finish, free_ports, half_the_host, one_cluster, our_program, palisade, until,
 };
 
 /// `palisade` in this directory. Its timeout is beyond the patience of the tests, so no refusal may wait for it.
@@ -37,8 +37,7 @@ fn certs(dir: &Path, line: &str) -> String {
 }
 
 fn tool(name: &str, dir: &Path, line: &str) -> Option<Command> {
-    if Command::new(name).arg("--help").output().is_err() {
-        note(&format!("SKIPPED: certs: {name} is not installed"));
+    if !is_installed(name) {
         return None;
     }
     let mut command = Command::new(name);

@@ -17,7 +17,7 @@ use palisade_wire::{
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use crate::cluster::forming::until_says;
-use crate::support::containers::installed;
+use crate::support::requirements::installed;
 use crate::support::tls_kit::{
     FILES, Link, authority, certify, certify_client, configure, connect, connect_narrow, frame, hello, https,
     settings, trust, until_logged,
@@ -464,8 +464,8 @@ fn the_administration_port_tells_health_to_all_and_the_rest_to_clients() {
         s.metrics().lines().find_map(|line| line.strip_prefix(series)?.rsplit(' ').next()?.parse().ok());
     assert!((89 * 86_400..=90 * 86_400).contains(&left.unwrap_or(0)), "{left:?}");
 
-    if Command::new("curl").arg("--version").output().is_err() {
-        return note("SKIPPED: curl is not installed");
+    if !installed(&["curl"]) {
+        return;
     }
     let (own, bearer) =
         (["--cert", "alice/tls.crt", "--key", "alice/tls.key"], format!("Authorization: Bearer {}", s.token));

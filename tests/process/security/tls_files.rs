@@ -9,8 +9,9 @@ use palisade_wire::HelloRefused;
 use rustix::process::Signal;
 
 use crate::cluster::forming::until_says;
+use crate::support::requirements::is_installed;
 use crate::support::tls_kit::{FILES, Link, frame, hello, settings, until_logged};
-use crate::support::{Cluster, finish, note, one_cluster, until};
+use crate::support::{Cluster, finish, one_cluster, until};
 
 /// `root NAME`, and `leaf DIR ISSUER SUBJECT EXTENSION [KEY]`.
 const FUNCTIONS: &str = r#"
@@ -35,8 +36,7 @@ ended() { pem=$(cat); end=$(date +%s -d "$(echo "$pem" | openssl x509 -noout -en
 
 /// Returns whether OpenSSL is there.
 pub(crate) fn openssl(dir: &Path, script: &str) -> bool {
-    if Command::new("openssl").arg("version").output().is_err() {
-        note("SKIPPED: openssl is not installed");
+    if !is_installed("openssl") {
         return false;
     }
     let end = finish(Command::new("sh").args(["-ec", &format!("{FUNCTIONS}{script}")]).current_dir(dir));

@@ -204,7 +204,7 @@ fn only_the_end_of_a_certificate_that_is_needed_is_warned_of_and_not_long_before
 
 #[test]
 fn the_recipe_for_openssl_gives_a_node_and_a_client() {
-    if !crate::support::containers::installed(&["openssl"]) {
+    if !crate::support::requirements::installed(&["openssl"]) {
         return;
     }
     let _one = one_cluster();

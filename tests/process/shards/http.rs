@@ -7,7 +7,7 @@ use crate::fencing::gate::{Resource, answer, send_with, start_with, take_over_wi
 use crate::proxy::kit::{Proxy, includes};
 use crate::support::asking::until_newest;
 use crate::support::browser::Browser;
-use crate::support::night::is_installed;
+use crate::support::requirements::is_installed;
 use crate::support::shell::has;
 use crate::support::{CALM, Cluster, finish, free_ports, half_the_host, one_cluster, until};
 

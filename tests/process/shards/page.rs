@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::http::{four_shards, keys};
 use crate::proxy::kit::Proxy;
 use crate::support::browser::{Browser, section};
-use crate::support::night::is_installed;
+use crate::support::requirements::is_installed;
 use crate::support::{Cluster, half_the_host};
 
 const ACQUIRE: &str = "/v1/locks/acquire";

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::containers::installed;
+use crate::support::requirements::installed;
 use crate::support::{Process, finish, format_alone, note, one_cluster, our_program, palisade, until};
 
 #[test]

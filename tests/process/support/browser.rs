@@ -1,6 +1,7 @@
 //! Headless Chromium, steered by its DevTools protocol over a pipe.
 
-use std::io::{BufRead, BufReader, Write};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Seek, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Stdio};
 
@@ -11,7 +12,7 @@ use crate::support::{program, until};
 /// It resolves no name, so it reaches nothing but the addresses that a test gives it. Its certificates are a test's.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-background-networking \
     --no-proxy-server --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --ignore-certificate-errors \
-    --user-data-dir=\"$1\" --remote-debugging-pipe about:blank 3<&0 4>&1 </dev/null >/dev/null 2>&1";
+    --user-data-dir=\"$1\" --remote-debugging-pipe about:blank 3<&0 4>&1 </dev/null >/dev/null";
 
 /// Selects the section of the live page that has this title.
 pub(crate) fn section(title: &str) -> String {
@@ -21,6 +22,8 @@ pub(crate) fn section(title: &str) -> String {
 /// One tab. The browser ends when its pipe closes.
 pub(crate) struct Browser {
     child: Child,
+    /// Its stderr.
+    log: File,
     answers: BufReader<ChildStdout>,
     tab: Value,
     calls: u64,
@@ -34,10 +37,11 @@ impl Browser {
     pub(crate) fn start(profile: &Path) -> Browser {
         let mut command = program("sh");
         command.args(["-c", START, "sh"]).arg(profile).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().expect("a shell");
+        let log = tempfile::tempfile().expect("a file");
+        let mut child = command.stderr(log.try_clone().expect("a file")).spawn().expect("a shell");
         let answers = BufReader::new(child.stdout.take().expect("a pipe"));
         let mut browser =
-            Browser { child, answers, tab: Value::Null, calls: 0, errors: Vec::new(), posts: Vec::new() };
+            Browser { child, log, answers, tab: Value::Null, calls: 0, errors: Vec::new(), posts: Vec::new() };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }))["targetId"].clone();
         browser.tab = browser.call("Target.attachToTarget", json!({ "targetId": target, "flatten": true }))["sessionId"].clone();
         browser.call("Runtime.enable", json!({}));
@@ -184,7 +188,9 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         drop(self.child.stdin.take());
-        // It has nothing to report any more.
         let _ = self.child.wait();
+        if std::thread::panicking() && self.log.rewind().is_ok() {
+            eprintln!("--- Chromium\n{}", std::io::read_to_string(&self.log).unwrap_or_default());
+        }
     }
 }

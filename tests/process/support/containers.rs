@@ -32,17 +32,6 @@ pub(crate) fn root_file_system() -> Option<PathBuf> {
     Some(fs::canonicalize(path).unwrap_or_else(|e| panic!("{ROOTFS}: {e}")))
 }
 
-/// Whether all these programs are installed. If not, says what is SKIPPED.
-pub(crate) fn installed(programs: &[&str]) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_there = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
-    let missing: Vec<&str> = programs.iter().copied().filter(|program| !is_there(program)).collect();
-    if !missing.is_empty() {
-        note(&format!("SKIPPED: not installed: {}", missing.join(", ")));
-    }
-    missing.is_empty()
-}
-
 /// The output of a command that must succeed.
 pub(crate) fn output_of(command: &mut Command) -> String {
     let end = finish(command);

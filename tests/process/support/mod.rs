@@ -10,6 +10,7 @@ pub(crate) mod numbers;
 pub(crate) mod pods;
 pub(crate) mod prometheus;
 pub(crate) mod releases;
+pub(crate) mod requirements;
 pub(crate) mod seccomp;
 pub(crate) mod sharing;
 pub(crate) mod shell;

@@ -4,15 +4,7 @@ use palisade_types::ClusterVersion;
 
 use crate::support::asking::all_at;
 use crate::support::asking::{leader, run};
-use crate::support::{Cluster, Process, note, program, until};
-
-pub(crate) fn is_installed(name: &str) -> bool {
-    let is_there = program(name).arg("--version").output().is_ok();
-    if !is_there {
-        note(&format!("SKIPPED: {name} is not installed"));
-    }
-    is_there
-}
+use crate::support::{Cluster, Process, until};
 
 pub(crate) fn newest_cluster() -> Cluster {
     let cluster = Cluster::start();

@@ -106,3 +106,12 @@ impl Prometheus {
         series.iter().map(|one| one["metric"]["alertname"].as_str().expect("a name").to_owned()).collect()
     }
 }
+
+/// A failed test shows what Prometheus has logged.
+impl Drop for Prometheus {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("--- Prometheus\n{}", self.process.stderr());
+        }
+    }
+}

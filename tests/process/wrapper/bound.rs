@@ -4,8 +4,8 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::containers::installed;
 use crate::support::numbers::{epoch_in, is_next};
+use crate::support::requirements::installed;
 use crate::support::{Cluster, Process, finish, manual, one_cluster, our_program, until};
 
 fn is_free(cluster: &Cluster, key: &str) -> bool {

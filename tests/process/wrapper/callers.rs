@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::terminal::Shell;
-use crate::support::containers::installed;
+use crate::support::requirements::installed;
 use crate::support::{Cluster, marked, one_cluster, until, until_state};
 
 const MARK: &str = "TEST_CALLERS_MARK";

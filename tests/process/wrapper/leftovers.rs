@@ -3,8 +3,8 @@
 
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
-use crate::support::containers::installed;
 use crate::support::night::newest_cluster;
+use crate::support::requirements::installed;
 use crate::support::shell::{UNTIL_GO, has};
 use crate::support::{Cluster, Process, marked, note, one_cluster, program, until, until_state};
 

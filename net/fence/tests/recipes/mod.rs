@@ -1,8 +1,6 @@
 //! The recipes of the manual against the real thing. In each a writer, a process of its own, is stopped by
 //! SIGSTOP, superseded, continued, and refused; and each must be found wanting when it checks the fence before
 //! instead of with the write.
-//!
-//! An object store that is not installed is SKIPPED, by name.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 mod file;

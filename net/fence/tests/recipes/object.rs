@@ -127,12 +127,14 @@ impl super::Resource for Resource {
 }
 
 #[test]
+#[ignore = "needs the S3 server of requirements.txt: .ci/run calls it"]
 fn an_object_store_refuses_a_zombie() {
     let Some(store) = ObjectStore::start() else { return };
     holds("object", &store.address());
 }
 
 #[test]
+#[ignore = "needs the S3 server of requirements.txt: .ci/run calls it"]
 fn an_object_put_whatever_is_there_by_now_is_found() {
     let Some(store) = ObjectStore::start() else { return };
     is_found("object-checks-before", &store.address());
@@ -140,6 +142,7 @@ fn an_object_put_whatever_is_there_by_now_is_found() {
 
 /// What the recipe stands on, so it is looked at and not believed.
 #[test]
+#[ignore = "needs the S3 server of requirements.txt: .ci/run calls it"]
 fn the_store_lets_one_of_many_conditional_puts_win() {
     let Some(store) = ObjectStore::start() else { return };
     let first = Resource::open(&store.address(), How::Conditional);

@@ -1,31 +1,7 @@
 //! The servers that recipes are tested against: started for a test, reachable from this machine alone, gone with it.
 
-use std::io::Write;
-use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-
-const DEADLINE: Duration = Duration::from_secs(60);
-
-/// A program on the path; else says what is SKIPPED.
-pub(crate) fn find(program: &str, package: &str) -> Option<PathBuf> {
-    let places = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&places).map(|dir| dir.join(program)).find(|path| path.is_file());
-    if found.is_none() {
-        // Not by `eprintln`, of which a test that passes shows nothing: whoever runs the tests is to see it.
-        let _ = writeln!(std::io::stderr(), "SKIPPED: {program} is not installed ({package})");
-    }
-    found
-}
-
-fn wait_until(what: &str, mut ready: impl FnMut() -> bool) {
-    let until = Instant::now() + DEADLINE;
-    while !ready() {
-        assert!(Instant::now() < until, "{what} is not ready");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
 
 /// An object store that speaks S3 and heeds the conditions of a put.
 pub(crate) struct ObjectStore {
@@ -36,27 +12,48 @@ pub(crate) struct ObjectStore {
 /// Moto checks a put's condition and stores the object in two steps. On the threads of its own server two puts can
 /// both pass the check, which S3 rules out. So it serves one request at a time here.
 const SERIAL_MOTO: &str = "
-import sys
-from moto.server import DomainDispatcherApplication, create_backend_app, run_simple
-run_simple('127.0.0.1', int(sys.argv[1]), DomainDispatcherApplication(create_backend_app), threaded=False)
+from moto.server import DomainDispatcherApplication, create_backend_app
+from werkzeug.serving import make_server
+server = make_server('127.0.0.1', 0, DomainDispatcherApplication(create_backend_app), threaded=False)
+print(server.server_port, flush=True)
+server.serve_forever()
 ";
 
 impl ObjectStore {
+    /// If the `python3` on the path lacks moto, says what is SKIPPED.
     pub(crate) fn start() -> Option<ObjectStore> {
-        let program = find("moto_server", "net/fence/tests/recipes/requirements.txt, by pip")?;
-        let python = Some(program.with_file_name("python3")).filter(|python| python.is_file());
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        if !Command::new("python3").args(["-c", "import moto.server"]).status().is_ok_and(|end| end.success())
+        {
+            // Not by `eprintln`, of which a test that passes shows nothing: whoever runs the tests is to see it.
+            let _ = writeln!(
+                std::io::stderr(),
+                "SKIPPED: python3 needs net/fence/tests/recipes/requirements.txt"
+            );
+            return None;
+        }
+        let store = ObjectStore::run(&["python3", "-c", SERIAL_MOTO]);
+        Some(store.unwrap_or_else(|why| panic!("the object store did not start: {why}")))
+    }
+
+    /// Starts a server that prints its port once it listens. If the server ends instead, the error is its stderr.
+    fn run(server: &[&str]) -> Result<ObjectStore, String> {
+        // A pipe would fill up with the log of requests.
+        let mut log = tempfile::tempfile().unwrap();
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL"])
-            .arg(python.unwrap_or_else(|| "python3".into()))
-            .args(["-c", SERIAL_MOTO, &port.to_string()])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
+            .args(server)
+            .stdout(Stdio::piped())
+            .stderr(log.try_clone().unwrap())
             .spawn()
-            .unwrap();
-        let store = ObjectStore { child, port };
-        wait_until("the object store", || TcpStream::connect(("127.0.0.1", port)).is_ok());
-        Some(store)
+            .map_err(|error| format!("setpriv: {error}"))?;
+        let (mut store, mut line) = (ObjectStore { child, port: 0 }, String::new());
+        BufReader::new(store.child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        store.port = line.trim().parse().map_err(|_| {
+            log.rewind().unwrap();
+            log.read_to_string(&mut line).unwrap();
+            line
+        })?;
+        Ok(store)
     }
 
     pub(crate) fn address(&self) -> String {
@@ -69,4 +66,10 @@ impl Drop for ObjectStore {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+#[test]
+fn a_server_that_does_not_start_is_reported_with_its_own_error() {
+    let broken = ObjectStore::run(&["sh", "-c", "echo 'No module named flask' >&2; exit 1"]);
+    assert_eq!(broken.err().unwrap(), "No module named flask\n");
 }

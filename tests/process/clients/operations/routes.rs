@@ -9,10 +9,11 @@ use serde_json::json;
 
 use crate::clients::driver::Driver;
 use crate::clients::http::Answer;
-use crate::clients::language::{is_installed, succeeds};
+use crate::clients::language::succeeds;
 use crate::clients::meddler::{ACQUIRE, Call, RENEW, Rule, Trap, WATCH, all};
 use crate::clients::scene::{HOUR, SHORT, Scene};
 use crate::support::program;
+use crate::support::requirements::works;
 
 for_each_client!(
     calls_and_renewals_leave_a_route_that_refuses_or_lies,
@@ -75,7 +76,7 @@ fn with_hosts(hosts: &Path, command: &Command) -> Command {
 }
 
 fn a_lock_outlives_a_silent_address_of_a_name(scene: &Scene) {
-    if is_installed(&["unshare", "--mount", "true"], "a mount namespace") {
+    if works(&["unshare", "--mount", "true"], "a mount namespace") {
         let (hosts, doors) = (tempfile::NamedTempFile::new().expect("a file"), scene.meddler.doors);
         std::fs::write(&hosts, doors.map(|door| format!("{} proxies.localhost\n", door.ip())).concat())
             .expect("a file");

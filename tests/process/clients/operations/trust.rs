@@ -4,8 +4,9 @@ use serde_json::json;
 
 use crate::clients::alone::Alone;
 use crate::clients::driver::Driver;
-use crate::clients::language::{Language, is_installed};
+use crate::clients::language::Language;
 use crate::clients::scene::HOUR;
+use crate::support::requirements::works;
 use crate::support::shell::has;
 use crate::support::{Process, one_cluster, palisade, program};
 
@@ -46,7 +47,7 @@ const FILES: &str = r#"
 "#;
 
 fn one_table_decides_which_servers_are_trusted(language: Language) {
-    if !is_installed(&["unshare", "--mount", "true"], "root, to give a client its own host names") {
+    if !works(&["unshare", "--mount", "true"], "root, to give a client its own host names") {
         return;
     }
     let (_one, cluster) = (one_cluster(), Alone::start());

@@ -357,15 +357,25 @@ fn what_ships_is_built_without_mutants() {
         let has_aids = words(&format!("{lists:?}")).any(|word| aids.contains(&word));
         assert!(!has_aids || layer.name == "palisade-fuzz", "{} turns on `sim` or `model`", layer.name);
     }
-    assert!(manifest(".")["workspace"].get("default-members").is_none());
+}
+
+/// A plain `cargo test` must test all of the product, and a plain `cargo build` must build nothing else.
+#[test]
+fn the_default_members_are_the_crates_of_the_product() {
+    let is_product = |dir: &&str| *dir != "bench" && !dir.starts_with("tests/");
+    let product: BTreeSet<String> =
+        LAYERS.iter().map(|it| it.dir).filter(is_product).map(Into::into).collect();
+    assert_eq!(members("default-members"), product);
+}
+
+fn members(list: &str) -> BTreeSet<String> {
+    manifest(".")["workspace"][list].clone().try_into().expect("a list of folders")
 }
 
 #[test]
 fn every_crate_of_the_workspace_is_in_a_layer() {
-    let members = manifest(".")["workspace"]["members"].as_array().cloned().unwrap_or_default();
     let dirs: BTreeSet<&str> = LAYERS.iter().map(|l| l.dir).collect();
-    for member in members {
-        let member = member.as_str().unwrap_or_default().to_owned();
+    for member in members("members") {
         assert!(dirs.contains(member.as_str()), "{member} is in no layer of tests/tidy/layers.rs");
     }
 }

@@ -13,7 +13,7 @@ const PAGE: &str = "docs/reference/cli.md";
 
 /// The text after this line is generated here.
 const MARKER: &str = "\
-<!-- The JSON fields are generated from their declarations by `UPDATE=1 cargo test --workspace --test docs json`. -->
+<!-- The JSON fields are generated from their declarations by `UPDATE=1 cargo test --test docs json`. -->
 ";
 
 /// Each row that the command line declares must appear on the page.

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// counter "palisade_name_total" {label, other_label} in section = |source| each(...);
 /// ```
 ///
-/// `section` names a table of docs/reference/metrics.md. `UPDATE=1 cargo test --workspace --lib manual` rewrites them.
+/// `section` names a table of docs/reference/metrics.md. `UPDATE=1 cargo test --lib manual` rewrites them.
 #[macro_export]
 macro_rules! families {
     ($(

@@ -1,4 +1,4 @@
-//! The bounded run of `cargo test`: the same mutations of the seeds every time.
+//! The bounded run of `cargo optimized`: the same mutations of the seeds every time.
 
 use std::panic::catch_unwind;
 

@@ -41,7 +41,7 @@ fn secured(shards: u32) -> Cluster {
 
 fn bench(cluster: &Cluster, arguments: &str) -> Command {
     let program = Path::new(env!("CARGO_BIN_EXE_palisade")).with_file_name("palisade-bench");
-    assert!(program.exists(), "run the tests with --workspace, which builds {}", program.display());
+    assert!(program.exists(), "run these tests with `cargo optimized`, which builds {}", program.display());
     cluster.shell(&format!("exec '{}' {arguments}", program.display()))
 }
 

@@ -91,7 +91,7 @@ fn the_readme_says_how_to_install_run_and_test() {
     let commands: Vec<String> = examples("README.md", &["sh"]).into_iter().map(|e| e.command).collect();
     // `tests/fencing/test_postgres.py` runs the first command.
     assert!(commands[0].starts_with("palisade sql postgres "));
-    assert_eq!(commands[1..], ["cargo install --locked --path . && palisade dev", "cargo test --workspace"]);
+    assert_eq!(commands[1..], ["cargo install --locked --path . && palisade dev", "cargo test"]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ const LINE_CHARS_MAX: usize = 120;
 const INTRODUCTION: &str = "\
 # HTTP fields
 
-<!-- This page is generated from the OpenAPI document by `UPDATE=1 cargo test --workspace --lib manual`. -->
+<!-- This page is generated from the OpenAPI document by `UPDATE=1 cargo test --lib manual`. -->
 
 This page lists the fields of every request and response. [HTTP API](http.md) has examples, the
 [headers](http.md#headers), the [events of a watch](http.md#watches) and the [error codes](http.md#errors).

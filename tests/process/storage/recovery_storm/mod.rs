@@ -44,7 +44,7 @@ impl Drop for Replay {
             eprintln!("the storm with seed {seed} (shards: {shards}) failed in the last of these steps:");
             steps.iter().zip(1..).for_each(|(step, number)| eprintln!("{number:>4}. {step:?}"));
             eprintln!(
-                "to replay it: {SEED}={seed} cargo test --workspace --test process -- --ignored recovery_storm::run_0"
+                "to replay it: {SEED}={seed} cargo optimized --test process -- --ignored recovery_storm::run_0"
             );
         }
     }

@@ -89,7 +89,7 @@ impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "cargo build --workspace --test seeds && target/debug/sim --profile {} --seed {}",
+            "cargo optimized --no-run --test seeds && target/optimized/sim --profile {} --seed {}",
             self.profile.name(),
             self.seed
         )?;

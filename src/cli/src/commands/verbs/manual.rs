@@ -9,7 +9,7 @@ const PAGE: &str = "docs/reference/cli.md";
 
 /// The text before this line is written by hand.
 const MARKER: &str = "\
-<!-- The rest of this page is generated from the help texts by `UPDATE=1 cargo test --workspace --lib manual`. -->
+<!-- The rest of this page is generated from the help texts by `UPDATE=1 cargo test --lib manual`. -->
 ";
 
 /// tests/docs/json.rs generates the text from this line on.

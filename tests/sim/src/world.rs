@@ -30,6 +30,7 @@ use crate::clients::resource::{Resource, Write};
 use crate::clients::rough::Rough;
 use crate::clients::subscriber::WatchCounts;
 use crate::clients::watcher::Watcher;
+use crate::environment::dials::Dial;
 use crate::environment::links::Links;
 use crate::environment::network::{Cut, Network};
 use crate::environment::proxies::Proxies;
@@ -88,6 +89,11 @@ pub(crate) enum Event {
         client: usize,
         life: u64,
         input: ClientInput,
+    },
+    /// TCP repeats the first packet of a connection.
+    Repeat {
+        lost: ConnId,
+        dial: Box<Dial>,
     },
     /// A client's deadline is due.
     Wake {
@@ -414,6 +420,7 @@ impl World {
             Event::Client { ref input, .. } if !self.shake_hands(input) => Ok(()),
             Event::Client { client, input, .. } if self.is_proxy(client) => self.proxy_input(client, input),
             Event::Wake { client, life } if self.is_proxy(client) => self.proxy_wake(client, life),
+            Event::Repeat { lost, dial } => self.repeat(lost, *dial),
             Event::Http(event) => self.on_http(*event),
             Event::Client { client, life, input } => match (self.as_rough(client), self.as_watcher(client)) {
                 (Some(rough), _) => self.rough_input(rough, input),

@@ -20,8 +20,6 @@ pub enum Way {
     Shut,
     /// It waits for an answer on this connection, which cannot come: it has to notice that first.
     Stuck(ConnId),
-    /// Its connection was going to lose an answer, and to end with it.
-    Doomed,
     /// It has only to find the leader.
     Open,
     /// Nothing: it has this sound connection to the leader.
@@ -73,11 +71,14 @@ impl KeepingCheck {
     }
 
     /// A proxy has lost an answer with a connection that was dialed then. That was a dead connection like any other,
-    /// which shows only now. The pauses between connections still count.
-    pub fn on_lost_answer(&mut self, client: usize, dialed: Time) {
-        if let Some(path) = self.paths.get_mut(client) {
-            let since = path.iter_mut().rev().take_while(|(at, _)| *at >= dialed);
-            since.filter(|(_, way)| *way != Way::Shut).for_each(|(_, way)| *way = Way::Doomed);
+    /// which shows only now. The loss has wasted one attempt, so at most the time of one renewal.
+    pub fn on_lost_answer(&mut self, now: Time, client: usize, conn: ConnId, dialed: Time) {
+        let Some(path) = self.paths.get_mut(client) else { return };
+        let is_wasted = |at: Time| at >= dialed && now.since(at) <= self.needs.renewal;
+        for (_, way) in path.iter_mut().rev().take_while(|(at, _)| is_wasted(*at)) {
+            if *way == Way::Open || *way == Way::Linked(conn) {
+                *way = Way::Stuck(conn);
+            }
         }
     }
 
@@ -96,7 +97,6 @@ impl KeepingCheck {
             match way {
                 _ if before == Way::Shut => open = Duration::ZERO,
                 Way::Shut => open = Duration::ZERO,
-                Way::Doomed => {}
                 Way::Stuck(_) if same <= self.needs.notice => {}
                 Way::Stuck(_) | Way::Open | Way::Linked(_) => open += passed,
             }
@@ -189,6 +189,21 @@ mod tests {
         let stuck = Way::Stuck(ConnId(1));
         assert!(may_be_lost(9_000, &[(1_000, LEADER, stuck), (2_200, LEADER, Way::Open)]));
         assert!(!may_be_lost(9_000, &[(3_600, LEADER, stuck)]));
+    }
+
+    #[test]
+    fn a_lost_answer_excuses_only_the_last_attempt_on_its_own_connection() {
+        let at = Time::from_millis;
+        for (linked, conn, may_be_lost) in [(500, 1, true), (1_000, 1, false), (500, 2, false)] {
+            let [renewal, search, notice] = [300, 2_000, 1_000].map(Duration::from_millis);
+            let mut c = KeepingCheck::new(1, Needs { renewal, search, notice });
+            for ms in (0..=9_000).step_by(50) {
+                c.look(at(ms), LEADER, &[if ms + linked < 9_000 { Way::Shut } else { LINKED }]);
+            }
+            c.on_lost_answer(at(9_000), 0, ConnId(conn), Time::ZERO);
+            let lost = c.on_lost(at(9_000), 0, None, Duration::from_secs(9));
+            assert_eq!(lost.is_ok(), may_be_lost, "linked for {linked} ms, and lost on {conn}");
+        }
     }
 
     #[test]

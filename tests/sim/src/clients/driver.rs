@@ -7,6 +7,7 @@ use palisade_client_core::{CoreConfig, Driven, Input, LinkError, LinkRole, Outpu
 use palisade_types::{ConnId, Time};
 
 use crate::check::Violation;
+use crate::environment::dials::Dial;
 use crate::environment::links::Links;
 use crate::world::{ClientInput, Event, NodeInput, World};
 
@@ -52,7 +53,13 @@ impl Links {
 impl World {
     /// How every process is configured.
     pub(crate) fn core_config(&self) -> CoreConfig {
-        CoreConfig { uses_relays: self.options.followers_relay, ..CoreConfig::new(self.endpoints()) }
+        let mut config = CoreConfig::new(self.endpoints());
+        config.uses_relays = self.options.followers_relay;
+        if self.options.endless_dials {
+            // A lease that runs out shortens every wait, but not below `backoff_min`.
+            (config.dial_timeout, config.backoff_min) = (Duration::from_secs(600), Duration::from_secs(600));
+        }
+        config
     }
 
     /// Dials, sends and hangs up for a process until it has an event for its application. `machine` finds the process.
@@ -65,11 +72,8 @@ impl World {
         while let Some(output) = machine(self).and_then(|machine| machine.poll(local)) {
             match output {
                 Output::Dial { link, endpoint } => {
-                    let conn = match machine(self).and_then(|machine| machine.relay(link).cloned()) {
-                        Some(relay) => self.dial_through(client, life, link, &relay),
-                        None => self.dial(client, life, link, &endpoint)?,
-                    };
-                    self.links.open.insert((client, link), conn);
+                    let relay = machine(self).and_then(|machine| machine.relay(link).cloned());
+                    self.connect(Dial { client, life, link, endpoint, relay, repeats: 0 })?;
                 }
                 Output::Hangup { link } => {
                     if let Some(conn) = self.links.open.remove(&(client, link)) {

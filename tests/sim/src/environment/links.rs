@@ -15,6 +15,7 @@ use palisade_wire::{
 
 use crate::check::witness::{Grant, Viewer};
 use crate::check::{Checked, Violation, demand};
+use crate::environment::proxies::Outage;
 use crate::nodes::node::{CLUSTER, Node};
 use crate::world::{ClientInput, Event, NodeInput, World};
 
@@ -116,12 +117,6 @@ impl Links {
         c.up_dead || c.down_dead || c.server_closed
     }
 
-    /// Whether a cut has swallowed the packet that opens this direct connection.
-    pub(crate) fn has_lost_first_packet(&self, conn: ConnId) -> bool {
-        let c = self.get(conn);
-        c.up_dead && !c.has_arrived && c.via.is_none() && c.proxy.is_none()
-    }
-
     /// Whether a node has accepted it, and both ends still have it.
     pub(crate) fn stands(&self, conn: ConnId) -> bool {
         let c = self.get(conn);
@@ -192,6 +187,15 @@ impl World {
         let follower = &self.nodes[via];
         let runs = follower.shard.is_some() && follower.life == life && !follower.paused;
         (runs && self.network.is_open(via, c.node) && self.network.is_open(c.node, via)).then_some(via)
+    }
+
+    /// Whether a packet that the client sends now vanishes before the first node.
+    pub(crate) fn loses_packets(&self, conn: ConnId) -> bool {
+        let c = self.links.get(conn);
+        match self.outage_at(conn).filter(|_| c.via.is_none()) {
+            Some(outage) => outage == Outage::Drops,
+            None => !self.network.is_open(self.client_end(c.client), c.via.map_or(c.node, |(via, _)| via)),
+        }
     }
 
     /// Something for a client, over the connection.

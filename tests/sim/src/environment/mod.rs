@@ -2,6 +2,7 @@
 
 pub mod clock;
 pub mod dates;
+pub(crate) mod dials;
 pub mod links;
 pub mod network;
 pub mod proxies;

@@ -173,10 +173,7 @@ impl World {
         self.trace.line(|| format!("c{client} dials {to}"));
         let conn = self.links.dial(client, life, link, node);
         self.links.get_mut(conn).proxy = proxy.map(|proxy| (proxy, self.now));
-        let outage = match proxy {
-            Some(proxy) => self.proxies.outage(proxy, self.now),
-            None => self.options.proxies.and_then(|o| o.announced),
-        };
+        let outage = self.outage_at(conn);
         let counts = &mut self.proxies.counts;
         match (proxy, outage) {
             (None, None) => {}
@@ -192,6 +189,14 @@ impl World {
         Ok(conn)
     }
 
+    /// How the address that a connection has dialed fails now.
+    pub(crate) fn outage_at(&self, conn: ConnId) -> Option<Outage> {
+        match self.links.get(conn).proxy {
+            Some((proxy, _)) => self.proxies.outage(proxy, self.now),
+            None => self.options.proxies.and_then(|o| o.announced),
+        }
+    }
+
     /// Whether what is sent on a connection, in either direction, gets past its proxy.
     pub(crate) fn passes_proxy(&mut self, conn: ConnId, is_answer: bool) -> bool {
         let (Some((proxy, dialed)), Some(o)) = (self.links.get(conn).proxy, self.options.proxies) else {
@@ -202,7 +207,7 @@ impl World {
             self.sever(conn, outage);
         } else if is_answer && self.phase == Phase::Storm && self.proxies.rng.per_mille(o.loss_per_mille) {
             self.proxies.counts.lost += 1;
-            self.keeping.on_lost_answer(self.links.get(conn).client, dialed);
+            self.keeping.on_lost_answer(self.now, self.links.get(conn).client, conn, dialed);
             self.sever(conn, Outage::Refuses);
         } else {
             return true;

@@ -135,10 +135,6 @@ impl World {
             return Way::Shut;
         }
         let Some(conn) = conn else { return Way::Open };
-        // The client rightly waits for TCP to repeat a lost first packet, which this network never does.
-        if to_leader.is_some() && self.links.has_lost_first_packet(conn) {
-            return Way::Doomed;
-        }
         let node = self.links.get(conn).node;
         let n = &self.nodes[node];
         let answers = n.shard.is_some()

@@ -76,6 +76,7 @@ impl Options {
             admission: AdmissionOptions::WIDE,
             proxies: None,
             followers_relay: profile == Profile::Swarm && seed % 4 == 2,
+            endless_dials: false,
             http: None,
             operators: None,
             dates: Dates::default(),

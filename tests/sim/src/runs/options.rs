@@ -432,6 +432,8 @@ pub struct Options {
     pub proxies: Option<ProxyOptions>,
     /// Followers relay the clients that do not reach the leader.
     pub followers_relay: bool,
+    /// Clients never give up a dial. Only a test of S12 switches this on.
+    pub endless_dials: bool,
     /// Callers of the HTTP API.
     pub http: Option<HttpOptions>,
     pub operators: Option<OperatorOptions>,

@@ -7,6 +7,7 @@ mod copies;
 mod cut_from_leader;
 mod deadlocks;
 mod determinism;
+mod dials;
 mod elections;
 mod incidents;
 mod mutant_table;

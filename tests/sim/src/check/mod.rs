@@ -22,6 +22,7 @@ pub(crate) mod pools;
 pub mod raft;
 pub mod readiness;
 pub mod reads;
+pub mod renewals;
 pub mod replay;
 pub(crate) mod reservations;
 pub mod sessions;

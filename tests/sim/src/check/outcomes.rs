@@ -150,9 +150,9 @@ pub const LOG_FULL: &str = "the log is full";
 
 /// The answers that nodes give by themselves.
 ///
-/// What cannot be: a renewal or an attachment is never too much; reads, attachments and renewals of a leader that is
-/// deposed are sent on to the next one and have had no effect, so that nothing is `Interrupted`. The limit of
-/// a node's watches and of a connection's are not reached; tests of the shard reach them.
+/// What cannot be: reads, attachments and renewals of a leader that is deposed are sent on to the next one and have had
+/// no effect, so that nothing is `Interrupted`. Load does not make a renewal or an attachment busy, but see
+/// [`RARELY_SERVED`]. The limit of a node's watches and of a connection's are not reached; tests of the shard reach them.
 pub const SERVED: &[Row] = &[
     ("open", &["not leader", "interrupted", "busy", LOG_FULL, "bad request"]),
     ("close", COMMANDED),
@@ -197,7 +197,8 @@ pub const SERVED: &[Row] = &[
 
 /// Answers of nodes that are possible, but too rare to be demanded. A client releases an abandoned write of a lost
 /// session with that session's token, which an old cluster version does not accept. A wait is named only just after a
-/// leader has queued its claim. A leader that waits long for its first raise of the version refuses every request.
+/// leader has queued its claim. A renewal is busy only while its leader waits to raise the version, in a new cluster or
+/// on data below the lowest version that is served. [`super::renewals`] fails a run with any other busy renewal.
 pub const RARELY_SERVED: &[Row] = &[
     ("release", &["not yet"]),
     ("await", &["session ended", "not attached", "not leader", "busy"]),

@@ -14,7 +14,7 @@ use palisade_wire::{
 };
 
 use crate::check::witness::{Grant, Viewer};
-use crate::check::{Checked, Violation, demand};
+use crate::check::{Checked, Violation, demand, renewals};
 use crate::environment::proxies::Outage;
 use crate::nodes::node::{CLUSTER, Node};
 use crate::world::{ClientInput, Event, NodeInput, World};
@@ -440,6 +440,7 @@ impl World {
             };
             let client = c.client;
             self.trace.line(|| format!("n{} -> c{client} {conn}/{id} {reply:?}", node + 1));
+            renewals::on_reply(self.nodes[node].version_before < self.serves_from(node), &request, &reply)?;
             self.look_at_order(&request, committed, &reply)?;
             let asked = Asked { request, committed: self.witness.revision_at(committed) };
             self.reads.on_reply(conn, leads, &asked, &reply)?;
@@ -506,4 +507,54 @@ impl World {
 /// Where a node listens.
 pub(crate) fn address(node: usize) -> String {
     format!("node-{}:7400", node + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_types::{ClusterVersion, Refusal};
+
+    use super::*;
+    use crate::runs::options::Options;
+    use crate::runs::trace::Story;
+
+    const BUSY: Refusal = Refusal::Busy { retry_after_ms: 20 };
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The rule that the first node breaks if it gives this reply to this request now.
+    fn broken(w: &mut World, request: Request, reply: Reply) -> Option<&'static str> {
+        let conn = w.links.dial(0, 0, LinkId(0), 0);
+        w.links.accept(conn, w.nodes[0].life);
+        w.links.get_mut(conn).asked.insert(RequestId(1), (request, LogIndex(0)));
+        w.hang_up(conn, true);
+        w.answer(0, Vec::new(), vec![(conn, RequestId(1), reply)], Vec::new()).err().map(|it| it.rule)
+    }
+
+    #[test]
+    fn a_renewal_is_busy_only_in_a_new_cluster_or_on_data_below_the_served_version() {
+        let (upgrades, old_build) = (vec![20 * SECOND], ClusterVersion::OFFERS);
+        let mut w = World::new(Options { upgrades, old_build, ..Options::by_hand(1, 1, 1) }, Story::No);
+        w.begin();
+        let phases = [
+            (ClusterVersion::FIRST, 0, None),
+            (old_build, 10, Some("S8")),
+            (old_build, 20, None),
+            (ClusterVersion::NEWEST, 30, Some("S8")),
+        ];
+        for (version, from, rule) in phases {
+            w.run_until(Time::ZERO + from * SECOND).unwrap();
+            while w.shard_at(0).is_none() || w.nodes[0].version_before != version {
+                assert!(w.elapsed() < (from + 10) * SECOND, "the node is not at version {version}");
+                w.step().unwrap();
+            }
+            let renew = || Request::Renew { sessions: Vec::new() };
+            let cases = [
+                (renew(), Reply::Refused(BUSY)),
+                (renew(), Reply::Renewed { refused: vec![BUSY] }),
+                (Request::RenewWithTokens { sessions: Vec::new() }, Reply::Refused(BUSY)),
+            ];
+            for (request, reply) in cases {
+                assert_eq!(broken(&mut w, request, reply), rule, "version {version} after {from} s");
+            }
+        }
+    }
 }

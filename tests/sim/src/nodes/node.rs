@@ -10,8 +10,8 @@ use bytes::Bytes;
 use palisade_raft::{Message, Role};
 use palisade_shard::{Actions, Input, Machine, Note, Shard, ShardConfig, Stop, peer_codec, read_state};
 use palisade_types::{
-    Block, ClusterId, ClusterIdentity, ClusterLimits, Incarnation, LogIndex, Name, NodeId, Rng, ShardId,
-    SnapshotId, Time,
+    Block, ClusterId, ClusterIdentity, ClusterLimits, ClusterVersion, Incarnation, LogIndex, Name, NodeId,
+    Rng, ShardId, SnapshotId, Time,
 };
 use palisade_wal::{
     DiskOp, Identity, OpId, Recovered, SimDisk, WalConfig, hard_state_file, initial_hard_state,
@@ -108,6 +108,8 @@ pub struct Node {
     pending_ops: BTreeMap<OpId, DiskOp>,
     /// What it had applied before its last turn.
     pub(crate) applied_before: LogIndex,
+    /// The cluster version of its state before its last turn.
+    pub(crate) version_before: ClusterVersion,
     /// When it last knew a leader.
     pub(crate) led: Time,
     idle_turns: u64,
@@ -154,6 +156,7 @@ impl Node {
             die_in_turn: None,
             pending_ops: BTreeMap::new(),
             applied_before: LogIndex(0),
+            version_before: ClusterVersion::FIRST,
             led: Time::ZERO,
             idle_turns: 0,
             looks: 0,
@@ -320,6 +323,7 @@ impl World {
         let Some(mut shard) = self.nodes[node].shard.take() else { return Ok(()) };
         let local = self.nodes[node].clock.local(self.now);
         let applied = shard.applied();
+        self.nodes[node].version_before = shard.machine().version();
         let mut out = Actions::default();
         if self.options.leases {
             shard.lease_time(local);

@@ -9,6 +9,7 @@ mod deadlocks;
 mod determinism;
 mod dials;
 mod elections;
+mod forming;
 mod incidents;
 mod mutant_table;
 mod once;

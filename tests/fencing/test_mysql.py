@@ -323,7 +323,7 @@ def test_the_migration_keeps_floors_and_grants_and_leaves_no_old_trigger_unsafe(
 
 
 def test_a_driver_runs_the_list_of_statements(shop):
-    options = ["--table=report", "--key=a;//%s", "--column=name", "--strict", "--statements"]
+    options = ["--table=report", "--key=a;//%s", "--column=name", "--statements"]
     shop.cursor(*json.loads(migration("mysql", *options)) * 2)
     with refused("fence of the lock a;//daily"):
         shop.cursor(WRITE)

@@ -124,7 +124,7 @@ def test_only_a_takeover_raises_a_floor(db: Reports) -> None:
     db.protect()
     db.take_over("k@1/1")
     for statement in (
-        "INSERT INTO palisade_admit VALUES ('k', 2, 2)",
+        "INSERT INTO palisade_fence VALUES ('k@2/2')",
         "INSERT INTO palisade_floor VALUES ('new', 2)",
         "UPDATE palisade_floor SET floor = 2",
     ):
@@ -139,6 +139,7 @@ def test_a_database_keeps_its_floors_and_serves_one_cluster_until_it_adopts_anot
     db.execute("INSERT INTO palisade_admit VALUES ('k', 5, 5)")
     db.execute("INSERT INTO palisade_operation VALUES ('r', 'once', 5, '')")
     db.protect()
+    assert not db.execute("SELECT name FROM sqlite_master WHERE name = 'palisade_admit'").fetchall()
     with refused("superseded"):
         db.take_over("k@4/4", B)
     for bad in (None, "", "CLUSTER_ID", "g" * 16):

@@ -93,10 +93,6 @@ CREATE VIEW palisade_fence AS SELECT NULL AS fence WHERE 0;
 CREATE TRIGGER palisade_fence INSTEAD OF INSERT ON palisade_fence BEGIN
     INSERT INTO palisade_parse VALUES (NEW.fence, NULL);
 END;
-CREATE VIEW palisade_admit AS SELECT key, floor AS barrier, floor AS epoch FROM palisade_floor;
-CREATE TRIGGER palisade_admit INSTEAD OF INSERT ON palisade_admit BEGIN
-    INSERT INTO palisade_rule VALUES (NEW.key, NEW.barrier, NEW.epoch, NULL);
-END;
 
 -- Gives the database to another cluster. A key without a floor accepts nobody until the next takeover.
 CREATE VIEW palisade_adopt AS SELECT NULL AS cluster WHERE 0;

@@ -197,7 +197,7 @@ fn a_gate_starts_only_with_protect_and_a_ledger_that_was_created_on_purpose() {
         has(&(end.stdout + &end.stderr), words);
     };
     let is_missing = || {
-        for options in [serve, &format!("{serve} --require-ledger"), &format!("--adopt {CLUSTER}")] {
+        for options in [serve, &format!("--adopt {CLUSTER}")] {
             exits(options, 78, "--new-ledger");
         }
     };

@@ -51,9 +51,6 @@ pub(crate) struct GateArgs {
     /// Use this after a cluster was restored or created again. Stop the gate first.
     #[arg(long, value_name = "ID", value_parser = cluster, conflicts_with = "lower_floor")]
     adopt: Option<Cluster>,
-    /// Exit if the ledger is missing, which the gate always does.
-    #[arg(long, hide = true)]
-    require_ledger: bool,
     /// Require a fence of KEY for this path and all paths below it. Give this option at least once.
     ///
     /// All other paths become read-only. The longest matching path applies, and percent-encoding (%20) does not

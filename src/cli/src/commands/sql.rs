@@ -33,9 +33,6 @@ pub(crate) struct SqlArgs {
     /// Use a separate lock for each value of this column.
     #[arg(long, value_name = "COLUMN", requires = "table")]
     column: Option<String>,
-    /// Protect strictly, which is the default.
-    #[arg(long, hide = true, requires = "table", conflicts_with = "warn")]
-    strict: bool,
     /// Allow writes without a fence, and only warn about them. SQLite cannot do this.
     #[arg(long, requires = "table")]
     warn: bool,

@@ -22,8 +22,8 @@ import palisade.PalisadeException;
 /** The keys that a registry's threads hold or wait for, and the clients that carry those keys. */
 final class LockTable {
     private static final Log LOG = LogFactory.getLog(LockTable.class);
-    /** Half of a session's limit in a 0.1.5 cluster. The rest is for unconfirmed releases and the application. */
-    private static final int KEYS_PER_CLIENT = 500;
+    /** Half of a session's default limit. The rest is for unconfirmed releases and the application. */
+    private static final int KEYS_PER_CLIENT = 5_000;
     /** Limits the memory of an application that lets its locks expire, and never unlocks. */
     private static final int EXPIRED_MAX = 10_000;
     private static final Duration CHECK_INTERVAL = Duration.ofSeconds(2);

@@ -49,7 +49,7 @@ final class RegistryTest extends NodeTest {
     void unrelatedKeysNeverBlockEachOtherEvenBeyondTheLimitOfOneClient() throws Exception {
         var allHeld = new CountDownLatch(50);
         var workers = IntStream.range(0, 50).mapToObj(worker -> aside(() -> {
-            var locks = IntStream.range(0, 22).mapToObj(order -> first.obtain(worker + "/" + order)).toList();
+            var locks = IntStream.range(0, 102).mapToObj(order -> first.obtain(worker + "/" + order)).toList();
             try {
                 for (var lock : locks) {
                     assertTrue(lock.tryLock(1, TimeUnit.MINUTES));
@@ -66,7 +66,7 @@ final class RegistryTest extends NodeTest {
         }
         assertEquals(0, first.table.size());
         for (int worker = 0; worker < 50; worker++) {
-            assertFalse(client.isLocked(lockKey(worker + "/21")));
+            assertFalse(client.isLocked(lockKey(worker + "/101")));
         }
     }
 

@@ -128,10 +128,8 @@ impl Machine {
         let session = owner.opened;
         let id = SessionId { shard: self.shard, opened: session };
         let what = Happened::Released { epoch, barrier, how };
-        let is_notable = lock.rank == Rank::Brief
-            && (ended.ticket == Ticket(1)
-                || how != TransitionKind::Released
-                || self.calendar.ago(at.clock_ms, ended.since.clock_ms) >= NOTABLE_MS);
+        let is_notable =
+            ended.ticket == Ticket(1) || self.calendar.ago(at.clock_ms, ended.since.clock_ms) >= NOTABLE_MS;
         self.access.sign(self.news.len(), ended.session);
         let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);
         self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place, details });
@@ -139,10 +137,7 @@ impl Machine {
         self.leave_session(&ended);
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at, how };
-        self.locks.history_mut(ended.lock).record(tenure);
-        if is_notable {
-            self.locks.records[ended.lock].rank = Rank::Notable;
-        }
+        self.record_tenure(ended.lock, tenure, is_notable);
         if is_kept {
             self.leave_note_or_job(at, ended.lock, how, effects);
         }
@@ -150,6 +145,18 @@ impl Machine {
             return self.leave_place(at, ended.lock, Some(tenure), effects);
         }
         self.admit(at, ended.lock, effects);
+    }
+
+    /// Remembers a tenure that has ended. A brief record is packed, and then does not answer the retry of a forced
+    /// release. So the record becomes notable after any end but a release, and also if the caller says so.
+    #[inline]
+    pub(crate) fn record_tenure(&mut self, lock: Slot, tenure: Tenure, is_notable: bool) {
+        self.locks.history_mut(lock).record(tenure);
+        if (is_notable || tenure.how != TransitionKind::Released)
+            && let rank @ Rank::Brief = &mut self.locks.records[lock].rank
+        {
+            *rank = Rank::Notable;
+        }
     }
 
     /// A holder has left a key that has a note or is a job.

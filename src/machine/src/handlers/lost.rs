@@ -14,28 +14,8 @@ impl Machine {
         self.version >= ClusterVersion::LIMITS
     }
 
-    /// Raises the version. The raise that begins to keep lost claims looks at every session for those lost before it.
-    pub(crate) fn raise_version(&mut self, version: ClusterVersion) {
-        let birth = self.birth();
-        let before = self.version;
-        let begins = |feature| before < feature && feature <= version;
-        if begins(ClusterVersion::TRACES) {
-            self.begin_traces();
-        }
-        if begins(ClusterVersion::LARGE_SESSIONS) {
-            self.begin_large_sessions();
-        }
-        self.version = self.version.max(version);
-        if before < ClusterVersion::TTL_LIMIT {
-            // Sessions can be older than the record of TTLs.
-            self.see_ttl(self.longest_live_ttl_ms());
-        }
-        if self.version >= ClusterVersion::LEAPS {
-            self.leaps.birth = birth;
-        }
-        if !begins(ClusterVersion::LIMITS) {
-            return;
-        }
+    /// Finds the claims that were lost before [`ClusterVersion::LIMITS`].
+    pub(crate) fn begin_keeping_lost(&mut self) {
         for (_, session) in self.sessions.records.iter() {
             let tickets: Vec<Ticket> = session.tickets.forced().collect();
             if session.is_live() && !tickets.is_empty() {

@@ -34,5 +34,6 @@ pub(crate) mod roll;
 pub(crate) mod service;
 pub(crate) mod service_acts;
 pub(crate) mod ttl;
+mod versions;
 pub(crate) mod wish;
 pub(crate) mod write;

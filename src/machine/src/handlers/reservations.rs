@@ -22,7 +22,6 @@ use crate::handlers::changes::shortened;
 use crate::machine::{Effect, Machine};
 use crate::records::acts::Record;
 use crate::records::claims::flag;
-use crate::records::idle::Rank;
 use crate::records::locks::{Lock, Role, mark};
 use crate::records::past::{Tenure, When};
 use crate::records::reservations::{EndedReservation, Reserved};
@@ -180,11 +179,7 @@ impl Machine {
         self.reservations.ended =
             Some(Box::new(EndedReservation { key: key.clone(), record, owner, at, how, details }));
         let tenure = Tenure { session, epoch, granted: When { revision, clock_ms }, ended: at, how };
-        self.locks.history_mut(slot).record(tenure);
-        // A brief record is packed, and then does not answer the retry of a forced release.
-        if let rank @ Rank::Brief = &mut self.locks.records[slot].rank {
-            *rank = Rank::Notable;
-        }
+        self.record_tenure(slot, tenure, true);
         while let next = self.locks.records[slot].queue.head
             && self.is_step(next)
         {

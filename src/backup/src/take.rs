@@ -194,8 +194,9 @@ async fn from_cluster(
     let (mut draft, mut attempts) = (Draft::begin(&target)?, Attempts::new(shards));
     'attempt: loop {
         let (mut all, mut extents) = (TakenShards::default(), Vec::new());
-        for backup in attempts.next(client).await? {
-            let written = running::write(client, backup, attempts.identity, &mut draft).await;
+        let (identity, backups) = attempts.next(client).await?;
+        for backup in backups {
+            let written = running::write(client, backup, identity, &mut draft).await;
             if written.as_ref().is_err_and(running::is_outrun) {
                 draft.start_over()?;
                 continue 'attempt;

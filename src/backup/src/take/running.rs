@@ -26,17 +26,18 @@ pub(super) enum Shards {
 pub(super) struct Attempts {
     shards: Shards,
     made: u32,
-    /// The cluster of the last attempt.
-    pub(super) identity: Option<ClusterIdentity>,
 }
 
 impl Attempts {
     pub(super) fn new(shards: Shards) -> Attempts {
-        Attempts { shards, made: 0, identity: None }
+        Attempts { shards, made: 0 }
     }
 
-    /// Starts the backups of the next attempt.
-    pub(super) async fn next(&mut self, client: &Client) -> Result<Vec<Backup>, TakeError> {
+    /// Starts the backups of the next attempt, and says which cluster they are of.
+    pub(super) async fn next(
+        &mut self,
+        client: &Client,
+    ) -> Result<(ClusterIdentity, Vec<Backup>), TakeError> {
         if self.made == ATTEMPTS {
             return Err(TakeError::Outrun(ATTEMPTS));
         }
@@ -46,22 +47,22 @@ impl Attempts {
             Shards::Salvaged => client.read_stale().members().await,
             Shards::All => client.members().await,
         };
-        self.identity = match members {
-            Ok(members) => Some(members.value.charter.identity()),
-            // The nodes run an early release.
-            Err(CallError::Refused(_)) => None,
-            Err(error) => return Err(error.into()),
+        let members = match members {
+            // A missing permission is left to the plan, whose refusal names `backup`.
+            Err(error) if !error.is_not_allowed() => return Err(error.into()),
+            members => members,
         };
-        match self.shards {
-            Shards::All => at_one_moment(client).await,
+        let backups = match self.shards {
+            Shards::All => at_one_moment(client).await?,
             Shards::Salvaged => {
                 let mut all = Vec::new();
                 for shard in all_shards(client.shards().await?) {
                     all.push(client.shard(shard).read_stale().backup().await?);
                 }
-                Ok(all)
+                all
             }
-        }
+        };
+        Ok((members?.value.charter.identity(), backups))
     }
 }
 
@@ -85,7 +86,7 @@ pub(super) fn is_outrun(error: &TakeError) -> bool {
 pub(super) async fn write(
     client: &Client,
     mut backup: Backup,
-    identity: Option<ClusterIdentity>,
+    identity: ClusterIdentity,
     draft: &mut Draft<'_>,
 ) -> Result<(Taken, Extent), TakeError> {
     let client = client.shard(backup.plan().shard);
@@ -101,7 +102,7 @@ pub(super) async fn write(
     }
     // The state is whole by now, and is worth more than the settings. A restore says if they are missing.
     let settings = client.host_status().await.ok().and_then(|host| host.settings);
-    draft.write(&writer.origin(identity, settings.as_deref()))?;
+    draft.write(&writer.origin(Some(identity), settings.as_deref()))?;
     draft.write(&writer.finish())?;
     let taken = Taken {
         header: header.clone(),
@@ -111,5 +112,5 @@ pub(super) async fn write(
         to_stdout: draft.is_stdout(),
         notes: Vec::new(),
     };
-    Ok((taken, Extent { header, identity }))
+    Ok((taken, Extent { header, identity: Some(identity) }))
 }

@@ -107,11 +107,12 @@ pub(super) async fn into_directory(
     'attempt: loop {
         let (mut all, mut extents) =
             (TakenShards { is_directory: true, ..TakenShards::default() }, Vec::new());
-        for part in attempts.next(client).await? {
+        let (identity, parts) = attempts.next(client).await?;
+        for part in parts {
             let shard = part.plan().shard;
             let target = Target::File(file_of(&staging.dir, shard));
             let mut draft = Draft::begin(&target)?;
-            let written = running::write(client, part, attempts.identity, &mut draft).await;
+            let written = running::write(client, part, identity, &mut draft).await;
             // All shards begin again, or they would show different moments.
             if written.as_ref().is_err_and(running::is_outrun) {
                 continue 'attempt;

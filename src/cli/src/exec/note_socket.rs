@@ -35,7 +35,7 @@ const TRANSFER_TIME: Duration = Duration::from_secs(5);
 #[derive(Serialize, Deserialize)]
 struct Request {
     secret: String,
-    /// The grant that is meant. A wrapper of an older release passes on the secret of the wrapper around it.
+    /// The grant that the variables of the command name. A wrapper of 0.2.0 does not answer without these two fields.
     session: String,
     fence: String,
     /// None to read.
@@ -159,7 +159,7 @@ async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> 
 
 fn no_wrapper() -> Failure {
     Failure::usage("this command does not hold a key that can have a note".hint(
-        "run it under `palisade lock`, `elect` or `once`, from a version that supports notes. To read a \
+        "run it under `palisade lock`, `elect` or `once`. To read a \
          note from anywhere, run `palisade note get KEY`",
     ))
 }

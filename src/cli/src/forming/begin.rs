@@ -72,12 +72,9 @@ fn obstacle(spec: &FormatSpec, survey: &Survey) -> Option<Diagnostic> {
                 .hint(format!("otherwise, give all nodes the same {NAME}, {PEERS} and {SHARDS}")),
             ),
             (Ok(_), Some(id)) if id == own && !awaited_by(peer).is_empty() => None,
-            (Ok(status), _) if status.is_forming() => Some(
-                format!(
-                    "{endpoint} is still starting or runs an earlier release, so it may belong to a cluster"
-                )
-                .into(),
-            ),
+            (Ok(status), _) if status.is_forming() => {
+                Some(format!("{endpoint} is still starting, so it may belong to a cluster").into())
+            }
             _ => Some(format!("{endpoint} already belongs to a cluster").hint(format!(
                 "to replace a lost volume, start its node with {REPLACE}=yes. If most volumes are lost, \
                  restore a backup with `palisade restore`"

@@ -37,12 +37,12 @@ macro_rules! rows {
 }
 pub(crate) use rows;
 
-/// A row as one line. The detour through `Value` sorts the keys, which is the order that scripts have always seen.
+/// A row as one line.
 pub(crate) fn json(row: impl Serialize) -> String {
-    serde_json::to_value(row).expect("the keys of all maps are strings").to_string()
+    serde_json::to_string(&row).expect("the keys of all maps are strings")
 }
 
-/// One object with the fields of two rows. A row that is `None` adds nothing.
+/// One object with the fields of two rows, which must not share a name. A row that is `None` adds nothing.
 pub(crate) fn merged(first: impl Serialize, second: impl Serialize) -> impl Serialize {
     #[derive(Serialize)]
     struct Merged<A, B> {

@@ -132,9 +132,7 @@ impl Inherited {
 
 /// The known keys but the peers, as TOML.
 pub(super) fn text_of(table: &Table) -> String {
-    // Earlier releases cannot parse `cores = "auto"`, and no node inherits that key.
-    let is_auto = |key: &str| key == "cores" && table.get(key).is_some_and(Value::is_str);
-    let keys = key_names().filter(|key| *key != "peers" && !is_auto(key));
+    let keys = key_names().filter(|key| *key != "peers");
     keys.filter_map(|key| Some(format!("{key} = {}\n", spelled(table.get(key)?)?))).collect()
 }
 

@@ -73,7 +73,7 @@ impl Sources {
         }
         check_types(text, &table).map_err(syntax)?;
         for (name, value) in table {
-            // Nodes pass their settings on, and earlier releases read only numbers.
+            // A file can spell a number as text with a unit, but `Settings` takes only the number.
             let value = match number_as_text(&name, &value) {
                 Some((key, typed)) => key.read(typed).map_err(|why| invalid(file, key.name, typed, &why))?,
                 None => value,

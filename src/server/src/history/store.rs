@@ -153,8 +153,7 @@ impl Store {
     }
 
     /// Writes what is new in a slice. What cannot be written becomes a gap.
-    pub(super) fn append(&mut self, Slice { version, span, rows, .. }: Slice) {
-        self.sieve.version = version;
+    pub(super) fn append(&mut self, Slice { span, rows, .. }: Slice) {
         self.has_new_gap |= span.after > self.end;
         self.end = self.end.max(span.upto);
         if !self.has_unsifted_files {

@@ -19,7 +19,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_types::{ClusterIdentity, ClusterVersion, Time};
+use palisade_types::{ClusterIdentity, Time};
 
 pub use self::catalog::{Catalog, DAY_MS, FILE_BYTES, Lack};
 pub use self::copy::{Copier, Giver};
@@ -48,7 +48,6 @@ pub enum Job {
 #[derive(Clone, Debug)]
 pub struct Slice {
     pub cluster: ClusterIdentity,
-    pub version: ClusterVersion,
     pub span: Span,
     /// As [`file::put_row`] writes them.
     pub rows: Vec<u8>,
@@ -133,11 +132,6 @@ impl Collector {
         let room = Vec::with_capacity(self.rows.len() + self.rows.len() / 2);
         let rows = core::mem::replace(&mut self.rows, room);
         self.handed_at = Some(replica.seen);
-        out.history.push(Job::Append(Slice {
-            cluster: self.cluster,
-            version: replica.machine.version(),
-            span,
-            rows,
-        }));
+        out.history.push(Job::Append(Slice { cluster: self.cluster, span, rows }));
     }
 }

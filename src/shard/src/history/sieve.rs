@@ -4,7 +4,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::{ClusterVersion, Revision};
+use palisade_types::Revision;
 
 use super::file::{Piece, Span, put_encoded, rows_after, tenures};
 use super::source::{LEVELS, Sources};
@@ -57,8 +57,6 @@ struct Selection {
 }
 
 pub struct Sieve {
-    /// Tells whether an older release may still read the filters.
-    pub version: ClusterVersion,
     /// The stretch of the log whose selections wait here.
     span: Span,
     /// By the number of the stream.
@@ -94,7 +92,7 @@ impl Sieve {
         for kind in Kind::ALL {
             selections[Stream::rare(kind).index()].meters = meters(RARE_EVERY_MS, 1);
         }
-        Sieve { version: ClusterVersion::FIRST, span, selections }
+        Sieve { span, selections }
     }
 
     /// The stretch that is sifted, but not yet taken.
@@ -130,10 +128,7 @@ impl Sieve {
                         piece.span.earliest_ms = piece.span.earliest_ms.min(head.from_ms);
                         put_encoded(&mut piece.rows, row);
                     }
-                    Some(level) if self.version >= ClusterVersion::RESERVES => {
-                        piece.omitted.add(&sources, sources.group(level))
-                    }
-                    Some(_) => piece.omitted.add(&sources, sources.first_separator),
+                    Some(level) => piece.omitted.add(&sources, sources.group(level)),
                 }
             }
         }

@@ -40,7 +40,7 @@ pub(super) struct Sources {
     /// For `{eu}/shop/42/cart`, the hashes of that key, `{eu}/shop/N/cart`, `{eu}/shop/N/`, the prefixes from
     /// `{eu}/shop/N/` to `{eu}`, `shop` and `{`.
     pub(super) levels: [Option<u64>; LEVELS],
-    /// The pattern up to its first separator. Releases before cluster version 9 look up only this group in a filter.
+    /// The pattern up to its first separator. Filters from before cluster version 9 have only this group.
     pub(super) first_separator: u64,
 }
 

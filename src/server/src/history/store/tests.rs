@@ -1,7 +1,7 @@
 use palisade_shard::history::Kind;
 use palisade_shard::history::file::{put_row, tenures};
 use palisade_types::history::{Tenure, TenureEnd, TenureRef};
-use palisade_types::{ClusterVersion, Epoch, Key, Mode, Reader, SessionId, TransitionKind};
+use palisade_types::{Epoch, Key, Mode, Reader, SessionId, TransitionKind};
 use tempfile::TempDir;
 
 use super::*;
@@ -49,7 +49,6 @@ pub(in crate::history) fn slice(after: u64, upto: u64, day: u64) -> Slice {
     let (after, upto) = (Revision(after), Revision(upto));
     Slice {
         cluster: CLUSTER,
-        version: ClusterVersion::NEWEST,
         span: Span { after, upto, after_ms: at_ms, upto_ms: at_ms, earliest_ms: at_ms },
         rows,
     }

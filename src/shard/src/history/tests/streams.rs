@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
-use palisade_types::{ClusterVersion, Rng};
+use palisade_types::Rng;
 
 use super::*;
 use crate::history::source::{Omitted, Sources};
@@ -121,7 +121,6 @@ fn no_flood_pushes_out_a_quiet_key_or_gives_it_a_gap() {
 #[test]
 fn a_busy_checkpoint_does_not_push_out_the_change_of_a_rare_setting() {
     let mut node = Node::new();
-    node.sieve.version = ClusterVersion::NEWEST;
     node.hold("app/mode-value", 1);
     (0..20_000).for_each(|_| _ = node.hold("app/checkpoint-value", 1));
     let page = node.all("app/mode-value");
@@ -147,7 +146,6 @@ fn a_shared_separator_tag_or_first_word_does_not_make_a_quiet_key_busy() {
     ];
     for (flood, quiet) in cases {
         let (mut node, mut rng) = (Node::new(), Rng::new(1));
-        node.sieve.version = ClusterVersion::NEWEST;
         let mut hold_next = |node: &mut Node| {
             let key = flood.replace("NAME", &letters(rng.below(u64::MAX)));
             node.hold(&key, 1);
@@ -165,13 +163,9 @@ fn a_shared_separator_tag_or_first_word_does_not_make_a_quiet_key_busy() {
 }
 
 #[test]
-fn filters_have_the_group_of_older_releases_until_the_cluster_version_rises() {
-    let (mut node, key, mut released) = (Node::new(), "/users/ann/cart", Omitted::NONE);
-    node.sieve.version = ClusterVersion::REGISTERING;
-    (0..40).for_each(|_| _ = node.hold(key, 1));
-    let sources = Sources::of_search(key);
+fn a_search_finds_its_key_in_a_filter_from_before_cluster_version_9() {
+    let (sources, mut released) = (Sources::of_search("/users/ann/cart"), Omitted::NONE);
     released.add(&sources[0], Sources::of_search("/")[0].first_separator);
-    assert_eq!(node.files()[Stream::rare(Kind::Ordinary).index()].0.omitted, released);
     assert!(released.may_have(&sources));
 }
 

@@ -14,7 +14,6 @@ impl Sessions {
     pub(super) fn reconnected(&mut self, now: u64, out: &mut Outbox) {
         self.counted.recoveries += 1;
         (self.last_received, self.unattached) = (now, 0);
-        self.sends_claims = true;
         // Requests that had been put off are repeated below; locks are held on.
         self.timers.retain(|timer| self.all[timer.0.1 as usize].state == State::Holding);
         for n in 0..self.next_to_open {

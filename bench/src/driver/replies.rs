@@ -18,11 +18,10 @@ impl Sessions {
     pub(super) fn receive(&mut self, frame: &Frame<'_>, now: u64, out: &mut Outbox) -> Result<()> {
         self.last_received = now;
         let (tag, n) = Tag::of(frame.id)
-            .filter(|&(tag, n)| matches!(tag, Tag::Renewal | Tag::Claim) || (n as usize) < self.all.len())
+            .filter(|&(tag, n)| tag == Tag::Renewal || (n as usize) < self.all.len())
             .ok_or_else(|| BenchError::Protocol("an answer to nothing that was asked".to_owned()))?;
         match frame.kind {
             _ if tag == Tag::Renewal => self.batch_renewed(n, frame, now, out)?,
-            _ if tag == Tag::Claim => self.claimed(n, frame, now, out)?,
             Kind::Watching => self.counted.watches += 1,
             _ if tag == Tag::Watch => return Err(BenchError::unexpected(decode_reply(frame)?)),
             Kind::Granted => self.granted(n, frame.body, now, out)?,
@@ -181,17 +180,6 @@ impl Sessions {
         (lock < self.scenario.locks).then(|| self.kept_key(lock))
     }
 
-    /// A claim that was put off is made again with the next acquire of its key.
-    fn claimed(&mut self, key: u32, frame: &Frame<'_>, now: u64, out: &mut Outbox) -> Result<()> {
-        if frame.kind == Kind::ResourceClaimed {
-            return Ok(());
-        }
-        if let Some(unclaimed) = self.unclaimed.get_mut(key as usize) {
-            *unclaimed = true;
-        }
-        self.refused(refusals(decode_reply(frame)?)?, None, now, out)
-    }
-
     fn batch_renewed(&mut self, batch: u32, frame: &Frame<'_>, now: u64, out: &mut Outbox) -> Result<()> {
         let refusals = refusals(decode_reply(frame)?)?;
         // One that names no session is of the whole batch.
@@ -243,7 +231,6 @@ impl Sessions {
         match push {
             _ if self.is_closing => {}
             Push::WatchEnded { .. } => return Err(BenchError::Protocol(format!("{push:?}"))),
-            Push::Registering => self.sends_claims = false,
             Push::LeaderChanged { .. } => return Err(leader_changed()),
             Push::SessionEnded { session, cause } => match self.by_id.get(session).copied() {
                 Some(n) if self.may_end(n) => self.session_ended(n, now, out),

@@ -62,10 +62,8 @@ pub(super) enum Tag {
     Renewal = 1,
     /// The close at the end of the run, which does not wait for the session's other request.
     Close = 2,
-    /// The claim to a resource; the lower half is the number of its key.
-    Claim = 3,
     /// The start of a watch; the lower half is 0.
-    Watch = 4,
+    Watch = 3,
 }
 
 impl Tag {
@@ -74,9 +72,7 @@ impl Tag {
     }
 
     pub(super) fn of(id: RequestId) -> Option<(Tag, u32)> {
-        let tag = [Tag::Session, Tag::Renewal, Tag::Close, Tag::Claim, Tag::Watch]
-            .get((id.0 >> 32) as usize)
-            .copied()?;
+        let tag = [Tag::Session, Tag::Renewal, Tag::Close, Tag::Watch].get((id.0 >> 32) as usize).copied()?;
         Some((tag, id.0 as u32))
     }
 }
@@ -87,9 +83,9 @@ mod tests {
 
     #[test]
     fn an_id_says_what_it_was_for() {
-        for tag in [Tag::Session, Tag::Renewal, Tag::Close, Tag::Claim, Tag::Watch] {
+        for tag in [Tag::Session, Tag::Renewal, Tag::Close, Tag::Watch] {
             assert_eq!(Tag::of(tag.id(u32::MAX)), Some((tag, u32::MAX)));
         }
-        assert_eq!(Tag::of(RequestId(5 << 32)), None);
+        assert_eq!(Tag::of(RequestId(4 << 32)), None);
     }
 }

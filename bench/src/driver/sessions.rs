@@ -80,10 +80,6 @@ pub(super) struct Sessions {
     pub(super) meter: Meter,
     pub(super) ledger: Ledger,
     pub(super) renewals: Renewals,
-    /// The leader has not said that an acquire registers its resource.
-    pub(super) sends_claims: bool,
-    /// For each key of a fenced lock, whether its resource is still to be claimed.
-    pub(super) unclaimed: Vec<bool>,
     /// When a session has held its lock for long enough, or is to repeat a request that was put off.
     pub(super) timers: BinaryHeap<Reverse<(u64, u32)>>,
     /// The opens of the sessions before this one have been sent.
@@ -124,8 +120,6 @@ impl Sessions {
             meter: Meter::new(NEVER..NEVER),
             ledger: Ledger::new(keys),
             renewals,
-            sends_claims: true,
-            unclaimed: vec![true; if scenario.fenced { keys as usize + scenario.locks as usize } else { 0 }],
             timers: BinaryHeap::new(),
             next_to_open: 0,
             next_to_be_ready: 0,
@@ -365,8 +359,7 @@ impl Sessions {
     pub(super) fn acquire(&mut self, n: u32, key: u32, state: State, out: &mut Outbox) {
         let session = &mut self.all[n as usize];
         (session.ticket, session.key, session.state) = (session.ticket + 1, key, state);
-        let is_new = self.scenario.new_keys && state == State::Working;
-        if is_new {
+        if self.scenario.new_keys && state == State::Working {
             self.ledger.forget(key);
             template::fill_acquire(&mut session.request, session.ticket, |name| {
                 randomize(name, &mut self.rng)
@@ -377,18 +370,6 @@ impl Sessions {
             });
         }
         self.send(n, out);
-        // As a client does: beside the first acquire of the key, which does not wait for it.
-        if self.sends_claims
-            && self
-                .unclaimed
-                .get_mut(key as usize)
-                .is_some_and(|unclaimed| std::mem::take(unclaimed) || is_new)
-            && let name = template::key_of(&self.all[n as usize].request, self.scenario.key_bytes)
-            && let Ok(Ok(name)) = str::from_utf8(name).map(Name::new)
-        {
-            Request::ClaimResource { resource: name.clone(), key: name }
-                .encode(Tag::Claim.id(key), out.to(self.all[n as usize].connection));
-        }
     }
 
     pub(super) fn release(&mut self, n: u32, out: &mut Outbox) {

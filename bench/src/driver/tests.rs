@@ -181,38 +181,16 @@ fn a_session_acquires_releases_and_begins_anew() {
 }
 
 #[test]
-fn a_resource_is_claimed_beside_the_first_acquire_and_again_only_if_that_was_put_off() {
-    let mut world = world(|s| (s.workers.sessions, s.keys, s.fenced) = (1, 1, true)).begun();
-    let claimed = Reply::ResourceClaimed { revision: Revision(1), keys: 1, other: None };
-    for (epoch, reply) in (1..).zip([Reply::Refused(Refusal::Busy { retry_after_ms: 1 }), claimed]) {
+fn every_new_key_has_its_own_epochs_and_needs_no_claim() {
+    let world = world(|s| (s.workers.sessions, s.keys, s.fenced, s.new_keys) = (1, 1, true, true));
+    let (mut world, mut seen) = (world.begun(), Vec::new());
+    for _ in 0..3 {
         let asked = world.acquire();
-        let (id, claim) = world.next().unwrap();
-        assert_eq!(claim, Request::ClaimResource { resource: asked.key.clone(), key: asked.key.clone() });
-        world.answer(id, &reply).unwrap();
-        world.grant(&asked, epoch).unwrap();
+        assert_eq!(world.next(), None);
+        world.grant(&asked, 1).unwrap();
         world.release(&asked);
-    }
-    world.acquire();
-    assert_eq!(world.next(), None);
-}
-
-#[test]
-fn every_new_key_has_its_own_epochs_and_a_claim_only_if_the_leader_needs_one() {
-    for sends_claims in [true, false] {
-        let mut world = world(|s| (s.workers.sessions, s.keys, s.fenced, s.new_keys) = (1, 1, true, true));
-        if !sends_claims {
-            world.push(&Push::Registering).unwrap();
-        }
-        let (mut world, mut seen) = (world.begun(), Vec::new());
-        for _ in 0..3 {
-            let asked = world.acquire();
-            let claim = Request::ClaimResource { resource: asked.key.clone(), key: asked.key.clone() };
-            assert_eq!(world.next().map(|(_, request)| request), sends_claims.then_some(claim));
-            world.grant(&asked, 1).unwrap();
-            world.release(&asked);
-            assert!(!seen.contains(&asked.key));
-            seen.push(asked.key);
-        }
+        assert!(!seen.contains(&asked.key));
+        seen.push(asked.key);
     }
 }
 

@@ -128,7 +128,7 @@ pub enum WriteSpec {
         value: Value,
     },
     /// The same, but the key is taken over from any session that has put it with this number. If the key is taken away
-    /// later, [`Event::Displaced`] says so. An old node gets a plain put.
+    /// later, [`Event::Displaced`] says so.
     Register {
         key: Key,
         value: Value,

@@ -14,9 +14,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use palisade_types::time::millis;
 use palisade_types::{
-    ClusterId, ClusterIdentity, Key, Mutant, Mutants, Name, Refusal, SessionId, SessionToken, ShardId, Time,
+    ClusterId, ClusterIdentity, Mutant, Mutants, Refusal, SessionId, SessionToken, ShardId, Time,
 };
-use palisade_wire::{ClaimConflict, Errand, Keys, Push, Request};
+use palisade_wire::{ClaimConflict, Errand, Push, Request};
 
 use crate::channel::{
     ClusterEvent, ConnectionEvent, ConnectionId, Demand, Need, Owner, Scope, drive, driven,
@@ -175,14 +175,6 @@ impl Upstream {
     /// Whether a call is a write that may have been applied. Whoever withdraws it must not report it as refused.
     pub fn may_have_written(&self, call: CallId) -> bool {
         self.shards.values().any(|shard| shard.calls.may_have_written(call))
-    }
-
-    /// The resource and the key of a request for this shard, if they need a [`Request::ClaimResource`].
-    pub fn unregistered<'a>(&self, shard: ShardId, request: &'a Request) -> Option<(&'a Name, &'a Key)> {
-        let Keys::Protects(key, Some(resource)) = request.keys() else { return None };
-        let registers = matches!(request.inner(), Request::Acquire { .. })
-            && self.channel.peer(ConnectionId::first(shard)).is_some_and(|peer| peer.registers);
-        (!registers || self.channel.cluster.shard_of(resource) != shard).then_some((resource, key))
     }
 
     /// Takes the conflicts that leaders have pushed. They repeat with every acquire.

@@ -196,7 +196,7 @@ fn a_server_that_will_not_talk_is_reported_and_the_next_one_asked() {
     let mut bytes = Vec::new();
     HelloRefused { reason, text: text.into() }.encode(&mut bytes);
     w.bytes(&bytes);
-    let text = text.hint("that node is too old, so upgrade it to 0.1.5 first");
+    let text = text.hint("that node is too old, so upgrade it to 0.2.0 first");
     assert_eq!(*down(&w), LinkError::Refused { reason, text });
     assert_ne!(w.await_dial(), first);
 }

@@ -23,11 +23,7 @@ fn once(w: &mut World, handle: SessionHandle) -> ClaimId {
 
 fn once_request(w: &mut World) -> (RequestId, Ticket) {
     match w.request() {
-        (id, Request::Once { ticket, slot, .. } | Request::OnceOnOffer { ticket, slot, .. })
-            if slot == key("mon") =>
-        {
-            (id, ticket)
-        }
+        (id, Request::OnceOnOffer { ticket, slot, .. }) if slot == key("mon") => (id, ticket),
         other => panic!("{other:?}"),
     }
 }

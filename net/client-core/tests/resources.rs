@@ -8,11 +8,28 @@ use crate::kit::{World, fence, key, refused};
 
 const TTL: u64 = 30_000;
 
+fn spec(on: &str) -> AcquireSpec {
+    AcquireSpec { resource: Some(key("db")), ..AcquireSpec::new(key(on), Class::Fenced) }
+}
+
+/// Asks for a place in a pool, which never registers its resource.
 fn acquire(w: &mut World, session: SessionHandle, on: &str) -> ClaimId {
-    let spec = AcquireSpec { resource: Some(key("db")), ..AcquireSpec::new(key(on), Class::Fenced) };
-    let claim = w.core.acquire(w.now, session, spec);
+    let claim = w.core.acquire_place(w.now, session, spec(on), PoolSize::MAX);
     w.run();
     claim
+}
+
+fn lock(w: &mut World, session: SessionHandle) -> ClaimId {
+    let claim = w.core.acquire(w.now, session, spec("k"));
+    w.run();
+    claim
+}
+
+fn acquire_request(w: &mut World) -> (RequestId, Ticket) {
+    match w.request() {
+        (id, Request::Acquire { ticket, .. } | Request::AcquirePlace { ticket, .. }) => (id, ticket),
+        other => panic!("{other:?}"),
+    }
 }
 
 /// Expects that a key claims the resource.
@@ -31,7 +48,7 @@ fn conflict() -> Conflict {
 }
 
 fn grant(w: &mut World, session: SessionId, claim: ClaimId) {
-    let (id, ticket) = w.acquire_request();
+    let (id, ticket) = acquire_request(w);
     w.reply(id, Reply::Granted { session, ticket, fence: fence(3) });
     assert_eq!(w.take_events(), [Event::ClaimGranted { claim, fence: fence(3) }]);
 }
@@ -40,7 +57,7 @@ fn grant(w: &mut World, session: SessionId, claim: ClaimId) {
 fn asking(w: &mut World) -> (SessionHandle, SessionId, ClaimId, RequestId) {
     let (handle, session) = w.open(TTL);
     let claim = acquire(w, handle, "k");
-    assert!(matches!(w.requests[0].1, Request::Acquire { .. }), "the acquire goes first");
+    assert!(matches!(w.requests[0].1, Request::AcquirePlace { .. }), "the acquire goes first");
     grant(w, session, claim);
     let id = posted(w, "k");
     (handle, session, claim, id)
@@ -66,7 +83,7 @@ fn a_conflict_is_told_after_the_grant_and_of_later_acquires_at_once_but_logged_o
     let mut w = World::new();
     let (handle, _, claim, id) = asking(&mut w);
     let second = acquire(&mut w, handle, "k");
-    w.acquire_request();
+    acquire_request(&mut w);
     w.no_request();
     w.reply(id, answer(Some(key("other"))));
     let told = |claim| Event::ClaimConflict { claim, conflict: conflict() };
@@ -74,7 +91,7 @@ fn a_conflict_is_told_after_the_grant_and_of_later_acquires_at_once_but_logged_o
     assert_eq!(w.take_events(), [logged, told(claim), told(second)]);
     let third = acquire(&mut w, handle, "k");
     assert_eq!(w.take_events(), [told(third)]);
-    w.acquire_request();
+    acquire_request(&mut w);
     w.no_request();
 }
 
@@ -125,7 +142,7 @@ fn an_acquire_that_is_abandoned_leaves_nothing_behind() {
     w.no_request();
     // While the claim is on its way: its answer is heard and told to nobody, but remembered.
     let claim = acquire(&mut w, handle, "k");
-    w.acquire_request();
+    acquire_request(&mut w);
     let id = posted(&mut w, "k");
     w.core.abandon(w.now, claim);
     let (release, request) = w.request();
@@ -135,7 +152,7 @@ fn an_acquire_that_is_abandoned_leaves_nothing_behind() {
     w.no_event();
     // On a connection that is lost: it is not made again.
     let claim = acquire(&mut w, handle, "l");
-    w.acquire_request();
+    acquire_request(&mut w);
     posted(&mut w, "l");
     w.core.abandon(w.now, claim);
     w.cut();
@@ -157,7 +174,7 @@ fn with_the_session_go_the_claims_that_are_not_answered() {
     let (second, _) = w.open(TTL);
     w.no_request();
     acquire(&mut w, second, "k");
-    w.acquire_request();
+    acquire_request(&mut w);
     posted(&mut w, "k");
 }
 
@@ -184,43 +201,37 @@ fn a_program_with_many_keys_claims_each_once_and_still_hears_of_each_conflict() 
     }
 }
 
-fn registering() -> (World, SessionHandle, SessionId) {
-    let mut w = World::new();
-    let (handle, session) = w.open(TTL);
-    w.push(Push::Registering);
-    (w, handle, session)
-}
-
 fn pushed(session: SessionId, ticket: Ticket) -> Push {
     let Conflict { resource, other, keys } = conflict();
     Push::Conflict(Box::new(ClaimConflict { session, ticket, key: key("k"), resource, keys, other }))
 }
 
 #[test]
-fn a_leader_that_registers_is_sent_a_claim_only_for_a_pool() {
-    let (mut w, handle, session) = registering();
-    let claim = acquire(&mut w, handle, "k");
-    grant(&mut w, session, claim);
-    w.no_request();
-    let spec = AcquireSpec { resource: Some(key("db")), ..AcquireSpec::new(key("pool"), Class::Fenced) };
-    w.core.acquire_place(w.now, handle, spec, PoolSize::MAX);
-    assert!(matches!(w.request().1, Request::AcquirePlace { .. }));
-    posted(&mut w, "pool");
+fn a_lock_needs_no_claim_whether_or_not_the_leader_says_so() {
+    let mut w = World::new();
+    let (handle, session) = w.open(TTL);
+    for _ in 0..2 {
+        let claim = lock(&mut w, handle);
+        grant(&mut w, session, claim);
+        w.no_request();
+        w.push(Push::Registering);
+    }
 }
 
 #[test]
 fn a_pushed_conflict_is_told_once_to_each_claim_and_logged_once() {
-    let (mut w, handle, session) = registering();
+    let mut w = World::new();
+    let (handle, session) = w.open(TTL);
     let mut logged = vec![Event::ResourceConflict { key: key("k"), conflict: conflict() }];
     for ticket in [Ticket(1), Ticket(2)] {
-        let claim = acquire(&mut w, handle, "k");
+        let claim = lock(&mut w, handle);
         w.push(pushed(session, ticket));
         w.push(pushed(session, ticket));
         logged.push(Event::ClaimConflict { claim, conflict: conflict() });
         assert_eq!(w.take_events(), std::mem::take(&mut logged));
         grant(&mut w, session, claim);
     }
-    let fixed = acquire(&mut w, handle, "k");
+    let fixed = lock(&mut w, handle);
     grant(&mut w, session, fixed);
 }
 

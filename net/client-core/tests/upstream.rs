@@ -9,10 +9,9 @@ use palisade_client_core::upstream::{
 use palisade_client_core::{CoreConfig, Driven, Input, LinkId, Output};
 use palisade_types::write::{Change, Write};
 use palisade_types::{
-    Cause, Class, NodeId, Outcome, PoolSize, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term,
-    Ticket, Time,
+    Cause, NodeId, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket, Time,
 };
-use palisade_wire::{Frames, Kind, Push, Request, ServerHello, Wait, encode_reply};
+use palisade_wire::{Frames, Kind, Push, Request, Wait, encode_reply};
 
 use crate::kit::cluster::{ALLOWED, Cluster, START, State};
 use crate::kit::{World, acquire_of, blind_refusals, endpoint, fence, holder, key, session_id};
@@ -28,8 +27,6 @@ struct Proxy {
     now: Time,
     /// `None`: no node accepts.
     leader: Option<u32>,
-    /// The wire version of the nodes.
-    version: u16,
     link: Option<LinkId>,
     requests: VecDeque<(RequestId, Request)>,
     answers: BTreeMap<u64, Result<Reply, Failure>>,
@@ -46,7 +43,6 @@ impl Proxy {
             upstream: Upstream::new(CoreConfig::new((1..=3).map(endpoint).collect()), 1, now).unwrap(),
             now,
             leader: Some(1),
-            version: palisade_wire::VERSION,
             link: None,
             requests: VecDeque::new(),
             answers: BTreeMap::new(),
@@ -65,7 +61,7 @@ impl Proxy {
                 Output::Dial { link, endpoint } => {
                     let (hello, mut bytes) =
                         (World::hello(endpoint[4..5].parse().unwrap(), self.leader), vec![]);
-                    ServerHello { version: self.version, ..hello }.encode(&mut bytes);
+                    hello.encode(&mut bytes);
                     self.link = Some(link);
                     self.input(Input::Connected { link });
                     self.input(Input::Received { link, bytes: &bytes });
@@ -178,29 +174,6 @@ fn ended(n: u64) -> Refusal {
 
 fn all_renewed() -> Reply {
     Reply::RenewedWithTokens { refused: vec![], lost: vec![] }
-}
-
-#[test]
-fn an_old_node_gets_a_put_for_a_registration_and_nothing_about_members() {
-    let mut p = Proxy { version: 12, ..Proxy::new() };
-    let (session, ticket, size) = (session_id(7), Ticket(1), PoolSize::MAX);
-    let (key, value, registration) = (|| key("k"), || b"v"[..].into(), std::num::NonZeroU64::MIN);
-    let with_token = |request| Request::WithToken { token: SessionToken(7), request: Box::new(request) };
-    let (class, resource) = (Class::Advisory, None);
-    let requests = [
-        Request::JoinPool { session, ticket, key: key(), class, resource, size, max_places: size },
-        Request::Share { session, ticket, key: key() },
-        Request::Register { session, ticket, key: key(), value: value(), registration, replace: true },
-    ];
-    for (call, request) in (1..).zip(requests) {
-        p.upstream.call(p.now, CallId(call), with_token(request), POLL);
-    }
-    p.run();
-    let sent: Vec<_> = p.requests.drain(..).map(|(_, request)| request).collect();
-    assert_eq!(sent, [with_token(Request::Put { session, ticket, key: key(), value: value() })]);
-    for call in [1, 2] {
-        assert!(matches!(p.answers[&call], Err(Failure::Refused(Refusal::NotYet { .. }))), "{:?}", p.answers);
-    }
 }
 
 #[test]

@@ -1,20 +1,15 @@
 //! The warning that another key protects the same resource.
 
-use palisade_wire::Request;
-
 use crate::kit::Server;
 
 #[tokio::test]
-async fn a_guard_warns_of_another_key_of_its_resource_and_asks_once() {
-    let mut server = Server::start().await;
+async fn a_guard_warns_of_another_key_of_its_resource() {
+    let server = Server::start().await;
     let session = server.client().session().open().await.unwrap();
     let guard = session.fenced("k", "shared").acquire().await.unwrap();
     let conflict = guard.conflicted().await.expect("another key is there");
     assert_eq!((conflict.resource.as_str(), conflict.other.as_str(), conflict.keys), ("shared", "other", 2));
     assert_eq!(guard.conflict(), Some(conflict.clone()));
-    let asked = server.sees(|r| matches!(r, Request::ClaimResource { .. })).await;
-    let Request::ClaimResource { resource, key } = asked else { unreachable!() };
-    assert_eq!((resource.as_str(), key.as_str()), ("shared", "k"));
     let again = session.fenced("k", "shared").shared().acquire().await.unwrap();
     assert_eq!(again.conflicted().await, Some(conflict));
 }

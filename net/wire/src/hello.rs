@@ -22,7 +22,7 @@ pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
 pub const VERSION: u16 = 13;
 /// The oldest version this build speaks.
-pub const VERSION_MIN: u16 = 12;
+pub const VERSION_MIN: u16 = 13;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 /// The version in a follower's answer to [`Errand::Relay`], whatever the client speaks. It selects only the layout of that
@@ -47,7 +47,7 @@ pub fn negotiate(frame: &Frame<'_>) -> Result<u16, HelloRefused> {
     let text = match max.min(VERSION_MAX) {
         ..VERSION_MIN => {
             format!("{sender} is too old (protocol version {max}, but {VERSION_MIN} is required)")
-                .hint("upgrade it to 0.1.5 or later")
+                .hint("upgrade it to 0.2.0 or later")
         }
         version if version < min => format!(
             "{sender} is too new (it requires protocol version {min}, but only {VERSION_MAX} is supported)"
@@ -451,7 +451,7 @@ impl HelloRefused {
     #[must_use]
     pub fn with_upgrade_step(mut self) -> HelloRefused {
         if self.reason == RefusedReason::Version && self.text.hints().is_empty() {
-            self.text = self.text.hint("that node is too old, so upgrade it to 0.1.5 first");
+            self.text = self.text.hint("that node is too old, so upgrade it to 0.2.0 first");
         }
         self
     }

@@ -153,8 +153,6 @@ with_requests!(kinds {
     HostIs = 0x0295, Reply;
     /// `Reply::JobRecords`.
     JobRecords = 0x0299, Reply;
-    /// `Reply::AttachedMany`.
-    AttachedMany = 0x02a0, Reply;
     /// `Reply::Access`.
     AccessIs = 0x02a1, Reply;
     /// `Reply::Actors`.

@@ -35,7 +35,7 @@ pub use kind::{Group, Kind};
 pub use properties::{Keys, Log, Permission, Shards};
 pub use push::{ClaimConflict, Push, WatchEnd};
 pub use query::Query;
-pub use reply::{decode_reply, encode_reply, encode_signed_reply, reply_in_version};
+pub use reply::{decode_reply, encode_reply, encode_signed_reply};
 pub use request::{Request, Wait};
 pub use signed::signature_of;
 

@@ -38,9 +38,7 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
-    /// As [`Query::ListOperatorActs`], with pauses and drains among the rows.
-    ListActions { after: Revision, rows: u32 },
-    /// As [`Query::ListActions`], with the changes of the access policy and of the limits among the rows.
+    /// As [`Query::ListOperatorActs`], with pauses, drains and changes of the access policy and the limits among the rows.
     ListAllActions { after: Revision, rows: u32 },
     /// An ephemeral key and its value.
     Get { key: Key },

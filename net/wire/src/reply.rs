@@ -1,13 +1,11 @@
 //! What a server answers.
 
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::layout::{Boxed, Custom, Field, Implied, List, Present, Variants};
 use palisade_types::{
-    ClusterVersion, LimitsReport, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, Signature,
-    Writer, block, variants,
+    LimitsReport, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, Signature, Writer, block,
+    variants,
 };
 
 use crate::frame::{Frame, begin};
@@ -32,7 +30,6 @@ variants! {
         // Sessions.
         Kind::Opened => Opened { session, ttl_ms, gone_within_ms, short_ttl },
         Kind::Attached => Attached { session, ttl_ms },
-        Kind::AttachedMany => AttachedMany { refused as List(REFUSAL) },
         Kind::Renewed => Renewed { refused as List(REFUSAL) },
         Kind::RenewedWithTokens => RenewedWithTokens { refused as List(REFUSED_SESSION), lost },
         Kind::SessionClosed => SessionClosed { session },
@@ -127,41 +124,6 @@ const REFUSED_SESSION: Custom<(SessionId, Refusal)> = Custom(
     },
     |r| Ok((r.session()?, take_refusal(r)?)),
 );
-
-/// The reply without the parts that a client of this protocol version cannot decode.
-#[inline]
-pub fn reply_in_version(reply: &Reply, version: u16) -> Cow<'_, Reply> {
-    match reply {
-        Reply::Limits { read, report } if version < 13 => {
-            let report = Box::new(report.clone().in_version(ClusterVersion::SCHEDULES));
-            Cow::Owned(Reply::Limits { read: *read, report })
-        }
-        Reply::Usage { read, page, .. } if version < 13 => {
-            Cow::Owned(Reply::Usage { read: *read, page: page.clone(), peers: None })
-        }
-        Reply::Access { read, report } if version < 13 => {
-            let mut report = report.clone();
-            report.document = report.document.take().map(|(it, by)| (it.before_revocations().into(), by));
-            Cow::Owned(Reply::Access { read: *read, report })
-        }
-        Reply::Pools { read, rows, more } if version < 13 => {
-            let mut rows = rows.clone();
-            rows.iter_mut().for_each(|row| row.members = 0);
-            Cow::Owned(Reply::Pools { read: *read, rows, more: *more })
-        }
-        Reply::Host(host) if version < 13 => {
-            let mut host = host.clone();
-            host.has_renamed_token = false;
-            Cow::Owned(Reply::Host(host))
-        }
-        Reply::History { read, page } if version < 13 => {
-            let mut page = page.clone();
-            page.tenures.retain(|row| !row.is_change());
-            Cow::Owned(Reply::History { read: *read, page })
-        }
-        _ => Cow::Borrowed(reply),
-    }
-}
 
 /// Appends a reply as one frame that answers request `id`. A grant has the signature behind it, if one is given. A page of a
 /// listing that does not fit a frame ends early and says that there are more rows.

@@ -182,8 +182,9 @@ pub enum Request {
         /// Whether to release the key in the same step.
         release: bool,
     },
-    /// Claims the key of a job, to run a slot.
-    Once {
+    /// Claims the key of a job, to run a slot. A turn in the queue may come as [`crate::Push::Offered`]. Then the run
+    /// starts, and counts as a try, when this request is repeated.
+    OnceOnOffer {
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
@@ -215,11 +216,6 @@ pub enum Request {
         ttl_ms: u32,
         /// The tags: owner and incarnation. Boxed, or every request would be larger for them.
         tags: Box<[Option<Name>; 2]>,
-    },
-    /// Presents the tokens of at most [`crate::ATTACH_SESSIONS_MAX`] sessions.
-    AttachMany {
-        /// Each with its token.
-        sessions: Vec<(SessionToken, SessionId)>,
     },
     /// Replaces the access document. The answer is `OperatorDone` with its revision.
     SetAccess {
@@ -270,9 +266,6 @@ pub enum Request {
         /// Drawn at random, once for all connections of a client.
         client: u64,
     },
-    /// As [`Request::Once`], but a turn in the queue may come as [`crate::Push::Offered`]. Then the run starts, and counts as
-    /// a try, when this request is repeated.
-    OnceOnOffer { session: SessionId, ticket: Ticket, key: Key, slot: Name, tries: NonZeroU16, wait: Wait },
     /// As [`Request::FinishRun`], of a run that was told to stop from outside. Its failure is no try, within a bound.
     StopRun { session: SessionId, ticket: Ticket, holds: Ticket, status: u8 },
     /// As an exclusive [`Request::Acquire`], for any free place of a pool. The fence's key names the place.

@@ -33,10 +33,6 @@ macro_rules! with_requests {
                     cluster: None, sender: Program, session: Names [*session], key: None, permission: None,
                     log: None,
                 }
-                AttachMany { sessions as TOKENS } = 0x01a1 {
-                    cluster: None, sender: Program, session: Names sessions.iter().map(|(_, id)| *id),
-                    key: None, permission: None, log: None,
-                }
                 Renew { sessions as SESSIONS } = 0x0103 {
                     cluster: None, sender: Program, session: Names sessions.iter().copied(), key: None,
                     permission: None, log: None,
@@ -128,10 +124,6 @@ macro_rules! with_requests {
                 }
 
                 // Jobs. If a full log refused the end of a successful run, the slot would run again.
-                Once { session, ticket, wait, tries, key, slot } = 0x0193 {
-                    cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
-                    permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
-                }
                 OnceOnOffer { session, ticket, wait, tries, key, slot } = 0x01f0 {
                     cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
@@ -154,9 +146,8 @@ macro_rules! with_requests {
                     cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Put(key)), log: Value,
                 }
-                // Below cluster version 12, the leader makes a plain put of it.
                 Register { session, ticket, registration, replace, key, value } = 0x0145 {
-                    cluster: None, sender: Program, session: Writes [*session], key: One(key),
+                    cluster: Some(V::FLEETS), sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Put(key)), log: Value,
                 }
                 Delete { session, ticket, key } = 0x0141 {
@@ -367,10 +358,6 @@ macro_rules! with_requests {
                     sender: Operator, sessions: [], shards: Any, need: Some(Need::All(Access)), rows: None,
                 }
                 ListOperatorActs { after, rows } as ListOperatorActs = 0x0131 {
-                    sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
-                    rows: Some(*rows),
-                }
-                ListActions { after, rows } as ListActions = 0x01e9 {
                     sender: Operator, sessions: [], shards: Named, need: Some(Need::All(Read)),
                     rows: Some(*rows),
                 }

@@ -127,7 +127,7 @@ fn host_ends(message: &Message) -> Vec<usize> {
 fn has_a_numbered_kind(message: &Message) -> bool {
     let refusals = match message {
         Message::Reply(_, Reply::Refused(refusal)) => std::slice::from_ref(refusal),
-        Message::Reply(_, Reply::Renewed { refused } | Reply::AttachedMany { refused }) => refused,
+        Message::Reply(_, Reply::Renewed { refused }) => refused,
         _ => return false,
     };
     refusals
@@ -487,14 +487,12 @@ fn set_access(keys: &[String]) -> Request {
 #[test]
 fn the_largest_requests_about_access_fit_a_frame_and_larger_ones_are_refused() {
     let sessions = vec![(SessionToken(1), SessionId::default()); ATTACH_SESSIONS_MAX];
-    let (attach, renew) =
-        (Request::AttachMany { sessions: sessions.clone() }, Request::RenewWithTokens { sessions });
+    let renew = Request::RenewWithTokens { sessions };
     let query = Query::SessionActors { sessions: vec![SessionId::default(); RENEW_SESSIONS_MAX] };
     let mut keys = vec!["k".repeat(510); 31];
     keys.push("k".repeat(491));
     const { assert!(ENCODED_BYTES_MAX + 64 <= palisade_wire::REQUEST_BODY_BYTES_MAX) };
     for (request, count_at, most) in [
-        (attach, 0, ATTACH_SESSIONS_MAX),
         (renew, 0, ATTACH_SESSIONS_MAX),
         (Request::Read { consistency: Consistency::Stale, query }, 1, RENEW_SESSIONS_MAX),
         (set_access(&keys), 3, ENCODED_BYTES_MAX),

@@ -4,6 +4,7 @@ use palisade_types::{BadRequestKind, LimitKind, Refusal, shard_of};
 use palisade_wire::{FRAME_BYTES_MAX, Kind, REQUEST_BODY_BYTES_MAX};
 
 const TEXT: &str = include_str!("../../PROTOCOL.md");
+const RETIRED: [u16; 4] = [0x0193, 0x01a1, 0x01e9, 0x02a0];
 
 #[test]
 fn the_document_lists_every_kind_under_its_number_and_no_other() {
@@ -21,7 +22,15 @@ fn the_document_lists_every_kind_under_its_number_and_no_other() {
         TEXT.split("`0x").skip(1).filter_map(|rest| rest.split('`').next()).collect();
     numbers.sort_unstable();
     numbers.dedup();
-    assert_eq!(numbers.len(), Kind::ALL.len());
+    assert_eq!(numbers.len(), Kind::ALL.len() + RETIRED.len());
+}
+
+#[test]
+fn the_numbers_of_deleted_frames_are_never_used_again() {
+    for number in RETIRED {
+        assert_eq!(Kind::from_number(number), None);
+        assert!(TEXT.contains(&format!("`{number:#06x}`")));
+    }
 }
 
 #[test]

@@ -16,10 +16,10 @@ fn offer(kind: Kind, min: u16, max: u16) -> Result<u16, HelloRefused> {
 #[test]
 fn the_newest_common_version_is_spoken_and_a_refusal_says_who_must_be_upgraded() {
     for kind in [Kind::ClientHello, Kind::PeerHello] {
-        assert_eq!(offer(kind, 1, 12), Ok(12));
+        assert_eq!(offer(kind, 12, 13), Ok(13));
         assert_eq!(offer(kind, 0, 99), Ok(VERSION_MAX));
         assert_eq!(offer(kind, VERSION_MAX, 99), Ok(VERSION_MAX));
-        let old = (0..=11).map(|max| (1, max, "upgrade it to 0.1.5"));
+        let old = (0..=12).map(|max| (1, max, "upgrade it to 0.2.0"));
         for (min, max, step) in old.chain([(VERSION_MAX + 1, 99, "upgrade the nodes")]) {
             let refused = offer(kind, min, max).unwrap_err();
             assert!(
@@ -37,7 +37,7 @@ fn only_an_old_nodes_refusal_of_the_version_gains_the_step_to_upgrade_that_node(
     let text = "this node speaks protocol versions 1 to 11";
     let shown = |reason| HelloRefused { reason, text: text.into() }.with_upgrade_step().text.to_string();
     assert_eq!(shown(RefusedReason::Credentials), text);
-    assert!(shown(RefusedReason::Version).strip_prefix(text).unwrap().contains("upgrade it to 0.1.5"));
+    assert!(shown(RefusedReason::Version).strip_prefix(text).unwrap().contains("upgrade it to 0.2.0"));
 }
 
 #[test]
@@ -77,48 +77,4 @@ fn a_reason_of_a_later_release_is_read_as_degraded_and_passed_on_unchanged() {
     assert_eq!(bytes_of(&read), bytes);
     let trouble = palisade_types::health::Trouble::take(&mut Reader::new(&[200, 0, 0]), "trouble");
     assert_eq!(trouble.map(|it| it.reason), Ok(Reason::Degraded));
-}
-
-#[test]
-fn a_client_of_version_12_gets_the_limits_and_the_usage_that_it_knows() {
-    let reply = |wanted: &str| match all().into_iter().find(|(name, _)| name == wanted) {
-        Some((_, Message::Reply(_, reply))) => reply,
-        other => panic!("{other:?}"),
-    };
-    for (old, new) in [
-        ("reply limits, with lasting keys", "reply limits, with the TTL"),
-        ("reply usage", "reply usage, with peers"),
-    ] {
-        assert_eq!(
-            [12, 13].map(|version| palisade_wire::reply_in_version(&reply(new), version).into_owned()),
-            [reply(old), reply(new)]
-        );
-    }
-}
-
-#[test]
-fn a_client_of_version_12_gets_a_policy_and_a_host_status_that_it_can_read() {
-    for ((_, old), (_, new)) in
-        samples::revocations::replies(false).into_iter().zip(samples::revocations::replies(true))
-    {
-        assert_eq!(
-            [12, 13].map(|version| palisade_wire::reply_in_version(&new, version).into_owned()),
-            [old, new]
-        );
-    }
-}
-
-#[test]
-fn a_client_of_version_12_gets_the_grants_of_a_history_page_and_no_changes_of_keys() {
-    let (_, message) = all().into_iter().find(|(name, _)| name == "reply history").unwrap();
-    let Message::Reply(_, old) = message else { panic!("no reply") };
-    let mut new = old.clone();
-    let palisade_types::Reply::History { page, .. } = &mut new else { panic!("no history") };
-    let mut change = page.tenures[1].clone();
-    change.details.change = Some(palisade_types::history::KeyChange::Set);
-    page.tenures.insert(1, change);
-    assert_eq!(
-        [12, 13].map(|version| palisade_wire::reply_in_version(&new, version).into_owned()),
-        [old, new]
-    );
 }

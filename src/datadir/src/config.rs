@@ -185,10 +185,10 @@ impl Config {
         }
         let oldest = ClusterVersion::OLDEST_SERVED;
         if (1..oldest.0.into()).contains(&held) {
-            let why =
-                format!("is {held}, but this build serves only at version {oldest} or higher").hint(format!(
-                    "remove `hold_version` from all nodes, or set it to {oldest} to keep a \
-                     rollback to 0.1.5 possible"
+            let why = format!("is {held}, but this build serves only at version {oldest} or higher")
+                .hint("remove `hold_version` from all nodes")
+                .hint(format!(
+                    "in a rolling upgrade, do that under release 0.2.0, and wait for cluster version {oldest}"
                 ));
             return Err(("hold_version", why));
         }

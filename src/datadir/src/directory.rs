@@ -60,8 +60,6 @@ pub enum DirectoryError {
         /// The highest that this node supports.
         supports: ClusterVersion,
     },
-    /// Its cluster was formatted or restored and has not formed yet, so it cannot stay at an earlier version.
-    HeldBack { dir: PathBuf, version: ClusterVersion, supports: ClusterVersion },
     /// The state in its snapshot cannot be used.
     State { dir: PathBuf, error: StateError },
     /// The system refused.
@@ -92,10 +90,6 @@ explain!(DirectoryError {
          {supports}, so nothing was changed", dir.display())
         .hint(format!("start the node with a build that supports version {version}, and without a lower \
          `hold_version`")),
-    Self::HeldBack { dir, version, supports } =>
-        format!("the data directory {} is that of a new cluster, which begins at version {version}, but \
-         `hold_version` is {supports}", dir.display())
-        .hint("remove `hold_version`, which is only for the upgrade of an existing cluster"),
     Self::State { dir, error } => error.context(dir.display()),
     Self::Io { path, op, error } => owner::diagnostic(error).context(format!("cannot {op} {}", path.display())),
 });

@@ -271,7 +271,7 @@ commands! {
         date_ms: u64,
     },
     /// Tells the longest TTL that any shard saw before the cluster had a limit on TTLs. Clients use one TTL in all
-    /// shards, so this shard admits that TTL too, unless an operator has set the limit.
+    /// shards, so this shard admits that TTL too, unless an operator has set the limit. Only logs of 0.2.0 have it.
     SeenTtl {
         ttl_ms: u32,
     },
@@ -310,11 +310,5 @@ impl Command {
     /// The version that a command raises the cluster to, if it is one that does, whatever build knows it.
     pub fn raises_to(bytes: &[u8]) -> Option<ClusterVersion> {
         bytes::raises_to(bytes)
-    }
-
-    /// Whether these are the bytes of a leap.
-    #[cfg(any(test, feature = "sim"))]
-    pub fn is_leap(bytes: &[u8]) -> bool {
-        bytes.first() == Some(&bytes::LEAP)
     }
 }

@@ -182,7 +182,6 @@ impl Clients {
     ) {
         match &reply {
             Reply::Opened { .. } | Reply::Attached { .. } => self.queue.keeps(conn),
-            Reply::AttachedMany { .. } if group.has_sessions(conn) => self.queue.keeps(conn),
             Reply::RenewedWithTokens { refused, .. } => {
                 if group.has_sessions(conn) {
                     self.queue.keeps(conn);

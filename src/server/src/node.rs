@@ -559,8 +559,6 @@ impl Node {
         let is_current = report.problems.iter().all(|it| it.severity != Severity::NotReady);
         let current = self.group.shard().filter(|_| is_current);
         self.siblings.compare(now, self.group.id, current, &self.context.siblings);
-        let own_ttl_ms = self.group.shard().map_or(0, |shard| shard.machine().seen_ttl_ms());
-        self.group.handle(now, Input::SeenTtl { ttl_ms: self.context.siblings.share_seen_ttl(own_ttl_ms) });
         let address = |&peer| Some((peer, self.sockets.get(self.cluster.peers.conn(peer)?)?.remote));
         self.context.redial.follow(report.reaches.iter().filter_map(address));
         self.journal.note(now, report.problems, self.group.node(), self.group.dir());

@@ -20,7 +20,7 @@ use palisade_os::clock;
 use palisade_proxy::Overflow;
 use palisade_shard::roster::{Roster, holding};
 use palisade_shard::{Announcement, Machine, ShardConfig, StateLoader, version_needed};
-use palisade_types::{Block, ClusterVersion, NodeId, ShardId, Term};
+use palisade_types::{Block, NodeId, ShardId, Term};
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE, Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
@@ -200,7 +200,9 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     shard.authenticates = view.guard().has_files();
     shard.client_cores += cores.sockets.len() as u16;
     let (version, supports) = (version_needed(state.as_ref(), &recovered.blocks), shard.supports);
-    check_version(dir, &identity, &shard, version)?;
+    if version > supports {
+        return Err(DirectoryError::Ahead { dir: dir.to_owned(), version, supports }.into());
+    }
     let boot = directory::raise_boot(dir, &identity)?;
     let start = boot.slots.value().starts.number;
     (shard.boot, shard.raft.boot) = (start, start);
@@ -281,24 +283,6 @@ fn log_start(identity: &Identity, config: &Config, start: u64, recovered: &Recov
         snapshot = recovered.snapshot.map_or(0, |id| id.last.0),
         "starting"
     );
-}
-
-/// Fails if this node is held below the `version` of its data, or below the version that a new cluster begins with.
-fn check_version(
-    dir: &Path,
-    identity: &Identity,
-    shard: &ShardConfig,
-    version: ClusterVersion,
-) -> Result<(), DirectoryError> {
-    let supports = shard.supports;
-    let is_new = identity.is_founder() && directory::boot(dir, identity)?.value().members.is_empty();
-    if is_new && supports < shard.begins_at {
-        return Err(DirectoryError::HeldBack { dir: dir.to_owned(), version: shard.begins_at, supports });
-    }
-    if version > supports {
-        return Err(DirectoryError::Ahead { dir: dir.to_owned(), version, supports });
-    }
-    Ok(())
 }
 
 /// The consensus core's set, whose wait the inbox and the log's ring end too.

@@ -252,14 +252,14 @@ fn old_clients_and_peers_are_told_to_upgrade_in_the_layout_of_version_1() {
     let node = node_of(2, |_| ());
     // In version 1, a client names no cluster and has no credentials, and a peer's hello ends after `expects`.
     for (kind, rest) in [(Kind::ClientHello, &[0; 5][..]), (Kind::PeerHello, &[0; 49])] {
-        for version in 1..=11 {
+        for version in 1..=12 {
             let mut link = node.connect();
             link.stream.write_all(&bare_hello(kind, version, rest)).unwrap();
             let (answer, _, bytes) = link.frame().unwrap();
             let (head, text) = bytes[palisade_wire::HEADER_BYTES..].split_at(4);
             assert_eq!((answer, head), (Kind::HelloRefused, &[1, 0, text.len() as u8, 0][..]));
             let text = str::from_utf8(text).unwrap();
-            assert!(text.contains("upgrade it to 0.1.5"), "{kind:?} {version}: {text}");
+            assert!(text.contains("upgrade it to 0.2.0"), "{kind:?} {version}: {text}");
             assert!(link.frame().is_none(), "closed after a refusal");
         }
     }

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use palisade_types::access::Document;
@@ -161,21 +160,11 @@ impl CoreView {
 pub(crate) struct Cores {
     to_come: Arc<[CoreView; 1]>,
     known: Arc<OnceLock<Vec<CoreView>>>,
-    seen_ttl_ms: Arc<AtomicU32>,
 }
 
 impl Cores {
     pub(crate) fn new() -> io::Result<Cores> {
-        Ok(Cores {
-            to_come: Arc::new([CoreView::new()?]),
-            known: Arc::default(),
-            seen_ttl_ms: Arc::default(),
-        })
-    }
-
-    /// Takes the longest TTL that one shard saw before the cluster had a limit, and returns the longest of all shards.
-    pub(crate) fn share_seen_ttl(&self, ttl_ms: u32) -> u32 {
-        self.seen_ttl_ms.fetch_max(ttl_ms, Ordering::Relaxed).max(ttl_ms)
+        Ok(Cores { to_come: Arc::new([CoreView::new()?]), known: Arc::default() })
     }
 
     /// The node has these shards, of so many. Only the first call counts.

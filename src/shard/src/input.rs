@@ -63,8 +63,6 @@ pub enum Input {
     HandOver,
     /// What this node's wall clock shows, in milliseconds since 1970. It dates records, and moves leaps.
     Date { ms: u64 },
-    /// The highest [`palisade_machine::Machine::seen_ttl_ms`] of all shards of this node.
-    SeenTtl { ttl_ms: u32 },
     /// A message from another shard of this node: see [`crate::Actions::pins`].
     Pins(crate::PinMessage),
     /// Another member's report on its health.

@@ -273,21 +273,7 @@ impl Roster {
                  needs version {needed}",
                 self.identity.node
             )
-            .hint(format!(
-                "remove `hold_version` from node {node}, and restart that node with release 0.1.5 or later"
-            ))
-        })
-    }
-
-    /// Why this node does not form a new cluster with a peer. Without leaps, that cluster would repeat old fences.
-    pub fn cannot_begin_with(&self, hello: &PeerHello) -> Option<Refusal> {
-        let (node, supports, needed) = (hello.node, hello.supports, ClusterVersion::LEAPS);
-        (!self.is_formed() && hello.cluster == self.identity.cluster && supports < needed).then(|| {
-            let text = format!(
-                "a new cluster begins at version {needed}, but node {node} supports only up to version {supports}"
-            );
-            let hint = format!("run release 0.2.0 or later on node {node}, without `hold_version`");
-            (RefusedReason::Version, text.hint(hint))
+            .hint(format!("remove `hold_version` from node {node}, and restart that node"))
         })
     }
 

@@ -118,7 +118,6 @@ impl Shard {
             Input::Health { from, report } => self.replica.on_health_report(now, from, *report),
             Input::Meters { from, page } => self.replica.clients.exchange.hear(from, *page),
             Input::Date { ms } => self.replica.on_wall_clock(now, ms),
-            Input::SeenTtl { ttl_ms } => self.replica.seen_ttl_ms = ttl_ms,
             Input::Pins(message) => self.on_pin_message(message, out),
             Input::Identified { conn, caller } => self.replica.clients.open(conn, caller),
             Input::ConnClosed { conn } => {

@@ -63,7 +63,7 @@ fn a_hold_below_the_lowest_served_version_stops_the_start_before_anything_is_cha
     let mut cluster = Cluster::start_steady("");
     cluster.prints("palisade --timeout 1m set k v");
     cluster.stop_node(2);
-    cluster.prints("sed -i '1i hold_version = 10' node-2/palisade.toml");
+    cluster.prints("sed -i '1i hold_version = 11' node-2/palisade.toml");
     let before = files(&cluster.node_dir(2));
     cluster.start_node(2);
     let end = until("the node gives up", || cluster.end_of(2));
@@ -77,21 +77,10 @@ fn a_node_that_would_raise_the_version_without_a_held_member_exits() {
     let _one = one_cluster();
     let mut cluster = Cluster::format("");
     cluster.start_node(1);
-    answer_to_held_member(&cluster, 10);
+    answer_to_held_member(&cluster, 11);
     let end = until("the node gives up", || cluster.end_of(1));
     assert_eq!(end.code, Some(78), "{}", end.stderr);
     has(&end.stderr, &format!("{STEP} from node 2"));
-}
-
-#[test]
-fn a_new_cluster_does_not_form_with_a_node_that_lacks_leaps() {
-    let _one = one_cluster();
-    let mut cluster = Cluster::format("");
-    cluster.start_node(1);
-    has(&answer_to_held_member(&cluster, 11), "a new cluster begins at version 12, but node 2 supports");
-    cluster.start_node(2);
-    cluster.start_node(3);
-    cluster.prints("palisade --timeout 1m set k v");
 }
 
 #[test]
@@ -99,8 +88,8 @@ fn after_the_raise_a_held_member_is_refused_even_by_a_node_that_has_not_replayed
     let _one = one_cluster();
     let mut cluster = Cluster::start_steady("");
     run(all_at(&cluster, ClusterVersion::NEWEST));
-    has(&answer_to_held_member(&cluster, 10), &format!("{STEP} from node 2"));
+    has(&answer_to_held_member(&cluster, 11), &format!("{STEP} from node 2"));
     cluster.kill_all();
     cluster.start_node(1);
-    has(&answer_to_held_member(&cluster, 10), &format!("{STEP} from node 2"));
+    has(&answer_to_held_member(&cluster, 11), &format!("{STEP} from node 2"));
 }

@@ -139,18 +139,6 @@ fn a_node_whose_birth_is_only_in_its_log_serves_without_all_voters_and_stops_for
 }
 
 #[test]
-fn a_new_cluster_refuses_to_be_held_at_a_version_without_leaps() {
-    let _one = one_cluster();
-    let mut cluster = Cluster::format("");
-    let held = "PALISADE_HOLD_VERSION=11 palisade serve node-1";
-    cluster.ends(held, 78, "remove `hold_version`");
-    cluster.start_all();
-    cluster.prints("palisade --timeout 1m backup saved");
-    restore_in_place(&mut cluster, "saved");
-    cluster.ends(held, 78, "remove `hold_version`");
-}
-
-#[test]
 fn old_nodes_that_boot_after_a_restore_stop_until_an_operator_reinstates_them() {
     for (shards, has_tls) in [(1, true), (4, false)] {
         let _one = one_cluster();

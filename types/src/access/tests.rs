@@ -305,13 +305,12 @@ fn a_policy_that_overrules_nothing_keeps_the_revocations() {
     let plain = lets_lock("token:a", "").unwrap();
     let overruled = overruling(&["token:b"], &[7]);
     let present = plain.with_tokens_overruling(vec![token("token:a", 1)], overruled.clone()).unwrap();
-    for new in [plain.clone(), plain.with_tokens(vec![]).unwrap(), present.before_revocations()] {
+    let same_tokens = plain.with_tokens(vec![token("token:a", 1)]).unwrap();
+    for new in [plain.clone(), plain.with_tokens(vec![]).unwrap(), same_tokens.clone()] {
         assert_eq!(Arc::new(new).replacing(Some(&present)).unwrap().overruled(), Some(&overruled));
     }
-    assert!(
-        present.before_revocations().repeats(&present) && !present.repeats(&present.before_revocations())
-    );
-    let changes = present.token_changes(Some(&present.before_revocations()));
+    assert!(same_tokens.repeats(&present) && !present.repeats(&same_tokens));
+    let changes = present.token_changes(Some(&same_tokens));
     assert_eq!(changes.unwrap(), "revoked token:b in token files");
 }
 
@@ -333,6 +332,6 @@ fn the_largest_policy_has_room_for_revocations_and_an_origin() {
     let mut bytes = vec![];
     largest.encode(&mut Writer(&mut bytes));
     assert_eq!(Document::decode(&mut Reader::new(&bytes)).as_ref(), Ok(&largest));
-    let versions = [largest.version(), largest.before_revocations().version()];
+    let versions = [largest.version(), full.with_tokens(vec![]).unwrap().version()];
     assert_eq!(versions, [ClusterVersion::REVOCATIONS, ClusterVersion::ACCOUNTS]);
 }

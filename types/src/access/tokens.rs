@@ -134,15 +134,6 @@ impl Document {
         Document { tokens: None, origin: Origin::default(), ..self.clone() }
     }
 
-    /// The policy without the parts that [`crate::ClusterVersion::REVOCATIONS`] has added.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn before_revocations(&self) -> Document {
-        let plain =
-            |tokens: &StoredTokens| StoredTokens { overruled: Overruled::default(), ..tokens.clone() };
-        Document { tokens: self.tokens.as_deref().map(plain).map(Arc::new), ..self.without_tokens() }
-    }
-
     fn holding(&self, tokens: Arc<StoredTokens>) -> Result<Document, DocumentError> {
         let count = tokens.all.len();
         let document = Document { tokens: Some(tokens), ..self.clone() };

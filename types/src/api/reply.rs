@@ -514,11 +514,6 @@ pub enum Reply {
     Host(Box<HostStatus>),
     /// The verdict of the node that was asked.
     Health(Box<crate::cluster::health::Health>),
-    /// Sessions are attached, except for those that the refusals name.
-    AttachedMany {
-        /// `SessionEnded`, or `NotAttached` for a session that must be attached by itself.
-        refused: Vec<Refusal>,
-    },
     /// The sessions whose tokens were shown are renewed, except for those that are refused.
     RenewedWithTokens {
         /// `SessionEnded` and a missing right are final. After `Busy`, renew that session again.

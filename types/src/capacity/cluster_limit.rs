@@ -272,13 +272,6 @@ impl LimitsReport {
         LimitsReport { revision, rows: ClusterLimit::ALL.iter().map(row).collect() }
     }
 
-    /// Removes the limits that were introduced after this cluster version.
-    #[must_use]
-    pub fn in_version(mut self, version: ClusterVersion) -> LimitsReport {
-        self.rows.retain(|row| row.limit.min_version() <= version.max(ClusterVersion::LIMITS));
-        self
-    }
-
     /// Appends the revision u64, a count u8, then for each limit its value u64 and an optional use u64.
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.u64(self.revision.0);

@@ -91,11 +91,10 @@ impl ClusterVersion {
     pub const FLEETS: ClusterVersion = ClusterVersion::LEAPS;
     /// The first version in which a pool is retired with its places, and a new pool inherits no note.
     pub const RETIRED_PLACES: ClusterVersion = ClusterVersion::LEAPS;
-    /// The first version in which the history has the changes of lasting keys. Older builds cannot read those rows, so
-    /// none is written while a rollback is possible.
+    /// The first version in which the history has the changes of lasting keys.
     pub const KEY_HISTORY: ClusterVersion = ClusterVersion::LEAPS;
     /// The lowest version at which this build serves. Lower versions occur only in stored data.
-    pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::SCHEDULES;
+    pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::LEAPS;
     /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::LEAPS;
 }

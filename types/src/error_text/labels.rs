@@ -1,6 +1,7 @@
 //! The labels by which a [`Refusal`] holds its kind.
 //!
-//! Programs of 0.1.5 decide by these labels too. The text after a label may be reworded.
+//! Each label begins the text that people read, and `net/PROTOCOL.md` promises it to clients.
+//! The text after a label may be reworded.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,13 +1,10 @@
 //! One socket to one node, from the dial on: its bytes, its unanswered requests, and when it has taken too long.
 
 use ::core::time::Duration;
-use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{
-    ClusterId, ClusterIdentity, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time,
-};
+use palisade_types::{ClusterId, ClusterIdentity, NodeId, Reply, RequestId, Signature, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
     RefusedReason, Request, ServerHello, VERSION_MAX, VERSION_MIN, decode_reply, signature_of,
@@ -63,10 +60,6 @@ pub(crate) struct Peer {
     pub(crate) leader: Option<NodeId>,
     /// Its term then.
     pub(crate) term: Term,
-    /// It has said that an acquire registers its resource, if that belongs to the same shard.
-    pub(crate) registers: bool,
-    /// It knows registrations, reservations and the members of pools.
-    knows_fleets: bool,
     inflight_max: usize,
 }
 
@@ -75,39 +68,9 @@ impl Peer {
         self.leader == Some(self.node)
     }
 
-    /// The refusal to report instead of sending a request whose kind the node does not know, which would break the link.
-    pub(crate) fn too_old_for(self, request: &Request) -> Option<Refusal> {
-        let (needed, present) = (ClusterVersion::FLEETS, ClusterVersion::OLDEST_SERVED);
-        let is_new = || {
-            use Request::*;
-            matches!(
-                request.inner(),
-                JoinPool { .. } | Share { .. } | AcquireStep { .. } | Reserve { .. } | ChangeReservation(_)
-            )
-        };
-        (!self.knows_fleets && is_new()).then(|| Refusal::NotYet {
-            needed,
-            present,
-            held_by: alloc::vec![self.node],
-        })
-    }
-
     /// Whether it would relay a link to this node.
     pub(crate) fn relays_to(self, node: NodeId) -> bool {
         self.leader == Some(node) && !self.leads()
-    }
-}
-
-/// The put that stands for a registration at a node that knows none.
-fn as_put(request: &Request) -> Option<Request> {
-    match request {
-        Request::WithToken { token, request } => {
-            Some(Request::WithToken { token: *token, request: Box::new(as_put(request)?) })
-        }
-        &Request::Register { session, ticket, ref key, ref value, .. } => {
-            Some(Request::Put { session, ticket, key: key.clone(), value: value.clone() })
-        }
-        _ => None,
     }
 }
 
@@ -240,7 +203,7 @@ impl<T> Link<T> {
         }
         check_identity(hello, config)?;
         let inflight_max = (hello.inflight_max as usize).max(1);
-        let peer = Peer { node, leader, term, registers: false, knows_fleets: version >= 13, inflight_max };
+        let peer = Peer { node, leader, term, inflight_max };
         (self.stage, self.due, self.identity) = (Stage::Up(peer), Time::FAR, hello.identity);
         Ok(peer)
     }
@@ -264,8 +227,7 @@ impl<T> Link<T> {
         if what.is_some() && !matches!(request, Request::Attach { .. } | Request::Renew { .. }) {
             self.awaited = id;
         }
-        let put = self.peer().filter(|peer| !peer.knows_fleets).and_then(|_| as_put(request));
-        put.as_ref().unwrap_or(request).encode(id, &mut self.output);
+        request.encode(id, &mut self.output);
         self.pending.push_back(Pending { id, what, sent: now });
     }
 
@@ -383,12 +345,7 @@ impl<T> Link<T> {
             }
             (_, Group::Push) => Ok(match Push::decode(frame).map_err(bad)? {
                 Push::LeaderChanged { leader, term } => Arrival::Leader { term, leader },
-                Push::Registering => {
-                    if let Stage::Up(peer) = &mut self.stage {
-                        peer.registers = true;
-                    }
-                    Arrival::Unwanted
-                }
+                Push::Registering => Arrival::Unwanted,
                 push => Arrival::Push(push, signature_of(frame).map_err(bad)?),
             }),
             _ => Err(bad(MessageError::Unexpected { found: frame.kind })),

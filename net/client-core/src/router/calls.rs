@@ -137,9 +137,6 @@ impl Calls {
         let can_go =
             |call: &&mut Call| call.attempts.is_due(out.now()) && (peer.leads() || !call.needs_leader);
         let Some(call) = self.0.get_mut(&(shard, id)).filter(can_go) else { return };
-        if let Some(refusal) = peer.too_old_for(&call.request) {
-            return self.end(out, shard, id, Err(refusal));
-        }
         let subject = Subject::Call { call: id, needs_leader: call.needs_leader };
         call.attempts.in_flight = Some(out.send(shard, subject, &call.request));
     }
@@ -191,7 +188,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::Search(_), Reply::Matches { read, .. })
         | (Query::ListSessions { .. }, Reply::Sessions { read, .. })
         | (Query::ListOperatorActs { .. }, Reply::OperatorActs { read, .. })
-        | (Query::ListActions { .. } | Query::ListAllActions { .. }, Reply::Actions { read, .. })
+        | (Query::ListAllActions { .. }, Reply::Actions { read, .. })
         | (Query::Get { .. }, Reply::Value { read, .. })
         | (Query::ListValues { .. }, Reply::Values { read, .. })
         | (Query::ListResources { .. }, Reply::Resources { read, .. })

@@ -15,7 +15,7 @@ use super::part::Part;
 use super::parts::Parts;
 use super::registry::Registry;
 use crate::api::{AcquireSpec, ClaimId, ClaimResult, Conflict, Event, LostReason, SessionHandle};
-use crate::channel::{ConnectionId, Peer};
+use crate::channel::ConnectionId;
 use crate::io::LinkError;
 use crate::retry::{Attempts, cluster_is_full, is_hopeless};
 
@@ -339,13 +339,7 @@ impl Claims {
     }
 
     /// Sends the leader what the claim needs. A resource that the acquire does not register gets a request of its own.
-    pub(super) fn send(
-        &mut self,
-        out: &mut Outbox,
-        parts: &mut Parts,
-        id: ClaimId,
-        leader: Peer,
-    ) -> Option<()> {
+    pub(super) fn send(&mut self, out: &mut Outbox, parts: &mut Parts, id: ClaimId) -> Option<()> {
         let now = out.now();
         let claim = self.all.get_mut(&id).filter(|claim| claim.phase != Phase::Held)?;
         let part = parts.get_mut(claim.part).filter(|_| claim.attempts.is_due(now))?;
@@ -362,16 +356,11 @@ impl Claims {
             return Some(());
         }
         let request = claim.request(now, session, ticket);
-        if let Some(refusal) = leader.too_old_for(&request) {
-            self.hopeless(out, parts, id, refusal);
-            return None;
-        }
         claim.attempts.in_flight = Some(out.send(claim.part.shard, Subject::Claim(id), &request));
         if let Keys::Protects(key, Some(resource)) = request.keys()
             && !claim.is_checked()
         {
-            let registers = leader.registers && matches!(claim.kind, Kind::Lock);
-            let registering = registers.then_some(claim.part.shard);
+            let registering = matches!(claim.kind, Kind::Lock).then_some(claim.part.shard);
             claim.registration = self.registry.join(out, id, resource, key, registering);
         }
         Some(())

@@ -187,7 +187,7 @@ impl Owner for Router {
                 // All is queued again when there is a leader.
                 _ if !peer.leads() => {}
                 Item::Part(name) => sessions.send(out, name),
-                Item::Claim(claim) => _ = sessions.claims.send(out, &mut sessions.parts, claim, peer),
+                Item::Claim(claim) => _ = sessions.claims.send(out, &mut sessions.parts, claim),
                 Item::Write(write) => _ = sessions.writes.send(out, &mut sessions.parts, write),
                 Item::Registration(id) => sessions.claims.registry.send(out, id),
                 Item::Session(_) | Item::Reattach(_) => {}

@@ -330,10 +330,6 @@ impl Calls {
             };
             let Some(id) = self.unsent.pop(can_send) else { break };
             let Some(call) = self.all.get_mut(&id) else { continue };
-            if let Some(refusal) = peer.too_old_for(&call.request) {
-                self.end(channel, id, Err(Failure::Refused(refusal)));
-                continue;
-            }
             let part = call.next_part();
             let request =
                 channel.send(self.connection, Subject::Call(id), part.as_ref().unwrap_or(&call.request));

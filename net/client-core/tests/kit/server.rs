@@ -125,7 +125,6 @@ impl Server {
             | Request::Watch { .. }
             | Request::Unwatch { .. }
             | Request::SetNote { .. }
-            | Request::Once { .. }
             | Request::OnceOnOffer { .. }
             | Request::FinishRun { .. }
             | Request::StopRun { .. }
@@ -142,7 +141,6 @@ impl Server {
             | Request::UpdateJob(_)
             | Request::OperateForced { .. }
             | Request::OpenSessionFor { .. }
-            | Request::AttachMany { .. }
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
             | Request::ExplainWait { .. }

@@ -1,7 +1,7 @@
 //! Updates to the cluster's limits.
 
 use palisade_client_core::CallRequest;
-use palisade_types::{ClusterVersion, Explain, LimitChanges, Revision};
+use palisade_types::{LimitChanges, Revision};
 
 use crate::cluster::client::Client;
 use crate::errors::error::{CallError, bad};
@@ -30,31 +30,16 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Returns [`CallError::Refused`] with `BadRequest` if `if_revision` is not the current revision, or if the
-    /// cluster version lacks a limit. Also fails for the same reasons as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `BadRequest` if `if_revision` is not the current revision. Also fails for
+    /// the same reasons as [`Client::describe`].
     pub async fn set_limits(
         &self,
         changes: LimitChanges,
         if_revision: Revision,
     ) -> Result<Revision, CallError> {
-        let needed = changes.min_version();
-        // A leader of the previous release closes the connection when it reads a limit that it does not know.
-        if !self.has_version(needed).await? {
-            return Err(bad(format!("cannot set this limit below cluster version {needed}").hint(
-                "upgrade all nodes, and remove `hold_version`. `palisade status` shows the versions",
-            )));
-        }
         let revision = self.operate(CallRequest::SetLimits { changes, if_revision }).await?;
         self.spread(copy).await?;
         Ok(revision)
-    }
-
-    /// Whether the cluster has reached a version that added a limit. Unlike the status, the limits can be read with the
-    /// permission `access` alone.
-    #[doc(hidden)]
-    pub async fn has_version(&self, needed: ClusterVersion) -> Result<bool, CallError> {
-        Ok(needed <= ClusterVersion::OLDEST_SERVED
-            || self.limits().await?.value.rows.iter().any(|row| row.limit.min_version() >= needed))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_client_core::upstream::{Action, CallId, CallerId, Route, Upstream};
 use palisade_client_core::{CoreConfig, Driven, NoEndpoints};
 use palisade_types::{ClusterId, Explain, SessionId, SessionToken, ShardId, Time, shard_of};
-use palisade_wire::Request;
+use palisade_wire::{Keys, Request};
 use tokio::sync::{mpsc, oneshot};
 
 use super::failure::Failure;
@@ -184,7 +184,9 @@ impl Task {
 
     /// Registers the resource of an acquire, unless the acquire does that itself.
     fn register(&mut self, now: Time, caller: CallerId, call: CallId, route: Route, request: &Request) {
-        if let Some((resource, key)) = self.upstream.unregistered(route.shard, request)
+        let is_in_shard = |resource| route.shards.is_some_and(|n| shard_of(resource, n) == route.shard);
+        if let Keys::Protects(key, Some(resource)) = request.keys()
+            && !(matches!(request.inner(), Request::Acquire { .. }) && is_in_shard(resource))
             && let Request::Acquire { session, ticket, .. }
             | Request::AcquirePlace { session, ticket, .. }
             | Request::AcquireStep { session, ticket, .. } = *request.inner()

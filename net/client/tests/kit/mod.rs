@@ -189,7 +189,15 @@ pub(crate) fn holder() -> Box<HolderInfo> {
 pub(crate) const CLUSTER: ClusterIdentity = ClusterIdentity(5);
 
 /// What a watch is told: the election or the lock `k` is held by one, then by another, who proclaims.
+/// An acquire for the resource `shared` is told that another key protects it too.
 pub(crate) fn pushes(request: &Request) -> Vec<Push> {
+    if let Request::Acquire { session, ticket, key, resource: Some(resource), .. } = request.clone()
+        && resource.as_str() == "shared"
+    {
+        let other = Name::new("other").expect("a name");
+        let conflict = palisade_wire::ClaimConflict { session, ticket, key, resource, keys: 2, other };
+        return vec![Push::Conflict(Box::new(conflict))];
+    }
     if let Request::Watch { watch, selector: Selector::Prefix(_), .. } = request {
         return vec![changing_listing(*watch)];
     }
@@ -290,10 +298,8 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             Reply::Granted { session: *session, ticket: *ticket, fence }
         }
         Request::Await { .. } => Reply::Awaiting { ask_again: Vec::new() },
-        // The resource "shared" is protected by another key too.
-        Request::ClaimResource { resource, .. } => {
-            let other = (&**resource == "shared").then(|| Name::new("other").expect("a name"));
-            Reply::ResourceClaimed { revision: Revision(12), keys: 1 + u32::from(other.is_some()), other }
+        Request::ClaimResource { .. } => {
+            Reply::ResourceClaimed { revision: Revision(12), keys: 1, other: None }
         }
         Request::Release { session, ticket } => {
             Reply::Finished { session: *session, ticket: *ticket, outcome: Outcome::Released }

@@ -62,7 +62,6 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     let tags = Box::new([Some(name("o")), None]);
     let requests = [
         ("open session for", Request::OpenSessionFor { name: name("cn:ops/a"), token, ttl_ms: 30_000, tags }),
-        ("attach many", Request::AttachMany { sessions: vec![(token, session); 2] }),
         ("set access", Request::SetAccess { document: document(), if_revision: Some(revision) }),
         ("set access, at any revision", Request::SetAccess { document: document(), if_revision: None }),
         ("access", read_of(Query::Access)),
@@ -79,7 +78,6 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         Reply::Host(Box::new(HostStatus::new("threads".into(), "as configured".into()).with_tls(tls)))
     };
     let replies = [
-        ("attached many", Reply::AttachedMany { refused: vec![Refusal::NotAttached { session }] }),
         ("access", Reply::Access { read, report }),
         ("access, no document", Reply::Access { read, report: nobody }),
         ("actors", Reply::Actors { read, rows: vec![(session, Actor::of(&caller()))] }),

@@ -38,10 +38,3 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         .chain(replies.map(|(name, it)| (format!("reply {name}"), Message::Reply(id, it))))
         .collect()
 }
-
-#[test]
-fn a_client_of_version_12_gets_a_shared_pool_in_a_kind_that_it_knows() {
-    let Some((_, Message::Reply(id, shared))) = all().pop() else { panic!("the last sample is a reply") };
-    let bytes = Message::Reply(id, palisade_wire::reply_in_version(&shared, 12).into_owned()).encode();
-    assert_eq!(only_frame(&bytes).kind, palisade_wire::Kind::Pools);
-}

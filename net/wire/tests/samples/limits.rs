@@ -12,7 +12,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     let refused = vec![Refusal::not_allowed("why"), LimitKind::Log.exceeded(1000u32)];
     let others = [
         ("missing right".to_owned(), Reply::Refused(Refusal::not_allowed("why"))),
-        ("attached many, with numbers".to_owned(), Reply::AttachedMany { refused }),
+        ("renewed, with numbers".to_owned(), Reply::Renewed { refused }),
     ];
     limits
         .chain(others)

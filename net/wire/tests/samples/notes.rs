@@ -29,7 +29,7 @@ fn events(present: bool, plain: Event) -> Push {
 
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (session, ticket, holds, id) = (session(), Ticket(5), Ticket(4), RequestId(0xa1b2));
-    let (key, tries, wait) = (|| name("job"), 2.try_into().unwrap(), Wait::Millis(3_600_000));
+    let key = || name("job");
     let grant = || Box::new(NotedGrant { session, ticket, fence: fence(), note: note(b"row 17") });
     let (read, epoch, signature) = (read(), Epoch(0x11_2233), Signature([9; 64]));
     let states = [RunState::Running, RunState::Done, RunState::of_status(255), RunState::Lost];
@@ -37,7 +37,6 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ("set note", Request::SetNote { session, ticket, holds, value: value(b"row 17"), release: true }),
         ("get note", read_of(Query::GetNote { key: key() })),
         ("list notes", read_of(Query::ListNotes { prefix: Some(name("j")), after: None, rows: 10 })),
-        ("once", Request::Once { session, ticket, key: key(), slot: name("mon"), tries, wait }),
         ("finish run", Request::FinishRun { session, ticket, holds, status: 3 }),
         ("list runs", read_of(Query::ListRuns { key: key(), before: None, rows: 10 })),
         ("list runs, further", read_of(Query::ListRuns { key: key(), before: Some(epoch), rows: 10 })),

@@ -24,10 +24,6 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     let rows = vec![act.clone(), ActionRow { action, ..act }];
     let all = [
         ("request release, overheld", Message::Request(id, Request::ReleaseOverheld { session, ticket })),
-        (
-            "request list actions",
-            Message::Request(id, read_of(Query::ListActions { after: Revision(8), rows: 100 })),
-        ),
         ("reply actions", Message::Reply(id, Reply::Actions { read: read(), rows, more: true })),
         ("reply history, with details", detailed_history()),
     ];

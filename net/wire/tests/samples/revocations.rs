@@ -7,22 +7,18 @@ use palisade_wire::Request;
 
 use super::{Message, name, read};
 
-/// Replies with and without the additions.
-pub(crate) fn replies(is_new: bool) -> [(&'static str, Reply); 2] {
+fn replies() -> [(&'static str, Reply); 2] {
     let mut report = Box::new(AccessReport::new(Caller::anonymous(), Revision(0x0a0b)));
-    report.document = Some((policy(is_new).into(), Actor::of(&Caller::anonymous())));
+    report.document = Some((policy().into(), Actor::of(&Caller::anonymous())));
     let host = HostStatus::new("threads".into(), "asked".into());
     let mut host = host.with_tls(Some(TlsStatus::new("off".into(), 0, None))).with_links(Vec::new());
-    (host.file_tokens, host.has_renamed_token) = (Some((vec![name("token:b")], false)), is_new);
+    (host.file_tokens, host.has_renamed_token) = (Some((vec![name("token:b")], false)), true);
     [("access", Reply::Access { read: read(), report }), ("host", Reply::Host(Box::new(host)))]
 }
 
-fn policy(is_new: bool) -> Document {
+fn policy() -> Document {
     let rules = Document::new(vec![Rule::new(&["token:a"], &[Verb::Lock], &[""])], Vec::new()).unwrap();
     let tokens = vec![StoredToken::new(name("token:a"), [7; 32])];
-    if !is_new {
-        return rules.with_tokens(tokens).unwrap();
-    }
     let overruled =
         Overruled { names: [name("token:c"), name("token:d")].into(), fingerprints: [1, 2].into() };
     let origin =
@@ -32,9 +28,9 @@ fn policy(is_new: bool) -> Document {
 
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (id, request) =
-        (RequestId(0xa1b2), Request::SetAccess { if_revision: None, document: policy(true).into() });
+        (RequestId(0xa1b2), Request::SetAccess { if_revision: None, document: policy().into() });
     let replies =
-        replies(true).map(|(what, it)| (format!("reply {what}, with revocations"), Message::Reply(id, it)));
+        replies().map(|(what, it)| (format!("reply {what}, with revocations"), Message::Reply(id, it)));
     [("request set access, with revocations".into(), Message::Request(id, request))]
         .into_iter()
         .chain(replies)

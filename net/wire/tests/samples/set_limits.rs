@@ -10,8 +10,9 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     let values = [(ClusterLimit::Sessions, 1_000_000), (ClusterLimit::StateBytes, 4 << 30)];
     let changes = LimitChanges::new(values).expect("within bounds");
     let used = |limit| (limit == ClusterLimit::Sessions).then_some(7);
-    let report = LimitsReport::new(revision, &ClusterLimits::default().with(&changes), used);
-    let report = Box::new(report.in_version(palisade_types::ClusterVersion::LIMITS));
+    let mut report = LimitsReport::new(revision, &ClusterLimits::default().with(&changes), used);
+    report.rows.retain(|row| row.limit.min_version() <= palisade_types::ClusterVersion::LIMITS);
+    let report = Box::new(report);
     let limits = Request::Read { consistency: read.consistency, query: Query::Limits };
     vec![
         (

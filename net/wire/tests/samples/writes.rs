@@ -18,8 +18,9 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     ];
     let write = Write::new(&guards, &changes).unwrap();
     let failed = FailedGuard { guard: 1, modified: revision };
-    let report = LimitsReport::new(revision, &ClusterLimits::default(), |_| None);
-    let report = Box::new(report.in_version(palisade_types::ClusterVersion::WRITES));
+    let mut report = LimitsReport::new(revision, &ClusterLimits::default(), |_| None);
+    report.rows.retain(|row| row.limit.min_version() <= palisade_types::ClusterVersion::WRITES);
+    let report = Box::new(report);
     let all = [
         ("request write", Message::Request(id, Request::Write { session, ticket, write })),
         ("reply written", Message::Reply(id, Reply::Written { session, ticket, revision })),

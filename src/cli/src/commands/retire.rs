@@ -58,10 +58,7 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
         text += &format!("\nremoved its note: {}", output::bytes_text(&note.value));
     }
     if had_place_notes {
-        text += match has_place_notes(&client, key).await {
-            true => "\nits places keep their notes: retire the key again when all nodes are upgraded",
-            false => "\nremoved the notes of its places",
-        };
+        text += "\nremoved the notes of its places";
     }
     if !removed.runs.is_empty() {
         text += &format!("\nremoved its slots, which can now run again: {}", removed.runs.len());

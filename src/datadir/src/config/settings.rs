@@ -228,7 +228,7 @@ settings! {
         "# Without a key, fences are not signed.";
     /// Keeps the cluster at or below this version during an upgrade, so that you can roll back. 0 sets no limit.
     hold_version: u64 = 0, Fences, Host,
-        Words("0, or a [cluster version](../operate/upgrade.md#keep-a-rollback-possible) of at least 11"),
+        Words("0, or a [cluster version](../operate/upgrade.md#keep-a-rollback-possible) of at least 12"),
         "# Keep the cluster at or below this version during an upgrade, so that you can",
         "# roll back. With 0 on all nodes, the cluster moves to the highest version that",
         "# all nodes support. That step is permanent: older builds are then refused.";

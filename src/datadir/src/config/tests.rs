@@ -168,7 +168,7 @@ fn auto_comes_from_the_file_or_a_variable_and_the_packages_default_overrides_not
     let is_auto = |line: &str, set: &[(&str, &str)]| {
         let variables = |name: &str| set.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
         let all = NodeConfig::parse(Path::new(FILE), &format!("{line}\n{GOOD}"), &variables).unwrap();
-        assert!(!all.portable.contains("auto"), "a joining node of an earlier release must parse this");
+        assert!(Inherited::parse(Path::new("the leader"), &all.portable).is_ok());
         all.cores.of_shards(1, true)[0].layout.is_some()
     };
     let default = (cores::DEFAULT_VARIABLE, "auto");
@@ -297,11 +297,11 @@ fn a_hold_below_the_lowest_served_version_is_refused_with_the_step() {
         NodeConfig::parse(FILE.as_ref(), &founder().settings().unwrap(), &variables)
             .map(|it| it.base.hold_version)
     };
-    for version in 1..=10 {
+    for version in 1..=11 {
         let error = held(version).unwrap_err().to_string();
         assert!(error.contains("remove `hold_version`"), "{error}");
     }
-    assert_eq!([0, 11].map(|version| held(version).unwrap()), [None, Some(ClusterVersion(11))]);
+    assert_eq!([0, 12].map(|version| held(version).unwrap()), [None, Some(ClusterVersion(12))]);
 }
 
 #[test]

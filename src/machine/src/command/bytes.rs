@@ -48,7 +48,7 @@ layout! {
         30 => PinResource { resource, key, pinned as Implied(false) },
         31 => ExpectOffer { session, ticket },
         32 => WithdrawOffer { session, ticket },
-        LEAP => Leap { date_ms },
+        33 => Leap { date_ms },
         34 => SeenTtl { ttl_ms },
         35 => Register { session, ticket, registration, replace, key, value },
         36 => JoinPool { session, ticket, class as CLASS_OF_MEMBER, size, max_places, key, resource },
@@ -64,7 +64,6 @@ layout! {
 const ACQUIRE: u8 = 4;
 const RELEASE: u8 = 5;
 const RAISE_VERSION: u8 = 14;
-pub(super) const LEAP: u8 = 33;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;

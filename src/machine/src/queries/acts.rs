@@ -74,7 +74,7 @@ impl Machine {
     }
 
     /// As [`Machine::list_operator_acts`], with pauses and drains among the rows.
-    pub fn list_actions(&self, after: Revision, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
+    pub(crate) fn list_actions(&self, after: Revision, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
         let row = |(_, act): (_, &ServiceAct)| {
             let ServiceAct { target: (key, place), in_service, order } = act.clone();
             let Mark { revision, clock_ms, by, reason } = order;
@@ -89,7 +89,8 @@ impl Machine {
         )
     }
 
-    /// As [`Machine::list_actions`], with the changes of the access policy and the limits among the rows.
+    /// As [`Machine::list_operator_acts`], with pauses, drains and changes of the access policy and the limits among the
+    /// rows.
     pub fn list_all_actions(&self, after: Revision, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
         let row = |(&revision, change): (_, &Change)| {
             let Change { setting, clock_ms, by, detail: reason } = change.clone();

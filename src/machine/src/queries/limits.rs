@@ -9,7 +9,7 @@ impl Machine {
     pub fn limits(&self) -> LimitsReport {
         let mut report = LimitsReport::new(self.limits_past.changed, &self.limits, |limit| self.used(limit));
         report.rows.iter_mut().for_each(|row| row.value = self.limit(row.limit));
-        report.in_version(self.version)
+        report
     }
 
     pub(crate) fn limit(&self, limit: ClusterLimit) -> u64 {

@@ -327,7 +327,7 @@ fn the_floor_that_matches_a_lead_is_enough_at_the_first_attempt() {
 #[test]
 fn the_birth_is_known_from_the_log_before_the_log_is_applied() {
     let raise = |version| Command::RaiseVersion { version };
-    let (old, leaps) = (raise(ClusterVersion::OLDEST_SERVED), raise(ClusterVersion::LEAPS));
+    let (old, leaps) = (raise(ClusterVersion::SCHEDULES), raise(ClusterVersion::LEAPS));
     let [first, second] = [DATE_MS, DATE_MS + HOUR_MS].map(|date_ms| Command::Leap { date_ms });
     let empty = || new(ClusterLimits::default(), Mutants::NONE);
     let unborn = || share_of(leapt_to(DATE_MS - HOUR_MS), None);

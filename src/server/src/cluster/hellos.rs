@@ -4,7 +4,7 @@
 use palisade_shard::Stranger;
 use palisade_shard::roster::{Met, Refusal};
 use palisade_types::{ConnId, Explain, NodeId, Time};
-use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason, VERSION_MAX};
+use palisade_wire::{Frame, HelloRefused, PeerExtras, PeerHello, RefusedReason};
 
 use super::links::Host;
 use super::rejoin::is_encrypted;
@@ -215,7 +215,6 @@ impl Cluster {
         sockets: &Sockets,
         group: &Group,
     ) -> Result<Met, Refusal> {
-        self.members.cannot_begin_with(said).map_or(Ok(()), Err)?;
         let has_another =
             self.peers.incoming(said.node).is_some_and(|id| id != *conn && sockets.get(id).is_some());
         match is_probe {
@@ -227,9 +226,6 @@ impl Cluster {
     fn let_in(&mut self, hello: &Hello, now: Time, sockets: &mut Sockets, group: &Group) {
         let (conn, node) = (hello.conn, hello.said.node);
         self.rejoin.due = now;
-        if let Some(conn) = sockets.get_mut(conn) {
-            conn.version = hello.said.version_max.min(VERSION_MAX);
-        }
         if hello.is_answer {
             sockets.introduce(conn, Role::PeerOut(node));
             return self.peers.on_linked(node, conn);

@@ -80,13 +80,9 @@ impl Cluster {
         self.tell_all(sockets, |out| peer_codec::encode_settings(shard, profile, out));
     }
 
-    /// The same for a page of this node's meters. A peer of protocol version 12 would close the link.
+    /// The same for a page of this node's meters.
     pub(crate) fn tell_meters(&mut self, shard: ShardId, page: &MeterPage, sockets: &mut Sockets) {
-        for (node, conn) in self.peers.admitted() {
-            if sockets.get(conn).is_some_and(|conn| conn.version >= 13) {
-                self.send(node, sockets, |out| peer_codec::encode_meters(shard, page, out));
-            }
-        }
+        self.tell_all(sockets, |out| peer_codec::encode_meters(shard, page, out));
     }
 
     /// Sends this node's report on its health to the peers.

@@ -66,9 +66,9 @@ impl Group {
     /// A peer was let in with this hello.
     pub(crate) fn on_admitted(&mut self, said: &PeerHello) {
         let Some(Provisional { index, rivals }) = &mut self.birth.provisional else { return };
-        // A damaged node claims the highest index. A node of release 0.1.5 can raise its index after its hello.
+        // A damaged node claims the highest index.
         let is_higher = said.holds.last > *index && said.holds.last.0 < u64::MAX;
-        if !is_higher && said.supports >= ClusterVersion::LEAPS {
+        if !is_higher {
             rivals.remove(&said.node);
         }
     }

@@ -80,12 +80,10 @@ fn damage_that_a_copy_finds_is_reported_and_copied_again() {
 }
 
 #[test]
-fn the_search_of_an_older_peer_gets_no_answer_and_its_copy_goes_on() {
+fn a_malformed_message_of_a_peer_gets_no_answer_and_its_copy_goes_on() {
     let dir = TempDir::new().unwrap();
     let keeper = start(&dir);
-    let search = [[1].as_slice(), &[0; 8], &[1, 0, b'k'], &[0; 52]].concat();
-    assert!(Message::is_old_search(&search));
-    keeper.hear(PEER, &search);
+    keeper.hear(PEER, &[1, 0]);
     assert!(matches!(ask(&keeper, &lacks(&[LACK])), Message::Piece(_)));
     assert!(keeper.shared.inbox.take().is_empty());
 }

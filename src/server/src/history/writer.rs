@@ -53,7 +53,6 @@ impl Writer<'_> {
                 self.store.get_or_insert_with(open).append(slice);
             }
             Work::Search(search, visitor) => self.pass(Read::Search(search, visitor)),
-            Work::Hear(_, bytes) if Message::is_old_search(&bytes) => {}
             Work::Hear(from, bytes) => match Message::decode(&bytes) {
                 Ok(message) => self.hear(from, message),
                 Err(error) => {

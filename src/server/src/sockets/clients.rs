@@ -4,7 +4,7 @@ use palisade_shard::{CoreId, DrainId};
 use palisade_types::{ConnId, Explain, Fence, Refusal, Reply, RequestId, Signature, Time};
 use palisade_wire::{
     Frame, Frames, HEADER_BYTES, HelloRefused, Kind, MessageError, ProtocolError, Push,
-    REQUEST_BODY_BYTES_MAX, RefusedReason, Request, encode_signed_reply, reply_in_version,
+    REQUEST_BODY_BYTES_MAX, RefusedReason, Request, encode_signed_reply,
 };
 
 use super::conn::Conn;
@@ -183,7 +183,6 @@ impl Sockets {
     /// Encodes an answer into its connection's buffer.
     fn reply(&mut self, id: ConnId, request: RequestId, reply: &Reply, is_signed: bool) {
         let Some(conn) = Self::find(&mut self.slots, id) else { return };
-        let reply = &*reply_in_version(reply, conn.version);
         // Half, so that a full connection is not opened and closed for every answer. But a listing can fill the
         // connection of a client that keeps to the limit, and its renewals must not wait for deferred requests.
         let limit = self.limits.in_flight;

@@ -54,7 +54,7 @@ pub(crate) struct Conn {
     /// Its name; never reused.
     pub(crate) id: ConnId,
     pub(crate) role: Role,
-    /// The version of the protocol that was agreed on.
+    /// The version of the protocol that was agreed on with a client.
     pub(crate) version: u16,
     pub(crate) stream: TcpStream,
     /// The address of the other side.

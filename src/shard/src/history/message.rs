@@ -47,11 +47,6 @@ impl Message {
         Some((ShardId(u32::from_le_bytes(*shard)), rest.strip_prefix(&[HISTORY])?))
     }
 
-    /// Whether these bytes are the search of an older release, which copes with getting no answer.
-    pub fn is_old_search(bytes: &[u8]) -> bool {
-        bytes.first() == Some(&1)
-    }
-
     /// The body of a peer frame.
     pub fn encode(&self, shard: ShardId) -> Vec<u8> {
         let mut bytes = Vec::new();

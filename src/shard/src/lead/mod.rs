@@ -94,8 +94,8 @@ pub(crate) struct Lead {
     orders: Vec<Ordered>,
     /// A sweep is on its way through the log.
     sweeping: bool,
-    /// A raise of the cluster's version is on its way through the log.
-    raising: bool,
+    /// The cluster version whose raise is on its way through the log, alone or with a leap.
+    raising: Option<ClusterVersion>,
     /// Commands that pin or unpin a resource claim, and are not applied yet.
     pins_proposed: usize,
     /// When the date is looked at next; never while one is on its way through the log.
@@ -143,7 +143,7 @@ impl Lead {
             succession: Succession::default(),
             orders: Vec::new(),
             sweeping: false,
-            raising: false,
+            raising: None,
             pins_proposed: 0,
             date_due: Time::ZERO,
             has_set_access: false,
@@ -154,7 +154,7 @@ impl Lead {
 
     pub(crate) fn on_block_applied(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
         self.window.applied(now, replica.applied);
-        self.leaps.is_raising &= replica.machine.version() < ClusterVersion::LEAPS;
+        self.raising.take_if(|version| *version <= replica.machine.version());
         self.begin_serving(replica, now, out);
     }
 

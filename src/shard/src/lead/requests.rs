@@ -8,8 +8,8 @@ use palisade_machine::{CommandRef, Deed, Named};
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::reservation::ReservationChange;
 use palisade_types::{
-    Cause, Class, ClusterVersion, ConnId, Explain, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId,
-    SessionToken, Time,
+    Cause, Class, ConnId, Explain, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, SessionToken,
+    Time,
 };
 use palisade_wire::{Request, Wait};
 
@@ -56,7 +56,6 @@ impl Lead {
         let item = match request {
             Request::Renew { sessions } => return self.take_renewal(replica, now, conn, id, &sessions),
             Request::Attach { token, session } => Item::Attach { conn, id, token, session },
-            Request::AttachMany { sessions } => Item::AttachMany { conn, id, sessions },
             Request::Await { session, tickets } => Item::Await { conn, id, session, tickets },
             Request::Share { session, ticket, key } => Item::Share { conn, id, session, ticket, key },
             _ => return Err(bad("this request is not handled by the leader (any node can answer it)")),
@@ -243,21 +242,14 @@ impl Lead {
             Request::Write { session, ticket, ref write } => {
                 (CommandRef::Write { session, ticket, write: write.as_ref() }, None)
             }
-            Request::Once { session, ticket, ref key, ref slot, tries, wait }
-            | Request::OnceOnOffer { session, ticket, ref key, ref slot, tries, wait } => {
+            Request::OnceOnOffer { session, ticket, ref key, ref slot, tries, wait } => {
                 let (wait, wait_until) = until(arrived, wait);
-                let on_offer = matches!(request, Request::OnceOnOffer { .. });
-                (CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer }, wait_until)
+                (CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer: true }, wait_until)
             }
             Request::FinishRun { session, ticket, holds, status }
             | Request::StopRun { session, ticket, holds, status } => {
                 let stopped = matches!(request, Request::StopRun { .. });
                 (CommandRef::FinishRun { session, ticket, holds, status, stopped }, None)
-            }
-            Request::Register { session, ticket, ref key, ref value, .. }
-                if replica.machine.version() < ClusterVersion::FLEETS =>
-            {
-                (CommandRef::Put { session, ticket, key, value }, None)
             }
             Request::Register { session, ticket, ref key, ref value, registration, replace } => {
                 (CommandRef::Register { session, ticket, key, value, registration, replace }, None)

@@ -68,8 +68,6 @@ pub(crate) struct Replica {
     pub(crate) expiries: Expiries,
     /// When a waiter was last refused because a queue was full, and the key.
     pub(crate) full_queue: Option<(Time, Key)>,
-    /// See [`crate::Input::SeenTtl`].
-    pub(crate) seen_ttl_ms: u32,
     pub(crate) leaderships: Leaderships,
     pub(crate) snapshots: Snapshots,
     pub(crate) space: Space,
@@ -149,7 +147,6 @@ impl Replica {
             restarts: Restarts::default(),
             expiries: Expiries::default(),
             full_queue: None,
-            seen_ttl_ms: 0,
             leaderships: Leaderships::default(),
             snapshots: Snapshots::default(),
             space: Space::default(),

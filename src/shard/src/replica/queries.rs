@@ -84,7 +84,7 @@ impl Replica {
                 let (rows, more) = self.machine.list_sessions(*after, page(*rows));
                 Reply::Sessions { read, rows, more }
             }
-            Query::ListOperatorActs { .. } | Query::ListActions { .. } | Query::ListAllActions { .. } => {
+            Query::ListOperatorActs { .. } | Query::ListAllActions { .. } => {
                 list_actions(&self.machine, query, read, clock_ms)
             }
             Query::Get { key } => Reply::Value { read, row: self.machine.get(key) },
@@ -226,16 +226,17 @@ fn list_readable(
 
 /// A page of operator actions. Each query has its own kinds of action.
 fn list_actions(machine: &Machine, query: &Query, read: ReadMark, clock_ms: u64) -> Reply {
-    let (rows, more) = match *query {
+    match *query {
         Query::ListOperatorActs { after, rows } => {
             let (rows, more) = machine.list_operator_acts(after, rows.min(PAGE_ROWS_MAX), clock_ms);
-            return Reply::OperatorActs { read, rows, more };
+            Reply::OperatorActs { read, rows, more }
         }
-        Query::ListActions { after, rows } => machine.list_actions(after, rows, clock_ms),
-        Query::ListAllActions { after, rows } => machine.list_all_actions(after, rows, clock_ms),
+        Query::ListAllActions { after, rows } => {
+            let (rows, more) = machine.list_all_actions(after, rows, clock_ms);
+            Reply::Actions { read, rows, more }
+        }
         _ => unreachable!("`look_up` answers the other queries"),
-    };
-    Reply::Actions { read, rows, more }
+    }
 }
 
 /// One step of a search among the keys that may be read.

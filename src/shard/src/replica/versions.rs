@@ -4,7 +4,6 @@
 //! higher one: in the order of the log, as the first thing after a new leadership or as soon as the last
 //! member says so. A member that is not there may come back with an older build, so it counts as supporting only
 //! the lowest version that is served. Older data is therefore raised to that version without waiting for anybody.
-//! A new cluster begins with leaps, and its members refuse to form it with a node that lacks them.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -76,14 +76,11 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         | R::Delete { session, .. }
         | R::Write { session, .. }
         | R::SetNote { session, .. }
-        | R::Once { session, .. }
         | R::OnceOnOffer { session, .. }
         | R::FinishRun { session, .. }
         | R::StopRun { session, .. } => vec![session],
         R::Renew { sessions } => sessions.iter_mut().collect(),
-        R::AttachMany { sessions } | R::RenewWithTokens { sessions } => {
-            sessions.iter_mut().map(|(_, session)| session).collect()
-        }
+        R::RenewWithTokens { sessions } => sessions.iter_mut().map(|(_, session)| session).collect(),
         R::WithToken { request, .. } => sessions_in(request),
         R::Operate { act, .. } | R::OperateForced { act, .. } => match act {
             A::ReportDead { session } | A::Evict { session } => vec![session],
@@ -105,7 +102,6 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             Q::Usage { .. } | Q::Search(_) | Q::JobRecord { .. } | Q::ListJobRecords { .. } => vec![],
             Q::ListResources { .. }
             | Q::ListOperatorActs { .. }
-            | Q::ListActions { .. }
             | Q::ListAllActions { .. }
             | Q::ListWaits { .. } => vec![],
             Q::Overview | Q::Members | Q::Host | Q::Health | Q::Limits | Q::Access | Q::WhoAmI => vec![],
@@ -144,6 +140,6 @@ fn every_request_that_names_a_session_of_another_shard_is_refused() {
             refused.insert(request.kind());
         }
     }
-    naming.extend([Kind::Renew, Kind::RenewWithTokens, Kind::AttachMany]);
+    naming.extend([Kind::Renew, Kind::RenewWithTokens]);
     assert_eq!(refused, naming);
 }

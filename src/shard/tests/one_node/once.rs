@@ -10,7 +10,7 @@ fn name(text: &str) -> Name {
 
 pub(super) fn once(session: SessionId, ticket: u64, slot: &str) -> Request {
     let (ticket, tries, wait) = (Ticket(ticket), 2.try_into().expect("not 0"), Wait::Millis(10_000));
-    Request::Once { session, ticket, key: name("job"), slot: name(slot), tries, wait }
+    Request::OnceOnOffer { session, ticket, key: name("job"), slot: name(slot), tries, wait }
 }
 
 pub(super) fn finish(session: SessionId, ticket: u64, holds: u64, status: u8) -> Request {

@@ -77,7 +77,7 @@ fn every_end_of_a_wait_is_pushed_to_the_connection_that_last_asked_and_to_the_on
         let (holder, session, ticket) = (node.open(1, 0), node.open_roaming(PROXIES[0], 2, 0), Ticket(1));
         let claim = |session| {
             let mut once = once::once(session, 1, "mon");
-            if let Request::Once { wait, .. } = &mut once {
+            if let Request::OnceOnOffer { wait, .. } = &mut once {
                 *wait = Wait::Millis(1_000);
             }
             once
@@ -100,7 +100,7 @@ fn every_end_of_a_wait_is_pushed_to_the_connection_that_last_asked_and_to_the_on
         let [(conn, push)] = &node.pushes[..] else { panic!("{end}: {:?}", node.pushes) };
         assert_eq!(awaited.as_ref(), Some(push), "{end}");
         let fits = match push {
-            Push::Granted { .. } => end == "grant",
+            Push::Offered { .. } => end == "grant",
             Push::SlotOver { .. } => end == "slot over",
             Push::Finished { outcome: Outcome::TimedOut, .. } => end == "timeout",
             Push::Finished { outcome: Outcome::Cancelled, .. } => end == "release" || end == "cancel",

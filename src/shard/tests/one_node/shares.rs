@@ -67,11 +67,13 @@ fn a_replaced_registration_is_pushed_to_its_session() {
 }
 
 #[test]
-fn at_version_11_a_registration_is_a_plain_put_and_nobody_can_join() {
-    let version = ClusterVersion::OLDEST_SERVED;
-    let mut node = Node::start_with(|config| (config.supports, config.begins_at) = (version, version));
-    let (old, new) = (node.open(1, 0), node.open(2, 0));
-    assert!(matches!(node.ask(register(old, 1, 7)), Reply::PutDone { .. }));
-    assert!(matches!(node.ask(register(new, 1, 8)), Reply::Refused(Refusal::OwnedByOther { .. })));
-    assert!(matches!(node.ask(join(new, 2)), Reply::Refused(Refusal::NotYet { .. })));
+fn at_version_11_nobody_can_register_or_join() {
+    let version = ClusterVersion::SCHEDULES;
+    let mut node = Node::start_with(|config| {
+        (config.supports, config.serves_from, config.begins_at) = (version, version, version)
+    });
+    let session = node.open(1, 0);
+    for request in [register(session, 1, 7), join(session, 2)] {
+        assert!(matches!(node.ask(request), Reply::Refused(Refusal::NotYet { .. })));
+    }
 }

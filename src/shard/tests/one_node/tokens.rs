@@ -21,7 +21,6 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Campaign { session, .. }
         | Request::Proclaim { session, .. }
         | Request::SetNote { session, .. }
-        | Request::Once { session, .. }
         | Request::OnceOnOffer { session, .. }
         | Request::FinishRun { session, .. }
         | Request::StopRun { session, .. }
@@ -40,7 +39,6 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Read { .. }
         | Request::Status
         | Request::OpenSessionFor { .. }
-        | Request::AttachMany { .. }
         | Request::WithToken { .. }
         | Request::RenewWithTokens { .. }
         | Request::SetAccess { .. }

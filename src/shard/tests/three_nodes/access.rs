@@ -259,10 +259,9 @@ fn an_agent_s_sessions_have_the_rights_of_their_own_names() {
         (token, session)
     });
     c.connect(&["dns:h"]);
-    assert_eq!(
-        c.ask_leader(Request::AttachMany { sessions: sessions.into() }),
-        Reply::AttachedMany { refused: vec![] }
-    );
+    for (token, session) in sessions {
+        assert!(matches!(c.ask_leader(Request::Attach { token, session }), Reply::Attached { .. }));
+    }
     assert!(is_not_allowed(&c.ask_leader(acquire(sessions[0].1, 1))));
     assert!(matches!(c.ask_leader(acquire(sessions[1].1, 1)), Reply::Granted { .. }));
 }

@@ -1,5 +1,7 @@
 //! Requests that wait at a full leader.
 
+use palisade_types::ClusterVersion;
+
 use super::*;
 
 /// A leader with room for one command, which has got so many acquires. Nothing is delivered yet.
@@ -117,13 +119,13 @@ fn a_retry_displaces_a_later_connection_from_a_full_queue_and_both_are_answered(
 }
 
 /// A leader whose raise of the cluster version waits for the disks, and a request that depends on the version.
-fn raising() -> (Cluster, usize, RequestId) {
+fn raising(version: ClusterVersion) -> (Cluster, usize, RequestId) {
     let mut c =
         Cluster::new(|config| (config.serves_from, config.begins_at) = (versions::OLD, versions::OLD));
     let leader = c.leader().expect("a leader");
     c.connect(&["cn:admin"]);
     hang_disks(&mut c);
-    (0..3).for_each(|node| c.say(node, Some(palisade_types::ClusterVersion::NEWEST)));
+    (0..3).for_each(|node| c.say(node, Some(version)));
     let id = c.send(leader, versions::new_request());
     c.pass(Duration::from_millis(500));
     assert_eq!(c.take(leader, id), None);
@@ -132,15 +134,18 @@ fn raising() -> (Cluster, usize, RequestId) {
 
 #[test]
 fn a_request_that_comes_before_the_version_has_risen_waits_for_the_disks() {
-    let (mut c, leader, id) = raising();
-    (0..3).for_each(|node| c.unhang(node));
-    c.pass(Duration::from_millis(50));
-    assert!(matches!(c.take(leader, id), Some(Reply::OperatorDone { .. })));
+    // The first raise is a command of its own, and the second comes with a leap.
+    for version in [ClusterVersion::ACCOUNTS, ClusterVersion::LEAPS] {
+        let (mut c, leader, id) = raising(version);
+        (0..3).for_each(|node| c.unhang(node));
+        c.pass(Duration::from_millis(50));
+        assert!(matches!(c.take(leader, id), Some(Reply::OperatorDone { .. })));
+    }
 }
 
 #[test]
 fn such_a_request_is_refused_before_its_client_takes_the_leader_for_silent() {
-    let (mut c, leader, id) = raising();
+    let (mut c, leader, id) = raising(ClusterVersion::NEWEST);
     c.pass(Duration::from_millis(1_100));
     assert!(matches!(c.take(leader, id), Some(Reply::Refused(Refusal::Busy { .. }))));
 }

@@ -141,8 +141,8 @@ fn a_new_cluster_serves_only_once_it_has_heard_all_clocks_and_later_needs_no_mor
 
 #[test]
 fn an_upgrade_leaps_in_the_block_that_raises_the_version_and_not_before() {
-    let old = ClusterVersion::OLDEST_SERVED;
-    let mut c = Cluster::new(|config| config.begins_at = old);
+    let old = ClusterVersion::SCHEDULES;
+    let mut c = Cluster::new(|config| (config.serves_from, config.begins_at) = (old, old));
     (0..3).for_each(|at| c.set_clock(at, 3));
     let session = c.open();
     assert!(c.versions() == [old; 3] && session.opened < Revision(100));
@@ -182,25 +182,6 @@ fn a_watch_goes_on_from_every_revision_that_was_shown_and_from_none_that_was_ski
         let query = Query::Audit { after, skip: 0, rows: 1 };
         assert_eq!(c.ask(follower, Request::Read { consistency: Consistency::Stale, query }), refused);
     }
-}
-
-#[test]
-fn a_ttl_that_another_shard_has_seen_is_admitted_from_the_upgrade_on_or_as_soon_as_it_is_told() {
-    let mut c = Cluster::new(|config| config.begins_at = ClusterVersion::OLDEST_SERVED);
-    let leader = c.leader().expect("a leader");
-    c.turn(leader, Some(Input::SeenTtl { ttl_ms: 600_000 }));
-    for node in (1..=3).map(NodeId) {
-        c.turn(leader, Some(Input::Supports { node, version: Some(ClusterVersion::NEWEST) }));
-    }
-    c.open_for(600_000);
-    c.turn(leader, Some(Input::SeenTtl { ttl_ms: 900_000 }));
-    c.tell_date(c.follower());
-    c.pass(SECOND);
-    let applied = c.nodes[leader].shard.applied();
-    (0..3).for_each(|at| c.tell_date(at));
-    c.pass(SECOND);
-    assert!(c.nodes.iter().all(|it| it.shard.machine().longest_ttl_ms() == 900_000));
-    assert_eq!(c.nodes[leader].shard.applied(), applied, "it is proposed once");
 }
 
 impl Cluster {

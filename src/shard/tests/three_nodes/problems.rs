@@ -221,7 +221,6 @@ fn claim_as_ann(c: &mut Cluster, at: usize, kind: &str) {
         }
         Request::Acquire { wait, .. }
         | Request::Campaign { wait, .. }
-        | Request::Once { wait, .. }
         | Request::OnceOnOffer { wait, .. } => *wait = Wait::Forever,
         _ => panic!("{kind} is not a claim"),
     }

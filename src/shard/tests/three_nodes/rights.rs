@@ -45,7 +45,6 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
             tags: Box::default(),
         },
         "Attach" => Request::Attach { token, session },
-        "AttachMany" => Request::AttachMany { sessions: vec![(token, session)] },
         "Renew" => Request::Renew { sessions: vec![session] },
         "RenewWithTokens" => Request::RenewWithTokens { sessions: vec![(token, session)] },
         "Await" => Request::Await { session, tickets: vec![ticket] },
@@ -57,7 +56,6 @@ pub(super) fn request(what: &str, session: SessionId) -> Request {
         "FinishRun" => Request::FinishRun { session, ticket, holds, status: 0 },
         "Acquire" => acquire(session, 2),
         "Campaign" => Request::Campaign { session, ticket, key, value, wait },
-        "Once" => Request::Once { session, ticket, key, slot: name("s"), tries: NonZeroU16::MIN, wait },
         "OnceOnOffer" => {
             Request::OnceOnOffer { session, ticket, key, slot: name("s"), tries: NonZeroU16::MIN, wait }
         }
@@ -198,7 +196,6 @@ fn query(what: &str, session: SessionId) -> Query {
         "ListSessions" => Query::ListSessions { after: None, rows },
         "SessionActors" => Query::SessionActors { sessions: vec![session] },
         "ListAllActions" => Query::ListAllActions { after: start, rows },
-        "ListActions" => Query::ListActions { after: start, rows },
         "ListOperatorActs" => Query::ListOperatorActs { after: start, rows },
         "ListResources" => Query::ListResources { conflicts: false, after: None, rows },
         "Audit" => Query::Audit { after: start, skip: 0, rows },
@@ -262,7 +259,7 @@ fn passes_as(what: &str, who: &str, rights: &[(Verb, &str)], wrap: fn(Request) -
     let request = wrap(request(what, session));
     let is_refused = |reply: &Reply| match reply {
         Reply::Refused(Refusal::NotAttached { .. }) => true,
-        Reply::Renewed { refused } | Reply::AttachedMany { refused } => !refused.is_empty(),
+        Reply::Renewed { refused } => !refused.is_empty(),
         Reply::RenewedWithTokens { refused, .. } => !refused.is_empty(),
         reply => is_not_allowed(reply),
     };

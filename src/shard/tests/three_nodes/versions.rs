@@ -103,7 +103,8 @@ fn older_data_is_raised_with_a_member_missing_before_anything_is_proposed_or_ans
         while c.nodes[leader].shard.machine().version() == version {
             let Node { shard, replies, .. } = &c.nodes[leader];
             assert!(!shard.is_serving() && replies.is_empty(), "{replies:?}");
-            assert!(shard.status().last <= first_entry.next(), "only the raise follows the first entry");
+            assert!(shard.status().last.0 <= first_entry.0 + 3, "only a raise, a date and a leap follow");
+            c.tell_dates();
             deliver_one(&mut c).expect("the raise is on its way");
         }
         assert_eq!(c.versions()[..2], [ClusterVersion::OLDEST_SERVED; 2]);

@@ -355,7 +355,7 @@ pub(crate) fn kind_of_reply(reply: &Reply) -> &'static str {
 pub(crate) fn kind_of_request(request: &Request) -> &'static str {
     match request {
         Request::OpenSession { .. } | Request::OpenSessionFor { .. } => "open",
-        Request::Attach { .. } | Request::AttachMany { .. } => "attach",
+        Request::Attach { .. } => "attach",
         Request::SetLimits { .. } => "set limits",
         Request::SetAccess { .. } => "set access",
         Request::Renew { .. } | Request::RenewWithTokens { .. } => "renew",
@@ -375,7 +375,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::Register { .. } => "register",
         Request::Write { .. } => "write",
         Request::SetNote { .. } => "note",
-        Request::Once { .. } | Request::OnceOnOffer { .. } => "once",
+        Request::OnceOnOffer { .. } => "once",
         Request::StopRun { .. } => "stop run",
         Request::AcquirePlace { .. } => "acquire place",
         Request::JoinPool { .. } => "join pool",
@@ -407,9 +407,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListWaits { .. } => "list waits",
             Query::Search(_) => "search",
             Query::ListSessions { .. } => "list sessions",
-            Query::ListOperatorActs { .. } | Query::ListActions { .. } | Query::ListAllActions { .. } => {
-                "list acts"
-            }
+            Query::ListOperatorActs { .. } | Query::ListAllActions { .. } => "list acts",
             Query::ListValues { .. } => "list values",
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",
@@ -466,7 +464,7 @@ pub(crate) fn kind_of_service(reply: &Reply) -> &'static str {
     }
     match reply {
         Reply::Refused(refusal) => kind_of_service_refusal(refusal),
-        Reply::Attached { .. } | Reply::AttachedMany { .. } => "attached",
+        Reply::Attached { .. } => "attached",
         Reply::Renewed { .. } | Reply::RenewedWithTokens { .. } => "renewed",
         Reply::Status(_) => "status",
         Reply::Watching { .. } => "watching",

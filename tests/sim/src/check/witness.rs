@@ -381,9 +381,6 @@ impl Witness {
                 })
             }
             (Request::Attach { session, token }, reply) => self.attached(*session, *token, reply),
-            (Request::AttachMany { sessions }, Reply::AttachedMany { refused }) => {
-                sessions.iter().try_for_each(|&(token, session)| self.attached_among(session, token, refused))
-            }
             (Request::Renew { sessions }, Reply::Renewed { refused }) => {
                 refused.iter().try_for_each(|refusal| match refusal {
                     Refusal::SessionEnded { session, cause } if sessions.contains(session) => {
@@ -488,16 +485,6 @@ impl Witness {
                 rows.iter().try_for_each(|row| self.values.on_row(arrived, read.revision, row))
             }
             _ => Ok(()),
-        }
-    }
-
-    fn attached_among(&self, session: SessionId, token: SessionToken, refused: &[Refusal]) -> Checked {
-        let is_ended =
-            |no: &&Refusal| matches!(no, Refusal::SessionEnded { session: s, .. } if *s == session);
-        match refused.iter().find(is_ended) {
-            Some(ended) => self.attached(session, token, &Reply::Refused(ended.clone())),
-            None if refused.contains(&Refusal::NotAttached { session }) => Ok(()),
-            None => self.attached(session, token, &Reply::Attached { session, ttl_ms: 0 }),
         }
     }
 

@@ -46,7 +46,8 @@ fn reach(group: &[Replica]) -> Revision {
     let machine = group.iter().map(|it| it.shard.machine()).max_by_key(|it| it.index()).expect("a node");
     let tail: Vec<&Block> =
         group.iter().flat_map(|it| it.shard.raft().blocks_after(machine.index())).collect();
-    if tail.iter().any(|block| block.commands().any(Command::is_leap)) {
+    let is_leap = |bytes| matches!(Command::decode(bytes), Ok(Command::Leap { .. }));
+    if tail.iter().any(|block| block.commands().any(is_leap)) {
         return Revision(u64::MAX);
     }
     let unapplied = tail.iter().map(|block| block.last().0 - machine.index().0).max().unwrap_or(0);

@@ -458,10 +458,9 @@ impl World {
                 self.locks.on_granted(session, ticket, fence)?;
             }
             match &reply {
-                Reply::Opened { .. }
-                | Reply::Attached { .. }
-                | Reply::AttachedMany { .. }
-                | Reply::RenewedWithTokens { .. } => self.nodes[node].listener.keeps(conn),
+                Reply::Opened { .. } | Reply::Attached { .. } | Reply::RenewedWithTokens { .. } => {
+                    self.nodes[node].listener.keeps(conn)
+                }
                 Reply::Leader { leader: None, .. } => {
                     self.nodes[node].listener.queue.answered_no_leader(conn)
                 }

@@ -5,7 +5,7 @@
 use palisade_client_core::{CallRequest, Query};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reservation::{NewReservation, Reservation, ReservationOrder};
-use palisade_types::{ClusterVersion, Cursor, Refusal, Revision};
+use palisade_types::{Cursor, Refusal, Revision};
 
 use super::Operator;
 use crate::cluster::client::Client;
@@ -40,8 +40,7 @@ impl Operator {
         reason: &str,
     ) -> Result<(), CallError> {
         for &(shard, revision) in &cutoff.revisions {
-            let version = self.client.shard(shard).status().await?.version;
-            let (mut after, mut more) = (None, version >= ClusterVersion::FLEETS);
+            let (mut after, mut more) = (None, true);
             while more {
                 let query = Query::ListReservations { prefix: None, after, rows: PAGE_ROWS_MAX };
                 let page: Page<Reservation> = self.client.fetch_in(Some(shard), query).await?;

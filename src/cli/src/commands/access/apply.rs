@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use palisade_client::{AccessReport, ClusterVersion, Need, Revision, Verb};
+use palisade_client::{AccessReport, Need, Revision, Verb};
 use palisade_types::Explain;
 
 use super::base::{Base, in_force};
@@ -45,10 +45,8 @@ pub(super) async fn run(
             change.say();
             return Err(Failure::new(exit::REFUSED, why.context("not applied")));
         }
-        if client.has_version(ClusterVersion::REVOCATIONS).await? {
-            let origin = base.origin(present, &document);
-            document = document.with_origin(origin);
-        }
+        let origin = base.origin(present, &document);
+        document = document.with_origin(origin);
     }
     if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
         remark(format!(

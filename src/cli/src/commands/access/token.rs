@@ -93,8 +93,8 @@ fn report(global: &Global, edit: &Edit<'_>, change: &Change, files: &TokenFiles)
     let is_overruled = edit.revokes.is_some() && change.overrules;
     if let Some(why) = files.listing(name).filter(|_| edit.revokes.is_some() && !is_overruled) {
         return Err(refused(why.context(format!("revoked only the tokens of {} in the policy", word(name))).hint(
-            "delete the name's lines from the `tokens` file of every node. The policy overrules those files only when \
-             all nodes are upgraded, and while it has room",
+            "delete the name's lines from the `tokens` file of every node. The policy overrules those files only \
+             while it has room",
         )));
     }
     let in_files = match is_overruled && files.nodes.contains_key(name) {

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use palisade_client::{
-    CallError, Caller, Client, ClusterVersion, Document, DocumentError, Overruled, Revision, StoredToken,
-};
+use palisade_client::{CallError, Caller, Client, Document, DocumentError, Overruled, Revision, StoredToken};
 use palisade_types::access::Origin;
 use palisade_types::{Diagnostic, Explain, Name};
 
@@ -83,9 +81,6 @@ impl Edit<'_> {
         let refused = |why: DocumentError| Failure::new(exit::REFUSED, why);
         let tokens = self.tokens(policy);
         let plain = policy.document.with_tokens(tokens.clone()).map_err(refused)?;
-        if !client.has_version(ClusterVersion::REVOCATIONS).await? {
-            return Ok(plain);
-        }
         let before = plain.overruled().cloned().unwrap_or_default();
         let mut overruled = self.overrule(policy, before.clone());
         if !overruled.fits() {

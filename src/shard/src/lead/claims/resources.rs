@@ -1,5 +1,5 @@
-//! Claims of keys to resources. Mostly an acquire registers its own resource, and the leader pushes a conflict. Pools,
-//! resources of other shards and earlier clients need a claim as a request of its own.
+//! Claims of keys to resources. Mostly an acquire registers its own resource, and the leader pushes a conflict. Pools
+//! and resources of other shards need a claim as a request of its own.
 //!
 //! Such a claim is admitted as an open is, from any connection that may lock the key, and needs no session: it gives
 //! nothing to whoever makes it, making it again is harmless, and how many there are is bounded by limits that
@@ -56,13 +56,12 @@ pub(in crate::lead) fn push_conflict(
 
 impl Lead {
     /// Tells a connection once that acquires register their resources. Mostly it learns that with its first session. A
-    /// connection that uses only tokens learns it with its next claim.
+    /// connection that uses only tokens learns it with its next claim. Until then, a client of 0.2.0 sends claims.
     #[inline]
     pub(crate) fn announce_registering(&mut self, conn: ConnId, request: &Request, out: &mut Actions) {
         if let Request::OpenSession { .. }
         | Request::OpenSessionFor { .. }
         | Request::Attach { .. }
-        | Request::AttachMany { .. }
         | Request::ClaimResource { .. } = request.inner()
             && self.told_of_registering.insert(conn)
         {

@@ -26,7 +26,7 @@ pub(in crate::lead) type EarlyRequests = VecDeque<Early>;
 
 impl Lead {
     pub(in crate::lead) fn is_settled(&self) -> bool {
-        self.serving && !self.raising && !self.leaps.is_raising
+        self.serving && self.raising.is_none()
     }
 
     /// Whether a request that finds this leader busy should wait.

@@ -63,9 +63,9 @@ pub(crate) fn heap_bytes(request: &Request) -> usize {
         Request::AcquireStep { key, resource, reservation, .. } => {
             key.len() + len(resource) + reservation.len()
         }
-        Request::ClaimResource { key, resource: name }
-        | Request::Once { key, slot: name, .. }
-        | Request::OnceOnOffer { key, slot: name, .. } => key.len() + name.len(),
+        Request::ClaimResource { key, resource: name } | Request::OnceOnOffer { key, slot: name, .. } => {
+            key.len() + name.len()
+        }
         Request::Put { key, value, .. }
         | Request::Register { key, value, .. }
         | Request::Campaign { key, value, .. } => key.len() + value.len(),

@@ -53,8 +53,6 @@ pub(crate) enum Item {
         token: SessionToken,
         session: SessionId,
     },
-    /// The same for many sessions.
-    AttachMany { conn: ConnId, id: RequestId, sessions: Vec<(SessionToken, SessionId)> },
     /// A connection waits for these claims of a session.
     Await { conn: ConnId, id: RequestId, session: SessionId, tickets: Vec<Ticket> },
     /// A member of a pool asks what it should do.
@@ -80,7 +78,6 @@ impl Item {
         let (conn, id): (ConnId, RequestId) = match self {
             Item::Renew { conn, id, .. }
             | Item::Attach { conn, id, .. }
-            | Item::AttachMany { conn, id, .. }
             | Item::Await { conn, id, .. }
             | Item::Share { conn, id, .. }
             | Item::Claim { conn, id, .. } => (*conn, *id),
@@ -207,7 +204,6 @@ impl Rounds {
         }
         self.served_in_turn += match &item {
             Some(Item::Renew { sessions, .. }) => sessions.len().max(1),
-            Some(Item::AttachMany { sessions, .. }) => sessions.len().max(1),
             Some(Item::Await { tickets, .. }) => tickets.len().max(1),
             Some(Item::RenewWithTokens(renewals)) => renewals.len().max(1),
             _ => 1,
@@ -252,10 +248,6 @@ impl Lead {
             Item::WithToken(command) => self.serve_doubted(replica, now, *command, out),
             Item::Attach { conn, id, token, session } => {
                 self.attach(replica, (conn, id), token, session, out)
-            }
-            Item::AttachMany { conn, id, sessions } => {
-                let reply = self.attach_many(replica, conn, &sessions, out);
-                out.replies.push((conn, id, reply));
             }
             Item::Await { conn, id, session, tickets } => {
                 let reply = self.serve_await(replica, now, conn, session, tickets, out);

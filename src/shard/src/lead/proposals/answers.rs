@@ -36,7 +36,6 @@ impl Lead {
     pub(crate) fn on_applied(&mut self, replica: &mut Replica, now: Time, origin: Origin, out: &mut Actions) {
         match origin {
             Origin::Sweep => self.sweeping = false,
-            Origin::Raise => self.raising = false,
             Origin::Date => self.date_due = now + DATE_EVERY,
             Origin::Pin => self.pins_proposed -= 1,
             Origin::Withdrawal => self.offers.withdrawn(replica, out),

@@ -4,12 +4,10 @@
 //! A leap has a block of its own, which overtakes the open block. So no command follows a leap that is due.
 
 use palisade_machine::CommandRef;
-use palisade_types::limits::TTL_MAX_DEFAULT;
 use palisade_types::time::millis;
 use palisade_types::{BlockBuilder, ClusterVersion, Mutant, Time};
 
 use crate::lead::Lead;
-use crate::lead::proposals::upkeep::DATE_EVERY;
 use crate::replica::Replica;
 use crate::replica::gaps::GAP_MS;
 
@@ -21,12 +19,8 @@ pub(in crate::lead) struct Leaps {
     date: (Time, u64),
     /// How many readings of clocks it had then.
     readings: u64,
-    /// The highest TTL of another shard that this leader has proposed.
-    seen_ttl_ms: u32,
     /// A leap is due, but the voters have not told the date yet.
     pub(in crate::lead) is_awaited: bool,
-    /// A leap that raises the version is on its way through the log.
-    pub(in crate::lead) is_raising: bool,
 }
 
 impl Lead {
@@ -55,27 +49,13 @@ impl Lead {
         let has_jumped = date_ms > before_ms.saturating_add(millis(now.since(at)) + GAP_MS);
         let omission = if is_first { Mutant::NoLeapAtElection } else { Mutant::NoLeapAfterGap };
         let is_omitted = replica.config.mutants.has(omission) && replica.machine.birth().is_some();
-        if (is_due || has_jumped) && !is_omitted || self.ttl_news(replica).is_some() {
+        if (is_due || has_jumped) && !is_omitted {
             let block = self.leap_block(replica, now, raise, date_ms);
             let Ok(block) = replica.raft.propose(block, replica.clock.now_ms(now)) else { return false };
-            self.proposed = block.last();
+            (self.proposed, self.raising) = (block.last(), self.raising.max(raise));
         }
-        self.leaps = Leaps {
-            gaps: Some(gaps),
-            date: (now, date_ms),
-            readings,
-            seen_ttl_ms: replica.seen_ttl_ms,
-            is_awaited: false,
-            is_raising: replica.machine.version() < ClusterVersion::LEAPS,
-        };
+        self.leaps = Leaps { gaps: Some(gaps), date: (now, date_ms), readings, is_awaited: false };
         true
-    }
-
-    /// A TTL that another shard saw before the upgrade, and that this shard would refuse. It travels with a leap, so
-    /// that no session is opened between the raise of the version and this news.
-    fn ttl_news(&self, replica: &Replica) -> Option<u32> {
-        let known = replica.machine.seen_ttl_ms().max(self.leaps.seen_ttl_ms);
-        Some(replica.seen_ttl_ms).filter(|ms| *ms > known && u64::from(*ms) > millis(TTL_MAX_DEFAULT))
     }
 
     /// The leap comes last, so that its revision is the only one of the block that clients see.
@@ -87,12 +67,9 @@ impl Lead {
         date_ms: u64,
     ) -> BlockBuilder {
         // A restore compares the revision with the date of records, so that date must not fall behind.
-        let date =
-            replica.agreed_date_ms(now).filter(|ms| replica.machine.is_news(replica.clock.now_ms(now), *ms));
-        self.date_due = self.date_due.max(now + DATE_EVERY);
+        let date = self.date_to_tell(replica, now);
         let commands = [
             raise.map(|version| CommandRef::RaiseVersion { version }),
-            self.ttl_news(replica).map(|ttl_ms| CommandRef::SeenTtl { ttl_ms }),
             date.map(|ms| CommandRef::Date { ms }),
             Some(CommandRef::Leap { date_ms }),
         ];

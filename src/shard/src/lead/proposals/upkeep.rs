@@ -80,13 +80,13 @@ impl Lead {
 
     /// Proposes the highest version that all members support, if the cluster is not there yet.
     pub(crate) fn raise_version(&mut self, replica: &Replica) {
-        if !self.raising
+        if self.raising.is_none()
             && self.has_room()
             && let Some(version) = replica.next_version()
             // The first leap brings its version along.
             && (version < ClusterVersion::LEAPS || replica.machine.version() >= ClusterVersion::LEAPS)
         {
-            self.raising = true;
+            self.raising = Some(version);
             self.push(replica, CommandRef::RaiseVersion { version }, Origin::Raise);
         }
     }
@@ -96,12 +96,17 @@ impl Lead {
         if now < self.date_due || !self.has_room() {
             return;
         }
-        let Some(ms) = replica.agreed_date_ms(now) else { return };
-        self.date_due = now + DATE_EVERY;
-        if replica.machine.is_news(replica.clock.now_ms(now), ms) {
+        if let Some(ms) = self.date_to_tell(replica, now) {
             self.date_due = Time::FAR;
             self.push(replica, CommandRef::Date { ms }, Origin::Date);
         }
+    }
+
+    /// This node's date, if records would get another. The next comparison is put off.
+    pub(super) fn date_to_tell(&mut self, replica: &Replica, now: Time) -> Option<u64> {
+        let ms = replica.agreed_date_ms(now)?;
+        self.date_due = self.date_due.max(now + DATE_EVERY);
+        replica.machine.is_news(replica.clock.now_ms(now), ms).then_some(ms)
     }
 
     /// Proposes a block that changes nothing, if a node whose disk is full needs one.

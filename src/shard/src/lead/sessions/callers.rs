@@ -3,7 +3,6 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use palisade_machine::{Command, CommandRef, Deed, Named, Tie};
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
@@ -113,25 +112,6 @@ impl Lead {
             Err(refusal) => Reply::Refused(refusal),
         };
         out.replies.push((conn, id, reply));
-    }
-
-    /// The same for many. A session that needs a log entry, or is refused, is left to an attach of its own.
-    pub(crate) fn attach_many(
-        &mut self,
-        replica: &mut Replica,
-        conn: ConnId,
-        sessions: &[(SessionToken, SessionId)],
-        out: &mut Actions,
-    ) -> Reply {
-        let mut refused = Vec::new();
-        for &(token, session) in sessions {
-            match tie(replica, conn, token, session) {
-                Ok(Tie::Same) => self.attached(replica, conn, session, out),
-                Err(ended @ Refusal::SessionEnded { .. }) => refused.push(ended),
-                Ok(Tie::Changed) | Err(_) => refused.push(Refusal::NotAttached { session }),
-            }
-        }
-        Reply::AttachedMany { refused }
     }
 
     /// A session is used by this connection from now on.

@@ -157,7 +157,6 @@ impl Witness {
             Request::OpenSession { .. } => Need::Session,
             Request::Acquire { key, .. }
             | Request::Campaign { key, .. }
-            | Request::Once { key, .. }
             | Request::OnceOnOffer { key, .. }
             | Request::ClaimResource { key, .. } => Need::Key(Verb::Lock, key),
             Request::Put { key, .. } | Request::Delete { key, .. } => Need::Key(Verb::Put, key),

@@ -73,7 +73,6 @@ pub(super) fn subject_of_request(request: &Request) -> Option<Subject> {
         | Request::SetNote { session, ticket, .. }
         | Request::AcquirePlace { session, ticket, .. }
         | Request::AcquireStep { session, ticket, .. }
-        | Request::Once { session, ticket, .. }
         | Request::OnceOnOffer { session, ticket, .. }
         | Request::StopRun { session, ticket, .. }
         | Request::FinishRun { session, ticket, .. }

@@ -168,7 +168,7 @@ fn auto_comes_from_the_file_or_a_variable_and_the_packages_default_overrides_not
     let is_auto = |line: &str, set: &[(&str, &str)]| {
         let variables = |name: &str| set.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
         let all = NodeConfig::parse(Path::new(FILE), &format!("{line}\n{GOOD}"), &variables).unwrap();
-        assert!(Inherited::parse(Path::new("the leader"), &all.portable).is_ok());
+        assert!(inherit::Inherited::parse(Path::new("the leader"), &all.portable).is_ok());
         all.cores.of_shards(1, true)[0].layout.is_some()
     };
     let default = (cores::DEFAULT_VARIABLE, "auto");

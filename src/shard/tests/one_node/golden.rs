@@ -259,7 +259,9 @@ fn blocks_and_chunks_are_written_as_in_the_golden_files_and_format_2_begins_with
         assert_eq!(chunk_formats(&files), [format].into());
         let (_, golden) = of_text(&std::fs::read_to_string(file).expect("the golden file"));
         let recovered = |files| open(&disk_of(files)).expect("a whole directory").1;
-        for bytes in recovered(&golden).blocks.iter().flat_map(|block| block.commands()) {
+        let blocks = recovered(&golden).blocks;
+        // An empty entry begins a leadership.
+        for bytes in blocks.iter().flat_map(|block| block.commands()).filter(|it| !it.is_empty()) {
             let mut written = Vec::new();
             Command::decode(bytes).expect("a command").encode(&mut written);
             assert_eq!(written, bytes, "{file} is written differently");

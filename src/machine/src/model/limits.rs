@@ -82,6 +82,8 @@ impl Model {
             };
             Some(count as u64)
         });
+        report.rows.retain(|row| row.limit != ClusterLimit::LastingKeys || self.version.0 >= 7);
+        report.rows.retain(|row| row.limit != ClusterLimit::TtlMax || self.version.0 >= 12);
         report.rows.iter_mut().for_each(|row| row.value = self.limit(row.limit));
         report
     }

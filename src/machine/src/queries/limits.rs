@@ -1,6 +1,6 @@
 //! Reads of the limits, and of how much of each is used.
 
-use palisade_types::{ClusterLimit, ClusterLimits, LimitsReport};
+use palisade_types::{ClusterLimit, ClusterLimits, ClusterVersion, LimitsReport};
 
 use crate::machine::Machine;
 
@@ -9,6 +9,8 @@ impl Machine {
     pub fn limits(&self) -> LimitsReport {
         let mut report = LimitsReport::new(self.limits_past.changed, &self.limits, |limit| self.used(limit));
         report.rows.iter_mut().for_each(|row| row.value = self.limit(row.limit));
+        // The snapshots of older data do not store the later limits.
+        report.rows.retain(|row| row.limit.min_version() <= self.version.max(ClusterVersion::LIMITS));
         report
     }
 

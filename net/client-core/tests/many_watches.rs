@@ -181,6 +181,7 @@ impl World {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn fifty_thousand_take_fifty_connections_and_leave_none() {
     let mut world = World::new();
     world.add(0..50_000);

@@ -203,6 +203,7 @@ fn a_flipped_bit_gives_an_error_or_another_command_whose_bytes_these_are() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn the_machine_applies_damaged_named_commands_exactly_if_they_decode() {
     let mut machine = rights::some_of_everything().machine;
     for command in samples().iter().filter(|command| matches!(command, Command::Named { .. })) {

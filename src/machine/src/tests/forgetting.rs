@@ -111,6 +111,7 @@ const NAMES: [(Naming, bool); 13] = [
 ];
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_slot_runs_twice_and_no_new_slot_is_refused_however_the_slots_are_named() {
     for ((slot, is_compact), status) in NAMES.into_iter().zip([0, 0, 1, 0].into_iter().cycle()) {
         let (mut jobs, what) = (Jobs::new(ClusterVersion::TRACES), slot(0));

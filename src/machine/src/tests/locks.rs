@@ -237,6 +237,7 @@ fn listings_come_in_order_and_in_pages() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_page_holds_a_thousand_rows_at_most_whatever_was_asked_for() {
     let mut w = World::with(ClusterLimits { keys_per_session: 2_000, ..ClusterLimits::default() });
     let a = w.open(0);

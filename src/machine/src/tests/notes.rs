@@ -157,6 +157,7 @@ fn notes_fill_a_quarter_of_the_state_at_most_and_leave_the_rest_to_others() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn the_number_of_notes_is_limited_and_a_retirement_makes_room() {
     let (World { machine: mut m, .. }, [a]) = world(ClusterLimits::default());
     let write = |m: &mut Machine, n: u64, key: &str| {

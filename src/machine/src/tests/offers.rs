@@ -132,6 +132,7 @@ fn shared_offers_are_granted_with_rising_epochs_in_any_order() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn the_model_agrees_on_random_commands_around_offers_and_an_upgrade() {
     let wide: Claim = |session, ticket| pools::claim_until(session, ticket, "p", 2, OnDeath::Quarantine);
     let mut offers = 0;

@@ -136,6 +136,7 @@ fn a_job_is_no_lock_and_is_forgotten_only_when_it_is_retired() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_job_remembers_its_last_thousand_successes_however_many_slots_fail() {
     let (mut w, [a]) = world(ClusterLimits::default());
     for status in [0, 1] {
@@ -167,6 +168,7 @@ fn jobs_that_fill_their_share_get_no_new_slots_unless_those_replace_old_ones() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn the_number_of_jobs_is_limited_and_a_retirement_makes_room() {
     let (World { machine: mut m, .. }, [a]) = world(ClusterLimits::default());
     let run = |m: &mut Machine, n: u64, key: &str, slot| {

@@ -44,6 +44,7 @@ fn step(app: &mut App, rng: &mut Rng, key: &Key) {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_machine_that_packs_agrees_with_the_model_and_with_a_restored_replica() {
     let all_limits = [ClusterLimits::default(), new_keys::few_bytes(), new_keys::few_records()];
     for (seed, limits) in (0..9).zip(all_limits.into_iter().cycle()) {

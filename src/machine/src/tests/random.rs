@@ -577,6 +577,7 @@ fn shapes() -> [Shape; 23] {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn random_commands_have_the_same_effects_as_in_the_model() {
     agree_with_the_model(4);
 }

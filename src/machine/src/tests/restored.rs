@@ -133,11 +133,13 @@ fn counted(now: &BTreeMap<Key, Description>) -> usize {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_restored_state_has_no_sessions_and_higher_epochs_and_keeps_what_is_closed() {
     assert!(is_right(Mutants::NONE));
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn epochs_that_stay_and_a_quarantine_that_is_forgotten_are_found() {
     for mutant in [Mutant::RestoreKeepsEpochs, Mutant::RestoreLiftsQuarantine] {
         assert!(!is_right(Mutants::only(mutant)), "{mutant:?}");
@@ -145,6 +147,7 @@ fn epochs_that_stay_and_a_quarantine_that_is_forgotten_are_found() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn equal_states_are_restored_to_equal_bytes() {
     for (limits, log) in random::logs(1) {
         let (mut a, mut b) = (new(limits, Mutants::NONE), Machine::new(limits, SHARD, 77, Mutants::NONE));
@@ -199,6 +202,7 @@ fn lasting(m: &Machine) -> BTreeSet<(Key, alloc::string::String)> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn the_shares_of_a_state_have_all_of_it_once_and_each_its_own() {
     let mut seen = 0;
     for (limits, log) in random::logs(3) {

@@ -110,11 +110,13 @@ fn same_meanwhile(mutants: Mutants) -> bool {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_restored_machine_goes_on_like_the_one_that_was_archived() {
     assert!(same_after_restores(Mutants::NONE));
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_snapshot_is_of_the_moment_of_the_freeze_whatever_comes_meanwhile() {
     assert!(same_meanwhile(Mutants::NONE));
 }
@@ -160,6 +162,7 @@ fn a_large_state_is_made_in_many_steps_and_is_the_one_that_is_made_at_once() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_chunk_is_too_long_when_every_name_is_as_long_as_may_be() {
     let long = |kind: char, n: u32| name(&format!("{kind}{n:0511}"));
     let mut w = World::new();

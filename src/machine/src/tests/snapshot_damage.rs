@@ -27,6 +27,7 @@ fn machine_at(world: usize, share: usize) -> (ClusterLimits, Machine) {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_changed_archive_is_refused_or_gives_a_sound_machine() {
     let mut rng = Rng::new(21);
     let (mut refused, mut sound) = (0, 0);
@@ -62,21 +63,25 @@ fn a_changed_archive_is_refused_or_gives_a_sound_machine() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn any_flipped_bit_of_keys_notes_and_jobs_is_refused_or_gives_a_machine_that_goes_on() {
     flip_each_bit(once::some_of_everything().machine);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn any_flipped_bit_of_the_document_and_the_owners_is_refused_or_gives_a_machine_that_goes_on() {
     flip_each_bit(rights::some_of_everything().machine);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn any_flipped_bit_of_the_limits_and_lost_claims_is_refused_or_gives_a_machine_that_goes_on() {
     flip_each_bit(set_limits::some_of_everything().machine);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn any_flipped_bit_of_packed_keys_is_refused_or_gives_a_machine_that_goes_on() {
     flip_each_bit(reserves::some_of_everything().machine);
 }
@@ -179,11 +184,13 @@ fn what_is_wrong_with_a_chunk_is_said() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn any_flipped_bit_of_pools_offers_and_dates_is_refused_or_gives_a_machine_that_goes_on() {
     flip_each_bit(pools::some_of_everything().machine);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn any_flipped_bit_of_drained_places_and_paused_jobs_is_refused_or_gives_a_machine_that_goes_on() {
     flip_each_bit(service::some_of_everything().machine);
 }

@@ -253,6 +253,7 @@ fn chunk_formats(files: &Files) -> std::collections::BTreeSet<u8> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn blocks_and_chunks_are_written_as_in_the_golden_files_and_format_2_begins_with_version_4() {
     for (&(file, version), format) in GOLDEN[1..].iter().zip([1, 2, 3, 4, 5, 6, 7]) {
         let files = make(version);

@@ -78,6 +78,7 @@ impl Host {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn the_resource_of_a_lock_is_remembered_until_the_lock_is_released() {
     for shard in [0, 1] {
         let mut host = Host::start();
@@ -115,6 +116,7 @@ fn a_forgotten_resource_of_a_held_lock_comes_back() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_leader_goes_on_pinning_claims_however_many_it_has_pinned_before() {
     let mut host = Host::start();
     let session = host.0[0].open(1, 300_000);

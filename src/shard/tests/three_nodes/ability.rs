@@ -73,6 +73,7 @@ fn outcome(c: &mut Cluster, act: OperatorAct) -> Option<Reply> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_change_begins_that_needs_a_voter_which_cannot_write() {
     for (fault, goes) in FAULTS.into_iter().flat_map(|fault| [(fault, 0), (fault, 1)]) {
         let (mut c, voters @ [.., hurt]) = cluster(Mutants::NONE);
@@ -93,6 +94,7 @@ fn no_change_begins_that_needs_a_voter_which_cannot_write() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_learner_that_cannot_write_is_not_promoted() {
     for fault in FAULTS {
         let (mut c, _) = cluster(Mutants::NONE);
@@ -103,6 +105,7 @@ fn a_learner_that_cannot_write_is_not_promoted() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn neither_a_restart_nor_a_transfer_counts_on_a_voter_that_cannot_write() {
     for (fault, which) in FAULTS.into_iter().flat_map(|fault| [(fault, 1), (fault, 2)]) {
         let (mut c, voters @ [leader, ..]) = cluster(Mutants::NONE);

@@ -168,6 +168,7 @@ fn anonymous_connections_are_charged_to_their_address_until_there_is_a_policy() 
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn requests_and_refusals_are_counted_and_the_refusals_outlast_the_connection() {
     let (mut c, at) = cluster();
     c.apply(rules(), vec![limit("cn:a", |it| it.bounds.keys = Some(0))]);

@@ -44,6 +44,7 @@ fn replicas_that_come_to_the_same_agree_and_go_on() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn who_differs_from_a_quorum_stops_whether_it_leads_or_not_and_is_made_whole_by_the_others() {
     let mut led = 0;
     for victim in 0..3 {

@@ -102,6 +102,7 @@ fn complaint(mutants: Mutants) -> Option<String> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn what_was_acknowledged_before_is_in_it_whoever_is_asked_for_which_piece() {
     assert_eq!(complaint(Mutants::NONE), None);
     let killed =
@@ -131,6 +132,7 @@ fn what_is_not_committed_is_in_no_backup() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_snapshot_that_is_gone_is_refused_and_never_replaced_by_another() {
     let answers = |mutants| {
         let mut c = Cluster::new(|config| {
@@ -157,6 +159,7 @@ fn a_snapshot_that_is_gone_is_refused_and_never_replaced_by_another() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_snapshot_replaces_one_that_a_backup_is_made_of() {
     let mut c = Cluster::new(small);
     let session = c.open_for(300_000);
@@ -179,6 +182,7 @@ fn no_snapshot_replaces_one_that_a_backup_is_made_of() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_backup_outlasts_a_snapshot_that_was_being_written_when_it_was_planned() {
     // With the first snapshot of all, and with a later one.
     for (earlier, at) in [(1, 0), (1, 1), (1, 2), (60, 0), (60, 1), (60, 2)] {

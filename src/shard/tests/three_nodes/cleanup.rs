@@ -103,6 +103,7 @@ fn cleanups_that_free_nothing_are_bounded_and_do_not_close_the_way_out() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn deleting_keys_frees_the_disks_each_time_that_keys_have_filled_them() {
     // The simulated disk counts the holes of snapshots, so the smallest disk holds only one snapshot.
     for (nodes, mib, percent) in [(1, 10, 90), (1, 32, 50), (3, 40, 50)] {

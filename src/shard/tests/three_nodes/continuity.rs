@@ -62,6 +62,7 @@ fn an_obstacle_that_has_just_been_reported_makes_the_client_retry() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_leader_with_a_hung_disk_stays_until_the_followers_can_elect_a_successor() {
     let (mut c, [leader, ..]) = with_followers_apart();
     let session = c.open_for(60_000);
@@ -79,6 +80,7 @@ fn a_leader_with_a_hung_disk_stays_until_the_followers_can_elect_a_successor() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_transfer_chooses_a_voter_that_would_refuse_clients_unless_it_is_forced() {
     for (which, how) in [1, 2].into_iter().flat_map(|n| ["any", "stop", "hang", "force"].map(|how| (n, how)))
     {
@@ -124,6 +126,7 @@ fn a_dead_voter_is_removed_or_replaced_whatever_the_others_report() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_leader_that_stays_with_a_hung_disk_keeps_no_more_than_the_limit_of_the_log_in_memory() {
     const LIMIT: u64 = 1 << 20;
     let mut c = Cluster::founded_with(|config| {
@@ -146,6 +149,7 @@ fn a_leader_that_stays_with_a_hung_disk_keeps_no_more_than_the_limit_of_the_log_
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_reported_problem_or_broken_link_refuses_a_step_only_while_the_report_is_current() {
     for (is_link, is_current) in [(false, false), (false, true), (true, false), (true, true)] {
         for is_transfer in [false, true] {

@@ -163,6 +163,7 @@ fn passes(expected: Passes, request: impl Fn(&mut Scene) -> Request) {
 
 /// `rights.rs` checks that its rows have every kind of request.
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn every_kind_of_request_passes_only_if_it_frees_something_or_needs_no_log() {
     let mut unlogged = [Full::Log, Full::Disk].map(Scene::new);
     unlogged.iter_mut().for_each(Scene::fill);
@@ -202,6 +203,7 @@ fn every_kind_of_request_passes_only_if_it_frees_something_or_needs_no_log() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_claim_to_a_lock_a_place_or_a_leadership_passes_only_to_accept_its_offer() {
     let claims = |session| {
         let (key, ticket, class, wait, on_death) =
@@ -252,6 +254,7 @@ fn a_claim_to_a_lock_a_place_or_a_leadership_passes_only_to_accept_its_offer() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_delete_needs_no_allowance_only_if_it_is_certain_to_free_something() {
     let absent = |key| Guard::Revision { key, modified: Revision(0) };
     let current = |s: &Scene| {
@@ -277,6 +280,7 @@ fn a_delete_needs_no_allowance_only_if_it_is_certain_to_free_something() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_value_passes_only_if_it_shrinks_the_state() {
     for (more, expected) in [(0, Rationed), (1, Never)] {
         passes(expected, |s| s.put(s.session, "own", 8 + more));
@@ -295,6 +299,7 @@ fn a_value_passes_only_if_it_shrinks_the_state() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn an_operators_order_passes_if_it_shrinks_the_state_or_repeats_a_retire() {
     let size = |places| PoolSize::new(places).expect("a size");
     passes(Rationed, |_| Request::ResizePool { key: key(), from: size(2), to: size(1) });
@@ -321,6 +326,7 @@ fn an_operators_order_passes_if_it_shrinks_the_state_or_repeats_a_retire() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_session_passes_a_full_log_only_if_its_incarnation_begins_as_a_cleanup() {
     for (tags, at_log) in [(["a", "cleanup-a"], Rationed), (["cleanup-a", "no-cleanup-a"], Never)] {
         let (token, tags) = (SessionToken(2), tags.map(|tag| Some(name(tag))));
@@ -351,6 +357,7 @@ fn the_end_of_an_unused_ticket_does_not_use_the_reserve_of_a_disk() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn allowances_grow_with_the_segments_with_what_is_freed_and_for_cleanups_with_time() {
     for (mib, whole) in [(1, [4, 8, 8]), (3, [12; 3])] {
         let mut s = Scene::with_segments(Full::Disk, mib << 20);

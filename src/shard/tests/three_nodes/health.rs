@@ -89,6 +89,7 @@ impl Cluster {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_follower_whose_disk_hangs_says_so_and_sends_its_clients_away_until_it_is_well() {
     // Fewer and more blocks than a leader sends ahead.
     for blocks in [1, 100] {
@@ -168,6 +169,7 @@ fn an_idle_cluster_is_not_well_with_one_disk_known_to_hang_and_another_node_gone
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn where_all_disks_stall_the_cluster_is_not_well_and_nobody_is_sent_away() {
     let mut c = Cluster::new(|_| ());
     (0..3).for_each(|at| c.begin_watch(at));
@@ -204,6 +206,7 @@ fn slow_disks_under_load_are_a_warning() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn nodes_stay_ready_on_slow_disks_that_still_commit() {
     // Under load, and with writes so rare that the disks are idle in between.
     for (slow, gap) in [(1, SECOND / 2), (2, SECOND / 2), (3, SECOND / 2), (3, 8 * SECOND)] {
@@ -218,12 +221,14 @@ fn nodes_stay_ready_on_slow_disks_that_still_commit() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn only_the_first_of_many_very_slow_commits_looks_like_an_outage() {
     let mut c = Cluster::new(|_| ());
     assert_eq!(c.readiness_on(&[0, 1, 2], 8 * SECOND, SECOND, 12), [[true, false, true]; 3]);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn slow_disks_that_then_hang_are_noticed_within_half_a_minute_and_quick_ones_soon_again() {
     let mut c = Cluster::new(|_| ());
     let is_stuck = |c: &Cluster| (0..3).all(|at| c.reasons(at)[1] == Some(Reason::NoQuorum));
@@ -239,6 +244,7 @@ fn slow_disks_that_then_hang_are_noticed_within_half_a_minute_and_quick_ones_soo
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_follower_that_falls_behind_before_each_sync_stays_out_until_its_disk_is_quick() {
     let mut c = Cluster::new(|config| config.raft.inflight_messages_max = 2);
     let (leader, slow) = (c.leader().expect("a leader"), c.follower());
@@ -284,6 +290,7 @@ fn whoever_is_left_alone_says_so_within_the_time_of_a_failover_and_never_takes_i
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_leader_whose_disk_hangs_goes_only_if_the_others_still_write_when_it_is_ready_to() {
     for later in [&[][..], &[1], &[1, 2]] {
         let mut c = Cluster::new(|_| ());
@@ -326,6 +333,7 @@ fn a_leader_whose_disk_alone_hangs_transfers_leadership_when_the_disk_has_stalle
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_leader_stays_in_a_stall_of_all_disks_and_goes_if_only_the_others_recover() {
     // The stall reaches the followers before or after they have written the block.
     for (is_later, seconds) in [(false, 3), (false, 15), (true, 5), (true, 25)] {
@@ -346,6 +354,7 @@ fn a_leader_stays_in_a_stall_of_all_disks_and_goes_if_only_the_others_recover() 
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_leader_stays_among_equally_slow_disks() {
     for (sync, gap) in [(1_200, 100), (2_500, 4_000), (5_000, 300), (5_000, 7_000)] {
         let mut c = Cluster::new(|_| ());

@@ -127,6 +127,7 @@ fn a_node_is_replaced_by_another_while_a_lock_is_held() {
 
 /// The first node that joins learns of the voters only from the record that adds it, at the end of the log.
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_newcomer_is_not_judged_before_it_knows_the_voters_and_is_judged_afterwards() {
     for snapshot_bytes in [u64::MAX, 100 * 1024] {
         let change = |config: &mut ShardConfig| {
@@ -343,6 +344,7 @@ fn only_for(who: &str) -> Vec<Rule> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_node_that_joins_shows_nothing_before_it_knows_the_newest_document() {
     for (is_revoked, restarts) in [(false, false), (true, false), (false, true)] {
         let mut c = Cluster::founded_with_names();
@@ -368,6 +370,7 @@ fn a_node_that_joins_shows_nothing_before_it_knows_the_newest_document() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_node_that_was_away_shows_no_data_by_a_document_that_it_will_find_replaced() {
     for restarts in [false, true] {
         let mut c = Cluster::founded_with_names();

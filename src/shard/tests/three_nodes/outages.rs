@@ -37,12 +37,14 @@ fn cut_all(c: &mut Cluster, _: SessionId) {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn an_expiry_names_the_time_without_a_quorum_or_the_pause_of_all_nodes() {
     assert!(matches!(outage_after(cut_all), Some(12..=15)));
     assert!(matches!(outage_after(|c, _| c.now = c.now + OUTAGE), Some(12..=15)));
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn an_expiry_names_no_outage_after_a_failover_or_if_the_session_was_renewed_since() {
     let fail_over = |c: &mut Cluster, _| {
         let old = c.leader().expect("a leader");

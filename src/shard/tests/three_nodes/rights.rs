@@ -281,6 +281,7 @@ fn passes_as(what: &str, who: &str, rights: &[(Verb, &str)], wrap: fn(Request) -
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn the_right_of_a_row_is_enough_and_all_others_together_are_not() {
     for (what, verbs, scope) in rows() {
         let others = Verb::ALL.iter().filter(|verb| !verbs.contains(verb));

@@ -258,6 +258,7 @@ fn lives_on_under_who_was_told(mutants: Mutants) -> bool {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_session_ends_early_and_would_without_any_of_the_rules() {
     for (lives_on, without) in [
         (lives_on_after_a_long_leadership as fn(Mutants) -> bool, Mutant::SilenceFromLastHeardTerm),
@@ -296,6 +297,7 @@ fn who_is_started_anew_goes_on_from_what_leaders_have_written() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_dead_session_outlives_restarts_of_all_nodes_only_if_the_ages_are_not_logged_again() {
     for (ages_every, lives_on) in [(Duration::from_millis(250), false), (Duration::from_secs(60), true)] {
         let mut c = risen(|_| ());

@@ -62,6 +62,7 @@ pub(crate) fn catch_up(c: &mut Cluster) {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn under_a_light_load_the_log_keeps_to_a_few_times_what_lies_between_snapshots() {
     let every = 256 * 1024;
     let segment = 4 * every;
@@ -82,6 +83,7 @@ fn under_a_light_load_the_log_keeps_to_a_few_times_what_lies_between_snapshots()
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_log_at_its_limit_is_let_go_though_nobody_asks_for_anything() {
     for nodes in [1, 3] {
         let mut c = Cluster::of(nodes, low_limit);
@@ -116,6 +118,7 @@ fn a_log_at_its_limit_is_let_go_while_all_are_refused() {
 
 /// What was there before had no snapshots, and a limit that was higher.
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_log_beyond_its_limit_at_a_start_is_let_go_though_nobody_asks_for_anything() {
     for nodes in [1, 3] {
         let mut c = Cluster::of(nodes, |config| {
@@ -135,6 +138,7 @@ fn a_log_beyond_its_limit_at_a_start_is_let_go_though_nobody_asks_for_anything()
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn snapshots_are_taken_at_the_same_places_also_by_who_starts_between_two_of_them() {
     let settings = |config: &mut ShardConfig| {
         small_segments(config);
@@ -173,6 +177,7 @@ fn snapshots_are_taken_at_the_same_places_also_by_who_starts_between_two_of_them
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_node_whose_log_has_no_space_left_votes_and_answers_in_a_new_term() {
     for restarts in [false, true] {
         let mut c = Cluster::new(small_segments);

@@ -42,6 +42,7 @@ fn restart(c: &mut Cluster, at: usize) {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn who_was_away_for_long_gets_a_snapshot_and_has_the_same_state() {
     let mut c = Cluster::new(small);
     let session = c.open();
@@ -77,6 +78,7 @@ fn who_was_away_for_long_gets_a_snapshot_and_has_the_same_state() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn all_start_from_their_snapshots_and_go_on() {
     let mut c = Cluster::new(small);
     let session = c.open();
@@ -95,6 +97,7 @@ fn all_start_from_their_snapshots_and_go_on() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn an_idle_leader_replaces_a_snapshot_that_it_cannot_send() {
     for (is_missing, first_attempt_fails) in [(false, false), (true, false), (false, true)] {
         let mut c = Cluster::new(small);
@@ -121,6 +124,7 @@ fn an_idle_leader_replaces_a_snapshot_that_it_cannot_send() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_request_for_a_chunk_beyond_the_end_does_not_discard_the_snapshot() {
     let mut c = Cluster::new(small);
     let (session, leader) = (c.open(), c.leader().expect("a leader"));
@@ -133,6 +137,7 @@ fn a_request_for_a_chunk_beyond_the_end_does_not_discard_the_snapshot() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_slow_transfer_outlasts_newer_snapshots_as_long_as_the_blocks_fit_in_memory() {
     for (locks, fits) in [(60, true), (400, false)] {
         let mut c = Cluster::new(|config| {
@@ -204,6 +209,7 @@ fn a_snapshot_that_cannot_be_replaced_before_the_next_commit_is_read_again() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way() {
     use palisade_types::{ClusterVersion, Value};
     let taken = |version, log_bytes_max| {
@@ -231,6 +237,7 @@ fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_transfer_that_the_log_has_overtaken_does_not_stop_a_nodes_own_snapshots() {
     let mut c = Cluster::new(|config| config.snapshot_bytes = 100 * 1024);
     let session = c.open_for(60_000);

@@ -353,6 +353,7 @@ fn a_leader_that_does_not_sign_gives_way_only_to_a_fit_voter_that_does() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn only_a_leader_that_fails_its_clients_hands_over_to_a_voter_that_would_refuse_some() {
     for (why, would_refuse) in Unfit::ALL.into_iter().flat_map(|why| [(why, false), (why, true)]) {
         let mut c = Cluster::founded_with(|config| {

@@ -92,6 +92,7 @@ pub(crate) fn deliver_one(c: &mut Cluster) -> Option<usize> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn older_data_is_raised_with_a_member_missing_before_anything_is_proposed_or_answered() {
     for version in (2..ClusterVersion::OLDEST_SERVED.0).map(ClusterVersion) {
         let (mut c, leader, session) = elected_on_data_of(version);

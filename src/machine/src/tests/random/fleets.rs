@@ -59,6 +59,7 @@ impl Run {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn registrations_and_members_have_the_same_effects_as_in_the_model() {
     let mut reached = BTreeMap::new();
     let worlds = shapes().into_iter().filter(|shape| shape.pooled > 0 || shape.writes > 100);

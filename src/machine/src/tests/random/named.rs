@@ -98,6 +98,7 @@ impl Run {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn random_commands_are_charged_to_the_same_accounts_as_in_the_model() {
     let named = shapes().into_iter().find(|shape| shape.named && shape.kept > 0).unwrap();
     let shape = Shape { accounts: true, writes: 100, pooled: 20, ..named };

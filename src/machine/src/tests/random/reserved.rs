@@ -46,6 +46,7 @@ impl Run {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn random_reservations_have_the_same_effects_as_in_the_model() {
     let base =
         || Shape { reservations: 250, leaps: true, commands: 1_200, ..shapes().into_iter().nth(2).unwrap() };

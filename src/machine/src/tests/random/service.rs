@@ -59,6 +59,7 @@ impl Run {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn random_drains_and_pauses_have_the_same_effects_as_in_the_model() {
     let shape = shapes().into_iter().find(|shape| shape.service > 0).unwrap();
     let runs: Vec<_> = (0..20).map(|seed| run(seed, &shape)).collect();

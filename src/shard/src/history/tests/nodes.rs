@@ -22,6 +22,7 @@ fn copy(from: &[File], to: &mut Node) -> Option<Stream> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn each_grant_is_listed_once_or_lies_in_a_gap_whatever_was_missed_and_copied() {
     for seed in 0..4 {
         let (mut rng, mut nodes, mut truth) = (Rng::new(seed), [Node::new(), Node::new()], vec![]);

@@ -275,6 +275,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(debug_assertions, ignore = "needs optimization")]
     fn a_refused_connection_is_served_within_one_round_of_any_flood() {
         for (flood, depth, bytes) in [(400, 8, 9_999), (400, 8, 500), (10_000, 1, 99_999), (10_000, 1, 2_000)]
         {

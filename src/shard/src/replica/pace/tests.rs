@@ -154,6 +154,7 @@ fn while_the_budget_covers_the_acquires_most_do_not_wait_and_releases_ride_with_
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn independent_callers_keep_to_the_budget_and_an_acquire_waits_for_half_a_gap() {
     for round_us in [150, 400] {
         for load in independent(&[3_000, 10_000, 50_000]).map(|load| Load { round_us, ..load }) {
@@ -167,6 +168,7 @@ fn independent_callers_keep_to_the_budget_and_an_acquire_waits_for_half_a_gap() 
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn after_the_rest_for_a_stall_callers_wait_no_longer_than_without_it() {
     for round_us in [150, 300, 500] {
         for load in independent(&[1_000, 3_000, 10_000]).map(|load| Load { round_us, ..load }) {
@@ -178,6 +180,7 @@ fn after_the_rest_for_a_stall_callers_wait_no_longer_than_without_it() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_command_waits_longer_than_four_gaps() {
     for load in independent(&[300, 400, 700, 3_000]) {
         for looping in [(0, 1), (5, 5)] {
@@ -189,6 +192,7 @@ fn no_command_waits_longer_than_four_gaps() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn callers_that_wait_for_replies_share_each_block_and_never_wait_for_the_budget() {
     for round_us in [100, 300, 700, 2_000] {
         for looping in [(1, 1), (3, 1), (3, 3), (7, 7), (7, 1), (30, 30), (100, 1), (100, 100), (300, 300)] {
@@ -200,6 +204,7 @@ fn callers_that_wait_for_replies_share_each_block_and_never_wait_for_the_budget(
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn callers_that_wait_for_replies_are_not_kept_waiting_whoever_else_comes_by() {
     for looping in [(1, 1), (3, 1), (5, 5), (64, 1)] {
         for (round_us, per_s) in [(300, 25), (300, 300), (300, 1_700), (600, 1_700)] {

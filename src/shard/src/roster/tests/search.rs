@@ -201,6 +201,7 @@ fn search(bounds: Bounds) {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn no_order_admits_a_known_copy_or_locks_out_an_intact_directory() {
     search(Bounds { starts: 2, crash_loops: 0, restarts: 1 });
     search(Bounds { starts: 1, crash_loops: 1, restarts: 1 });

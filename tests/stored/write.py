@@ -76,22 +76,31 @@ def end(process: subprocess.Popen[bytes], how: signal.Signals = signal.SIGKILL) 
 class Release:
     """A binary and its cluster. Shell lines run in the folder that becomes the archive."""
 
-    def __init__(self, binary: Path, commit: str, stack: ExitStack) -> None:
+    def __init__(self, binary: Path, commit: str, stack: ExitStack, shards: int | None = None) -> None:
         self.stack = stack
         top = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        (top / "palisade").symlink_to(binary.resolve())
         self.folder = top / "archive"
         self.folder.mkdir()
+        self.use(binary)
         # The log stores the members' addresses. With a host for each release, all archives can run side by side.
         self.host = socket.inet_ntoa(bytes.fromhex(f"7f{commit[:6]}"))
         self.variables = {"PATH": f"{top}:{os.defpath}", "TZ": "UTC", "PALISADE_TIMEOUT": "1m"}
         self.commands = re.findall(r"^  ([a-z-]+) ", self.run("palisade --help"), re.MULTILINE)
         # Shards came in the same release as pools.
-        self.shards = 2 if "pool" in self.commands else 1
+        self.shards = shards or (2 if "pool" in self.commands else 1)
         self.endpoints = [f"{self.host}:{FIRST_PORT + (node - 1) * self.shards}" for node in NODES]
         self.variables["PALISADE_ENDPOINTS"] = ",".join(self.endpoints)
         self.nodes: list[subprocess.Popen[bytes]] = []
         self.version = 0
+
+    def use(self, binary: Path) -> None:
+        link = self.folder.with_name("palisade")
+        link.unlink(missing_ok=True)
+        link.symlink_to(binary.resolve())
+
+    def pack(self, name: Path) -> None:
+        tar = ["tar", "--create", "--xz", "--owner=0", "--group=0", "--numeric-owner", "--sort=name"]
+        subprocess.run([*tar, "--file", f"{name}.tar.xz", "."], cwd=self.folder, check=True)
 
     def run(self, line: str, status: int | None = 0) -> str:
         command = ["sh", "-ec", line]
@@ -103,9 +112,9 @@ class Release:
     def rows(self, arguments: str, status: int | None = 0) -> list[dict[str, Any]]:
         return [json.loads(line) for line in self.run(f"palisade --json {arguments}", status).splitlines()]
 
-    def spawn(self, arguments: str) -> subprocess.Popen[bytes]:
+    def spawn(self, arguments: str, stderr: int | None = None) -> subprocess.Popen[bytes]:
         command = ["palisade", *shlex.split(arguments)]
-        process = subprocess.Popen(command, cwd=self.folder, env=self.variables, stdout=subprocess.PIPE)
+        process = subprocess.Popen(command, cwd=self.folder, env=self.variables, stdout=subprocess.PIPE, stderr=stderr)
         self.stack.enter_context(process)
         self.stack.callback(process.kill)
         return process
@@ -431,8 +440,7 @@ def main() -> None:
         release = Release(arguments.binary, arguments.commit, stack)
         write_ledger(release)
         report = write_cluster(release)
-        pack = ["tar", "--create", "--xz", "--owner=0", "--group=0", "--numeric-owner", "--sort=name"]
-        subprocess.run([*pack, "--file", f"{name}.tar.xz", "."], cwd=release.folder, check=True)
+        release.pack(name)
     name.with_suffix(".txt").write_text(report)
 
 

@@ -1,32 +1,28 @@
-//! Directories that the last release has restored. Each node has a provisional state, with the numbers of its own time.
+//! States that only 0.1.5's restore, or the upgrade from that release, has left on disk (tests/stored/README.md).
 
-use super::backup::now;
-use crate::support::releases::last_release;
-use crate::support::tls_kit::until_logged;
-use crate::support::{Cluster, one_cluster, until};
+use std::path::Path;
+
+use super::archives::unpack;
+use crate::support::asking::until_newest;
+use crate::support::{Cluster, Permit, until};
 
 const EPOCH: &str = "palisade --timeout 1m lock --advisory k -- printenv PALISADE_EPOCH";
+/// The time that `write_rare.py` gave to the restores.
+const FUTURE: u64 = 4_102_444_800;
 
 fn epoch(cluster: &Cluster) -> u64 {
     cluster.prints(EPOCH).parse().expect("an epoch")
 }
 
-/// Lets the release restore the nodes, with times that are so many seconds ahead. Returns the highest epoch of those.
-fn restored(shards: u16, ahead: [u64; 3]) -> Option<(Cluster, u64)> {
-    let release = last_release()?;
-    let mut cluster = Cluster::format_released(&release, shards, "");
-    (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
-    cluster.prints("./old --timeout 1m set kept saved; ./old backup saved");
-    cluster.kill_all();
-    let peers = [1, 2, 3].map(|node| format!("{node}={}", cluster.endpoint(node))).join(",");
-    let times = ahead.map(|seconds| now() + seconds);
-    for (node, time) in (1..).zip(times) {
-        cluster.prints(&format!(
-            "./old restore saved --keep-old --no-wait --as-of {time} --cluster test --peers {peers} \
-             --node {node} node-{node}"
-        ));
-    }
-    Some((cluster, times.into_iter().max()? << 20))
+/// The floor of a restore whose time is so many seconds after [`FUTURE`].
+fn floor(seconds: u64) -> u64 {
+    (FUTURE + seconds) << 20
+}
+
+fn rare(name: &str) -> (Permit, Cluster) {
+    let (permit, cluster, _) =
+        unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/stored/rare/{name}.tar.xz")));
+    (permit, cluster)
 }
 
 /// Every node has the data and can lead, and the epochs are above `floor`.
@@ -44,45 +40,62 @@ fn serves_above(cluster: &mut Cluster, mut floor: u64) {
 }
 
 #[test]
-#[ignore = "needs the last release"]
+#[ignore = "slow: the step `upgrade` asks for it"]
 fn provisional_states_serve_above_the_latest_time_that_any_node_was_restored_with() {
-    for (shards, ahead) in [(1, [0, 0, 0]), (1, [0, 7_200, 3_600]), (2, [3_600, 0, 7_200])] {
-        let _one = one_cluster();
-        let Some((mut cluster, floor)) = restored(shards, ahead) else { return };
+    // The first has the same time on all nodes, in January 2027.
+    for (name, floor) in [("past", 1_799_000_000 << 20), ("unequal", floor(7_200)), ("shards", floor(7_200))]
+    {
+        let (_permit, mut cluster) = rare(&format!("provisional-{name}"));
         cluster.start_all();
         serves_above(&mut cluster, floor);
     }
 }
 
 #[test]
-#[ignore = "needs the last release"]
+#[ignore = "slow: the step `upgrade` asks for it"]
 fn the_first_start_of_the_release_can_be_interrupted_before_and_after_node_1_has_raised_its_state() {
-    for moment in ["the cluster is formed", "chose the floors"] {
-        let _one = one_cluster();
-        let Some((mut cluster, floor)) = restored(1, [0, 0, 3_600]) else { return };
-        let old = cluster.path("old");
-        (1..=3).for_each(|node| cluster.start_node_of(node, &old));
-        (2..=3).for_each(|node| until_logged(&cluster, node, "the cluster is formed"));
-        until_logged(&cluster, 1, moment);
-        cluster.kill_all();
+    for name in ["provisional-formed", "provisional-raised"] {
+        let (_permit, mut cluster) = rare(name);
         (2..=3).for_each(|node| cluster.start_node(node));
-        // The release may have been quicker than the kill, and have sent the state of node 1.
-        until("node 3 waits, or is ready", || {
-            cluster.until_listening(3);
-            let said = cluster.ask(3, "/readyz");
-            (said.contains("waiting for node 1, because") || said.contains(" 200 ")).then_some(())
+        cluster.until_listening(3);
+        until("node 3 waits", || {
+            cluster.ask(3, "/readyz").contains("waiting for node 1, because").then_some(())
         });
         cluster.start_node(1);
-        serves_above(&mut cluster, floor);
+        serves_above(&mut cluster, floor(3_600));
     }
 }
 
 #[test]
-#[ignore = "needs the last release"]
+#[ignore = "slow: the step `upgrade` asks for it"]
 fn the_backup_of_a_provisional_state_is_restored_above_its_time() {
-    let _one = one_cluster();
-    let Some((mut cluster, floor)) = restored(1, [3_600; 3]) else { return };
-    cluster.prints("palisade backup --offline node-1 again");
+    let (_permit, mut cluster) = rare("provisional-unequal");
+    cluster.prints("palisade backup --offline node-2 again");
     super::backup::restore_all(&mut cluster, "again");
-    serves_above(&mut cluster, floor);
+    serves_above(&mut cluster, floor(7_200));
+}
+
+#[test]
+#[ignore = "slow: the step `upgrade` asks for it"]
+fn the_numbers_of_a_cluster_that_was_restored_far_ahead_rise_after_a_rollback_to_its_old_volumes() {
+    let (_permit, mut cluster) = rare("far-ahead");
+    cluster.prints("mkdir before; cp -a node-* before");
+    cluster.start_all();
+    until_newest(&cluster, 2);
+    let lost = cluster.use_numbers_above(&cluster.use_numbers());
+    assert!(lost.iter().all(|numbers| numbers.epoch > 1 << 60), "{lost:?}");
+    cluster.roll_back("before", &[1, 2, 3]);
+    until_newest(&cluster, 2);
+    cluster.use_numbers_above(&lost);
+}
+
+#[test]
+#[ignore = "slow: the step `upgrade` asks for it"]
+fn a_shard_keeps_the_ttl_that_it_has_learned_from_another_shard() {
+    let (_permit, mut cluster) = rare("seen-ttl");
+    cluster.start_all();
+    let limits = cluster.object("--timeout 1m limits");
+    let shards = limits["shards"].as_array().expect("shards");
+    let ttls = Vec::from_iter(shards.iter().map(|shard| shard["limits"]["ttl_max"]["value"].as_u64()));
+    assert_eq!(ttls, [Some(1_200_000); 2]);
 }

@@ -254,13 +254,13 @@ class Cluster:
         }
         shell(f"palisade --timeout {PATIENCE}s ls", **self.variables)
 
-    def roll(self, program, **variables):
-        """Restarts one node at a time, with this program and these variables."""
+    def roll(self, program):
+        """Restarts one node at a time, with this program."""
         for number, node in enumerate(self.nodes, 1):
             check = f"palisade status --may-restart {number} >/dev/null 2>&1; echo $?"
             until(lambda check=check: shell(f"set +e; {check}", **self.variables) == "0\n")
             node.stop()
-            node.command[0], node.variables = program, variables
+            node.command[0] = program
             node.start()
 
     def id(self):

@@ -31,7 +31,7 @@ fn certificates_tokens_and_permissions_hold_during_the_upgrade() {
     (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
     until_succeeds(&cluster, "./old --credentials root access apply access.toml");
     let mut holder =
-        cluster.spawn("./old --credentials app lock --ttl 10m --owner veteran --advisory --hold ours/held");
+        cluster.spawn("./old --credentials app lock --ttl 5m --owner veteran --advisory --hold ours/held");
     holder.line();
     for upgraded in 0..=3 {
         if upgraded > 0 {
@@ -54,10 +54,10 @@ fn certificates_tokens_and_permissions_hold_during_the_upgrade() {
 
 #[test]
 #[ignore = "needs the last release"]
-fn policies_tokens_and_pools_of_the_release_work_and_become_safe_with_the_upgrade() {
+fn policies_tokens_pools_and_limits_of_the_release_hold_after_the_upgrade() {
     let Some(release) = last_release() else { return };
     let _half = half_the_host();
-    let mut cluster = Cluster::format_released(&release, 1, SECURED);
+    let mut cluster = Cluster::format_released(&release, 2, SECURED);
     cluster.prints(
         r#"./old certs init ca; ./old certs node --ca ca --host 127.0.0.1 node; ./old certs token nightly token > tokens
         ./old certs client --ca ca root root
@@ -68,56 +68,52 @@ fn policies_tokens_and_pools_of_the_release_work_and_become_safe_with_the_upgrad
     let with =
         |file| format!("palisade --authorities ca/ca.crt --token-file {file} lock --advisory k -- true");
     let edit = |n| format!(r#"printf '\n[[limit]]\nprefix = "{n}"\nkeys = 1\n' >> copy"#);
-    until_succeeds(&cluster, &format!("{old} access apply access.toml"));
-    until_succeeds(&cluster, &format!("{old} access token add stored stored"));
+    until_succeeds(&cluster, &format!("{old} limits set ttl-max=20m"));
     cluster.prints(&format!(
-        "set -e; {old} lock --advisory --of 4 gpus -- true; {old} pool resize gpus 8; {old} access show > copy
-        {}; {old} access apply copy; {}; {new} access apply copy; {new} access token add early early",
+        "{old} access apply access.toml; {old} access token add stored stored
+        {old} lock --advisory --of 4 gpus -- true; {old} pool resize gpus 8; {old} access show > copy
+        {}; {old} access apply copy; {}; {new} access apply copy; {new} access token add early early
+        {old} access token revoke nightly",
         edit(1),
         edit(2)
     ));
-    cluster.ends(&format!("{new} access token revoke nightly"), 1, "only when all nodes are upgraded");
-    for node in 1..=3 {
-        cluster.stop_node(node);
-        cluster.start_node(node);
-        until_says(cluster.port(node), "/readyz", " 200 ");
-    }
-    until_succeeds(&cluster, &format!("{new} access token revoke nightly"));
+    upgrade_all(&mut cluster);
+    until_succeeds(&cluster, &format!("{old} lock --advisory --ttl 20m --of 4 gpus -- true"));
     cluster.prints(&format!(
-        "set -e; {}; {new} access apply copy; {old} access show; {old} access token revoke early; {old} access token list
-        {}; {old} lock --advisory --of 4 gpus -- true",
+        "{}; {new} access apply copy; {old} access show; {old} access token revoke early; {old} access token list; {}",
         edit(3),
         with("stored")
     ));
     cluster.ends(&with("token"), 77, "has no effect");
     cluster.ends(&format!("{old} lock --advisory --of 3 gpus -- true"), 64, "pool resize");
+    cluster.ends(&format!("{old} lock --advisory --ttl 21m a -- true"), 64, "limits set ttl-max=21m");
 }
 
 #[test]
 #[ignore = "needs the last release"]
-fn an_upgrade_admits_the_ttl_of_one_shard_in_all_and_old_programs_understand_the_limit() {
+fn members_registrations_and_steps_of_the_release_keep_running_through_the_upgrade() {
     let Some(release) = last_release() else { return };
     let _half = half_the_host();
-    let mut cluster = Cluster::format_released(&release, 2, "");
+    let mut cluster = Cluster::format_released(&release, 1, "");
     (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
-    // The release records TTLs only once it has raised its version, which this command needs too.
-    until_succeeds(&cluster, "./old limits set sessions=78");
-    until_succeeds(&cluster, "./old lock --advisory --ttl 20m a -- true");
-    cluster.ends("palisade limits set ttl-max=30m", 1, "cluster version 12");
-    for node in 1..=3 {
-        cluster.stop_node(node);
-        cluster.start_node(node);
-        until_says(cluster.port(node), "/readyz", " 200 ");
-    }
-    until_newest(&cluster, 2);
-    // A node that has just started learns the TTL only when it has replayed the other shard's log.
-    until("the limit in all shards", || {
-        let limits = cluster.object("limits");
-        let shards = limits["shards"].as_array().expect("shards");
-        shards.iter().all(|shard| shard["limits"]["ttl_max"]["value"] == 1_200_000).then_some(())
+    until_succeeds(&cluster, "./old reserve deploy --advisory --reservation run-7 --reason release");
+    let wrappers =
+        ["share orders --advisory --of 1", "put web here", "lock deploy --advisory --reservation run-7"];
+    let mut running = wrappers.map(|wrapper| {
+        cluster.spawn(&format!("./old {wrapper} --ttl 1m -- sh -c 'echo began; exec sleep 1h'"))
     });
-    cluster.ends("./old lock --advisory --ttl 21m --timeout 1h a -- true", 64, "limits set ttl-max=21m");
-    has(&cluster.prints("./old limits set sessions=77; ./old limits; ./old status"), " 77 ");
+    running.iter_mut().for_each(|wrapper| assert_eq!(wrapper.line(), "began"));
+    let grants = "palisade --json locks | jq -c '[.key, .epoch, .holding]'; palisade --json ls | jq .session";
+    let before = cluster.prints(grants);
+    upgrade_all(&mut cluster);
+    assert_eq!(cluster.prints(grants), before);
+    for wrapper in &mut running {
+        assert_eq!(wrapper.ended(), None, "{}", wrapper.stderr());
+        wrapper.signal(Signal::TERM);
+        wrapper.wait();
+    }
+    cluster.ends("palisade lock -n --advisory deploy -- true", 1, "run-7");
+    cluster.prints("./old unreserve deploy --reservation run-7; palisade lock -n --advisory deploy -- true");
 }
 
 #[test]
@@ -128,7 +124,6 @@ fn jobs_keep_their_slots_and_grace_and_none_runs_again_after_the_upgrade() {
     let mut cluster = Cluster::format_released(&release, 1, "");
     (1..=3).for_each(|node| cluster.start_node_of(node, &release.join("palisade")));
     until_succeeds(&cluster, "./old job expect nightly --schedule '0 0 29 2 *' --zone UTC --grace 2h");
-    // The options are those of the crontab and the unit in that release's manual.
     let starts = |program: &str| {
         format!(
             "export TZ=UTC PALISADE_MAX_EARLY=5m
@@ -144,16 +139,20 @@ fn jobs_keep_their_slots_and_grace_and_none_runs_again_after_the_upgrade() {
     let before = cluster.prints(jobs);
     has(&before, "7200000");
     assert_eq!(cluster.prints(&starts("palisade")), "");
-    for node in 1..=3 {
-        cluster.stop_node(node);
-        cluster.start_node(node);
-        until_says(cluster.port(node), "/readyz", " 200 ");
-    }
+    upgrade_all(&mut cluster);
     until_newest(&cluster, 1);
     assert_eq!(cluster.prints(&format!("({}) 2>&1", starts("palisade"))), "");
     assert_eq!(cluster.prints(jobs), before);
     assert_eq!(cluster.prints(&starts("./old")), "");
     assert_eq!(cluster.prints("palisade once other --slot 2027-03-08T03+0000 -- echo again"), "");
+}
+
+fn upgrade_all(cluster: &mut Cluster) {
+    for node in 1..=3 {
+        cluster.stop_node(node);
+        cluster.start_node(node);
+        until_says(cluster.port(node), "/readyz", " 200 ");
+    }
 }
 
 fn until_succeeds(cluster: &Cluster, line: &str) {

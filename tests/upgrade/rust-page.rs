@@ -2,16 +2,11 @@
 
 use std::io::Result;
 
-use palisade_client::{Client, ClientConfig, Credentials, Fence, Holder, Once, SetGuard};
+use palisade_client::{Client, ClientConfig, Credentials, Fence, Note, Once};
 
-fn export(_: &Fence) -> Result<()> {
-    Ok(())
-}
-
-async fn work() {}
-
-async fn transfer(_: &SetGuard) -> Result<()> {
-    Ok(())
+/// The member would take its places again after each return.
+async fn consume(_: Option<u16>, _: Option<Note>, _: &Fence) -> Result<u64> {
+    std::process::exit(0)
 }
 
 /// The candidate would campaign again after each return.
@@ -26,9 +21,7 @@ async fn report(_: &Fence) -> Result<u32> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
     let client = Client::from_env()?;
-    let session = client.default_session().await?;
     {
-        let guard = client.fenced("fragment", "fragment").acquire().await?;
         // FRAGMENT
     }
     Ok(client.close().await?)

@@ -28,9 +28,7 @@ fn the_commands_of_the_guides_succeed() {
         std::fs::write(cluster.path(name), format!("#!/bin/sh\necho {name} has run")).unwrap();
         std::fs::set_permissions(cluster.path(name), Permissions::from_mode(0o755)).unwrap();
     }
-    // The last release has a page on pools, and none on reservations.
-    let last = if crate::support::manual::is_current() { "reservations" } else { "pools" };
-    let said = ["locks", "keys", "once", last].into_iter().map(|guide| {
+    let said = ["locks", "keys", "once", "reservations"].into_iter().map(|guide| {
         let script = script(&format!("docs/use/{guide}.md")).replace("/usr/local/bin/", "./");
         cluster.prints(&format!("PATH=$PWD:$PATH\n{script}"))
     });

@@ -106,8 +106,7 @@ fn the_examples_of_the_quick_start_show_what_the_page_says() {
     assert_eq!(dev.line(), format!("ready: {endpoints}"));
 
     let mut all = examples("docs/start/quickstart.md", &["console"]);
-    // The last release's README has a nightly job, whose miss would take a minute.
-    all.extend(examples("README.md", &["console"]).into_iter().filter(|it| !it.command.contains("nightly")));
+    all.extend(examples("README.md", &["console"]));
     assert!(all.len() >= 10, "the tour has become short: {} commands", all.len());
     for Example { command, shows, .. } in &all {
         let mut seen = String::new();

@@ -23,7 +23,7 @@ use crate::support::{Cluster, PATIENCE, finish, half_the_host, our_program, prog
 /// The log is short, so that a node which was away needs a snapshot.
 const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
 /// The cluster version of the last release.
-const HOLD: &str = "hold_version = 11\n";
+const HOLD: &str = "hold_version = 12\n";
 const AGREED: &str = "palisade_states_agreed_total";
 
 #[test]
@@ -118,17 +118,17 @@ fn a_rollback_with_hold_version_keeps_the_holders_and_what_the_new_nodes_wrote()
         site.cluster.prints(
             "palisade set mode safe; palisade once nightly --slot a -- palisade note set done
             palisade once paused --slot a -- true; palisade job pause paused --reason moving
-            palisade backup saved",
+            palisade reserve deploy --advisory --reservation run-7 --reason release; palisade backup saved",
         );
         site.roll_nodes(&old, load);
         load.until_renewed();
         site.roll_proxies(&old, load);
     });
     let cluster = &site.cluster;
-    assert!(cluster.last_epoch("turn") < 1 << 40, "the epochs of a held cluster have leapt");
     let read = "./old get mode; echo; ./old once nightly --slot a -- echo again; ./old note get nightly";
     assert_eq!(cluster.prints(read), "safe\ndone");
     cluster.ends("./old once paused --slot b -- echo ran", 75, "moving");
+    cluster.ends("./old lock -n --advisory deploy -- echo ran", 1, "run-7");
     has(&cluster.prints("./old backup --verify saved"), "can be restored");
 }
 

@@ -69,15 +69,13 @@ fn the_guide_gives_a_cluster_that_refuses_plain_clients_and_keys_without_a_rule(
     let (mut exports, mut nodes, mut statuses) =
         (String::new(), Vec::new(), [0, 77, 0, 0, 0, 77].into_iter());
     let mut all = examples("docs/security/tls.md", &["sh", "console", "toml"]);
-    let second_part = if manual::is_current() { "## Use your own CA" } else { "## On real hosts" };
+    let second_part = "## Use your own CA";
     all.truncate(all.iter().position(|it| it.introduction.contains(second_part)).expect(second_part));
-    if manual::is_current() {
-        all.extend(PERMISSIONS.map(|(command, shows)| Example {
-            introduction: String::new(),
-            command: format!("palisade {command} -- echo it works"),
-            shows: shows.to_owned(),
-        }));
-    }
+    all.extend(PERMISSIONS.map(|(command, shows)| Example {
+        introduction: String::new(),
+        command: format!("palisade {command} -- echo it works"),
+        shows: shows.to_owned(),
+    }));
     let lines = all.iter().flat_map(|it| on_one_machine(&it.command).into_iter().map(move |line| (it, line)));
     for (example, line) in lines {
         let line = (1..=3_u16)

@@ -9,11 +9,7 @@ use crate::support::asking::{all_at, run};
 use crate::support::shell::has;
 use crate::support::{Cluster, manual, one_cluster, until};
 
-/// The manual of 0.1.5 has a separate page on teams.
-static PAGE: LazyLock<String> = LazyLock::new(|| {
-    let separate = "docs/security/teams.md";
-    manual::page(if manual::path(separate).exists() { separate } else { "docs/security/access.md" })
-});
+static PAGE: LazyLock<String> = LazyLock::new(|| manual::page("docs/security/access.md"));
 const SETTINGS: &str = r#"tls = "accept"
 tls_certificate = "../node/tls.crt"
 tls_key = "../node/tls.key"

@@ -209,11 +209,8 @@ fn the_recipe_for_openssl_gives_a_node_and_a_client() {
     }
     let _one = one_cluster();
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{FILES}"));
-    // The last release has the recipe on a page of its own.
-    let is_current = crate::support::manual::is_current();
-    let page = if is_current { "docs/security/tls.md" } else { "docs/security/certificates.md" };
-    let all = crate::cli::readme::examples(page, &["sh"]).into_iter().map(|it| it.command);
-    let recipe: Vec<String> = all.skip_while(|line| is_current && !line.starts_with("umask ")).collect();
+    let all = crate::cli::readme::examples("docs/security/tls.md", &["sh"]).into_iter().map(|it| it.command);
+    let recipe: Vec<String> = all.skip_while(|line| !line.starts_with("umask ")).collect();
     cluster.prints(&format!("{}\npalisade serve --check node-1", recipe.join("\n")));
     cluster.start_node(1);
     until_logged(&cluster, 1, "waiting to connect to all initial members");

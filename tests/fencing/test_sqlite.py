@@ -78,7 +78,7 @@ def test_the_script_of_the_page_writes_only_with_a_current_fence(db: Reports, tm
         assert write(fence, once) == ""
     if tables:
         db.execute("CREATE VIEW own AS SELECT floor FROM palisade_floor")
-        shell(f'{find("sqlite3")} reports.db <<<"$SQL"', tmp_path, SQL=snippet("../CHANGELOG.md", "strict_floor"))
+        shell(f'{find("sqlite3")} reports.db <<<"$SQL"', tmp_path, SQL=snippet("../OLDER_RELEASES.md", "strict_floor"))
         shell(set_up, tmp_path)
         assert "STRICT" not in str(db.rows("sqlite_master")) and db.rows("own") == [(10,)]
         assert write("db/report@10/10", once) == ""

@@ -40,8 +40,15 @@ impl Browser {
         let log = tempfile::tempfile().expect("a file");
         let mut child = command.stderr(log.try_clone().expect("a file")).spawn().expect("a shell");
         let answers = BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut browser =
-            Browser { child, log, answers, tab: Value::Null, calls: 0, errors: Vec::new(), posts: Vec::new() };
+        let mut browser = Browser {
+            child,
+            log,
+            answers,
+            tab: Value::Null,
+            calls: 0,
+            errors: Vec::new(),
+            posts: Vec::new(),
+        };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }))["targetId"].clone();
         browser.tab = browser.call("Target.attachToTarget", json!({ "targetId": target, "flatten": true }))["sessionId"].clone();
         browser.call("Runtime.enable", json!({}));

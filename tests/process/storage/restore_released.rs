@@ -57,9 +57,9 @@ fn the_first_start_of_the_release_can_be_interrupted_before_and_after_node_1_has
     for name in ["provisional-formed", "provisional-raised"] {
         let (_permit, mut cluster) = rare(name);
         (2..=3).for_each(|node| cluster.start_node(node));
-        cluster.until_listening(3);
+        let status = format!("palisade --json --endpoints {} status || true", cluster.endpoint(3));
         until("node 3 waits", || {
-            cluster.ask(3, "/readyz").contains("waiting for node 1, because").then_some(())
+            cluster.prints(&status).contains("node 3: waiting for node 1, because").then_some(())
         });
         cluster.start_node(1);
         serves_above(&mut cluster, floor(3_600));

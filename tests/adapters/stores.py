@@ -42,6 +42,8 @@ class Store:
         """Retries the command until it succeeds, and returns its output."""
         deadline, options = time.monotonic() + PATIENCE, {"cwd": self.folder, "env": self.environment}
         while (result := subprocess.run(command, capture_output=True, text=True, **options)).returncode:
+            for node, process in self.processes.items():
+                assert process.poll() is None, (self.folder / f"{node}.log").read_text()
             assert time.monotonic() < deadline, result
             time.sleep(0.5)
         return result.stdout

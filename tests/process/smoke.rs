@@ -1,5 +1,5 @@
 //! The tests of real processes that a plain `cargo test` runs: a sample of `main.rs`, under the same names, that needs
-//! no other programs and no root.
+//! no root, and no programs but those of a base system.
 #![allow(dead_code, unused_imports, reason = "main.rs uses the other helpers of these files")]
 
 mod support;

@@ -141,8 +141,12 @@ async function bundles(project, node) {
 
 /** The first line of a program's output that has this word. */
 async function lineWith(output, word) {
-  for await (const line of createInterface({ input: output })) if (line.includes(word)) return output.resume() && line;
-  assert.fail(`the program has ended before it printed "${word}"`);
+  const earlier = [];
+  for await (const line of createInterface({ input: output })) {
+    if (line.includes(word)) return output.resume() && line;
+    earlier.push(line);
+  }
+  assert.fail(`the program has ended before it printed "${word}":\n${earlier.join("\n")}`);
 }
 
 /** Starts a server on a Unix socket, and returns the variables that lead to it. */
@@ -170,7 +174,7 @@ async function fencesPostgres(t, project) {
   const [variables, stop] = await postgres(t, programs);
   const env = { ...process.env, ...variables, PALISADE_URL: proxy.url, PORT: "0" };
   writeFileSync(join(project, "service.mjs"), example('"pg"'));
-  const service = spawn(process.execPath, ["service.mjs"], { cwd: project, env });
+  const service = spawn(process.execPath, ["service.mjs"], { cwd: project, env, stdio: ["pipe", "pipe", "inherit"] });
   try {
     const psql = (sql) => run(join(programs, "psql"), ["-XAtc", sql], { env });
     const url = `http://127.0.0.1:${(await lineWith(service.stdout, "listening")).split(" ").at(-1)}`;

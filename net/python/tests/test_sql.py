@@ -12,6 +12,7 @@ import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from pathlib import Path
 
 import palisade
 from palisade import sql
@@ -258,17 +259,20 @@ class Postgres(Recipe, Programs, unittest.TestCase):
             skip("PostgreSQL is not installed")
         folder = tempfile.mkdtemp()
         cls.addClassCleanup(shutil.rmtree, folder)
-        how = {"cwd": folder, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        log = Path(folder, "log")
+        how = {"cwd": folder, "stdout": cls.enterClassContext(log.open("w")), "stderr": subprocess.STDOUT}
         if os.geteuid() == 0:
             shutil.chown(folder, how.setdefault("user", "postgres"))
-        subprocess.run([initdb, "--no-sync", "-A", "trust", "-U", "test", "data"], check=True, **how)
-        postgres = os.path.join(os.path.dirname(initdb), "postgres")
+        made = subprocess.run([initdb, "--no-sync", "-A", "trust", "-U", "test", "data"], check=False, **how)
+        assert made.returncode == 0, log.read_text()
+        postgres = Path(initdb).resolve().with_name("postgres")
         server = subprocess.Popen([postgres, "-D", "data", "-F", "-h", "", "-k", folder], **how)
         cls.addClassCleanup(server.wait)
         cls.addClassCleanup(server.send_signal, signal.SIGINT)
         cls.dsn = f"host={folder} user=test dbname=postgres"
 
         def is_up():
+            assert server.poll() is None, log.read_text()
             with suppress(cls.psycopg.OperationalError), cls.psycopg.connect(cls.dsn):
                 return True
 

@@ -58,7 +58,7 @@ pub const EVENTS_BODY_BYTES_MAX: usize = 64 * 1024;
 pub const EVENTS_BYTES_MAX: usize = EVENTS_BODY_BYTES_MAX - push::EVENTS_HEAD_BYTES;
 /// The most sessions one renewal names.
 pub const RENEW_SESSIONS_MAX: usize = 1_000;
-/// The most sessions that one request attaches, or renews by their tokens.
+/// The most sessions that one request renews by their tokens.
 pub const ATTACH_SESSIONS_MAX: usize = 500;
 /// The most tickets that one [`Request::Await`] names.
 pub const AWAIT_TICKETS_MAX: usize = 1_000;

@@ -478,7 +478,7 @@ pub enum Reply {
         /// How new the answer is.
         read: ReadMark,
         page: Box<crate::capacity::usage::UsagePage>,
-        /// Absent in protocol version 12, and in a page of the caller's own account.
+        /// Absent in a page of the caller's own account.
         peers: Option<Box<crate::capacity::usage::PeerUsage>>,
     },
     /// A page of waits, and of the holders of awaited keys.

@@ -86,13 +86,19 @@ final class TlsTests {
         Suite.need("PALISADE_ENDPOINTS");
         var folder = Files.createTempDirectory("palisade-tls");
         var proxy = new ProcessBuilder("sh", "-ec", """
+                exec 2>log
                 "$PALISADE_BIN" certs init ca >&2
                 "$PALISADE_BIN" certs gate --ca ca --host 127.0.0.1 tls >&2
                 "$PALISADE_BIN" proxy --listen 127.0.0.1:0 --tls-certificate tls/tls.crt --tls-key tls/tls.key &
+                exec >/dev/null
                 cat; kill $!; rm -r "$PWD"
-                """).directory(folder.toFile()).redirectError(ProcessBuilder.Redirect.DISCARD).start();
+                """).directory(folder.toFile()).start();
         try {
-            String port = proxy.inputReader().readLine().replaceAll(".*:", ":");
+            String listening = proxy.inputReader().readLine();
+            if (listening == null) {
+                throw new AssertionError("the proxy did not start: " + Files.readString(folder.resolve("log")));
+            }
+            String port = listening.replaceAll(".*:", ":");
             var builder = new Client.Builder(Map.of()).authorities(folder.resolve("ca/ca.crt"));
             try (var right = builder.url("https://127.0.0.1" + port).build();
                     var wrong = builder.url("https://localhost" + port).build()) {

@@ -12,7 +12,7 @@ use palisade_types::{
     ClusterId, ClusterVersion, Incarnation, NodeId, Reply, RequestId, Selector, ShardId, Starts,
 };
 use palisade_wire::{
-    ClientHello, HelloRefused, Kind, PeerHello, Query, RefusedReason, Request, decode_reply,
+    ClientHello, HelloRefused, Kind, PeerHello, Query, RefusedReason, Request, VERSION, decode_reply,
 };
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
@@ -154,8 +154,8 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
     issue(Subject::server(&["127.0.0.1"]).unwrap(), "node-2/tls");
     let claim = |node, out: &mut Vec<u8>| {
         PeerHello {
-            version_min: 12,
-            version_max: 12,
+            version_min: VERSION,
+            version_max: VERSION,
             cluster: ClusterId(0),
             shards: 1,
             shard: ShardId(0),
@@ -326,8 +326,13 @@ fn openssl_is_understood_in_each_cipher_with_padded_records_and_sees_an_orderly_
     }
     let (s, mut greeting) = (Secured::first(""), Vec::new());
     // A refusal is text, and ends the connection.
-    ClientHello { version_min: 1, version_max: 12, cluster: Some(ClusterId(1)), credentials: Vec::new() }
-        .encode(&mut greeting);
+    ClientHello {
+        version_min: 1,
+        version_max: VERSION,
+        cluster: Some(ClusterId(1)),
+        credentials: Vec::new(),
+    }
+    .encode(&mut greeting);
     fs::write(s.cluster.path("alice/hello"), greeting).unwrap();
     for cipher in ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305_SHA256"] {
         let line = format!(

@@ -7,7 +7,7 @@ use palisade_client::{NodeId, ShardId, Suffrage};
 use palisade_tls::TokenHash;
 use palisade_tuning::Topology;
 use palisade_types::shard_of;
-use palisade_wire::{ClientHello, Kind};
+use palisade_wire::{ClientHello, Kind, VERSION};
 use rustix::process::Signal;
 
 use crate::cluster::forming::{begin, until_says};
@@ -146,8 +146,12 @@ fn every_shard_requires_tls_and_closes_the_clients_of_a_token_that_is_taken_out(
     cluster.start_all();
     lock_each(&cluster, "--credentials app", &keys(3));
     cluster.ends(&format!("palisade lock --advisory {} -- true", keys(3)[2]), 77, "TLS");
-    let hello =
-        ClientHello { version_min: 12, version_max: 12, cluster: None, credentials: b"secret".to_vec() };
+    let hello = ClientHello {
+        version_min: VERSION,
+        version_max: VERSION,
+        cluster: None,
+        credentials: b"secret".to_vec(),
+    };
     let mut links =
         [0, 1, 2].map(|shard| Link::open(&format!("127.0.0.1:{}", cluster.port(1) + shard), &settings));
     for link in &mut links {

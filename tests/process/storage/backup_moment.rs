@@ -5,14 +5,17 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Sender, channel};
 
-use palisade_client::{Consistency, ReadMark};
+use palisade_client::{ClusterReport, Consistency, ReadMark};
 use palisade_types::{
-    BackupPlan, ClusterId, ClusterLimits, Edge, Name, NodeId, Refusal, Reply, Revision, ShardId, Term,
+    BackupPlan, Charter, ClusterId, ClusterLimits, Edge, Name, NodeId, Refusal, Reply, Revision, ShardId,
+    Term,
 };
 use palisade_wire::{Frames, Kind, Member, Query, Request, ServerHello, VERSION_MAX, encode_reply};
 
 use crate::support::shell::has;
 use crate::support::{finish, free_ports, palisade};
+
+const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: Revision(1) };
 
 fn hello(shard: ShardId, address: String) -> ServerHello {
     ServerHello {
@@ -44,8 +47,14 @@ fn planned(shard: ShardId) -> Reply {
         snapshot: None,
         blocks: 0,
     };
-    let read = ReadMark { consistency: Consistency::Linearizable, revision: Revision(1) };
-    Reply::BackupPlanned { read, plan: plan.into() }
+    Reply::BackupPlanned { read: READ, plan: plan.into() }
+}
+
+fn members() -> Reply {
+    let (name, limits) = (Name::new("test").expect("a name"), ClusterLimits::default());
+    let charter = Charter { cluster: ClusterId(5), name, shards: 2, limits, founders: Vec::new() };
+    let report = ClusterReport { charter, highest: NodeId(1), leader: None, members: Vec::new() };
+    Reply::Members { read: READ, report: report.into() }
 }
 
 /// Plans a backup only without a hold, and reports each hold that it is asked for.
@@ -63,6 +72,7 @@ fn serve(mut stream: TcpStream, hello: &ServerHello, holds: &Sender<u64>) -> Opt
                     holds.send(hold).ok()?;
                 }
                 let reply = match query {
+                    Query::Members => members(),
                     Query::PlanBackup => planned(hello.shard),
                     _ => Reply::Refused(Refusal::BadRequest { reason: "no".into() }),
                 };

@@ -10,7 +10,7 @@ use palisade_tls::issue::{Authority, Subject, Validity};
 use palisade_tls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use palisade_tls::{Files, client_config, server_name};
 use palisade_types::{NodeId, RequestId};
-use palisade_wire::{ClientHello, Frame, Frames, Kind, Request};
+use palisade_wire::{ClientHello, Frame, Frames, Kind, Request, VERSION};
 use socket2::{Domain, Socket, Type};
 
 use crate::support::{Cluster, PATIENCE, until};
@@ -77,7 +77,8 @@ pub(crate) fn https(cluster: &Cluster, node: u16, config: &Arc<ClientConfig>, pa
 }
 
 pub(crate) fn hello(token: &str, out: &mut Vec<u8>) {
-    ClientHello { version_min: 12, version_max: 12, cluster: None, credentials: token.into() }.encode(out);
+    ClientHello { version_min: VERSION, version_max: VERSION, cluster: None, credentials: token.into() }
+        .encode(out);
 }
 
 pub(crate) fn connect(address: &str) -> TcpStream {

@@ -178,7 +178,7 @@ fn every_kind_of_request_passes_only_if_it_frees_something_or_needs_no_log() {
             | "Operate add-member"
             | "Operate change-voters" => [Always; 2],
             "OpenSession" | "OpenSessionFor" => [Never, Rationed],
-            "Once" | "OnceOnOffer" | "UpdateJob of an operator" | "UpdateJob of a host" => [Never; 2],
+            "OnceOnOffer" | "UpdateJob of an operator" | "UpdateJob of a host" => [Never; 2],
             "Downgrade" | "Proclaim" | "ExplainWait" | "ClaimResource" => [Never; 2],
             // These depend on their arguments and on the state. The tests below have the other cases.
             "Acquire" | "AcquirePlace" | "Campaign" | "Put" | "SetNote" => [Never; 2],

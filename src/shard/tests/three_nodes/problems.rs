@@ -237,7 +237,7 @@ fn listed_text(c: &mut Cluster, at: usize, reason: Reason) -> Option<String> {
 #[test]
 #[cfg_attr(debug_assertions, ignore = "needs optimization")]
 fn a_refused_waiter_is_listed_for_half_a_minute_and_an_access_policy_hides_its_key() {
-    for kind in ["Acquire", "AcquirePlace", "Campaign", "Once", "OnceOnOffer"] {
+    for kind in ["Acquire", "AcquirePlace", "Campaign", "OnceOnOffer"] {
         for has_policy in [false, true] {
             let (mut c, at) = with_short_queues(has_policy);
             for _ in 0..3 {

@@ -11,7 +11,8 @@ impl Cluster {
     pub(crate) fn shell(&self, script: &str) -> Command {
         let ours = Path::new(our_program()).parent().expect("a directory");
         let path = format!("{}:{}", ours.display(), std::env::var("PATH").expect("a PATH"));
-        let mut command = program("sh");
+        // To search a changed PATH for the program, the standard library would fork this large process.
+        let mut command = program("/bin/sh");
         command.args(["-c", script]).current_dir(self.path("."));
         command.env("PATH", path).env("PALISADE_ENDPOINTS", self.endpoints().join(","));
         command

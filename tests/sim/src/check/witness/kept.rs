@@ -3,7 +3,8 @@
 use palisade_machine::Command;
 use palisade_types::pool::place_of;
 use palisade_types::{
-    Epoch, Fence, Happened, Key, Note, OperatorAct, Outcome, PoolSize, Reply, Revision, SessionId, Ticket,
+    Epoch, Fence, Happened, Key, Note, OperatorAct, Outcome, PoolSize, Refusal, Reply, Revision, SessionId,
+    Ticket,
 };
 use palisade_wire::{Push, Request};
 
@@ -61,6 +62,8 @@ impl Witness {
                     && share.take.max(share.free) <= share.of
                     && share.give_back.iter().all(was_granted)
             }
+            // After a pool is retired, its key can be held as a plain lock, whose holder is not a member.
+            Reply::Refused(Refusal::TicketMismatch { .. }) if self.pool_size(pool).is_none() => true,
             _ => self.model.outcome_of(session, ticket).is_some() || self.model.ended(session).is_some(),
         }
     }

@@ -120,6 +120,8 @@ fn open(token: SessionToken, ttl_ms: u32) -> Request {
 
 /// A lock from its grant to its end, each command of it also under tickets that are used otherwise.
 fn lock_drill(pen: &mut Pen, rng: &mut Rng) {
+    // A claim that is repeated this often is mostly answered by a read.
+    pen.claim("rough-resource-0", &key("rough-0"));
     let key = key(&format!("rough-{}", rng.below(3)));
     let (mode, other) = match rng.per_mille(500) {
         true => (Mode::Exclusive, Mode::Shared),

@@ -6,7 +6,7 @@
 //! are replicated. Where there are several shards, the one that keeps a resource does not know the sessions
 //! of the others.
 //!
-//! Every client claims what it acquires, so mostly a claim is on record. Such a one need not grow the log:
+//! All clients of a pool make the same claim, so mostly it is on record. Such a one need not grow the log:
 //! if it was made again lately enough it is answered as a read is, from the applied state under a
 //! confirmation round that began after it arrived. All that is lost by that is its becoming the newest, and
 //! the state machine says for how long that does not matter

@@ -197,12 +197,13 @@ pub const SERVED: &[Row] = &[
 
 /// Answers of nodes that are possible, but too rare to be demanded. A client releases an abandoned write of a lost
 /// session with that session's token, which an old cluster version does not accept. A wait is named only just after a
-/// leader has queued its claim. A renewal is busy only while its leader waits to raise the version, in a new cluster or
-/// on data below the lowest version that is served. [`super::renewals`] fails a run with any other busy renewal.
+/// leader has queued its claim. A renewal or an attachment is busy only while its leader waits to raise the version, in
+/// a new cluster or on data below the lowest version that is served. [`super::renewals`] fails a run otherwise.
 pub const RARELY_SERVED: &[Row] = &[
     ("release", &["not yet"]),
     ("await", &["session ended", "not attached", "not leader", "busy"]),
     ("renew", &["busy"]),
+    ("attach", &["busy"]),
 ];
 
 /// Of commands that free something: the limit of the log does not stop them.

@@ -120,8 +120,6 @@ fn open(token: SessionToken, ttl_ms: u32) -> Request {
 
 /// A lock from its grant to its end, each command of it also under tickets that are used otherwise.
 fn lock_drill(pen: &mut Pen, rng: &mut Rng) {
-    // A claim that is repeated this often is mostly answered by a read.
-    pen.claim("rough-resource-0", &key("rough-0"));
     let key = key(&format!("rough-{}", rng.below(3)));
     let (mode, other) = match rng.per_mille(500) {
         true => (Mode::Exclusive, Mode::Shared),
@@ -294,7 +292,9 @@ fn values_drill(pen: &mut Pen, rng: &mut Rng) {
 
 /// Claims to resources, of which some are on record, some new, and some beside another key's.
 fn claims_drill(pen: &mut Pen, rng: &mut Rng) {
-    for _ in 0..4 {
+    // A claim that is repeated this often is mostly answered by a read. The others mostly need the log.
+    pen.claim("rough-resource-0", &key("rough-0"));
+    for _ in 0..2 {
         let key = key(&format!("rough-{}", rng.below(3)));
         pen.claim(&format!("rough-resource-{}", rng.below(6)), &key);
     }
@@ -398,6 +398,7 @@ impl World {
         let Some(own) = r.sessions.get(at).cloned() else { return out };
         let mut rng = r.rng.fork();
         let mut pen = Pen { session: own.id, last: own.last, out };
+        claims_drill(&mut pen, &mut rng);
         match rng.below(100) {
             0..=19 => lock_drill(&mut pen, &mut rng),
             20..=34 => class_drill(&mut pen, &mut rng),
@@ -405,8 +406,7 @@ impl World {
             50..=54 => farewell_drill(&mut pen, &mut rng, &own),
             55..=59 => keys_drill(&mut pen),
             60..=63 => quota_drill(&mut pen, &mut rng),
-            64..=68 => values_drill(&mut pen, &mut rng),
-            69..=71 => claims_drill(&mut pen, &mut rng),
+            64..=71 => values_drill(&mut pen, &mut rng),
             72..=75 => nonsense_drill(&mut pen, &mut rng),
             76..=79 => reads_drill(&mut pen, &mut rng),
             80..=83 => self.transfer_drill(&mut pen, &mut rng),

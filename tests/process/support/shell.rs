@@ -1,5 +1,6 @@
 //! Shell lines against a cluster, with this build as `palisade` and the cluster's directory to write in.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -13,7 +14,7 @@ impl Cluster {
         let path = format!("{}:{}", ours.display(), std::env::var("PATH").expect("a PATH"));
         // To search a changed PATH for the program, the standard library would fork this large process.
         let mut command = program("/bin/sh");
-        command.args(["-c", script]).current_dir(self.path("."));
+        command.arg0("sh").args(["-c", script]).current_dir(self.path("."));
         command.env("PATH", path).env("PALISADE_ENDPOINTS", self.endpoints().join(","));
         command
     }

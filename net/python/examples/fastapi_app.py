@@ -1,37 +1,82 @@
-"""A FastAPI application that handles one request at a time for each account, across all hosts.
+"""A bank on FastAPI and SQLAlchemy. It books one entry at a time for each account, however many hosts run it.
 
-Set DATABASE_URL, and run `uvicorn fastapi_app:app`.
+Install `fastapi[opentelemetry]`, `uvicorn`, `sqlalchemy[asyncio]` and `psycopg[binary]`, and prepare the database:
+
+    psql -c 'CREATE TABLE entries (account text, amount int); CREATE TABLE reports (day text)'
+    palisade sql postgres --table entries --key 'account/%s' --column account | psql
+    palisade sql postgres --table reports --key report | psql
+
+Set DATABASE_URL, and run `python fastapi_app.py`. To export traces and metrics, set OTEL_EXPORTER_OTLP_ENDPOINT.
 """
 
 import os
-from collections.abc import Iterator
-from typing import Annotated
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import date
 
-import psycopg
-from fastapi import Depends, FastAPI, HTTPException
-from sqlalchemy import create_engine, text
-from sqlalchemy.orm import Session
+import uvicorn
+from fastapi import FastAPI, HTTPException, Request
+from fastapi.responses import JSONResponse
+from sqlalchemy import make_url, text
+from sqlalchemy.ext.asyncio import create_async_engine
 
-import palisade
+import palisade.aio
 
-app = FastAPI()
-engine = create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(os.environ["DATABASE_URL"]))
+# A waiting task occupies neither a thread nor a connection, so a burst for one account stalls no other account.
+client = palisade.aio.Client(ttl=float(os.environ.get("LOCK_TTL", "30")))
+engine = create_async_engine(make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+psycopg"))
 
 
-def locked_session(account: str) -> Iterator[Session]:
-    """FastAPI runs the route on another thread, so the fence must belong to the session, and not to the engine."""
-    try:
-        with (
-            Session(engine) as session,
-            palisade.lock(f"account/{account}", resource=f"postgres://db/{account}", timeout=10, fence_at=session),
-        ):
-            yield session
-    except (palisade.Busy, palisade.Unavailable, palisade.Superseded) as error:
-        raise HTTPException(503, str(error)) from error
+@asynccontextmanager
+async def lifespan(_: FastAPI) -> AsyncIterator[None]:
+    async with client:
+        yield
+    await engine.dispose()
+
+
+app = FastAPI(lifespan=lifespan, telemetry={"auto_configure": True})
+
+
+@app.exception_handler(palisade.Busy)
+@app.exception_handler(palisade.Unavailable)
+@app.exception_handler(palisade.LockLost)
+@app.exception_handler(palisade.Superseded)
+async def unavailable(_: Request, error: palisade.Error) -> JSONResponse:
+    return JSONResponse({"detail": str(error)}, 503)
+
+
+@app.get("/health")
+async def health() -> str:
+    return "ok"
 
 
 @app.post("/accounts/{account}/entries")
-def book(account: str, amount: int, session: Annotated[Session, Depends(locked_session, scope="function")]) -> str:
-    session.execute(text("INSERT INTO entries VALUES (:account, :amount)"), {"account": account, "amount": amount})
-    session.commit()
-    return "booked"
+async def book(account: str, amount: int) -> dict[str, int]:
+    entry = {"account": account, "amount": amount}
+    async with (
+        client.lock(f"account/{account}", resource=f"bank://accounts/{account}", timeout=60, fence_at=engine),
+        engine.begin() as db,
+    ):
+        before = await db.scalar(text("SELECT sum(amount) FROM entries WHERE account = :account"), entry)
+        if (balance := (before or 0) + amount) < 0:
+            raise HTTPException(409, "the balance would be negative")
+        await db.execute(text("INSERT INTO entries VALUES (:account, :amount)"), entry)
+    return {"balance": balance}
+
+
+async def make_report(run: palisade.aio.Run) -> None:
+    # This call blocks the event loop. The job keeps its lock, because the client renews from a thread.
+    subprocess.run([os.environ.get("REPORT_COMMAND", "true")], check=True)
+    async with engine.begin() as db:
+        await db.execute(text("INSERT INTO reports VALUES (:day)"), {"day": run.slot})
+
+
+@app.post("/reports/{day}")
+async def report(day: date) -> dict[str, bool]:
+    """Cron calls this on every host."""
+    return {"ran": await client.once("report", slot=day.isoformat(), fence_at=engine).run(make_report)}
+
+
+if __name__ == "__main__":
+    uvicorn.run(app, port=int(os.environ.get("PORT", "8000")))

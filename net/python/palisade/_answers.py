@@ -234,7 +234,7 @@ def _is_passing(status: int) -> bool:
     return status in (408, 421, 429) or status >= 500
 
 
-def failure_of_stranger(status: int, lacks_only_header: bool = False) -> Failure:
+def failure_of_stranger(status: int, path: str, lacks_only_header: bool = False) -> Failure:
     """Describes an answer that is not real."""
     if lacks_only_header and not _is_passing(status):
         return Unusable(
@@ -246,7 +246,8 @@ def failure_of_stranger(status: int, lacks_only_header: bool = False) -> Failure
         return Failure(what)
     if status < 400:
         return Unusable(f"{what}; hint: use the proxy's own URL, because the client does not follow redirects")
-    return Unusable(f"{what}; hint: check the URL's path, and {WHICH_PORT}, not the admin port")
+    advice = f"check the URL's path, let any gateway pass {path}, and {WHICH_PORT}, not the admin port"
+    return Unusable(f"{what}; hint: {advice}")
 
 
 def is_blocked(problem: Json) -> bool:
@@ -257,11 +258,15 @@ def is_blocked(problem: Json) -> bool:
 def error_of(problem: Json, request: Request) -> Exception:
     """`Refused` for the cluster's last word, and `Failure` where another route or moment may do better."""
     status, code, path = problem["status"], problem["code"], request.path
-    # These are no fault of the route. The calls or claims then go in another way.
-    if path in (BATCH, WAIT) and (is_blocked(problem) or code == "bad_request"):
-        return refusal(problem)
     if code == "no_route":
-        return Unusable(str(refusal({**problem, "detail": "the proxy does not serve this path"})))
+        unserved = Unusable(str(refusal({**problem, "detail": f"the proxy does not serve {path}"})))
+        unserved.status = status
+        return unserved
+    if path in (BATCH, WAIT) and is_blocked(problem):
+        return refusal({**problem, "detail": f"{path} was refused ({code}); hint: let the gateway pass this path"})
+    # This is no fault of the route. Each call or claim is then sent alone, and gets its own answer.
+    if path in (BATCH, WAIT) and code == "bad_request":
+        return refusal(problem)
     failure = Failure(str(problem.get("detail") or code))
     failure.status = status
     if _is_passing(status):

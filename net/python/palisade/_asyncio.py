@@ -16,7 +16,7 @@ from ._io import BLOCKING, NEVER, Bell, Io, Signal, now
 def call_from_anywhere(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
     # A loop that is closed has nobody left to tell.
     with suppress(RuntimeError):
-        loop.call_soon_threadsafe(callback)
+        loop.call_soon_threadsafe(callback, context=Context())
 
 
 class _Bell:

@@ -5,11 +5,10 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from ._answers import (
     BATCH,
-    BLOCKED,
     CLUSTER_ID,
     FREES,
     OPEN,
@@ -29,13 +28,11 @@ from ._answers import (
 from ._cluster import Cluster
 from ._connection import Connection
 from ._errors import Failure, Malformed, Unanswered, refusal
+from ._http import Exchange
 from ._io import NEVER, now
 from ._records import Json
 from ._routes import Route
 from ._settings import Settings
-
-if TYPE_CHECKING:
-    from ._http import Exchange
 
 BODY_MAX = 1024 * 1024
 # A grant with a note of 16 KiB, each byte escaped.
@@ -48,7 +45,6 @@ _PAGED = ("/v1/keys/list", "/v1/jobs/runs")
 class Sender(Protocol):
     settings: Settings
     cluster: Cluster
-    new_exchange: type[Exchange]
 
     def join_check(self, route: Route, limit: float) -> Callable[[Route], bool] | None:
         """If the addresses need a check first, returns what says whether an attempt may be sent yet."""
@@ -121,7 +117,7 @@ class Attempt:
             headers["Authorization"] = authorization
         if job := self.request.job:
             headers["Palisade-Job"] = job
-        exchange = self._sender.new_exchange(endpoint.prefix + self._path, headers, self.request.data)
+        exchange = Exchange(endpoint.prefix + self._path, headers, self.request.data)
         self.connection = self.route.take(self._path in (OPEN, RENEW)) if self.is_reused else None
         if self.connection is None:
             self.is_reused = False
@@ -135,19 +131,19 @@ class Attempt:
         is_named, status = check_envelope(response.header("Palisade-Answer"), self._id), response.status
         if status == 200 and self._path == WATCH:
             if response.header("Content-Type").partition(";")[0].strip() != "text/event-stream":
-                raise failure_of_stranger(status)
+                raise failure_of_stranger(status, WATCH)
             if not is_named:
-                raise failure_of_stranger(status, lacks_only_header=True)
+                raise failure_of_stranger(status, WATCH, lacks_only_header=True)
             return self._accept(response)
         if not response.done and not (status == 200 and self._path == TIE and b"\n" in self.body):
             return False
         answer = parse(self.body)
         fits = is_real(self.request, status, answer)
         if answer is None or not (fits and is_named):
-            if status in (*BLOCKED, 413) and self._path in (BATCH, WAIT):
+            if status == 413 and self._path in (BATCH, WAIT):
                 self.close()
-                raise refusal({"code": "too_large" if status == 413 else "no_route", "status": status})
-            failure = failure_of_stranger(status, lacks_only_header=fits)
+                raise refusal({"code": "too_large", "status": status})
+            failure = failure_of_stranger(status, self._path, lacks_only_header=fits)
             failure.status, failure.pauses_frees = status, True
             failure.pause = pause_of(response.header("Retry-After"), None)
             raise failure

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from ._answers import CAMPAIGN, ONCE, PUT, Request
+from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT, Request
 from ._callers import Block, Caller, current_task, is_on_loop
 from ._cancellation import is_from_library
 from ._core import Core
@@ -23,14 +23,14 @@ from ._records import Json, conflict_of, holder_of
 from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
 from ._session import CLOSED, FORCED, Ticket
+from ._telemetry import Trace, begin_trace
 
 if TYPE_CHECKING:
     from ._futures import ReturnedFuture
     from ._guard import Guard
 
-# How many claims of a session wait on requests of their own, and how many of tasks at a proxy without a shared wait.
+# How many claims of a session wait on requests of their own.
 POLLS = 2
-PLAIN_POLLS = 128
 # The first wait is short, to find a dead proxy soon.
 SHORT_WAIT = 1.0
 # How long after its timeout a caller still waits for an answer.
@@ -50,6 +50,9 @@ class Claim:
 
     max_hold: float | None = None
     is_reentrant = has_quarantine = False
+    # The claims of `share` are not.
+    is_traced = True
+    trace: Trace | None = None
     # A weak reference to the task that has asked.
     task: Callable[[], Any] | None = None
     # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
@@ -236,6 +239,16 @@ class Claim:
         self._names = (own,) if "of" in fields else (own, (self.thread, self.key))
         if self.is_reentrant and (outer := outer_level(self)):
             return self._reenter(outer)
+        if self.path == ACQUIRE and self.is_traced:
+            self.trace = begin_trace("lock", self.key, "of" in fields)
+        try:
+            return await self._take_in_turn(io, fields, timeout)
+        except BaseException as error:
+            if self.trace:
+                self.trace.fail(error)
+            raise
+
+    async def _take_in_turn(self, io: Io, fields: Json, timeout: float | None) -> Json:
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
             raise RuntimeError(
                 f"this thread or task already holds {quoted(self.key)}, which is not re-entrant; "
@@ -247,6 +260,8 @@ class Claim:
         if timeout:
             place.late_at = self._deadline - min(timeout * 0.75, TURN_TIME)
         self._is_behind = timeout != 0 and queues.join(place, io)
+        if self.trace and timeout != 0:
+            self.trace.met = self.trace.met or queues.met_by(place)
         if self._is_behind and not place.is_admitted:
             self._explain(None, now())
             await self._until_admitted(io, place)
@@ -254,6 +269,11 @@ class Claim:
         self.core.explainer.forget(self)
         if self.ticket and self.grant:
             queues.hold(place)
+            if self.trace:
+                self.trace.grant(self.ticket, self.grant)
+                if not is_shared:
+                    owner = self.ticket.session.holder_name
+                    queues.meet(place, {"epoch": self.grant["epoch"], "owner": owner, "shared": False})
             self.ticket.lost.listen(self._leave_queue)
             if self.max_hold is not None:
                 self.core.max_holds.add(self.ticket, now() + self.max_hold)
@@ -276,7 +296,7 @@ class Claim:
         self.levels = holder.levels = holder.levels or [holder]
         ticket = holder.check()
         self.fields, self._names, self._place, self.grant = holder.fields, holder._names, holder._place, holder.grant
-        self.ticket, self.has_quarantine = ticket, ticket.has_quarantine
+        self.ticket, self.has_quarantine, self.trace = ticket, ticket.has_quarantine, holder.trace
         self.levels.append(self)
         # Another thread may have begun to release it, and not have seen this hold.
         if holder.is_over:
@@ -296,7 +316,7 @@ class Claim:
             for name in self._names:
                 if self.core.claims.get(name) is self:
                     self.core.claims[name] = other
-            self._place, self.ticket = None, ended
+            self._place, self.trace, self.ticket = None, None, ended
         with suppress(ValueError):
             levels.remove(self)
 
@@ -433,14 +453,17 @@ class Claim:
                 fields = {**fields, "wait_ms": 1}
                 # Only a claim in the shared wait gets an offer, which keeps the key from going to a dead waiter.
                 needs_offer = self.path == CAMPAIGN or "quarantine" in fields
+                # Only the answer `queued` names the holder.
+                needs_holder = self.trace and self.trace.is_recording
                 # In a crowd, a batch is cheaper unless the claim is likely to wait.
-                if not needs_offer and (self._is_behind or not lane.is_busy):
-                    answer = await self._poll(io, ticket, fields, SHORT_WAIT)
+                if not (needs_offer or needs_holder) and (self._is_behind or not lane.is_busy):
+                    answer = await self._poll(io, ticket, fields)
             answer = answer or await ticket.send(io, self.path, fields, self._terms(self._wait_ended))
             if self.outage:
                 self.outage.end()
             while answer["state"] == "queued":
                 self._queued = answer
+                self._meet(answer)
                 if now() >= self._deadline:
                     try:
                         await ticket.withdraw(io, session.terms(now(), now() + HURRY))
@@ -453,6 +476,7 @@ class Claim:
             if error.code != "held":
                 raise
             ticket.finish()
+            self._meet(error.problem)
             raise self._busy(error.problem) from None
         if answer["state"] == "granted":
             # If a persistent session is overdue, the key may have passed to another holder since this answer.
@@ -466,32 +490,30 @@ class Claim:
         ticket.finish()
         return answer
 
+    def _meet(self, answer: Json) -> None:
+        if self.trace and (holder := answer.get("holder")):
+            if self._place:
+                self.core.queues.meet(self._place, holder)
+            self.trace.met = self.trace.met or [holder]
+
     async def _wait(self, io: Io, ticket: Ticket, fields: Json) -> Json:
         """Returns the next answer of a queued claim. At the deadline it asks again, to name the present holder."""
-        session = ticket.session
-        if not session.proxies.is_plain:
-            claim = Request(self.path, {"ticket": ticket.number, **fields})
-            stop = self._wait_ended
-            if grant := await session.waits.wait(io, session, claim, stop, self._deadline, self._abandon_if_orphaned):
-                if "of" in fields and grant["key"] != self.key:
-                    grant.update(place=int(grant["key"].rpartition("#")[2]), of=self._queued.get("of"))
-                return grant
-        elif answer := await self._poll(io, ticket, fields, NEVER):
-            return answer
-        else:
-            # All claims without a connection together ask about `PLAIN_POLLS` times a second.
-            await io.wait(self._wait_ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
+        session, stop = ticket.session, self._wait_ended
+        claim = Request(self.path, {"ticket": ticket.number, **fields})
+        if grant := await session.waits.wait(io, session, claim, stop, self._deadline, self._abandon_if_orphaned):
+            if "of" in fields and grant["key"] != self.key:
+                grant.update(place=int(grant["key"].rpartition("#")[2]), of=self._queued.get("of"))
+            return grant
         return await ticket.send(io, self.path, fields, self._terms(self._wait_ended))
 
-    async def _poll(self, io: Io, ticket: Ticket, fields: Json, longest: float) -> Json | None:
+    async def _poll(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         """Waits on a request of its own, or returns None if too many claims do."""
         session = ticket.session
         try:
             session.polling.add(ticket)
-            most = POLLS if not session.proxies.is_plain else NEVER if io is BLOCKING else PLAIN_POLLS
-            if len(session.polling) > most:
+            if len(session.polling) > POLLS:
                 return None
-            wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, session.waits.wait_ms)))
+            wait_ms = max(1, math.ceil(min(min(SHORT_WAIT, self._deadline - now()) * 1000, session.waits.wait_ms)))
             call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(self._wait_ended))
             return (await Race(session.proxies, call, call.terms, session.shard).finish(io)).answer
         except Refused as error:
@@ -510,7 +532,7 @@ class Claim:
         grant["cluster"] = self.core.proxies.cluster.id
         self.grant = grant
         if ticket.remaining() and not self.stop.is_set:
-            ticket.holds = self.key
+            ticket.holds, ticket.epoch = self.key, grant["epoch"]
             self.has_quarantine = "quarantine" in self.fields
             for name in self._names:
                 self.core.claims[name] = self
@@ -618,7 +640,12 @@ class Claim:
         return done
 
     async def _finish(self, held: Ticket, fields: Json, io: Io, patience: float) -> None:
-        await self._write_under(io, held, "/v1/jobs/finish", fields, patience)
+        try:
+            await self._write_under(io, held, "/v1/jobs/finish", fields, patience)
+        except LockLost:
+            if self.trace:
+                self.trace.end(is_lost=True)
+            raise
         held.finish()
 
     async def release(self, io: Io, has_raised: bool = False) -> None:
@@ -681,6 +708,8 @@ class Claim:
         self.core.explainer.forget(self)
         self._leave_queue()
         self.core.closer.end_block(self)
+        if self.trace:
+            self.trace.end(self.ended_at)
 
     def review(self) -> bool:
         """Says whether the application has dropped the object through which it could release the key."""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from . import _fixtures
 from ._callers import Caller
 from ._closer import Closer
 from ._errors import Closed, Unavailable, unhinted
@@ -28,6 +29,7 @@ from ._slots import job_header
 
 if TYPE_CHECKING:
     from ._claim import Claim
+    from ._vacancy import Vacancy
 
 # How many conflicts a client logs.
 CONFLICTS_MAX = 1000
@@ -51,6 +53,7 @@ class Core:
         self.explainer = Explainer(self.proxies, self.claims, self.stopping)
         # The latest entry of each registered key. It is given up when its registration ends.
         self.registered: weakref.WeakValueDictionary[str, Ticket] = weakref.WeakValueDictionary()
+        self.vacancies: list[Vacancy] = []
         self.is_exiting = False
         # The pairs of resource and key whose conflict has been logged.
         self._conflicts: set[tuple[str, str]] = set()
@@ -167,22 +170,22 @@ class PerProcess:
             core = self._cores.setdefault(pid, Core(self._settings()))
             # An ancestor's number may come again.
             self._cores = {pid: core}
-        return core
+        return _fixtures.redirected(core) if _fixtures.running else core
 
     def replace(self, settings: Callable[[], Settings]) -> None:
         core, self._settings, self._cores = self._cores.get(os.getpid()), settings, {}
         if core:
-            run(core.close(BLOCKING))
+            run(_fixtures.redirected(core).close(BLOCKING))
 
     def release_and_close(self) -> None:
         if core := self._cores.get(os.getpid()):
-            run(core.close(BLOCKING, frees_handles=True))
+            run(_fixtures.redirected(core).close(BLOCKING, frees_handles=True))
 
     @contextmanager
-    def set_aside(self, settings: Callable[[], Settings]) -> Iterator[None]:
-        """Uses other settings during the block. The present core keeps its locks meanwhile."""
+    def set_aside(self, fixture: _fixtures.Fixture) -> Iterator[None]:
+        """Uses this fixture during the block. The present core keeps its locks meanwhile."""
         before = self._settings, self._cores
-        self._settings, self._cores = settings, {}
+        self._settings, self._cores = lambda: before[0]().at(fixture), {}
         try:
             yield
         finally:

@@ -136,17 +136,20 @@ class JobFunction(Generic[T]):
         names = list(signature_of(self._function).parameters)
         return bool(names) and (names[0] in ("self", "cls") or names[1:2] == ["run"])
 
+    def signature(self, is_method: bool) -> Signature:
+        """The function's signature without the run."""
+        signature = signature_of(self._function)
+        parameters, at = list(signature.parameters.values()), int(is_method)
+        if len(parameters) <= at or parameters[at].kind > parameters[at].VAR_POSITIONAL:
+            raise TypeError(_USAGE)
+        if parameters[at].kind != parameters[at].VAR_POSITIONAL:
+            del parameters[at]
+        return signature.replace(parameters=parameters)
+
     def posed_by(self, wrapper: F) -> F:
         """Gives the wrapper the function's name, and its signature without the run, which frameworks read."""
-        import inspect
-
-        signature = signature_of(self._function)
-        parameters, at = list(signature.parameters.values()), int(self.is_method)
-        if len(parameters) <= at or parameters[at].kind > inspect.Parameter.VAR_POSITIONAL:
-            raise TypeError(_USAGE)
         functools.update_wrapper(wrapper, self._function)
-        if parameters[at].kind != inspect.Parameter.VAR_POSITIONAL:
-            wrapper.__dict__["__signature__"] = signature.replace(parameters=parameters[:at] + parameters[at + 1 :])
+        wrapper.__dict__["__signature__"] = self.signature(self.is_method)
         return wrapper
 
     def bind(self, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool) -> Callable[[Claim, object], T]:

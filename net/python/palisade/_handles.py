@@ -19,15 +19,17 @@ from ._credentials import Path
 from ._errors import Closed, Error, GivenUp, NotRecorded, Unavailable, quoted
 from ._fence_at import FenceAt, fence_at_of
 from ._fence_at.target import Target
-from ._functions import Deferred
+from ._functions import Deferred, JobFunction
 from ._grants import Grants
 from ._io import NEVER, Io, now
+from ._locked import Arguments, Name, job_key
 from ._outage import Outage
 from ._proxies import Terms
 from ._records import Fence, Json, ResourceConflict, checked_key, conflict_of, run_of, value_field, value_of
 from ._registration import Registered
 from ._runtime import INFO, WARNING, log
 from ._settings import Settings, seconds
+from ._telemetry import begin_trace
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -368,6 +370,16 @@ class BaseLocks(Handle):
 class BaseRegistration(Handle):
     _claim_type = Registered
 
+    def _new_claim(self, is_block: bool) -> Claim:
+        """`with` and `acquire` continue the registration that `register` has begun."""
+        own = self._grants.own
+        return own if own and not (own.is_over or own.is_block) else super()._new_claim(is_block)
+
+    async def _take(self, claim: Claim, timeout: float | None) -> Self:
+        handle = await super()._take(claim, timeout)
+        self._grants.own = claim
+        return handle
+
 
 class BaseRun(Granted):
     slot: str
@@ -377,15 +389,22 @@ class BaseRun(Granted):
 
     async def _begin(self, claim: Claim, pause: float) -> bool:
         """Says whether the slot is to run here."""
+        claim.trace = trace = begin_trace("job", self.key)
         try:
-            return await self._take_slot(claim, pause)
-        except Closed:
-            if claim.ticket:
-                claim.ticket.return_unused_run()
-            claim.abandon()
-            # Work that caught this error during the grace could end half done, and would count as a success.
-            await self._io.wait(claim.core.stopping, NEVER)
+            is_due = await self._take_slot(claim, pause)
+        except BaseException as error:
+            if trace:
+                trace.fail(error)
+            if isinstance(error, Closed):
+                if claim.ticket:
+                    claim.ticket.return_unused_run()
+                claim.abandon()
+                # Work that caught this error during the grace could end half done, and would count as a success.
+                await self._io.wait(claim.core.stopping, NEVER)
             raise
+        if trace and not is_due:
+            trace.end_wait("done")
+        return is_due
 
     async def _take_slot(self, claim: Claim, pause: float) -> bool:
         timeout, patience = NEVER if self._timeout is None else self._timeout, claim.core.settings.patience
@@ -484,7 +503,7 @@ class BaseJob:
         self,
         core: Callable[[], Core],
         io: Io,
-        key: str,
+        key: Name,
         slot: str | Callable[[], str] | None,
         schedule: str | None,
         zone: str | None,
@@ -502,7 +521,7 @@ class BaseJob:
         if tries < 1:
             raise ValueError(f"tries must be at least 1, not {tries}")
         self.key = key
-        """The name of the job."""
+        """The name of the job, before a call's arguments are filled in."""
         self._core = core
         self._io = io
         self._slot = slot
@@ -513,6 +532,9 @@ class BaseJob:
         self._timeout = checked_timeout(timeout)
         self._on_lost = on_lost
         self._fence_at = fence_at_of(fence_at, io)
+
+    def _key_of(self, job: JobFunction[Any], call: Arguments, is_method: bool) -> str:
+        return job_key(self.key, lambda: job.signature(is_method), call)
 
     def _fields(self) -> Json:
         """Reads the date before any wait, because a later date could name another slot."""

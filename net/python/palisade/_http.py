@@ -1,123 +1,106 @@
-"""Lets `http.client` write requests and parse responses in memory, because its own I/O would block.
-
-Importing `http.client` is slow, and imports `ssl`, which gevent must patch first. So a client imports this module at
-its first call.
-"""
+"""Writes HTTP/1.1 requests and parses responses in memory. `http.client` would block, and test tools replace it."""
 
 from __future__ import annotations
 
-from http.client import HTTPConnection, HTTPException, HTTPResponse
-from io import BytesIO
-from socket import socket
-from typing import Any, cast
+import re
+import sys
 
 from ._errors import Failure, Malformed, NotHttp, Unanswered
 
-HEAD_MAX = 64 * 1024
-
-
-class _Incomplete(Exception):
-    """The parser needs bytes that have not arrived."""
-
-
-class _Wire:
-    """Stands in for the socket, and for the file that `http.client` reads."""
-
-    def __init__(self) -> None:
-        self.sent = b""
-        self.received = BytesIO()
-
-    def sendall(self, data: bytes) -> None:
-        self.sent += data
-
-    def makefile(self, _mode: str) -> _Wire:
-        return self
-
-    def readline(self, limit: int) -> bytes:
-        if not (line := self.received.readline(limit)).endswith(b"\n") and len(line) < limit:
-            raise _Incomplete
-        return line
-
-    def read(self, size: int) -> bytes:
-        if len(data := self.received.read(size)) < size:
-            raise _Incomplete
-        return data
-
-    def read1(self, size: int) -> bytes:
-        if not (data := self.received.read(size)):
-            raise _Incomplete
-        return data
-
-    def close(self) -> None:
-        """The bytes after a response stay readable."""
-
-    flush = close
-
-
-class _Response(HTTPResponse):
-    # If an interrupt ends the constructor early, the finalizer still reads this. Python 3.13 prints its errors.
-    fp: Any = None
+LINE_MAX = 64 * 1024
+FIELDS_MAX = 100
 
 
 class Exchange:
     """The bytes of a request, and its response as far as that has arrived."""
 
-    def __init__(self, target: str, headers: dict[str, str], body: bytes) -> None:
-        self._wire = _Wire()
-        writer = HTTPConnection(headers["Host"])
-        writer.sock = cast(socket, self._wire)
-        writer.request("POST", target, body, headers)
-        self.request = self._wire.sent
+    def __init__(self, target: str, headers: dict[str, str], body: bytes, method: str = "POST") -> None:
+        lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
+        if "\r" in (text := "".join(lines)) or "\n" in text:
+            raise ValueError("an HTTP header cannot contain a line break")
+        lines += ["Accept-Encoding: identity", f"Content-Length: {len(body)}", "", ""]
+        self.request = "\r\n".join(lines).encode("latin-1") + body
+        # It is 0 until the headers are complete.
         self.status = 0
         self.done = self.reusable = False
-        self._response = _Response(writer.sock)
+        self._headers: dict[str, str] = {}
         self._unparsed = b""
+        # What the next line is, and how many bytes of the body come before that line.
+        self._next, self._left = "status", 0
+        self._pending_status = self._fields = 0
+        self._is_old = False
 
     def header(self, name: str) -> str:
         """The value in lower case, which is empty if the response lacks the header."""
-        return self._response.getheader(name, "").strip().lower()
+        return self._headers.get(name.lower(), "")
 
     def feed(self, data: bytes) -> bytes:
         """Returns the part of the data that is body. No data means that the peer has closed the connection."""
         if not data:
             if not self.status:
                 raise Unanswered("the connection closed without a response")
-            if self._response.chunked or self._response.length:
+            if not (self.done or self._next == "close"):
                 raise Failure("the response was cut off")
             self.done = True
             return b""
-        data, body = self._unparsed + data, []
-        self._wire.received = received = BytesIO(data)
-        while not self.done and (part := self._step()) is not None:
-            body.append(part)
-        self._unparsed = received.read()
-        if self.done:
-            self.reusable = not (self._response.will_close or self._unparsed)
-            # Its finalizer would do this, and would swallow an exception from a signal handler.
-            self._response.close()
-        elif len(self._unparsed) > HEAD_MAX:
-            raise Malformed("the response headers are too large")
+        data, at, body = self._unparsed + data, 0, []
+        while not self.done and at < len(data):
+            if self._left:
+                body.append(part := data[at : at + self._left])
+                at, self._left = at + len(part), self._left - len(part)
+            elif self._next == "status" and not b"HTTP/1.".startswith(data[at : at + 7]):
+                raise NotHttp("the server does not speak HTTP")
+            elif (end := data.find(b"\n", at, at + LINE_MAX)) >= 0:
+                self._read_line(data[at:end].decode("latin-1").lower().rstrip("\r"))
+                at = end + 1
+            elif len(data) - at >= LINE_MAX:
+                raise Malformed("the response headers are too large")
+            else:
+                break
+            self.done = self._next == "end" and not self._left
+        self._unparsed = data[at:]
+        self.reusable = self.done and not (self._unparsed or self._is_old or "close" in self.header("Connection"))
         return b"".join(body)
 
-    def _step(self) -> bytes | None:
-        """Parses the head or a piece of the body. The parser cannot pause, so a step that lacks bytes is undone."""
-        response, body = self._response, b""
-        state, position = vars(response).copy(), self._wire.received.tell()
-        if not (self.status or b"HTTP/1.".startswith(self._wire.received.getvalue()[position : position + 7])):
-            raise NotHttp("the server does not speak HTTP")
-        try:
-            if self.status:
-                body = response.read1(HEAD_MAX)
-            else:
-                response.begin()
-        except _Incomplete:
-            vars(response).update(state)
-            self._wire.received.seek(position)
-            return None
-        except HTTPException as error:
-            raise Malformed(f"the response is malformed ({type(error).__name__})") from None
-        if response.status < 200:
-            self._response = _Response(cast(socket, self._wire))
+    def _read_line(self, line: str) -> None:
+        if self._next == "status":
+            parts = _parsed(r"http/1\.([0-9]) +([1-9][0-9][0-9])(?: .*)?", line, "status line")
+            self._is_old, self._pending_status = parts[1] == "0", int(parts[2])
+            self._next, self._headers = "header", {}
+        elif self._next == "chunk":
+            self._left = int(_parsed(r"([0-9a-f]{1,15})[ \t]*(?:;.*)?", line, "chunk size")[1], 16)
+            self._next = "chunk end" if self._left else "trailer"
+        elif self._next == "chunk end":
+            _parsed("", line, "chunk")
+            self._next = "chunk"
+        elif line:
+            self._fields += 1
+            if self._fields > FIELDS_MAX:
+                raise Malformed("the response has too many headers")
+            if self._next == "header":
+                name, _, value = line.partition(":")
+                earlier = f"{self._headers[name]}, " if name in self._headers else ""
+                self._headers[name] = earlier + value.strip()
+        elif self._next == "trailer":
+            self._next = "end"
+        elif self._pending_status < 200:
+            self._next = "status"
         else:
-            self.status, self.done = response.status, response.isclosed() or response.length == 0
-        return body
+            self._begin_body()
+
+    def _begin_body(self) -> None:
+        self.status, self._next = self._pending_status, "end"
+        if self.status in (204, 304):
+            return
+        if self.header("Transfer-Encoding") == "chunked":
+            self._next = "chunk"
+        elif length := self.header("Content-Length"):
+            self._left = int(_parsed(r"([0-9]{1,18})(?:, \1)*", length, "length")[1])
+        else:
+            self._next, self._left = "close", sys.maxsize
+
+
+def _parsed(pattern: str, text: str, what: str) -> re.Match[str]:
+    if match := re.fullmatch(pattern, text):
+        return match
+    raise Malformed(f"the response is malformed (invalid {what})")

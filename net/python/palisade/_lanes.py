@@ -18,17 +18,18 @@ from functools import cache
 from ._answers import BATCH, FREES, Request, error_of, is_blocked, pause_of
 from ._attempt import Attempt
 from ._errors import Failure, Refused, Unavailable
-from ._io import BLOCKING, NEVER, Io, Loop, Signal, now
-from ._proxies import ANSWER_TIME, FALLBACK_TIME, Proxies, Race, Terms
+from ._io import NEVER, Io, Loop, Signal, now
+from ._proxies import ANSWER_TIME, Proxies, Race, Terms
 from ._records import Json
 from ._routes import Route
 
-# How many requests of a lane are in flight, with and without batches.
+# How many requests of a lane are in flight.
 PLACES = 2
-PLAIN_PLACES = 64
 # Half of what a proxy accepts. The other half is for the releases that join a retry.
 CALLS_MAX = 128
 BYTES_MAX = 60 * 1024
+# For how long batches stay smaller after a balancer has found one too large.
+SHRUNK_TIME = 60.0
 # The answer to a list can be large.
 LISTS_MAX = 8
 # How often an unanswered request looks at the deadlines of the calls, so that these need no timers.
@@ -146,12 +147,12 @@ class Lane:
             call.settle(answer)
 
     def shrink(self, size: int) -> None:
-        self._shrunk = (size, now() + FALLBACK_TIME)
+        self._shrunk = (size, now() + SHRUNK_TIME)
 
     def _room(self) -> tuple[int, int]:
         """How many calls and bytes a request takes."""
         size, until = self._shrunk
-        return 1 if self.proxies.is_plain else self._calls_max, size if now() < until else BYTES_MAX
+        return self._calls_max, size if now() < until else BYTES_MAX
 
     def board(self, calls: list[Call], may_overfill: bool) -> None:
         """Moves gathered calls to those of a request."""
@@ -186,16 +187,12 @@ class Lane:
     def _queue_of(self, call: Call) -> OrderedDict[Call, None]:
         return self.frees if call.path in FREES else self.others
 
-    def _places(self) -> int:
-        return PLAIN_PLACES if self.proxies.is_plain else PLACES
-
     def _takes_place(self, call: Call) -> bool:
-        """The last place is left to a carrier. Without batches, each thread has a connection."""
-        is_thread = self.io is BLOCKING and self.proxies.is_plain
-        if (self.is_crowded or self.frees or self.others) and not is_thread:
+        """The last place is left to a carrier."""
+        if self.is_crowded or self.frees or self.others:
             return False
         self._by_callers.add(call)
-        if is_thread or len(self._by_callers) + len(self._carriers) < self._places():
+        if len(self._by_callers) + len(self._carriers) < PLACES:
             return True
         self._by_callers.discard(call)
         return False
@@ -231,7 +228,7 @@ class Lane:
 
     def _has_place(self, own: int = 0) -> bool:
         carriers = len(self._carriers) - own
-        return not carriers or carriers + len(self._by_callers) < self._places()
+        return not carriers or carriers + len(self._by_callers) < PLACES
 
     def _call_carrier(self) -> bool:
         if self._is_called or not ((self.frees or self.others) and self._has_place()):
@@ -341,8 +338,6 @@ class _Flight(Race):
             self._prune()
         if is_paused:
             calls = [call for call in calls if call.path in FREES]
-        if len(calls) > 1 and self._proxies.is_plain:
-            calls = sorted(calls, key=lambda call: call.path not in FREES)[:1]
         return Request(BATCH, {}, calls.copy()) if len(calls) > 1 else calls[0] if calls else None
 
     def _hand_out(self, attempt: Attempt) -> bool:
@@ -380,7 +375,8 @@ class _Flight(Race):
             for call in self._calls + self._gathered():
                 call.settle(copy.copy(refusal))
         elif is_blocked(refusal.problem):
-            self._proxies.fall_back()
+            for call in self._calls:
+                call.settle(copy.copy(refusal))
         elif refusal.code == "too_large":
             self._lane.shrink(request.size // 2)
         else:

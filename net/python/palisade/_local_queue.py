@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from ._io import NEVER, Bell, Io, Loop, now
 from ._mutex import Mutex
+from ._records import Json
 
 # How many claims wait in the cluster for one key, so that the next holder is there when the key is released.
 AHEAD = 2
@@ -44,7 +45,7 @@ class Place:
 
 
 class _Line:
-    __slots__ = ("holder", "is_shared", "queued", "sent")
+    __slots__ = ("holder", "is_shared", "met", "queued", "sent")
 
     def __init__(self) -> None:
         self.queued: OrderedDict[Place, None] = OrderedDict()
@@ -52,6 +53,13 @@ class _Line:
         self.holder: Place | None = None
         # Whether the claims that were sent are shared. They are all of one kind.
         self.is_shared = False
+        # The holder that a new caller meets. If the list is empty, the next holder that becomes known is added.
+        self.met: list[Json] = []
+
+    def forget_met(self) -> None:
+        """Earlier callers keep a list that has their holder."""
+        if self.met:
+            self.met = []
 
 
 class LocalQueues:
@@ -90,7 +98,19 @@ class LocalQueues:
         with self._mutex:
             if (line := self._lines.get(place.name)) and line.holder is place:
                 line.holder = None
+                line.forget_met()
             self._stop_waiting(place)
+
+    def met_by(self, place: Place) -> list[Json]:
+        line = self._lines.get(place.name)
+        return line.met if line else []
+
+    def meet(self, place: Place, holder: Json) -> None:
+        """Takes note of the key's holder. An answer may be older than a grant of this client."""
+        with self._mutex:
+            if (line := self._lines.get(place.name)) and line.holder in (None, place):
+                line.forget_met()
+                line.met.append(holder)
 
     def fail(self, place: Place, why: str) -> None:
         """Ends the waits of the callers behind this one."""

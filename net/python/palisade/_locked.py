@@ -1,15 +1,18 @@
-"""The decorator `locked`: how a call's arguments name its lock."""
+"""The decorator `locked`, and how a call's arguments name its lock or its job."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Generic, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, Union
 
 from ._errors import quoted
 from ._functions import signature_of
+
+if TYPE_CHECKING:
+    from inspect import Signature
 
 L = TypeVar("L")
 
@@ -65,13 +68,31 @@ class BaseLocked(Generic[L]):
 def _namer(name: Name, function: Callable[..., object]) -> Callable[[Arguments], str]:
     if not isinstance(name, str):
         return lambda call: _computed(name, call)
+    return _formatter(name, signature_of(function))
+
+
+def job_key(key: Name, signature_of_job: Callable[[], Signature], call: Arguments) -> str:
+    """As for `locked`, except that braces which name no argument are literal, such as those of a shard tag."""
+    if callable(key):
+        return _computed(key, call)
+    if not isinstance(key, str) or "{" not in key:
+        return key
+    signature = signature_of_job()
+    names = "|".join(map(re.escape, [*signature.parameters, *call[1]])) or "(?!)"
+    # A field, an escaped brace, or any other brace.
+    braces = re.compile(r"(\{(?:" + names + r")(?:[.\[!:](?:[^{}]|\{\w+\})*)?\})|\{\{|\}\}|([{}])")
+    if not any(match[1] for match in braces.finditer(key)):
+        return key
+    return _formatter(braces.sub(lambda match: match[0] + (match[2] or ""), key), signature, call[1])(call)
+
+
+def _formatter(name: str, signature: Signature, keywords: Container[str] = ()) -> Callable[[Arguments], str]:
     import string
 
-    signature = signature_of(function)
     formatter = string.Formatter()
     fields = [field for _, field, _, _ in formatter.parse(name) if field is not None]
     for field in fields:
-        if (parameter := re.split(r"[.\[]", field)[0]) not in signature.parameters:
+        if (parameter := re.split(r"[.\[]", field)[0]) not in signature.parameters and parameter not in keywords:
             problem = f"{quoted(name)} refers to {quoted(parameter)}, which is not a parameter of the function"
             raise ValueError(
                 f"{problem}; hint: use one of {list(signature.parameters)}, or write a shard tag as {{{{tag}}}}"
@@ -80,9 +101,9 @@ def _namer(name: Name, function: Callable[..., object]) -> Callable[[Arguments],
     def format_name(call: Arguments) -> str:
         bound = signature.bind(*call[0], **call[1])
         bound.apply_defaults()
-        text = name.format_map(bound.arguments)
+        text = name.format_map(arguments := {**call[1], **bound.arguments})
         for field in fields:
-            value = formatter.get_field(field, (), bound.arguments)[0]
+            value = formatter.get_field(field, (), arguments)[0]
             # The order of a set depends on hashes, which differ between processes.
             is_unordered = isinstance(value, (set, frozenset)) and len(value) > 1
             if is_unordered or (not isinstance(value, str) and _shows_address(text, value)):

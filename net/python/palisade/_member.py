@@ -36,6 +36,8 @@ def _is_outage(error: BaseException) -> bool:
 class _Tenancy(Claim):
     """The claim of a place. Its work can be told to stop while the grant stays valid, as in a close."""
 
+    is_traced = False
+
     def __init__(self, seat: Seat[Any], *arguments: Any) -> None:
         super().__init__(*arguments)
         self._seat, self._is_told, self.has_begun = seat, False, False
@@ -170,7 +172,7 @@ class Member(Generic[L]):
         level = WARNING
         while not self.leaving.is_set:
             self._membership = claim = Claim(self._core, self._key, ACQUIRE, False, lambda: self)
-            claim.stop = self._core.closing
+            claim.stop, claim.is_traced = self._core.closing, False
             try:
                 await claim.take(self._io, fields, None)
                 return claim

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import NamedTuple
 
-from ._answers import FREES, OPEN, RENEW, WHICH_PORT, Request
+from ._answers import BLOCKED, FREES, OPEN, RENEW, WHICH_PORT, Request
 from ._attempt import Attempt
 from ._check import Check
 from ._cluster import Cluster
@@ -23,8 +23,6 @@ ANSWER_TIME = 5.0
 ATTEMPTS_MAX = 8
 # After failures for this long, an election no longer explains them.
 ELECTION_TIME = 5.0
-# For how long a client does without batches and shared waits when a gateway blocks them.
-FALLBACK_TIME = 60.0
 
 
 class Terms(NamedTuple):
@@ -45,9 +43,6 @@ class Proxies:
     """What all requests of a client have in common."""
 
     def __init__(self, settings: Settings) -> None:
-        from ._http import Exchange
-
-        self.new_exchange = Exchange
         self.settings = settings
         self.routes = Routes(settings.endpoints)
         self.cluster = Cluster(settings.pin, self.routes.urls)
@@ -58,16 +53,7 @@ class Proxies:
         # Has an entry from the warning that no address responds until the next response. Only one thread can add it.
         self._warned: dict[None, object] = {}
         self._failing_since = NEVER
-        self._plain_until = 0.0
         self._check = Check(self.routes)
-
-    @property
-    def is_plain(self) -> bool:
-        """Whether each call and each wait is a request of its own."""
-        return bool(self._plain_until) and now() < self._plain_until
-
-    def fall_back(self) -> None:
-        self._plain_until = now() + FALLBACK_TIME
 
     @property
     def is_unreachable(self) -> bool:
@@ -359,7 +345,8 @@ class Race:
         self._failed += 1
         proxies.on_failed(self.failures)
         is_outage = self._failed > 1 and proxies.cluster.is_reached and self.has_failed_everywhere
-        level = WARNING if proxies.candidates or self.is_urgent() else INFO
+        # A gateway that blocks a path needs an operator.
+        level = WARNING if proxies.candidates or self.is_urgent() or failure.status in BLOCKED else INFO
         if is_outage and level > proxies.outages.get(self._shard, 0):
             proxies.outages[self._shard] = level
             doing = "renew the session" if self._path == RENEW else f"complete the request {self._path}"

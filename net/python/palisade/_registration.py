@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import os
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Literal
 
@@ -18,6 +19,7 @@ from ._proxies import ANSWER_TIME, Terms
 from ._records import Json
 from ._runtime import INFO, WARNING, Worker, log
 from ._session import CLOSED, FORCED, FORKED, Session, Ticket
+from ._vacancy import Vacancy
 
 DELETE = "/v1/keys/delete"
 # The longest pause after an attempt that has ended with its session.
@@ -95,6 +97,7 @@ class Registered(Claim):
         self._stopped = Signal()
         self._wake = Signal()
         self._worker = Worker("register", most=1)
+        self._vacancy = Vacancy(core, key)
 
     @property
     def signal(self) -> Signal:
@@ -118,7 +121,15 @@ class Registered(Claim):
         self.core.stopping.listen(self._tell_of_close)
         # The news of a loss may have overtaken the answer.
         self._hear(self._last)
+        self._vacancy.start(self._on_absent)
         return self.grant
+
+    async def _on_absent(self) -> None:
+        """A watch can lag behind the latest put, so the session decides whether the key is lost."""
+        if self.remaining():
+            with suppress(Error):
+                await self._last.session.fetch_losses(BLOCKING, self.core.patience())
+            self._resume()
 
     def _tell_of_close(self) -> None:
         if not self.core.is_exiting:
@@ -259,6 +270,7 @@ class Registered(Claim):
 
     def _remove(self) -> None:
         self.core.stopping.forget(self._tell_of_close)
+        self._vacancy.close()
         self._wake.set()
         for entry in self._entries.copy():
             entry.abandon()

@@ -11,7 +11,7 @@ from ._io import NEVER, Signal, now
 from ._runtime import original, spawn
 from ._settings import Endpoint
 
-# As many as an event loop has in use without batches. No more are kept than were needed at one time.
+# No more are kept than were needed at one time.
 IDLE_MAX = 256
 
 

@@ -12,6 +12,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from contextvars import Context
 from functools import partial
 from importlib import import_module
 from typing import Any
@@ -103,7 +104,8 @@ def spawn_for_application(name: str, work: Callable[[], object]) -> None:
 
 def _start(name: str, work: Callable[[], object]) -> bool:
     try:
-        threading.Thread(target=work, name=f"palisade-{name}", daemon=True).start()
+        # Tracers, and Python from 3.14, can give a thread the context of the request that happens to start it.
+        Context().run(lambda: threading.Thread(target=work, name=f"palisade-{name}", daemon=True).start())
     except RuntimeError as error:
         raise_if_foreign(error)
         return False
@@ -198,10 +200,15 @@ def log(level: int, text: str, *arguments: object, error: BaseException | None =
 
         logging.getLogger("palisade").log(level, text, *arguments, exc_info=error)
 
+    run_aside(write)
+
+
+def run_aside(chore: Callable[[], object]) -> None:
+    """Runs code of the application now, unless this is one of the client's threads."""
     if _is_own_thread():
-        _log_writer.add(write)
+        _log_writer.add(chore)
     else:
-        write()
+        chore()
 
 
 def flush_log() -> bool:

@@ -44,6 +44,7 @@ class Ticket:
 
     __slots__ = (
         "__weakref__",
+        "epoch",
         "expires",
         "given_up",
         "has_quarantine",
@@ -63,8 +64,8 @@ class Ticket:
         self.session = session
         # Until it is drawn it has no number, and nothing was sent under it.
         self.number = 0
-        # The key, once the application has been told that it holds it.
-        self.holds = ""
+        # The key and the epoch, once the application has been told that it holds the key.
+        self.holds = self.epoch = ""
         # When the grant took over at each place. A re-entered lock shares its ticket with the outer hold.
         self.takeovers: dict[object, int] = {}
         self.given_up = self.is_swept = self.has_quarantine = False
@@ -238,7 +239,7 @@ class Session:
         self._renewed = now()
         self._error: Error | None = None
         self._race = Race(proxies, Request(OPEN, opening), self._lease_terms(), shard)
-        self.key = opening["key"]
+        self.key, self.holder_name = opening["key"], opening.get("owner")
 
     def start(self) -> None:
         if not spawn("keeper", self._keep):

@@ -8,8 +8,9 @@ import socket
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from . import _fixtures
 from ._credentials import Path, Reloading, authorization, tls_context
 from ._errors import quoted, unhinted
 from ._runtime import WARNING, log
@@ -76,14 +77,21 @@ def _endpoint(url: str) -> Endpoint:
     raise ValueError(f"invalid URL {quoted(url)}; hint: {advice}")
 
 
-def _default_url(nodes: str) -> str:
-    """A program that is meant for a remote cluster must not take its locks from a local `palisade dev`."""
+def endpoints_of_variable(environment: Mapping[str, str]) -> frozenset[Endpoint]:
     with suppress(ValueError):
-        if all(_endpoint(f"http://{node}").is_private for node in nodes.replace(",", " ").split()):
-            return DEFAULT_URL
+        return frozenset(endpoints(environment.get("PALISADE_URL", "")))
+    return frozenset()
+
+
+def _default_url(has_nodes: bool) -> str | Iterable[str]:
+    """A program that is meant for another cluster must not take its locks from a local `palisade dev`."""
+    if not has_nodes:
+        return DEFAULT_URL
+    for fixture in _fixtures.running[-1:]:
+        return map(str, fixture.endpoints)
     raise ValueError(
-        "PALISADE_ENDPOINTS names a remote cluster, but this client has no URL; "
-        "hint: set PALISADE_URL to the address of that cluster's HTTP API"
+        "PALISADE_ENDPOINTS is set, but this library needs PALISADE_URL; "
+        "hint: set PALISADE_URL to the URL of the cluster's HTTP API"
     )
 
 
@@ -131,13 +139,20 @@ class Settings:
         close_grace: float = 5.0,
         environment: Mapping[str, str] | None = None,
     ) -> None:
+        variables = os.environ if environment is None else environment
+
         def variable(name: str) -> str | None:
-            return (os.environ if environment is None else environment).get(name, "").strip() or None
+            return variables.get(name, "").strip() or None
 
         self.has_url = url is not None or bool(variable("PALISADE_URL"))
+        has_own_url = url is not None
         if url is None:
-            url = variable("PALISADE_URL") or _default_url(variable("PALISADE_ENDPOINTS") or "")
+            url = variable("PALISADE_URL") or _default_url(bool(variable("PALISADE_ENDPOINTS")))
         self.endpoints = endpoints(url)
+        # Whether it is the application's own client, and not one that a test has pointed at another cluster.
+        self.is_ambient = not (
+            has_own_url and _fixtures.has_started and endpoints_of_variable(variables).isdisjoint(self.endpoints)
+        )
         self.ttl, self.owner, self.tied, self.patience = ttl, owner, tied, seconds("patience", patience)
         self.close_grace = seconds("close_grace", close_grace)
         self.pin = _pin(cluster_id, variable("PALISADE_CLUSTER_ID"))
@@ -164,6 +179,11 @@ class Settings:
                 log(WARNING, "a CA file is set, but %s is not encrypted; hint: use https://", endpoint)
         self.tls = tls_context(authorities) if "https" in schemes else None
         self._authorities = authorities
+
+    def at(self, fixture: _fixtures.Fixture) -> Settings:
+        """The same options, with the address and the credentials of a fixture."""
+        options: dict[str, Any] = {name: getattr(self, name) for name in ("ttl", "owner", "patience", "close_grace")}
+        return type(self)(map(str, fixture.endpoints), environment=fixture.variables, **options)
 
     @cached_property
     def gate_tls(self) -> Callable[[], SSLContext]:

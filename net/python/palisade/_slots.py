@@ -6,18 +6,11 @@ import os
 import re
 import time
 
-from ._errors import quoted, unhinted
+from ._errors import unhinted
 
 # An hour has its offset, because an hourly job starts twice in the hour that ends summer time.
 _PERIODS = {"day": "%Y-%m-%d", "hour": "%Y-%m-%dT%H%z", "week": "%G-W%V"}
 
-# Words that look like a period, also as in `Day`, `@daily`, `days` and `24h`.
-_NEAR_MISS = (
-    r"[0-9]{0,2}(m|[@ ]*(second|sec|minute|min|minutely|hour|hourly|hr|h|day|daily|d|date|today|yesterday|now"
-    r"|night|nightly|midnight|weekday|week|weekly|w|month|monthly|quarter|quarterly|year|yearly|annually)s?)"
-)
-# What programs print for a value that is missing.
-_NOTHING = ("null", "undefined", "None", "nil", "<nil>", "<no value>")
 # Values of TZ that need no file: UTC, the host's zone, and a rule of POSIX.
 _FILELESS = r"(Etc/)?(UTC|GMT)|/etc/localtime|(<[^>]+>|[A-Za-z]{3,})[+-]?[0-9].*|"
 KEY_BYTES_MAX = 512
@@ -37,21 +30,6 @@ def job_header(key: str) -> str:
 def check(slot: str) -> None:
     if not isinstance(slot, str):
         raise TypeError(f"a slot must be a str, not {type(slot).__name__}")
-    if slot in _PERIODS:
-        return
-    if not slot.strip():
-        raise ValueError("the slot is empty; hint: use day, hour, week or a name")
-    if re.search(r"[%$`]|\{\{|#\{|\{date\}|YYYY", slot) or slot.strip() in _NOTHING:
-        advice = "fill in the placeholder in the name, or use day, hour or week"
-    elif re.search(r"^(@every|rate\(|cron\()|\*-\*", slot) or ("*" in slot and len(slot.split()) >= 5):
-        advice = "pass a schedule as schedule=, with zone="
-    elif re.fullmatch(_NEAR_MISS, slot.strip().lower()):
-        advice = "use day, hour or week, or a name that changes, such as lambda: time.strftime('%Y-%m')"
-    else:
-        return
-    raise ValueError(
-        f"invalid slot {quoted(slot)}: the name never changes, so the job would run only once; hint: {advice}"
-    )
 
 
 def resolve(slot: str, at: float | None = None) -> str:

@@ -5,13 +5,14 @@ The claims belong to any threads and event loops, so a thread of the client wait
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable
 from typing import Protocol
 
-from ._answers import WAIT, Request
+from ._answers import WAIT, Request, is_blocked
 from ._bells import Doorbell
 from ._errors import Error, Refused
-from ._io import BLOCKING, GLANCE, NEVER, Bell, Io, Signal, now, run
+from ._io import BLOCKING, GLANCE, NEVER, Bell, Io, Signal, jitter, now, run
 from ._proxies import Proxies, Race, Terms
 from ._records import Json
 from ._runtime import original, spawn
@@ -19,6 +20,8 @@ from ._runtime import original, spawn
 WAIT_MAX = 60.0
 # A new wait ends the previous one. That gets so long to return before a third takes its connection away.
 OVERLAP = 0.1
+# How long a claim pauses before it repeats its request, if the shared wait has failed.
+PAUSE = 0.5
 
 
 class Waiting(Protocol):
@@ -32,13 +35,13 @@ class Waiting(Protocol):
 
 
 class _Waiter:
-    __slots__ = ("bell", "grant", "is_told", "on_told", "request")
+    __slots__ = ("bell", "is_told", "on_told", "outcome", "request")
 
     def __init__(self, request: Request, bell: Bell, on_told: Callable[[], object]) -> None:
         self.request = request
         self.bell = bell
         self.on_told = on_told
-        self.grant: Json | None = None
+        self.outcome: Json | Error | None = None
         self.is_told = False
 
 
@@ -64,15 +67,19 @@ class Waits:
             self._waiters[number] = waiter
             if not self._busy.locked():
                 if not spawn("wait", lambda: self._work(session)):
-                    session.proxies.fall_back()
-                    return None
+                    self._tell(number, Error("no thread can be started"))
             elif doorbell := self._doorbell:
                 doorbell.ring()
             while not (waiter.is_told or stop.is_set) and now() < deadline:
                 await io.sleep(waiter.bell, deadline)
-            return waiter.grant
         finally:
             self._waiters.pop(number, None)
+        if not isinstance(outcome := waiter.outcome, Error):
+            return outcome
+        if isinstance(outcome, Refused) and is_blocked(outcome.problem):
+            raise copy.copy(outcome)
+        await io.wait(stop, min(deadline, now() + jitter(PAUSE)))
+        return None
 
     def _wake_all(self) -> None:
         for waiter in self._waiters.copy().values():
@@ -92,10 +99,8 @@ class Waits:
                 if isinstance(error, Refused):
                     session.hear(error)
                 # Each claim now asks for itself, and so gets its own answer or error.
-                if not self.ended.is_set:
-                    session.proxies.fall_back()
                 for number in self._waiters.copy():
-                    self._tell(number, None)
+                    self._tell(number, copy.copy(error) if isinstance(error, Refused) else Error("the wait has failed"))
                 if not isinstance(error, (Error, OSError)):
                     raise
             finally:
@@ -145,8 +150,8 @@ class Waits:
         request = Request(WAIT, {"session": session.handle, "tickets": tickets, "wait_ms": self.wait_ms}, claims)
         return Race(session.proxies, request, Terms(self.ended, NEVER, is_wait=True), session.shard)
 
-    def _tell(self, number: int, grant: Json | None) -> None:
+    def _tell(self, number: int, outcome: Json | Error | None) -> None:
         if waiter := self._waiters.pop(number, None):
-            waiter.grant, waiter.is_told = grant, True
+            waiter.outcome, waiter.is_told = outcome, True
             waiter.bell.ring()
             waiter.on_told()

@@ -43,6 +43,8 @@ class Stream:
             raise ValueError('a watch needs either a key or a prefix; hint: use prefix="" to watch all keys')
         self.events: deque[Event] = deque()
         self._core = core
+        # The watch stays with its cluster when a test's fixture redirects the client.
+        self._own_core: Core | None = None
         self._selector = {"key": key, "prefix": prefix}
         self._cursor = cursor
         self._is_listing = False
@@ -69,7 +71,8 @@ class Stream:
     async def next(self, io: Io) -> Event | None:
         """Returns None once the watch or its client is closed."""
         if not self.events:
-            core = self._core()
+            if not (core := self._own_core) or core.pid != os.getpid():
+                core = self._own_core = self._core()
             try:
                 core.stopping.listen(self.close)
                 while not self.events and not self._closed.is_set:
@@ -112,12 +115,14 @@ class Stream:
     async def _connect(self, core: Core, io: Io) -> tuple[Attempt, Connection, EventStream]:
         pause, self._backoff = jitter(self._backoff), min(self._backoff * 2 + 0.02, 1.0)
         await io.wait(self._closed, now() + pause)
-        terms = Terms(self._closed, core.patience(), is_wait=True)
         request = Request(WATCH, {**self._selector, "cursor": self._cursor})
-        attempt = await Race(core.proxies, request, terms).finish(io)
+        attempt = await self._new_race(core, request).finish(io)
         assert attempt.connection is not None
         self._pid, self._heard_at = core.pid, now()
         return attempt, attempt.connection, EventStream()
+
+    def _new_race(self, core: Core, request: Request) -> Race:
+        return Race(core.proxies, request, Terms(self._closed, core.patience(), is_wait=True))
 
     def _take(self, core: Core, link: tuple[Attempt, Connection, EventStream], body: bytes) -> None:
         attempt, connection, parser = link

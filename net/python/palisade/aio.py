@@ -28,7 +28,7 @@ import builtins
 import functools
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypeVar, cast, overload
 
@@ -36,7 +36,7 @@ from . import _reads
 from . import sql as sql
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
 from ._asyncio import ASYNCIO, call_from_anywhere
-from ._callers import Block, exit_of_block
+from ._callers import Block, exit_of_block, is_on_loop
 from ._candidate import Candidate, OnLeader
 from ._claim import Claim
 from ._claims import fields_of_all
@@ -53,6 +53,7 @@ from ._errors import Refused as Refused
 from ._errors import Superseded as Superseded
 from ._errors import Unauthenticated as Unauthenticated
 from ._errors import Unavailable as Unavailable
+from ._errors import quoted
 from ._functions import JobFunction, awaited, call_back, check_function
 from ._guard import Guard
 from ._handles import (
@@ -70,7 +71,7 @@ from ._handles import (
     guard_of,
 )
 from ._io import Io
-from ._locked import BaseLocked, Current, Name
+from ._locked import Arguments, BaseLocked, Current, Name
 from ._member import Member, Seat
 from ._records import Consistency as Consistency
 from ._records import Description as Description
@@ -85,6 +86,7 @@ from ._records import RunRecord as RunRecord
 from ._records import Transition as Transition
 from ._records import Value, lock_fields, value_field
 from ._records import Waiter as Waiter
+from ._runtime import ERROR, log
 from ._sync import configure as configure
 from ._views import Leaders, Members
 from ._watch import Source, Stream
@@ -323,11 +325,52 @@ class Registration(_Held, BaseRegistration):
     closes. Until then, `valid` is true and `remaining` is the TTL, even while the key is missing.
     """
 
+    # Whether nobody has awaited or entered it yet, and the task that is registering it for that reason.
+    _is_bare = False
+    _start: asyncio.Task[Any] | None = None
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        """Waits until the key is registered."""
+        return cast("Generator[Any, None, Self]", self.acquire(raise_if_busy=True).__await__())
+
+    async def _start_if_bare(self) -> None:
+        if self._is_bare:
+            self._is_bare, self._start = False, asyncio.current_task()
+            try:
+                await super().acquire(raise_if_busy=True)
+            except Error as error:
+                log(ERROR, "cannot register %s: %s", quoted(self.key), error)
+            finally:
+                self._start = None
+
+    async def _join_start(self) -> None:
+        self._is_bare = False
+        if self._start:
+            await self._start
+
+    async def acquire(
+        self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT, *, raise_if_busy: bool = False
+    ) -> Self | Literal[False]:
+        """Waits until the key is registered, and returns a handle. See `Lock.acquire` for the arguments."""
+        await self._join_start()
+        return await super().acquire(blocking, timeout, raise_if_busy=raise_if_busy)
+
+    async def __aenter__(self) -> Self:
+        """Waits until the key is registered. The end of the block deletes the key."""
+        await self._join_start()
+        return await super().__aenter__()
+
+    async def release(self) -> None:
+        """Deletes the key. Raises `LockLost` if the registration was lost."""
+        await (self if self._is_bare else self._join_start())
+        await super().release()
+
     async def update(self, value: str | bytes) -> None:
         """Replaces the key's value. Raises `LockLost` if the registration is lost or released.
 
         In an outage, or while another instance has the key, the call fails, but the client puts the value later.
         """
+        await (self if self._is_bare else self._join_start())
         await self._set(PUT, value)
 
 
@@ -349,9 +392,7 @@ class Job(BaseJob):
         self, function: Callable[Concatenate[Run, P], Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs
     ) -> bool:
         """Awaits `function(run, *args, **kwargs)` unless the slot is already done. Returns whether the function ran."""
-        return bool(
-            await self._run(JobFunction(function, is_async=True).bind_async(self._io, args, kwargs, is_method=False))
-        )
+        return bool(await self._run(JobFunction(function, is_async=True), (args, kwargs), is_method=False))
 
     @overload
     def __call__(
@@ -368,15 +409,16 @@ class Job(BaseJob):
         job = JobFunction(function, is_async=True)
 
         async def once(*args: object, **kwargs: object) -> T | None:
-            results: list[T] = await self._run(job.bind_async(self._io, args, kwargs, job.is_method))
+            results: list[T] = await self._run(job, (args, kwargs), job.is_method)
             return results[0] if results else None
 
         return job.posed_by(once)
 
-    async def _run(self, function: Callable[[Claim, Run], Awaitable[T]]) -> list[T]:
+    async def _run(self, job: JobFunction[Awaitable[T]], call: Arguments, is_method: bool) -> list[T]:
+        function, key = job.bind_async(self._io, *call, is_method), self._key_of(job, call, is_method)
         fields = self._fields()
         targets = self._fence_at.resolve() if self._fence_at else []
-        this = Run(self._core, self._io, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
+        this = Run(self._core, self._io, ONCE, key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
             if not await this._begin(claim, self._retry_after):
@@ -620,15 +662,21 @@ class Client(BaseClient):
         timeout: float | None = None,
         on_lost: Callable[[Registration], object] | None = None,
     ) -> Registration:
-        """Prepares an ephemeral key. `async with` creates the key with `value` on entry, and deletes the key on exit.
+        """Creates an ephemeral key with `value`. Await the result, or use `async with`, which deletes the key on exit.
 
-        The entry replaces the key of any other client. See `palisade.register` for the arguments.
+        If you do neither, a task registers the key, and logs a failure. Raises `RuntimeError` outside an event loop.
+        See `palisade.register` for the arguments.
         """
-        return Registration(self._core, self._io, PUT, key, value_field(value), timeout, on_lost)
+        registration = Registration(self._core, self._io, PUT, key, value_field(value), timeout, on_lost)
+        if not is_on_loop():
+            raise RuntimeError(f"cannot register {quoted(key)} outside an event loop; hint: use palisade.register")
+        registration._is_bare = True
+        _in_background(registration._start_if_bare())
+        return registration
 
     def once(
         self,
-        key: str,
+        key: Name,
         *,
         slot: str | Callable[[], str] | None = None,
         schedule: str | None = None,
@@ -643,7 +691,7 @@ class Client(BaseClient):
         """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
 
         Args:
-            key: The name of the job.
+            key: The name of the job, with the function's arguments filled in. See `palisade.once` for details.
             slot: `"day"`, `"hour"` or `"week"` in local time, a fixed name, or a callable that returns a name.
             schedule: A cron expression, instead of `slot`. The slot is the scheduled time that has last passed.
             zone: The time zone of `schedule`, such as `"Europe/Berlin"`. Required with `schedule`.

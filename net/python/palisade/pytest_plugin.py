@@ -18,7 +18,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def palisade_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Starts an empty Palisade cluster for this test, or uses the cluster that `--palisade-attach` names.
 
-    During the test, the functions of `palisade`, new clients and child processes all use this cluster.
+    During the test, the functions of `palisade`, the application's clients and child processes all use this cluster.
     """
     url = pytestconfig.getoption("--palisade-attach")
     with Cluster.attach(url) if url else Cluster() as cluster, cluster.as_default():

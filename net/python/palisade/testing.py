@@ -3,6 +3,9 @@
     with palisade.testing.Cluster() as cluster:
         client = cluster.client()
 
+While a cluster runs, it gets the calls of every client in this process, except a client that a test creates with
+another URL than `PALISADE_URL`.
+
 With pytest, use the fixture `palisade_cluster` or `palisade_client` instead. To use a cluster that is already
 running, call `Cluster.attach`.
 """
@@ -18,6 +21,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from . import _fixtures
 from ._answers import FORCE_RELEASE, Request
 from ._bells import poll
 from ._core import DEFAULT, Core, PerProcess
@@ -26,7 +30,7 @@ from ._exit import Exit
 from ._handles import BaseClient
 from ._io import BLOCKING, now, run
 from ._proxies import Race
-from ._settings import Settings
+from ._settings import Settings, endpoints_of_variable
 from ._sync import Client
 
 if TYPE_CHECKING:
@@ -67,6 +71,8 @@ class Cluster:
     endpoints: str
     """The address of the node, suitable for `PALISADE_ENDPOINTS`. Empty for an attached cluster."""
     _process: subprocess.Popen[bytes] | None = None
+    _fixture: _fixtures.Fixture | None = None
+    _is_interrupted = False
     # The credentials and the cluster ID of an attached cluster.
     _variables: Mapping[str, str] = {}
 
@@ -94,8 +100,9 @@ class Cluster:
                 start_new_session=True,
             )
             try:
-                ready = json.loads(self._first_line())
+                ready = json.loads(self._read_until(b"\n"))
                 self.url, self.endpoints = ready["url"], ready["endpoints"]
+                self._start()
             except (ValueError, LookupError, TypeError):
                 self.stop()
                 errors.seek(0)
@@ -118,9 +125,35 @@ class Cluster:
         cluster.url, cluster.endpoints = url if isinstance(url, str) else ",".join(url), ""
         cluster._variables = {name: os.environ[name] for name in _CREDENTIALS if name in os.environ}
         cluster._clients = set()
-        # Reports an invalid URL now.
-        cluster._settings()
+        cluster._start()
         return cluster
+
+    def _start(self) -> None:
+        self._fixture = _fixtures.Fixture(self._settings(), self._variables, endpoints_of_variable(os.environ))
+        self._fixture.start()
+
+    def interrupt(self) -> None:
+        """Kills the node, as in an outage. Locks survive if `resume` follows within their TTL.
+
+        Raises `palisade.Error` if the cluster is attached or stopped.
+        """
+        self._order("interrupt", "interrupted")
+        self._is_interrupted = True
+
+    def resume(self) -> None:
+        """Starts the node again after `interrupt`, with its data and its ports, and waits until it is ready."""
+        self._order("resume", "running")
+        self._is_interrupted = False
+
+    def _order(self, order: str, state: str) -> None:
+        if not (self._process and self._process.stdin) or self._process.poll() is not None:
+            raise Error(f"cannot {order} {'a stopped' if self._process else 'an attached'} cluster")
+        with suppress(BrokenPipeError):
+            os.write(self._process.stdin.fileno(), f"{order}\n".encode())
+        line = f'{{"state":"{state}"}}\n'.encode()
+        if line not in self._read_until(line):
+            advice = "put a current `palisade` in PATH, or set PALISADE_BIN to its path"
+            raise Error(f"`palisade dev --temporary` did not {order} the cluster; hint: {advice}")
 
     def revoke(self, key: str) -> None:
         """Takes a lock, a leadership, a job's run or the places of a pool away from all present holders.
@@ -140,20 +173,20 @@ class Cluster:
                     _force_release(core, key, holder.epoch)
                     sessions[holder.epoch] = holder.session_id
                 seen = client.describe(key)
-        ids = set(sessions.values())
         for session in Exit.sessions_of_process():
-            # Another cluster can have a session with the same ID.
-            if session.handle.partition(".")[0] in ids and session.proxies.cluster.id == core.proxies.cluster.id:
+            # All temporary clusters have the same ID, and their sessions have the same IDs too.
+            epochs = [int(ticket.epoch) for ticket in session.tickets.copy() if ticket.holds]
+            if session.handle.partition(".")[0] in map(sessions.get, epochs):
                 run(session.fetch_losses(BLOCKING, core.patience()))
 
     def _settings(self, **options: Any) -> Settings:
         return Settings(self.url, environment=self._variables, **options)
 
-    def _first_line(self) -> bytes:
+    def _read_until(self, end: bytes) -> bytes:
         assert self._process is not None and self._process.stdout is not None
         pipe, line, deadline = self._process.stdout.fileno(), b"", now() + _PATIENCE
         os.set_blocking(pipe, False)
-        while b"\n" not in line and now() < deadline:
+        while end not in line and now() < deadline:
             poll([(pipe, False)], max(deadline - now(), 0.0))
             with suppress(BlockingIOError):
                 if not (more := os.read(pipe, 4096)):
@@ -185,11 +218,11 @@ class Cluster:
 
     @contextmanager
     def as_default(self) -> Iterator[None]:
-        """Makes this cluster the default for the duration of a `with` block.
+        """Names this cluster in the environment during a `with` block, so that child processes use it too.
 
-        In the block, the functions of `palisade`, new clients and child processes all use this cluster. A client that
-        was created earlier keeps its own URL.
+        The functions of `palisade` get a new session for the block.
         """
+        assert self._fixture is not None
 
         def set_variables(variables: dict[str, str]) -> None:
             for variable in [variable for variable in os.environ if _is_setting(variable)]:
@@ -202,11 +235,19 @@ class Cluster:
             endpoints = self.endpoints or os.environ.get("PALISADE_ENDPOINTS")
             nodes = {"PALISADE_ENDPOINTS": endpoints} if endpoints else {}
             set_variables({**self._variables, "PALISADE_URL": self.url, **nodes})
-            stack.enter_context(DEFAULT.set_aside(self._settings))
+            stack.enter_context(DEFAULT.set_aside(self._fixture))
+            stack.callback(self._end_outage)
             yield
 
     def stop(self) -> None:
         """Frees the locks of the cluster's clients, closes them, and deletes the cluster unless it is attached."""
+        try:
+            self._stop()
+        finally:
+            if self._fixture in _fixtures.running:
+                _fixtures.running.remove(self._fixture)
+
+    def _stop(self) -> None:
         if self._process is None:
             self._close_clients()
             return
@@ -223,8 +264,18 @@ class Cluster:
                     process.kill()
 
     def _close_clients(self) -> None:
+        stand_ins = list(self._fixture.stand_ins.values()) if self._fixture else []
+        self._end_outage()
         for client in list(self._clients):
             client.release_and_close()
+        for core in stand_ins:
+            if core.pid == os.getpid():
+                run(core.close(BLOCKING, frees_handles=True))
+
+    def _end_outage(self) -> None:
+        """Each client would otherwise use up its patience when it closes."""
+        if self._is_interrupted and self._fixture in _fixtures.running:
+            self.resume()
 
     def __enter__(self) -> Self:
         return self

@@ -211,8 +211,11 @@ class Driver:
         return {"fence": claim.fence, "epoch": str(claim.epoch), "note": claim.note}
 
     async def op_put(self, name, key, value):
-        self.held[name] = self.client.register(key, value, timeout=20)
-        await self.enter(name, self.held[name])
+        def register():
+            self.held[name] = self.client.register(key, value, timeout=20)
+            return self.held[name]
+
+        await self.cancellable(name, register)
 
     async def op_cancel(self, name):
         if cancel := self.waits.pop(name, None):

@@ -3,7 +3,7 @@ import unittest
 
 from palisade._errors import Malformed
 from palisade._events import EVENT_MAX, Message
-from palisade._http import HEAD_MAX
+from palisade._http import LINE_MAX, Exchange
 
 from .fuzz import STREAM, TARGETS, exchange, messages, pieces, read, some_response
 
@@ -22,6 +22,13 @@ class Damage(unittest.TestCase):
         for check, some_input in TARGETS.values():
             for _ in range(2000):
                 check(damaged(draw, some_input(draw)))
+
+
+class Requests(unittest.TestCase):
+    def test_a_line_break_cannot_add_a_header(self):
+        for text in ("a\r\nX: y", "a\nX: y", "a\rX: y"):
+            self.assertRaisesRegex(ValueError, "line break", Exchange, "/", {"Host": text}, b"")
+            self.assertRaisesRegex(ValueError, "line break", Exchange, text, {}, b"")
 
 
 class Responses(unittest.TestCase):
@@ -56,11 +63,14 @@ class Responses(unittest.TestCase):
     def test_what_is_endless_or_malformed_is_refused(self):
         chunked = b"Transfer-Encoding: chunked\r\n\r\n"
         for rest in [
-            b"x" * 2 * HEAD_MAX,
+            b"x" * 2 * LINE_MAX,
             b"X: y\r\n" * 200,
-            chunked + b"1" * 2 * HEAD_MAX,
-            chunked + b"0\r\n" + b"X: y\r\n" * HEAD_MAX,
+            chunked + b"1" * 2 * LINE_MAX,
+            chunked + b"0\r\n" + b"X: y\r\n" * 200,
             chunked + b"z\r\n",
+            chunked + b"1\r\nab\r\n",
+            b"Content-Length: -1\r\n\r\n",
+            b"Content-Length: 1\r\nContent-Length: 2\r\n\r\n",
         ]:
             with self.assertRaises(Malformed):
                 exchange().feed(b"HTTP/1.1 200 OK\r\n" + rest)

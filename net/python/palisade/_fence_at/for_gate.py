@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
-from contextlib import closing
+import socket
+from contextlib import ExitStack
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
 
 from .._errors import Error, Superseded, Unavailable, quoted, unhinted, with_hint
+from .._http import Exchange
 from .._records import Fence
 from .target import STOP, Target
 
@@ -46,7 +48,6 @@ class GateTarget(Target):
         self._signatures = {part.grant["fence"]: part.grant.get("signature") for part in claim.parts_by_key()}
 
     def take_over(self, fences: list[Fence], cluster: str) -> None:
-        from http.client import HTTPException
         from ssl import SSLCertVerificationError
 
         for fence in fences:
@@ -55,28 +56,26 @@ class GateTarget(Target):
                 status, body = self._ask(fence, cluster)
             except SSLCertVerificationError as error:
                 raise Error(f"{failed}: {error}; hint: set authorities= or PALISADE_AUTHORITIES") from error
-            except (OSError, HTTPException) as error:
+            except OSError as error:
                 raise Unavailable(f"{failed}: {unhinted(str(error))}; hint: check the URL and the gate") from error
             _check(failed, status, body)
 
     def _ask(self, fence: Fence, cluster: str) -> tuple[int, bytes]:
-        from http.client import HTTPConnection
-
         url, host = self._url, self._url.hostname or ""
-        headers = {"Palisade-Fence": str(fence), "Palisade-Cluster": cluster}
+        headers = {"Host": url.netloc.encode("idna").decode(), "Palisade-Fence": fence, "Palisade-Cluster": cluster}
         if signature := self._signatures[fence]:
             headers["Palisade-Signature"] = signature
-        connection = HTTPConnection(host, self._port, timeout=TIMEOUT)
         target = (url.path or "/") + (f"?{url.query}" if url.query else "")
-        with closing(connection):
+        exchange, body = Exchange(quote(target, safe="%/?:@!$&'()*+,;="), headers, b"", "OPTIONS"), b""
+        with ExitStack() as stack:
+            wire = stack.enter_context(socket.create_connection((host, self._port), TIMEOUT))
             if url.scheme == "https":
-                # `HTTPSConnection` would look for the host's final dot in the certificate too.
-                connection.default_port, tls = 443, self._settings.gate_tls()
-                connection.connect()
-                connection.sock = tls.wrap_socket(connection.sock, server_hostname=host.removesuffix("."))
-            connection.request("OPTIONS", quote(target, safe="%/?:@!$&'()*+,;="), headers=headers)
-            with connection.getresponse() as response:
-                return response.status, response.read(_BODY_MAX)
+                tls = self._settings.gate_tls()
+                wire = stack.enter_context(tls.wrap_socket(wire, server_hostname=host.removesuffix(".")))
+            wire.sendall(exchange.request)
+            while not exchange.done and len(body) < _BODY_MAX:
+                body += exchange.feed(wire.recv(_BODY_MAX))
+        return exchange.status, body
 
 
 def _check(failed: str, status: int, body: bytes) -> None:

@@ -30,6 +30,7 @@ REFERENCES = {
     "net/node/src/testing.ts": "api/node/modules/testing.html",
     "net/go": "api/go/palisade.html",
     "net/go/palisadetest": "api/go/palisadetest.html",
+    "net/go/palisadeotel": "api/go/palisadeotel.html",
     "net/kubernetes": "api/go/palisadelock.html",
     "net/java/src/main/java": "api/java/palisade/package-summary.html",
     "net/spring/src/main/java": "api/java/spring/palisade/spring/package-summary.html",

@@ -20,10 +20,11 @@
     <project.build.outputTimestamp>1980-02-01T00:00:00Z</project.build.outputTimestamp>
     <!-- The tests are a plain program that needs a cluster: see tests/CLIENTS.md. -->
     <maven.test.skip>true</maven.test.skip>
+    <opentelemetry.version>1.68.0</opentelemetry.version>
   </properties>
 
-  <!-- The jar contains these libraries under other package names, and the published pom omits them. -->
   <dependencies>
+    <!-- The jar contains these two libraries under other package names, and the published pom omits them. -->
     <dependency>
       <groupId>tools.jackson.core</groupId>
       <artifactId>jackson-core</artifactId>
@@ -33,6 +34,20 @@
       <groupId>org.apache.httpcomponents.core5</groupId>
       <artifactId>httpcore5</artifactId>
       <version>5.5.1</version>
+    </dependency>
+    <!-- The client uses the application's copy, if there is one. -->
+    <dependency>
+      <groupId>io.opentelemetry</groupId>
+      <artifactId>opentelemetry-api</artifactId>
+      <version>${opentelemetry.version}</version>
+      <scope>provided</scope>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>io.opentelemetry</groupId>
+      <artifactId>opentelemetry-sdk-testing</artifactId>
+      <version>${opentelemetry.version}</version>
+      <scope>test</scope>
     </dependency>
   </dependencies>
 

@@ -3,7 +3,6 @@ package palisade;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.List;
 import java.util.regex.Pattern;
 
@@ -37,20 +36,6 @@ record Address(boolean isSecure, String authority, String prefix, String socket,
                             + " is empty; hint: pass a URL such as http://127.0.0.1:7701");
         }
         return addresses;
-    }
-
-    /** Keeps a program that is meant for a remote cluster from taking its locks from a local {@code palisade dev}. */
-    static void checkDefault(String nodes) {
-        try {
-            if (Arrays.stream(nodes.split("[\\s,]"))
-                    .allMatch(node -> node.isEmpty() || parse("http://" + node).isPrivate())) {
-                return;
-            }
-        } catch (IllegalArgumentException invalid) {
-            // An address that cannot be parsed may be remote.
-        }
-        throw new IllegalArgumentException("PALISADE_ENDPOINTS names a remote cluster, but this client has no URL; "
-                + "hint: set PALISADE_URL to the address of that cluster's HTTP API");
     }
 
     private static Address parse(String typed) {

@@ -33,6 +33,8 @@ final class Attempt {
     List<Call> calls = List.of();
     /** It must use a new connection. */
     boolean isFresh;
+    /** It has taken an idle connection, which a firewall may have forgotten. */
+    boolean isReused;
     boolean isOverdue;
     /** It has become a stream, which its reader cancels. */
     boolean isHandedOver;
@@ -78,6 +80,7 @@ final class Attempt {
     /** Under the lock, {@code then} gets a success of the client's own cluster or a failure. It must cancel later. */
     void start(BiConsumer<Reply, Failure> then) {
         var idle = takeIdle();
+        isReused = idle != null;
         hub.spawn(() -> {
             try {
                 var reply = send(idle);
@@ -158,11 +161,12 @@ final class Attempt {
                 reply.read(request, status, Json.parse(body(response)), response.retryAfter());
             }
         } catch (Json.Mismatch e) {
-            throw Failure.page(status, response.retryAfter(), status / 100 == 3 && !route.endpoint.address.isSecure()
+            throw Failure.page(request.path, status, response.retryAfter(),
+                    status / 100 == 3 && !route.endpoint.address.isSecure()
                     && response.header("location").regionMatches(true, 0, "https:", 0, 6));
         }
         if (!isEchoed) {
-            throw Failure.unechoed(status, response.retryAfter());
+            throw Failure.unechoed(request.path, status, response.retryAfter());
         }
         return reply;
     }

@@ -25,7 +25,6 @@ public final class Candidate implements AutoCloseable {
     private final FenceAt fenceAt;
     private final Signal stopped;
     private final List<Thread> threads = new ArrayList<>();
-    private final boolean isAsync;
     private Throwable failure;
     /** The latest term, or null. */
     private Term term;
@@ -39,13 +38,14 @@ public final class Candidate implements AutoCloseable {
         void run() throws Throwable;
     }
 
-    Candidate(Client client, String key, String value, Duration maxHold, FenceAt fenceAt, boolean isAsync,
-            Term.Body onElected, Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
+    Candidate(Client client, String key, String value, Duration maxHold, FenceAt fenceAt,
+            Work<Leadership, Exception> onElected, Consumer<? super LostException> onLost,
+            Consumer<Optional<Leader>> onLeader) {
+        client.proxies.isolation.check();
         this.client = client;
         this.key = Objects.requireNonNull(key);
         this.maxHold = MaxHold.checked(maxHold);
         this.fenceAt = Objects.requireNonNull(fenceAt, "fenceAt");
-        this.isAsync = isAsync;
         Objects.requireNonNull(value);
         hub = client.hub;
         stopped = hub.get(hub.stopping::child);
@@ -98,21 +98,21 @@ public final class Candidate implements AutoCloseable {
     }
 
     /** Serves one term. */
-    private void serve(String value, Term.Body onElected, Consumer<? super LostException> onLost)
+    private void serve(String value, Work<Leadership, Exception> onElected, Consumer<? super LostException> onLost)
             throws Throwable {
         long began = Clock.now();
         try {
-            hub.perform(() -> term = new Term(campaign(value), stopped, isAsync));
+            hub.perform(() -> term = new Term(campaign(value), stopped));
         } catch (UnavailableException outage) {
             waitOut(outage);
             return;
         }
         hasTakenOver = false;
         // As a part of the term, the takeover is interrupted by a loss or a close.
-        term.serve(leadership -> {
+        term.serve((Work.Returning<Leadership, Exception>) leadership -> {
             fenceAt.takeOver(List.of(leadership));
             hasTakenOver = true;
-            return onElected.start(leadership);
+            return Futures.start(onElected, leadership);
         });
         var thrown = term.thrown;
         var loss = term.loss;
@@ -145,14 +145,14 @@ public final class Candidate implements AutoCloseable {
                 || (cause instanceof LostException loss && loss.lapsedAt > began));
     }
 
-    /** The client cannot see a future that a lambda without a result has returned, but only this effect. */
+    /** The client cannot see a future that the work does not return, but only this effect. */
     private void warnOfBriefTerms() {
         if (briefTerms < BRIEF_TERMS_MAX) {
             briefTerms = term.wasBrief ? briefTerms + 1 : 0;
             if (briefTerms == BRIEF_TERMS_MAX) {
                 hub.log(Level.WARNING, "the leader's work for " + Failure.quoted(key)
                         + " returns immediately, which ends each term; "
-                        + "hint: if the work continues in a future, use leadAsync");
+                        + "hint: if the work continues in a future, return that future");
             }
         }
     }

@@ -14,6 +14,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.SortedMap;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
@@ -43,11 +44,14 @@ public final class Client extends Reads implements AutoCloseable {
 
     final Closing closing;
     final Reentry reentry;
+    /** Null for the global instance. */
+    final Telemetry telemetry;
     /** The levels that each thread holds through the views of each key, the innermost first. */
     final Map<Map.Entry<Thread, String>, Deque<Lock>> viewLevels = new ConcurrentHashMap<>();
 
-    private Client(Sessions sessions, long closeGrace) {
+    private Client(Sessions sessions, long closeGrace, Telemetry telemetry) {
         super(sessions, Consistency.LINEARIZABLE);
+        this.telemetry = telemetry;
         closing = new Closing(sessions, closeGrace);
         reentry = new Reentry(hub, closing.blocks);
         Revocation.register(sessions);
@@ -206,6 +210,7 @@ public final class Client extends Reads implements AutoCloseable {
 
     Leadership campaign(String key, String value, boolean waits, Limit limit, Duration maxHold)
             throws InterruptedException {
+        proxies.isolation.check();
         String members = Json.members("value", Objects.requireNonNull(value, "value"));
         var wish = new Wish(Request.CAMPAIGN, Objects.requireNonNull(key, "key"), members, waits, limit);
         var claim = wish.obtain(sessions);
@@ -217,8 +222,6 @@ public final class Client extends Reads implements AutoCloseable {
      * Starts a daemon thread that campaigns repeatedly, and runs {@code onElected} whenever this client is the leader.
      * When {@code onElected} returns, the client resigns and campaigns again. If the leadership is lost, the thread
      * that runs {@code onElected} is interrupted.
-     *
-     * <p>Java discards a future that {@code onElected} returns, so use {@link #leadAsync} for such work.
      *
      * <p>The candidate continues through outages. It stops when you close it, when the cluster rejects a request, or
      * when {@code onElected} throws an exception while the leadership is valid, unless an {@link UnavailableException}
@@ -278,10 +281,41 @@ public final class Client extends Reads implements AutoCloseable {
             Work<Leadership, Exception> onElected, Consumer<? super LostException> onLost,
             Consumer<Optional<Leader>> onLeader) {
         Objects.requireNonNull(onElected);
-        return new Candidate(this, key, value, maxHold, fenceAt, false, leadership -> {
-            onElected.run(leadership);
-            return null;
-        }, onLost, onLeader);
+        return new Candidate(this, key, value, maxHold, fenceAt, onElected, onLost, onLeader);
+    }
+
+    /**
+     * Starts a candidate as {@link #lead(String, String, Work)} does, for {@linkplain Work.Returning work with a
+     * result}. A future is treated as {@link #leadAsync(String, String, Function)} describes.
+     */
+    public Candidate lead(String key, String value, Work.Returning<Leadership, Exception> onElected) {
+        return lead(key, value, onElected, null, null);
+    }
+
+    /** The same as {@link #lead(String, String, Work, Consumer, Consumer)}, for work with a result. */
+    public Candidate lead(String key, String value, Work.Returning<Leadership, Exception> onElected,
+            Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
+        return lead(key, value, null, onElected, onLost, onLeader);
+    }
+
+    /** The same as {@link #lead(String, String, Duration, Work, Consumer, Consumer)}, for work with a result. */
+    public Candidate lead(String key, String value, Duration maxHold, Work.Returning<Leadership, Exception> onElected,
+            Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
+        return lead(key, value, maxHold, FenceAt.NOWHERE, onElected, onLost, onLeader);
+    }
+
+    /** The same as {@link #lead(String, String, FenceAt, Work)}, for work with a result. */
+    public Candidate lead(String key, String value, FenceAt fenceAt, Work.Returning<Leadership, Exception> onElected) {
+        return lead(key, value, null, fenceAt, onElected, null, null);
+    }
+
+    /**
+     * The same as {@link #lead(String, String, Duration, FenceAt, Work, Consumer, Consumer)}, for work with a result.
+     */
+    public Candidate lead(String key, String value, Duration maxHold, FenceAt fenceAt,
+            Work.Returning<Leadership, Exception> onElected, Consumer<? super LostException> onLost,
+            Consumer<Optional<Leader>> onLeader) {
+        return lead(key, value, maxHold, fenceAt, (Work<Leadership, Exception>) onElected, onLost, onLeader);
     }
 
     /**
@@ -314,7 +348,7 @@ public final class Client extends Reads implements AutoCloseable {
             Function<Leadership, ? extends CompletionStage<?>> onElected, Consumer<? super LostException> onLost,
             Consumer<Optional<Leader>> onLeader) {
         Objects.requireNonNull(onElected);
-        return new Candidate(this, key, value, maxHold, fenceAt, true,
+        return lead(key, value, maxHold, fenceAt,
                 leadership -> Objects.requireNonNull(onElected.apply(leadership), "the work's future"),
                 onLost, onLeader);
     }
@@ -344,7 +378,14 @@ public final class Client extends Reads implements AutoCloseable {
         if (options.settings.isShared || options.settings.hasQuarantine) {
             throw new IllegalArgumentException("cannot share a pool with the option shared or quarantine");
         }
+        proxies.isolation.check();
         hub.perform(() -> new Member(this, key, places, resource, options.settings, work).run());
+    }
+
+    /** The same as {@link #share(String, int, LockOptions, Work)}, for work with a result. */
+    public void share(String key, int places, LockOptions options, Work.Returning<Lock, Exception> work)
+            throws InterruptedException {
+        share(key, places, options, (Work<Lock, Exception>) work);
     }
 
     /**
@@ -367,9 +408,6 @@ public final class Client extends Reads implements AutoCloseable {
      * status. An interrupted thread waits at most 2 s for the result to be recorded, and the recording then continues
      * in the background.
      *
-     * <p>The run ends when {@code work} returns. Java discards a future that the lambda returns, so use
-     * {@link #onceAsync} for such work.
-     *
      * @return true if this call ran the work, or false if the slot was already done
      * @throws GivenUpException if the slot has used all its attempts
      * @throws BusyException if the job is still running elsewhere when the {@linkplain Job#timeout(Duration) timeout}
@@ -386,6 +424,15 @@ public final class Client extends Reads implements AutoCloseable {
             run.perform(work);
         }
         return run != null;
+    }
+
+    /**
+     * Runs a job as {@link #once(Job, Work)} does, for {@linkplain Work.Returning work with a result}. The call waits
+     * for a future, and throws its failure. A checked failure is wrapped in a {@link CompletionException}. A loss, a
+     * close or an interrupt ends that wait, but the job is not released before the future has completed.
+     */
+    public <E extends Exception> boolean once(Job job, Work.Returning<Run, E> work) throws E, InterruptedException {
+        return once(job, (Work<Run, E>) work);
     }
 
     /**
@@ -417,6 +464,7 @@ public final class Client extends Reads implements AutoCloseable {
     public Registration register(String key, String value) throws InterruptedException {
         Objects.requireNonNull(key);
         Objects.requireNonNull(value);
+        proxies.isolation.check();
         return new Registration(this, hub.call(() -> Entry.register(sessions, key, value)));
     }
 
@@ -585,6 +633,7 @@ public final class Client extends Reads implements AutoCloseable {
         private SSLContext sslContext;
         private Boolean isTied;
         private System.Logger logger;
+        private Telemetry telemetry;
 
         Builder(Map<String, String> environment) {
             this.environment = environment;
@@ -689,6 +738,15 @@ public final class Client extends Reads implements AutoCloseable {
         }
 
         /**
+         * Sets where waits and holds are reported. The default is OpenTelemetry's global instance, from the time when
+         * the application or the Java agent has set it.
+         */
+        public Builder telemetry(Telemetry output) {
+            telemetry = output;
+            return this;
+        }
+
+        /**
          * Copies the other builder's settings that this builder lacks. A framework can use this method to combine its
          * configuration with an application's builder.
          *
@@ -704,6 +762,7 @@ public final class Client extends Reads implements AutoCloseable {
             owner = fill("owner", owner, other.owner, overridden);
             isTied = fill("tied", isTied, other.isTied, overridden);
             logger = fill("logger", logger, other.logger, overridden);
+            telemetry = fill("telemetry", telemetry, other.telemetry, overridden);
             // Each of these two settings has two forms, and a copied form must not take precedence.
             Object secret = fill("token", token != null ? token : tokenFile,
                     other.token != null ? other.token : other.tokenFile, overridden);
@@ -730,9 +789,8 @@ public final class Client extends Reads implements AutoCloseable {
          * @throws IllegalArgumentException if a setting is invalid
          */
         public Client build() {
-            if (setting(url, "PALISADE_URL").isEmpty()) {
-                Address.checkDefault(setting(null, "PALISADE_ENDPOINTS"));
-            }
+            var isolation = new Isolation(setting(url, "PALISADE_URL"), !Credential.trim(url).isEmpty(),
+                    !setting(null, "PALISADE_ENDPOINTS").isEmpty());
             var hub = new Hub(logger);
             Consumer<String> warn = message -> hub.log(System.Logger.Level.WARNING, message);
             var caFile = file(authorities, "PALISADE_AUTHORITIES");
@@ -740,7 +798,7 @@ public final class Client extends Reads implements AutoCloseable {
                     : caFile == null ? new Credential<SSLSocketFactory>(null)
                     : new Credential<>(caFile, Credential::authorities, warn);
             var proxies = new Proxies(hub, setting(url, "PALISADE_URL"), setting(clusterId, "PALISADE_CLUSTER_ID"),
-                    token(warn), trusted);
+                    token(warn), trusted, isolation);
             boolean tied = Boolean.TRUE.equals(isTied);
             if (tied && proxies.sockets().isEmpty()) {
                 throw new IllegalArgumentException(
@@ -749,7 +807,8 @@ public final class Client extends Reads implements AutoCloseable {
             String name = owner != null ? owner : host() + ":" + ProcessHandle.current().pid();
             long lease = ttl == null ? 30 * Clock.SECOND : ttl.toMillis() * Clock.MILLISECOND;
             long grace = closeGrace == null ? 5 * Clock.SECOND : Clock.nanos(closeGrace);
-            var client = new Client(new Sessions(proxies, lease, name, tied, setting(null, "PALISADE_HOLDING")), grace);
+            var sessions = new Sessions(proxies, lease, name, tied, setting(null, "PALISADE_HOLDING"));
+            var client = new Client(sessions, grace, telemetry);
             onBuild.accept(client);
             return client;
         }

@@ -67,29 +67,37 @@ final class Connection {
         String host = address.host().replaceAll("\\.$", "");
         var socket = (SSLSocket) factory.createSocket(channel.socket(), host, address.port(), true);
         var parameters = socket.getSSLParameters();
-        parameters.setEndpointIdentificationAlgorithm("HTTPS");
+        // The JDK's check rejects a name with an underscore, and accepts a common name and partial wildcards.
+        parameters.setEndpointIdentificationAlgorithm(address.isName() ? null : "HTTPS");
         // By default, the JDK sends no SNI for a name without a dot. SNIHostName would reject an underscore.
         var name = new SNIServerName(StandardConstants.SNI_HOST_NAME, host.getBytes(UTF_8)) { };
         parameters.setServerNames(address.isName() ? List.of(name) : List.of());
         socket.setSSLParameters(parameters);
         socket.startHandshake();
         if (address.isName()) {
-            requireHostNames((X509Certificate) socket.getSession().getPeerCertificates()[0]);
+            requireName(host, (X509Certificate) socket.getSession().getPeerCertificates()[0]);
         }
         input = socket.getInputStream();
         output = socket.getOutputStream();
     }
 
-    /** Without host names among the alternative names, the JDK has matched the common name instead. */
-    private static void requireHostNames(X509Certificate certificate) throws SSLException {
+    private static void requireName(String host, X509Certificate certificate) throws SSLException {
         try {
             var names = certificate.getSubjectAlternativeNames();
-            if (names == null || names.stream().noneMatch(name -> DNS_NAME.equals(name.get(0)))) {
-                throw new CertificateException("the certificate has no host name among its alternative names");
+            if (names == null || names.stream().noneMatch(
+                    name -> DNS_NAME.equals(name.get(0)) && matches(host, (String) name.get(1)))) {
+                throw new CertificateException("the certificate is not valid for the host name " + host);
             }
         } catch (CertificateException e) {
             throw new SSLException(e.getMessage(), e);
         }
+    }
+
+    /** A wildcard stands for the whole first label of a name that has at least three (RFC 9525). */
+    static boolean matches(String host, String certified) {
+        int dot = host.indexOf('.');
+        return certified.equalsIgnoreCase(host)
+                || (dot > 0 && host.lastIndexOf('.') > dot && certified.equalsIgnoreCase("*" + host.substring(dot)));
     }
 
     /** Begins a request, to which the caller adds headers. */

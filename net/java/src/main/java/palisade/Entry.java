@@ -8,6 +8,8 @@ import java.util.Set;
 /** A registered key. It belongs to the client, which puts it again whenever the key or its session is gone. */
 final class Entry extends Tenure {
     private static final int VALUE_BYTES_MAX = 16 << 10;
+    /** Each watch is a connection. Further registrations of a client learn of a loss at their next renewal. */
+    private static final int WATCHES_MAX = 16;
 
     private final Sessions sessions;
     private final Hub hub;
@@ -27,6 +29,8 @@ final class Entry extends Tenure {
     private boolean isMissing;
     /** Set while no task puts the key in the background. */
     private Signal restored = Signal.past();
+    /** Set if the key has become free since that task's latest put began. */
+    private Signal freed = new Signal();
 
     private Entry(Sessions sessions, String key, String value) {
         super(null, key, sessions.proxies.hub.closed);
@@ -53,6 +57,7 @@ final class Entry extends Tenure {
             entry.put(false);
             entry.isGiven = true;
             entry.restore();
+            entry.watch();
             return entry;
         } finally {
             if (!entry.isGiven) {
@@ -174,6 +179,23 @@ final class Entry extends Tenure {
         }
     }
 
+    /** A renewal would report a displacement only after the successor may have gone, and the key with it. */
+    private void watch() {
+        if (sessions.watchingEntries == WATCHES_MAX) {
+            return;
+        }
+        sessions.watchingEntries++;
+        // A stale listing could lack the first put.
+        String members = Json.members("key", key, "consistency", "linearizable");
+        var absence = new Inbox.Absence(() -> {
+            if (!over.isSet() && !hub.stopping.isSet()) {
+                miss("the key was deleted, or another instance has replaced and left it");
+                freed.set();
+            }
+        });
+        new Watcher<>(sessions.proxies, members, "", absence, over, true).over.listen(() -> sessions.watchingEntries--);
+    }
+
     private void miss(String why) {
         if (!isMissing) {
             isMissing = true;
@@ -190,10 +212,11 @@ final class Entry extends Tenure {
         }
         restored = hub.task(() -> {
             while (isStale && !over.isSet()) {
+                freed = new Signal();
                 try {
                     put(true);
                 } catch (Failure failure) {
-                    new Limit(sessions.proxies, over).awaitUntil(Clock.now() + session.renewalInterval());
+                    new Limit(sessions.proxies, over).awaitUntil(Clock.now() + session.renewalInterval(), freed);
                 }
             }
         });

@@ -10,8 +10,6 @@ final class Failure extends RuntimeException {
     static final Failure CLOSED = new Failure(Kind.CLOSED, "the client is closed");
     static final Failure RELEASED = new Failure(Kind.OTHER, "it was released");
     static final Failure CANCELLED = new Failure(Kind.OTHER, "the call was canceled");
-    /** Ends a wait for many claims, each of which then has to wait on a request of its own. */
-    static final Failure FALLBACK = new Failure(Kind.OTHER, "the proxy cannot wait for several keys in one request");
     static final Failure FORCED = lost("an operator released the lock by force; "
             + "hint: run `palisade describe` with the key to see who did it and why");
     /** These two exist in advance, because they are needed when the heap is full. */
@@ -112,8 +110,8 @@ final class Failure extends RuntimeException {
     }
 
     /** An answer that is not real. */
-    static Failure page(int status, long retryAfter, boolean redirectsToHttps) {
-        String message = "the response (status " + status + ") is not from Palisade's HTTP API";
+    static Failure page(String path, int status, long retryAfter, boolean redirectsToHttps) {
+        String message = "the response to " + path + " (status " + status + ") is not from Palisade's HTTP API";
         if (status < 300 || isPassing(status)) {
             return new Failure(Kind.BROKEN, message, status, Json.ABSENT, retryAfter);
         }
@@ -123,10 +121,10 @@ final class Failure extends RuntimeException {
     }
 
     /** An answer that would be real if it named its request. */
-    static Failure unechoed(int status, long retryAfter) {
+    static Failure unechoed(String path, int status, long retryAfter) {
         String message = "the response is not from a proxy of 0.1.5 or later (status " + status
                 + "); hint: upgrade the proxy, or let the gateway pass the header Palisade-Answer";
-        return isPassing(status) ? page(status, retryAfter, false)
+        return isPassing(status) ? page(path, status, retryAfter, false)
                 : new Failure(Kind.MISFIT, message, status, Json.ABSENT, retryAfter);
     }
 

@@ -17,6 +17,7 @@ public final class Feed<T> implements AutoCloseable {
     private final Watcher<T> watcher;
 
     Feed(Proxies proxies, String field, String key, String cursor, Inbox<T> inbox) {
+        proxies.isolation.check();
         watcher = new Watcher<>(proxies, Json.members(field, key), cursor, inbox, proxies.hub.stopping, false);
         closeIfAbandoned(new WeakReference<>(this), watcher);
     }

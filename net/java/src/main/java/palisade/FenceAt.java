@@ -5,6 +5,7 @@ import java.net.URI;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeoutException;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -28,6 +29,18 @@ public final class FenceAt {
         void run(String fence, String cluster) throws Exception;
     }
 
+    /** A takeover with a result, which is treated as that of {@link Work.Returning}. */
+    @FunctionalInterface
+    public interface ReturningTakeover extends Takeover {
+        /** Runs or starts the takeover. */
+        Object start(String fence, String cluster) throws Exception;
+
+        @Override
+        default void run(String fence, String cluster) throws Exception {
+            Futures.await(Futures.restOf(start(fence, cluster)));
+        }
+    }
+
     /** One resource. Equal targets stand for the same resource. */
     interface Target {
         void takeOver(Grant grant) throws Exception;
@@ -39,7 +52,16 @@ public final class FenceAt {
     private record Custom(Takeover takeover) implements Target {
         @Override
         public void takeOver(Grant grant) throws Exception {
-            takeover.run(grant.fence(), grant.cluster());
+            if (!(takeover instanceof ReturningTakeover returning)) {
+                takeover.run(grant.fence(), grant.cluster());
+                return;
+            }
+            var rest = Futures.restOf(returning.start(grant.fence(), grant.cluster()));
+            // The caller checks the grant next, and so reports a loss or a close that has ended this wait.
+            var e = rest == null ? null : Futures.failureOf(rest, grant.hub, grant.claim.over, grant.signal).get();
+            if (e != null) {
+                throw e instanceof Exception exception ? exception : new CompletionException(e);
+            }
         }
 
         @Override
@@ -88,6 +110,11 @@ public final class FenceAt {
     /** {@return the resource at which this function takes over} */
     public static FenceAt of(Takeover takeover) {
         return new FenceAt(List.of(new Custom(Objects.requireNonNull(takeover, "takeover"))));
+    }
+
+    /** {@return the resource at which this function takes over, perhaps in a future} */
+    public static FenceAt of(ReturningTakeover takeover) {
+        return of((Takeover) takeover);
     }
 
     /** {@return these resources, followed by further resources} */

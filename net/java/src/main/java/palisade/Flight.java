@@ -192,9 +192,6 @@ final class Flight {
             call.unheard -= outcome != null && outcome.hadNoEffect() ? 1 : 0;
         }
         if (failure != null && proxies.adapt(attempt.request, failure)) {
-            if (lane == null) {
-                attempt.calls.get(0).finish(null, Failure.FALLBACK);
-            }
             land(0);
             return;
         } else if (isAnswered) {
@@ -252,6 +249,13 @@ final class Flight {
     /** Starts the next attempt early if the newest is silent. */
     void leaveSilence() {
         if (awaited != null && Clock.now() - awaited.sent >= SILENCE_MIN) {
+            hurry(awaited);
+        }
+    }
+
+    /** The same, but only if a new connection may help. */
+    void leaveOldConnection() {
+        if (awaited != null && awaited.isReused && Clock.now() - awaited.sent - awaited.request.wait >= SILENCE_MIN) {
             hurry(awaited);
         }
     }

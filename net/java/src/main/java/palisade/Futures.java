@@ -1,11 +1,15 @@
 package palisade;
 
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /**
  * Keeps a grant until work that has returned a future has finished. The work's future is never canceled: it would be
@@ -13,6 +17,18 @@ import java.util.function.Consumer;
  */
 final class Futures {
     private static final long WARNING_TIME = 10 * Clock.SECOND;
+    private static final CompletableFuture<?> FINISHED = CompletableFuture.completedFuture(null);
+    /** The types of work that starts only when somebody subscribes. The client does not depend on their libraries. */
+    private static final Pattern LAZY = Pattern.compile("java\\.util\\.concurrent\\.Flow\\$Publisher"
+            + "|org\\.reactivestreams\\.Publisher|io\\.smallrye\\.mutiny\\.Uni"
+            + "|io\\.reactivex\\..*(Completable|Maybe|Observable|Single)Source");
+    private static final ClassValue<Boolean> IS_LAZY = new ClassValue<>() {
+        @Override
+        protected Boolean computeValue(Class<?> type) {
+            return LAZY.matcher(type.getName()).matches() || Stream.of(type.getInterfaces()).anyMatch(this::get)
+                    || (type.getSuperclass() != null && get(type.getSuperclass()));
+        }
+    };
 
     private Futures() {
     }
@@ -66,39 +82,97 @@ final class Futures {
         return holdUntil(lock, work, failure -> lock.close());
     }
 
-    /** Waits if the result is a future, and closes the lock. After an interrupt, the future keeps the lock. */
-    static void awaitAndClose(Lock lock, Object result) throws InterruptedException {
-        var end = endOf(lock.hub, result);
-        if (end == null || end.isDone()) {
+    /** Waits for the rest of the work, if any, and closes the lock. After an interrupt, the work keeps the lock. */
+    static void awaitAndClose(Lock lock, CompletableFuture<?> rest) throws InterruptedException {
+        if (rest == null || rest.isDone()) {
             lock.close();
             return;
         }
         try {
-            closeAfter(lock, end).get();
-        } catch (ExecutionException e) {
-            if (e.getCause() instanceof RuntimeException failure) {
-                failure.fillInStackTrace();
-                throw failure;
-            }
-            throw (Error) e.getCause();
+            // The caller gets the work's failure from the work's own future.
+            await(closeAfter(lock, rest.handle((value, failure) -> null)));
+        } catch (RuntimeException failure) {
+            failure.fillInStackTrace();
+            throw failure;
         }
     }
 
-    /** Returns null if there is nothing to wait for. The caller gets the work's failure from the work's own future. */
-    private static CompletableFuture<?> endOf(Hub hub, Object result) {
-        if (result instanceof CompletionStage<?> stage) {
-            var end = new CompletableFuture<Void>();
-            stage.whenComplete((value, failure) -> end.complete(null));
-            return end;
-        } else if (result instanceof Future<?> future && !future.isDone()) {
-            return CompletableFuture.runAsync(() -> Hub.uninterruptibly(() -> {
-                try {
-                    return future.get();
-                } catch (ExecutionException | RuntimeException e) {
-                    return null;
-                }
-            }), hub::tell);
+    /** Runs the work, and returns its {@linkplain #restOf rest}. */
+    static <G extends Grant, E extends Exception> CompletableFuture<?> start(Work<G, E> work, G grant)
+            throws E, InterruptedException {
+        if (work instanceof Work.Returning<G, E> returning) {
+            return restOf(returning.start(grant));
         }
+        work.run(grant);
         return null;
+    }
+
+    /** Returns a future with the outcome of a result that is unfinished work, or null for an ordinary value. */
+    static CompletableFuture<?> restOf(Object result) {
+        if (!(result instanceof CompletionStage || result instanceof Future)) {
+            if (result != null && IS_LAZY.get(result.getClass())) {
+                throw new IllegalArgumentException("the work has returned a " + result.getClass().getName()
+                        + ", which would run only after the release; hint: return a future, as Mono.toFuture() does");
+            }
+            return null;
+        }
+        var end = new CompletableFuture<>();
+        if (result instanceof CompletionStage<?> stage) {
+            stage.whenComplete((value, failure) -> settle(end, value, failure));
+        } else if (((Future<?>) result).isDone()) {
+            relay((Future<?>) result, end);
+        } else {
+            Hub.daemon("future", () -> relay((Future<?>) result, end)).start();
+        }
+        return end;
+    }
+
+    private static void relay(Future<?> future, CompletableFuture<Object> end) {
+        Hub.uninterruptibly(() -> {
+            try {
+                settle(end, future.get(), null);
+            } catch (ExecutionException | RuntimeException e) {
+                settle(end, null, e instanceof ExecutionException && e.getCause() != null ? e.getCause() : e);
+            }
+            return null;
+        });
+    }
+
+    /** The value of a future can be unfinished too. */
+    private static void settle(CompletableFuture<Object> end, Object value, Throwable failure) {
+        if (failure != null) {
+            end.completeExceptionally(failure);
+        } else {
+            CompletableFuture.completedFuture(value)
+                    .thenCompose(inner -> Objects.requireNonNullElse(restOf(inner), FINISHED))
+                    .handle((any, e) -> e == null ? end.complete(value) : end.completeExceptionally(e));
+        }
+    }
+
+    /** Completes with the work's failure or null, and with null as soon as one of the signals is set. */
+    static CompletableFuture<Throwable> failureOf(CompletableFuture<?> rest, Hub hub, Signal... ends) {
+        var failure = new CompletableFuture<Throwable>();
+        var over = new Signal();
+        hub.run(() -> Stream.of(ends).forEach(end -> end.listenUntil(over, () -> failure.complete(null))));
+        rest.whenComplete((value, e) -> {
+            failure.complete(e instanceof CompletionException && e.getCause() != null ? e.getCause() : e);
+            hub.run(over::set);
+        });
+        return failure;
+    }
+
+    /** Throws the failure of the future, if there is a future. Only a checked exception is wrapped. */
+    static void await(CompletableFuture<?> rest) throws InterruptedException {
+        try {
+            if (rest != null) {
+                rest.get();
+            }
+        } catch (ExecutionException e) {
+            switch (e.getCause()) {
+                case RuntimeException unchecked -> throw unchecked;
+                case Error error -> throw error;
+                default -> throw new CompletionException(e.getCause());
+            }
+        }
     }
 }

@@ -22,8 +22,8 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
     volatile Signal signal;
     /** Asks the work to stop. A candidate can do so while the leadership is still valid. */
     volatile Signal stopRequest;
-    /** That request calls the loss listeners. This is for work that is not interrupted. */
-    boolean stopsByListener;
+    /** If not null: passes that request to the loss listeners. This is for a future, which cannot be interrupted. */
+    Signal stopNotice;
 
     private final List<? extends Tenure> tenures;
 
@@ -104,7 +104,10 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                     }
                 };
                 tenure.over.listenUntil(told, tell);
-                (stopsByListener ? stopRequest : signal).listenUntil(tenure.over, tell);
+                signal.listenUntil(tenure.over, tell);
+                if (stopNotice != null) {
+                    stopNotice.listenUntil(tenure.over, tell);
+                }
             }
         });
     }

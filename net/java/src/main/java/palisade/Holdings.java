@@ -63,6 +63,7 @@ final class Holdings {
         } else if (settings.timeout == null) {
             client.reentry.checkEndlessWait(key, mode);
         }
+        client.proxies.isolation.check();
         var wish = new Wish(Request.ACQUIRE, key, LockOptions.members(resource, settings.poolSize) + Json.members(
                 "shared", mode.isShared() ? true : null, "quarantine", mode.hasQuarantine() ? true : null),
                 options.waits(), limit);
@@ -70,7 +71,17 @@ final class Holdings {
         wish.isPool = mode.isPool();
         wish.hasQuarantine = mode.hasQuarantine();
         wish.earlier = earlier;
-        var claim = wish.obtain(client.sessions);
+        wish.trace = settings.trace != null ? settings.trace : Trace.ofLock(client, key);
+        Claim claim;
+        try {
+            claim = wish.obtain(client.sessions);
+        } catch (Throwable failure) {
+            if (settings.trace == null) {
+                wish.trace.fail(failure);
+            }
+            throw failure;
+        }
+        wish.trace.grant(claim);
         if (claim.answer.poolSize != 0) {
             client.hub.log(System.Logger.Level.WARNING,
                     "pool " + Failure.quoted(key) + " has size " + claim.answer.poolSize + ", not the requested "

@@ -139,6 +139,19 @@ final class Hub {
         }
     }
 
+    /** Runs work in this thread as soon as the thread has given up the lock. */
+    void defer(Runnable work) {
+        run(() -> lock.defer(work));
+    }
+
+    /** Runs work in this thread now, and gives up the lock meanwhile as a wait does. */
+    void outside(Runnable work) {
+        run(() -> {
+            lock.defer(work);
+            lock.new Sleeper().sleep(0);
+        });
+    }
+
     /** Runs work in another thread, without the lock. */
     void spawn(Runnable work) {
         threads.spawn(work);

@@ -90,4 +90,31 @@ interface Inbox<T> {
             return newest == null || newest.equals(before) ? null : newest;
         }
     }
+
+    /** Has no reader, but reports each time that the watched key turns out to be absent. */
+    final class Absence implements Inbox<Void> {
+        private final Runnable report;
+        private boolean isListing;
+        private boolean isPresent;
+
+        Absence(Runnable report) {
+            this.report = report;
+        }
+
+        @Override
+        public void add(Event event) {
+            boolean begins = event.kind() == Event.Kind.LISTING;
+            boolean ends = event.kind() == Event.Kind.LISTED;
+            isListing = begins || (isListing && !ends);
+            isPresent = event.setsKey() || (isPresent && !begins && !event.removesKey());
+            if (!isListing && !isPresent && (ends || event.removesKey())) {
+                report.run();
+            }
+        }
+
+        @Override
+        public Void poll() {
+            return null;
+        }
+    }
 }

@@ -56,7 +56,7 @@ public final class Job {
      *
      * @param key the name of the job
      * @param slot {@code day}, {@code hour} or {@code week} in the JVM's time zone, or a name. A slot with a fixed name
-     *     runs only once, so {@link Client#once} rejects names that look like mistakes, such as {@code daily}
+     *     runs only once, so the cluster rejects names that look like mistakes, such as {@code daily}
      */
     public static Job of(String key, String slot) {
         return new Job(key, slot, null, 2, Duration.ZERO, Duration.ofHours(1), null, FenceAt.NOWHERE);
@@ -138,10 +138,26 @@ public final class Job {
         return fenceAt(FenceAt.of(takeover));
     }
 
+    /** Returns a copy that takes over with your function, and waits for a future that the function returns. */
+    public Job fenceAt(FenceAt.ReturningTakeover takeover) {
+        return fenceAt(FenceAt.of(takeover));
+    }
+
     /** Returns a run that has taken over, or null if the slot is done. */
     Run start(Client client) throws InterruptedException {
-        var run = client.hub.call(() -> awaitRun(client));
-        if (run != null) {
+        client.proxies.isolation.check();
+        var trace = Trace.ofJob(client, key);
+        Run run;
+        try {
+            run = client.hub.call(() -> awaitRun(client, trace));
+        } catch (Throwable failure) {
+            trace.fail(failure);
+            throw failure;
+        }
+        if (run == null) {
+            trace.endWait(Trace.Outcome.DONE);
+        } else {
+            trace.grant(run.claim);
             try {
                 fenceAt.takeOver(List.of(run));
             } catch (Throwable failure) {
@@ -152,9 +168,9 @@ public final class Job {
         return run;
     }
 
-    private Run awaitRun(Client client) throws InterruptedException {
+    private Run awaitRun(Client client, Trace trace) throws InterruptedException {
         try {
-            var run = claimRun(client);
+            var run = claimRun(client, trace);
             if (run != null && client.hub.closing.isSet()) {
                 run.abandon(Failure.CLOSED);
                 throw Failure.CLOSED;
@@ -169,7 +185,7 @@ public final class Job {
         }
     }
 
-    private Run claimRun(Client client) throws InterruptedException {
+    private Run claimRun(Client client, Trace trace) throws InterruptedException {
         boolean waits = !timeout.isZero();
         // With a deadline, the call waits even for a cluster that has never answered. Its run would otherwise be lost.
         var untilClose = new Limit(client.proxies, client.hub.closing);
@@ -186,6 +202,7 @@ public final class Job {
             var claim = outage.during(limit, slot.next, watched -> {
                 var wish = new Wish(Request.ONCE, key, asked, waits, watched);
                 wish.outage = outage;
+                wish.trace = trace;
                 return wish.obtain(client.sessions);
             });
             var answer = claim.answer;

@@ -57,19 +57,23 @@ final class Lane {
         List.copyOf(flights).forEach(Flight::leaveSilence);
     }
 
+    void leaveOldConnections() {
+        List.copyOf(flights).forEach(Flight::leaveOldConnection);
+    }
+
     /** Whether calls are waiting for a place, or are in a batch because they had to. */
     boolean isCrowded() {
         return !releases.isEmpty() || !others.isEmpty() || flights.stream().anyMatch(flight -> flight.isBatch);
     }
 
-    /** Fills the free places. Plain requests need none. */
+    /** Fills the free places. */
     private void dispatch() {
         if (isDispatching) {
             return; // A flight has landed as soon as it began.
         }
         isDispatching = true;
         try {
-            while (!(releases.isEmpty() && others.isEmpty()) && (flights.size() < FLIGHTS_MAX || proxies.isPlain())) {
+            while (!(releases.isEmpty() && others.isEmpty()) && flights.size() < FLIGHTS_MAX) {
                 launch(next(proxies.batchBytesMax()));
             }
         } finally {

@@ -102,6 +102,20 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
         return true;
     }
 
+    /**
+     * Waits for a response that a proxy may hold back for {@code wait}. The deadline may come before the usual retry,
+     * so {@code retry} runs after each third of the time.
+     */
+    boolean awaitResponse(long wait, Runnable retry, Signal... any) throws InterruptedException {
+        if (deadline != Clock.NEVER) {
+            long third = Math.max((deadline - Clock.now() - wait) / 3, Clock.MILLISECOND);
+            for (long time = Clock.now() + wait + third; !awaitUntil(time, any) && !isOver(); time += third) {
+                retry.run();
+            }
+        }
+        return awaitUntil(Clock.NEVER, any);
+    }
+
     /** Waits for one of the signals, and fails if the limit is over first. */
     void await(Signal... any) throws InterruptedException {
         if (!awaitUntil(Clock.NEVER, any)) {

@@ -12,13 +12,18 @@ import java.util.Set;
 final class LocalQueue {
     /** Of the claims of a session that wait for one key. */
     private static final int CLAIMS_MAX = 2;
-    /** The same for a pool, and for a shared lock while each wait needs a connection of its own. */
+    /** The same for a pool. */
     private static final int SHARED_CLAIMS_MAX = 16;
 
     private final Map<String, Line> byKey = new HashMap<>();
 
     /** How far a caller has got. One that is trying skips the line, because it does not want to wait. */
     private enum Stage { TRYING, WAITING, HOLDING, ENDED }
+
+    /** The holder that callers meet when they join a line. They share this object, because it may be unknown yet. */
+    static final class Ahead {
+        Holder holder;
+    }
 
     /** All that a session has to do with one key. */
     private static final class Line {
@@ -34,6 +39,7 @@ final class LocalQueue {
         boolean isShared;
         Holder holder;
         long heardAt;
+        Ahead ahead = new Ahead();
         /** If set: a caller whose time is over asks who holds the key, until this signal. */
         Signal inquiry;
 
@@ -64,6 +70,8 @@ final class LocalQueue {
         private final boolean isShared;
         private final int claimsMax;
         private Stage stage = Stage.TRYING;
+        /** Of the grant, or 0. */
+        private long epoch;
 
         /** A reader joins the cluster's queue behind any number of other readers, so that no later writer passes it. */
         Turn(String key, boolean isShared, boolean isReader, boolean waits) {
@@ -82,6 +90,7 @@ final class LocalQueue {
 
         void hold(Holder self) {
             hear(self);
+            epoch = self.epoch();
             line.owners += isShared ? 0 : 1;
             move(Stage.HOLDING);
         }
@@ -106,6 +115,9 @@ final class LocalQueue {
         private void move(Stage to) {
             line.waiting -= stage == Stage.WAITING ? 1 : 0;
             line.owners -= stage == Stage.HOLDING && !isShared ? 1 : 0;
+            if (stage == Stage.HOLDING && line.ahead.holder != null && line.ahead.holder.epoch() == epoch) {
+                line.ahead = new Ahead();
+            }
             line.callers.remove(this);
             stage = to;
             line.serve();
@@ -114,6 +126,15 @@ final class LocalQueue {
         void hear(Holder holder) {
             line.holder = holder;
             line.heardAt = Clock.now();
+            // An answer that names an earlier holder can arrive after a later grant.
+            if (line.ahead.holder != null && line.ahead.holder.epoch() < holder.epoch()) {
+                line.ahead = new Ahead();
+            }
+            line.ahead.holder = line.ahead.holder != null ? line.ahead.holder : holder;
+        }
+
+        Ahead ahead() {
+            return line.ahead;
         }
 
         /** Who was last heard to hold the key, or null. */

@@ -30,6 +30,8 @@ public final class LockOptions {
         Integer maxPlaces;
         Duration stopTimeout = Duration.ofSeconds(30);
         FenceAt fenceAt = FenceAt.NOWHERE;
+        /** Null unless an adapter has begun the wait. */
+        Trace trace;
     }
 
     private LockOptions(Function<String, String> resourceOf, Settings settings) {
@@ -75,6 +77,7 @@ public final class LockOptions {
         copy.maxPlaces = settings.maxPlaces;
         copy.stopTimeout = settings.stopTimeout;
         copy.fenceAt = settings.fenceAt;
+        copy.trace = settings.trace;
         change.accept(copy);
         if (copy.hasQuarantine && copy.maxHold != null) {
             throw new IllegalArgumentException(
@@ -109,6 +112,11 @@ public final class LockOptions {
 
     /** Returns a copy that takes over with your function. See {@link FenceAt#of(FenceAt.Takeover)}. */
     public LockOptions fenceAt(FenceAt.Takeover takeover) {
+        return fenceAt(FenceAt.of(takeover));
+    }
+
+    /** Returns a copy that takes over with your function, and waits for a future that the function returns. */
+    public LockOptions fenceAt(FenceAt.ReturningTakeover takeover) {
         return fenceAt(FenceAt.of(takeover));
     }
 
@@ -171,6 +179,14 @@ public final class LockOptions {
      */
     public LockOptions stopTimeout(Duration longest) {
         return with(copy -> copy.stopTimeout = Clock.notNegative(longest, "the stop timeout"));
+    }
+
+    /**
+     * Returns a copy for one lock, whose wait an adapter has begun. The client ends the wait at the grant, and reports
+     * the hold. After a failure, the adapter tries again or ends the wait itself.
+     */
+    public LockOptions traced(Trace wait) {
+        return with(copy -> copy.trace = wait);
     }
 
     /** The members of a request for a lock. The resource and the size of the pool can be null. */

@@ -14,7 +14,7 @@ import java.util.function.Function;
  * {@link CompletableFuture}, the call returns a new future that completes after the release, or fails with
  * {@link LostException}. For any other {@link Future} or {@link CompletionStage}, the call itself waits. A loss or an
  * interrupt ends that wait, but does not cancel the future or release the lock. The client logs a warning if the future
- * is still pending after 10 s.
+ * is still pending after 10 s. A lazy result, such as a {@code Mono}, causes an {@link IllegalArgumentException}.
  *
  * @param <A> the type of the argument
  * @param <R> the type of the result
@@ -87,8 +87,10 @@ public final class Locked<A, R, E extends Exception> {
     @SuppressWarnings("unchecked")
     static <R, E extends Exception> R during(Lock lock, Block<R, E> block) throws E, InterruptedException {
         R result;
+        CompletableFuture<?> rest;
         try {
             result = block.apply(lock);
+            rest = Futures.restOf(result);
         } catch (Throwable failure) {
             if (lock.claim.interruption != null) {
                 lock.claim.isCutShort = true;
@@ -102,9 +104,9 @@ public final class Locked<A, R, E extends Exception> {
         }
         // Only for this exact class is a new future certain to be an R.
         if (result != null && result.getClass() == CompletableFuture.class) {
-            return (R) Futures.closeAfter(lock, (CompletableFuture<?>) result);
+            return (R) Futures.closeAfter(lock, rest);
         }
-        Futures.awaitAndClose(lock, result);
+        Futures.awaitAndClose(lock, rest);
         return result;
     }
 }

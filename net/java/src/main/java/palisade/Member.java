@@ -4,6 +4,7 @@ import java.lang.System.Logger.Level;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
 /** A member of a pool. It holds as many places as the cluster tells it to, and has no rule of balance. */
@@ -169,7 +170,7 @@ final class Member {
         }
     }
 
-    private void takeOverAndWork(Lock lock) throws Exception {
+    private CompletableFuture<?> takeOverAndWork(Lock lock) throws Exception {
         try {
             settings.fenceAt.takeOver(List.of(lock));
         } catch (TakeoverException failed) {
@@ -180,9 +181,9 @@ final class Member {
                 failedTakeover = failed;
                 leaving.set(Failure.CANCELLED);
             });
-            return;
+            return null;
         }
-        work.run(lock);
+        return Futures.start(work, lock);
     }
 
     private boolean acquire(Place place, Claim under) throws InterruptedException {

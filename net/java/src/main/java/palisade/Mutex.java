@@ -1,5 +1,7 @@
 package palisade;
 
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
@@ -21,6 +23,8 @@ final class Mutex {
     /** The sleepers to unpark when the mutex is free. Before that, they would only have to queue. */
     private Sleeper firstWoken;
     private Sleeper lastWoken;
+    /** What the holder runs as soon as it has given up the mutex, or null. */
+    private List<Runnable> deferred;
 
     /** Queues threads of one kind at its monitor. */
     private final class Gate {
@@ -106,11 +110,19 @@ final class Mutex {
         }
     }
 
+    /** The work must not throw. */
+    void defer(Runnable work) {
+        deferred = deferred != null ? deferred : new ArrayList<>();
+        deferred.add(work);
+    }
+
     void unlock() {
         if (lock.getHoldCount() > 1) {
             lock.unlock();
             return;
         }
+        var work = deferred;
+        deferred = null;
         var woken = firstWoken;
         firstWoken = null;
         lastWoken = null;
@@ -119,6 +131,9 @@ final class Mutex {
         virtualGate.wake();
         for (; woken != null; woken = woken.next) {
             LockSupport.unpark(woken.thread);
+        }
+        if (work != null) {
+            work.forEach(Runnable::run);
         }
     }
 }

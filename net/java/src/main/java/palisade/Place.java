@@ -46,11 +46,12 @@ final class Place {
     }
 
     /** Runs without the hub's lock. The work is never interrupted, because it could then not save its note. */
-    void serve(Work<Lock, Exception> work) {
+    void serve(Work.Returning<Lock, Exception> work) {
         Throwable thrown = null;
         try {
             lock.check();
-            work.run(lock);
+            var rest = Futures.start(work, lock);
+            thrown = rest == null ? null : Futures.failureOf(rest, hub, done).join();
         } catch (Throwable e) {
             thrown = e;
         }

@@ -22,6 +22,7 @@ final class Proxies {
     /** Its value is null for the CAs of the JVM. */
     final Credential<SSLSocketFactory> authorities;
     final Identity identity;
+    final Isolation isolation;
     /** Set after the client has closed its sessions. It ends all attempts. */
     final Signal stopped = new Signal();
     /** There has been a real answer that was not from another cluster. */
@@ -41,11 +42,14 @@ final class Proxies {
     /** When the first attempt failed since the last answer. */
     private long failingSince = Clock.NEVER;
     private boolean hasWarned;
+    private final Set<String> blockedPaths = new HashSet<>();
     private int batchBytes;
     private long batchBytesUntil;
 
-    Proxies(Hub hub, String urls, String pin, Credential<String> token, Credential<SSLSocketFactory> authorities) {
+    Proxies(Hub hub, String urls, String pin, Credential<String> token, Credential<SSLSocketFactory> authorities,
+            Isolation isolation) {
         this.hub = hub;
+        this.isolation = isolation;
         this.token = token;
         this.authorities = authorities;
         isDefault = urls.isEmpty();
@@ -105,7 +109,14 @@ final class Proxies {
             throw limit.failure();
         }
         try {
-            if (!limit.awaitUntil(Clock.NEVER, start(call, lane, life).done)) {
+            Runnable retry = () -> {
+                if (call.flight != null) {
+                    call.flight.leaveOldConnection();
+                } else {
+                    lane.leaveOldConnections();
+                }
+            };
+            if (!limit.awaitResponse(call.wait, retry, start(call, lane, life).done)) {
                 if (limit.hasTimedOut() && call.flight != null) {
                     call.flight.giveUp();
                 } else if (limit.hasTimedOut() && lane != null) {
@@ -200,28 +211,26 @@ final class Proxies {
         return batchBytesUntil != 0 && Clock.now() < batchBytesUntil ? batchBytes : Lane.BYTES_MAX;
     }
 
-    /** Whether each call and each wait needs a request of its own. */
-    boolean isPlain() {
-        return batchBytesMax() == 0;
-    }
-
     /**
-     * Tells whether a batch or a wait has failed only for what it is. If so, requests take another form for a minute,
-     * after which the proxy or the balancer may have changed.
+     * Tells whether a batch has failed only for its size. If so, batches are smaller for a minute, after which the
+     * balancer may have changed.
      */
     boolean adapt(Request request, Failure why) {
-        boolean isWait = request.path.equals(Request.WAIT);
-        boolean isBlocked = why.kind != Failure.Kind.REFUSED && (why.status == 403 || why.status == 405);
-        if (request.path.equals(Request.BATCH) && why.status == 413) {
-            batchBytes = Math.min(request.size() / 2, batchBytesMax());
-        } else if (!request.parts.isEmpty() && (why.status == 404 || isBlocked)
-                || isWait && why.status == 413) {
-            batchBytes = 0;
-        } else {
+        if (!request.path.equals(Request.BATCH) || why.status != 413) {
             return false;
         }
+        batchBytes = Math.min(request.size() / 2, batchBytesMax());
         batchBytesUntil = Clock.now() + Clock.MINUTE;
         return true;
+    }
+
+    /** A gateway that blocks only some paths passes the renewals, so the client would see no outage to warn of. */
+    void warnIfBlocked(Attempt attempt, Failure why) {
+        String path = attempt.request.path;
+        if (!attempt.request.parts.isEmpty() && why.kind == Failure.Kind.MISFIT && blockedPaths.add(path)) {
+            hub.log(Level.WARNING, Failure.withHint(attempt.route + ": " + why.getMessage(),
+                    "let the gateway pass " + path));
+        }
     }
 
     void close() {

@@ -136,6 +136,7 @@ public sealed class Reads permits Client {
 
     /** A stale read needs no leader, so it must not wait with the calls of its shard, which do. */
     private <T> T ask(Call call, boolean isOfOneShard, Limit given) throws InterruptedException {
+        proxies.isolation.check();
         var limit = given.patient(false);
         var lane = isOfOneShard && consistency != Consistency.STALE
                 ? sessions.laneOf(sessions.shardOf(call.key, limit)) : sessions.lists;

@@ -7,7 +7,7 @@ import java.util.List;
 
 /** One address of a URL, with its idle connections. */
 final class Route {
-    /** Of one pool. Only plain requests need more than a few. */
+    /** Of one pool. */
     private static final int IDLE_MAX = 1024;
 
     final Endpoint endpoint;

@@ -1,8 +1,10 @@
 package palisade;
 
+import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
@@ -28,17 +30,28 @@ public final class Run extends Grant {
     }
 
     <E extends Exception> void perform(Work<Run, E> work) throws E, InterruptedException {
+        CompletableFuture<?> rest;
         try {
-            work.run(this);
+            var started = Futures.start(work, this);
+            rest = started == null || started.state() == Future.State.SUCCESS ? null : started;
             // Work that was told to stop may be only half done. The interrupt of a close has its own error.
-            if (Thread.currentThread().isInterrupted() && !hub.stopping.isSet() && Thread.interrupted()) {
+            if (rest == null && Thread.currentThread().isInterrupted() && !hub.stopping.isSet() && Thread.interrupted()) {
                 throw new InterruptedException("the job's thread was interrupted before its work returned");
             }
         } catch (Throwable failure) {
             recordFailure(failure, isInterrupt(failure) || Thread.currentThread().isInterrupted());
             throw failure;
         }
-        record(0, false);
+        if (rest == null) {
+            record(0, false);
+            return;
+        }
+        var call = performAsync(run -> rest);
+        try {
+            Futures.await(call);
+        } finally {
+            call.cancel(false); // After an interrupt, the run lasts until its future ends, and counts as stopped.
+        }
     }
 
     /** Ends a run whose work has not started. Even a job with only one attempt can then run again. */
@@ -59,7 +72,8 @@ public final class Run extends Grant {
         var call = new AtomicReference<>(new CompletableFuture<Boolean>());
         // `getNow` throws if the caller has canceled the call or let it time out, so the work may be only half done.
         var done = CompletableFuture.completedFuture(this)
-                .thenCompose(run -> work.apply(run).thenApply(any -> call.get().getNow(true)));
+                .thenCompose(run -> Futures.restOf(Objects.requireNonNull(work.apply(run), "the work's future"))
+                        .thenApply(any -> call.get().getNow(true)));
         call.set(Futures.holdUntil(this, done, failure -> {
             if (failure == null) {
                 record(0, false);

@@ -92,6 +92,10 @@ final class Session {
         return over.isSet() || leaseCall.tour != null;
     }
 
+    void leaveOldConnection() {
+        leaseCall.flight.leaveOldConnection();
+    }
+
     boolean isValid() {
         return handle != null && remaining() > 0;
     }

@@ -26,6 +26,8 @@ final class Sessions {
     final Set<String> ids = new HashSet<>();
     /** The registrations by key, until their deletes are answered. */
     final Map<String, Entry> entries = new HashMap<>();
+    /** How many registrations watch their keys. */
+    int watchingEntries;
     /** The family that new sessions join, or null. */
     Family family;
 
@@ -84,7 +86,10 @@ final class Sessions {
         for (int round = 0;; round++) {
             try {
                 var session = presentOrNew(shardOf(key, limit), key);
-                limit.await(session.ready, session.over);
+                if (!session.ready.isSet()
+                        && !limit.awaitResponse(0, session::leaveOldConnection, session.ready, session.over)) {
+                    throw limit.failure();
+                }
                 session.remaining();
                 session.over.throwCause();
                 return session;

@@ -2,7 +2,6 @@ package palisade;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
-import java.util.concurrent.CompletionStage;
 
 /** Runs the work of a candidate under one leadership, and then resigns. */
 final class Term {
@@ -25,24 +24,18 @@ final class Term {
     /** Null until the candidate has given up on the work. */
     private Signal warned;
 
-    interface Body {
-        /** Returns the rest of the work, or null if the work has ended. */
-        CompletionStage<?> start(Leadership leadership) throws Exception;
-    }
-
-    Term(Leadership leadership, Signal stopped, boolean isAsync) {
+    Term(Leadership leadership, Signal stopped) {
         this.leadership = leadership;
         this.stopped = stopped;
         hub = leadership.hub;
         block = leadership.client.closing.blocks.new Open(leadership.key(), Blocks.Kind.LEADER, false);
-        block.thread = isAsync ? null : Thread.currentThread();
         leadership.stopRequest = stopped;
-        leadership.stopsByListener = isAsync;
+        leadership.stopNotice = new Signal();
     }
 
     /** Returns after the resignation, or when the leadership is lost while a future is pending. */
-    void serve(Body body) {
-        CompletionStage<?> rest = null;
+    void serve(Work<Leadership, Exception> body) {
+        CompletableFuture<?> rest = null;
         try {
             long began = Clock.now();
             rest = start(body);
@@ -55,10 +48,12 @@ final class Term {
             loss = resign();
             return;
         }
+        hub.run(() -> {
+            block.thread = null;
+            stopped.listenUntil(ended, leadership.stopNotice::set);
+        });
         // With the work's failure as a value, only a loss or a failed resignation throws.
-        var failure = new CompletableFuture<Throwable>();
-        rest.whenComplete((value, e) -> failure.complete(
-                e instanceof CompletionException && e.getCause() != null ? e.getCause() : e));
+        var failure = Futures.failureOf(rest, hub);
         try {
             Futures.holdUntil(leadership, failure, unused -> end()).join();
         } catch (CompletionException e) {
@@ -71,7 +66,7 @@ final class Term {
     }
 
     /** Interrupts only the work, so that no interrupt is left for the resignation or the next campaign. */
-    private CompletionStage<?> start(Body body) throws Exception {
+    private CompletableFuture<?> start(Work<Leadership, Exception> body) throws Exception {
         var thread = Thread.currentThread();
         var returned = new Signal();
         var over = leadership.claim.over;
@@ -84,7 +79,7 @@ final class Term {
             });
         });
         try {
-            return thread.isInterrupted() ? null : body.start(leadership);
+            return thread.isInterrupted() ? null : Futures.start(body, leadership);
         } finally {
             hub.run(returned::set);
             Thread.interrupted();

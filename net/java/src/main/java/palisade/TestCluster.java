@@ -5,16 +5,21 @@ import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * A real cluster with one node, for testing your own code. The node uses free ports and a temporary directory. The node
  * stops and deletes its data when you close the cluster, or when the JVM ends for any reason. To use a cluster
  * that is already running, call {@link #attach}.
+ *
+ * <p>While a fixture runs, a client that may lead to a real cluster throws {@link IllegalStateException} at each new
+ * call. That is a client without a URL of its own, with that of {@code PALISADE_URL}, or from before the first fixture.
  */
 public final class TestCluster implements AutoCloseable {
     private static final int PATIENCE_SECONDS = 60;
@@ -24,10 +29,13 @@ public final class TestCluster implements AutoCloseable {
     private final String url;
     /** The clients of this fixture that have not finished closing. */
     private final Set<Client> clients = ConcurrentHashMap.newKeySet();
+    private final AtomicBoolean isClosed = new AtomicBoolean();
+    private volatile boolean isInterrupted;
 
     private TestCluster(Process process, String url) {
         this.process = process;
         this.url = url;
+        Isolation.fixtureStarted(url);
     }
 
     /**
@@ -52,12 +60,9 @@ public final class TestCluster implements AutoCloseable {
             throw new UncheckedIOException("cannot run " + Failure.quoted(program) + "; "
                     + "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path", e);
         }
-        var ready = new FutureTask<>(
-                () -> Json.parse(process.inputReader(StandardCharsets.UTF_8).readLine()).get("url").text());
-        Hub.daemon("test-cluster", ready).start();
         String url = null;
         try {
-            url = ready.get(PATIENCE_SECONDS, TimeUnit.SECONDS);
+            url = read(process, "url");
             return new TestCluster(process, url);
         } catch (ExecutionException | TimeoutException e) {
             throw new PalisadeException("`" + Failure.unhinted(program)
@@ -70,6 +75,15 @@ public final class TestCluster implements AutoCloseable {
         }
     }
 
+    /** Returns one member of the program's next line. */
+    private static String read(Process process, String member)
+            throws InterruptedException, ExecutionException, TimeoutException {
+        var line = new FutureTask<>(
+                () -> Json.parse(process.inputReader(StandardCharsets.UTF_8).readLine()).get(member).text());
+        Hub.daemon("test-cluster", line).start();
+        return line.get(PATIENCE_SECONDS, TimeUnit.SECONDS);
+    }
+
     /**
      * Returns a fixture for a running cluster, which the fixture never stops or wipes.
      *
@@ -80,7 +94,6 @@ public final class TestCluster implements AutoCloseable {
         if (Credential.trim(url).isEmpty()) {
             throw new IllegalArgumentException("cannot attach to a cluster: the URL is empty");
         }
-        Address.parseAll(url);
         return new TestCluster(null, url);
     }
 
@@ -95,6 +108,47 @@ public final class TestCluster implements AutoCloseable {
         try (var operator = client()) {
             Revocation.revoke(operator, key);
         }
+    }
+
+    /**
+     * Begins an outage: kills the node, and returns when it is gone. Locks survive if you {@link #resume} the cluster
+     * within their TTL.
+     *
+     * @throws IllegalStateException if the cluster is attached or closed
+     */
+    public void interrupt() {
+        order("interrupt", "interrupted");
+    }
+
+    /**
+     * Ends an outage: starts the node again with its data and its URL, and returns when it is ready.
+     *
+     * @throws IllegalStateException if the cluster is attached or closed
+     */
+    public void resume() {
+        order("resume", "running");
+    }
+
+    /** No interrupt of the thread ends the wait, because the next order would read this order's answer. */
+    private synchronized void order(String verb, String state) {
+        if (process == null || isClosed.get()) {
+            throw new IllegalStateException(
+                    "cannot " + verb + " a cluster that is " + (process == null ? "attached" : "closed"));
+        }
+        var answer = CompletableFuture.supplyAsync(() -> {
+            try {
+                process.getOutputStream().write((verb + "\n").getBytes(StandardCharsets.UTF_8));
+                process.getOutputStream().flush();
+                return read(process, "state");
+            } catch (IOException | InterruptedException | ExecutionException | TimeoutException e) {
+                return "";
+            }
+        }, work -> Hub.daemon("test-cluster", work).start());
+        if (!answer.join().equals(state)) {
+            throw new PalisadeException("`palisade dev --temporary` did not " + verb + " the cluster (see stderr); "
+                    + "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path");
+        }
+        isInterrupted = state.equals("interrupted");
     }
 
     /** {@return the URL of the cluster's HTTP API} */
@@ -126,12 +180,25 @@ public final class TestCluster implements AutoCloseable {
      */
     @Override
     public void close() {
+        try {
+            if (isInterrupted && !clients.isEmpty()) {
+                resume(); // Otherwise each client would wait for the cluster.
+            }
+        } finally {
+            stop();
+        }
+    }
+
+    private void stop() {
         for (var client : clients) {
             try {
                 client.closing.closeAndFree();
             } catch (PalisadeException e) {
                 client.hub.logger().log(System.Logger.Level.WARNING, e.getMessage());
             }
+        }
+        if (!isClosed.getAndSet(true)) {
+            Isolation.fixtureStopped(url);
         }
         if (process == null) {
             return;

@@ -30,6 +30,7 @@ final class Tour {
             call.tour = new Tour(proxies, call);
         }
         proxies.failed(attempt.route, why);
+        proxies.warnIfBlocked(attempt, why);
         call.tour.failures.put(attempt.route, why);
         call.tour.rests.merge(attempt.route.endpoint, Clock.now() + call.limit(why.rest), Math::max);
         call.tour.attempts += attempt.isOverdue ? 0 : 1;

@@ -102,7 +102,7 @@ final class Waits {
             var waiter = failure != null || ended.containsKey(claim.ticket) ? queued.remove(claim.ticket) : null;
             if (waiter != null) {
                 waiter.grant = ended.get(claim.ticket);
-                waiter.done.set(failure == Failure.FALLBACK ? null : failure);
+                waiter.done.set(failure);
             }
         }
     }

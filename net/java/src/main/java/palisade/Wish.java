@@ -20,6 +20,7 @@ final class Wish {
     List<Lock> earlier = List.of();
     /** Null except for a job. */
     OutageWatch outage;
+    Trace trace = Trace.NONE;
 
     private final String path;
     private final String key;
@@ -64,8 +65,7 @@ final class Wish {
 
     /** Waits for its turn, asks under a new ticket, and finishes that ticket unless it gets a grant. */
     private Claim claim(Session session, boolean queues) throws InterruptedException {
-        boolean isReader = isShared && !isPool && !session.proxies.isPlain();
-        var turn = session.localQueue.new Turn(key, isShared || isPool, isReader, queues);
+        var turn = session.localQueue.new Turn(key, isShared || isPool, isShared && !isPool, queues);
         boolean wasInLine = !turn.admitted.isSet();
         Claim claim = null;
         try {
@@ -92,7 +92,7 @@ final class Wish {
                 holder = turn.lastHolder();
             }
             if (failure.is("held")) {
-                turn.hear(Holder.of(failure.problem.get("holder")));
+                hear(turn, Holder.of(failure.problem.get("holder")));
             }
             if (claim != null && (failure.is("held") || failure.is("ticket_finished"))) {
                 claim.forget();
@@ -109,6 +109,11 @@ final class Wish {
                 claim.stop(Failure.RELEASED);
             }
         }
+    }
+
+    private void hear(LocalQueue.Turn turn, Holder told) {
+        turn.hear(told);
+        trace.meet(told, isPool);
     }
 
     private void leaveJob(Session session, Claim claim, Failure why) {
@@ -139,7 +144,12 @@ final class Wish {
     /** Waits in the local queue. It returns false if the timeout expires first. */
     private boolean awaitTurn(Session session, LocalQueue.Turn turn) throws InterruptedException {
         explain(session, turn, null, Clock.now());
-        limit.awaitUntil(Clock.NEVER, turn.admitted, session.over);
+        var ahead = turn.ahead();
+        try {
+            limit.awaitUntil(Clock.NEVER, turn.admitted, session.over);
+        } finally {
+            trace.meet(ahead.holder, isPool);
+        }
         session.over.throwCause();
         if (turn.admitted.isSet()) {
             limit = limit.notBefore(Clock.now() + TURN_TIME);
@@ -189,7 +199,7 @@ final class Wish {
             }
             claim.mayBeGranted = false;
             holder = answer.holder;
-            turn.hear(holder);
+            hear(turn, holder);
             if (isFirst) {
                 explain(session, turn, claim, claim.began);
             }
@@ -199,8 +209,7 @@ final class Wish {
                 limit = limit.notBefore(Clock.now() + Math.min(4 * roundTrip, LAST_RESPONSE_TIME));
             }
             alarm = isFirst ? alarm() : alarm > Clock.now() ? alarm : Clock.NEVER;
-            var grant = session.proxies.isPlain() ? null
-                    : session.waits.awaitGrant(call, claim.over, limit, alarm);
+            var grant = session.waits.awaitGrant(call, claim.over, limit, alarm);
             if (grant != null) {
                 grant.poolSize = answer.poolSize;
                 // The proxy that brings a grant may know less than the proxy that has queued the claim.
@@ -212,13 +221,12 @@ final class Wish {
 
     private ClaimAnswer ask(Claim claim, Call call, boolean queues, boolean isFirst) throws InterruptedException {
         var session = claim.session;
-        boolean isPlain = queues && session.proxies.isPlain();
         // Only the shared wait gets offers, which keep a dead waiter from being elected or quarantined.
         boolean needsOffer = hasQuarantine || path.equals(Request.CAMPAIGN);
-        // Under load a request of its own would cost the claim more than it saves.
-        boolean isOwn = queues && !isPlain && isFirst && !needsOffer && !session.lane.isCrowded()
+        // Under load a request of its own would cost the claim more than it saves. It can also hide the holder.
+        boolean isOwn = queues && isFirst && !needsOffer && !trace.isRecording() && !session.lane.isCrowded()
                 && session.waits.own < Waits.OWN_MAX;
-        long wait = isPlain ? session.longestWait() : isOwn ? Math.min(session.longestWait(), Clock.SECOND) : 0;
+        long wait = isOwn ? Math.min(session.longestWait(), Clock.SECOND) : 0;
         if (holder == null) {
             // An answer before the deadline tells a key that is held from a cluster that is away.
             wait = Math.min(wait, (limit.deadline() - Clock.now()) / 4);
@@ -227,7 +235,7 @@ final class Wish {
         var response = isFirst ? firstResponse() : limit;
         session.waits.own += isOwn ? 1 : 0;
         try {
-            return session.proxies.ask(call, isPlain || isOwn ? null : session.lane, claim.over, response).result();
+            return session.proxies.ask(call, isOwn ? null : session.lane, claim.over, response).result();
         } finally {
             session.waits.own -= isOwn ? 1 : 0;
             claim.mayBeGranted = call.unheard > 0;

@@ -131,6 +131,9 @@ public final class Write {
             throw new IllegalArgumentException("the write changes nothing; hint: call set, delete or ephemeral");
         }
         checkGrants();
+        if (grants.stream().allMatch(Objects::isNull)) {
+            sessions.proxies.isolation.check();
+        }
         // The server reports the first false guard, and a lost lock matters more than a conflict.
         var guards = new ArrayList<>(fences);
         guards.addAll(revisions);

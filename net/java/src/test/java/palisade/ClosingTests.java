@@ -99,7 +99,9 @@ final class ClosingTests {
         public static void main(String[] arguments) throws Exception {
             var client = client();
             var isHooked = new CompletableFuture<Integer>();
-            var candidate = client.lead(Suite.prefix(), "me", leadership -> System.exit(isHooked.get()));
+            var candidate = client.lead(Suite.prefix(), "me", leadership -> {
+                System.exit(isHooked.get());
+            });
             Runtime.getRuntime().addShutdownHook(new Thread(() -> {
                 candidate.close(Clock.MILLISECOND);
                 client.closing.close(HOUR); // This work has had its time.
@@ -256,7 +258,9 @@ final class ClosingTests {
                 new Semaphore(0).acquire();
             });
             leads.acquire();
-            check(client.once(job, run -> client.close()), "the job has not run");
+            check(client.once(job, run -> {
+                client.close();
+            }), "the job has not run");
             check(!other.once(job, run -> { }), "the job has run again");
         }
     }

@@ -92,7 +92,9 @@ final class JobTests {
 
         public static void main(String[] arguments) throws Exception {
             var client = Client.builder().ttl(Duration.ofSeconds(2)).build();
-            client.once(Job.of(System.getProperty("key"), "v1"), run -> System.exit(0));
+            client.once(Job.of(System.getProperty("key"), "v1"), run -> {
+                System.exit(0);
+            });
             throw new AssertionError("the job has not run");
         }
     }
@@ -276,7 +278,9 @@ final class JobTests {
         for (int tries : List.of(1, 2)) {
             try (var scene = new Scene()) {
                 Suite.fails(InterruptedException.class,
-                        () -> scene.client.once(NIGHTLY.tries(tries), run -> Thread.currentThread().interrupt()));
+                        () -> scene.client.once(NIGHTLY.tries(tries), run -> {
+                            Thread.currentThread().interrupt();
+                        }));
                 check(!Thread.interrupted(), "the exception has left the interrupt status set");
                 scene.expectResult(1, tries > 1);
             }
@@ -319,6 +323,17 @@ final class JobTests {
             String key = Suite.prefix();
             Suite.launch(Exiting.class, "-Dkey=" + key);
             check(client.once(Job.of(key, "v1"), run -> { }), "the job counts as done");
+        }
+    }
+
+    void aSlotThatTheClusterRefusesFailsTheCall() throws Exception {
+        try (var client = Suite.client()) {
+            for (String slot : List.of("", "daily", "${day}")) {
+                var job = Job.of(Suite.prefix(), slot);
+                var refusal = Suite.fails(RefusedException.class, () -> client.once(job, run -> { }));
+                Suite.equal(refusal.code(), "bad_request");
+                Suite.has(refusal, "slot");
+            }
         }
     }
 }

@@ -192,8 +192,9 @@ final class LockTests {
         try (var client = client()) {
             fails(IllegalArgumentException.class, () -> client.campaign(key, "me", null, Duration.ZERO));
             has(lossOf(client.campaign(key, "me", null, longest)), "maximum hold time");
-            var candidate = client.lead(key, "me", longest, leadership -> Thread.sleep(Long.MAX_VALUE), losses::add,
-                    null);
+            var candidate = client.lead(key, "me", longest, leadership -> {
+                Thread.sleep(Long.MAX_VALUE);
+            }, losses::add, null);
             for (int term = 0; term < 2; term++) {
                 has(losses.take(), "maximum hold time");
             }

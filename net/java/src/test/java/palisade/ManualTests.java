@@ -40,7 +40,10 @@ final class ManualTests {
         var examples = blocks("java").stream().filter(block -> !block.contains("java.sql")).toList();
         var folder = Files.createTempDirectory("palisade-manual");
         // Other builds may be using the checkout's own target folder.
-        shell(Path.of("."), "", "to='%s/net/java'; mkdir -p \"$to\"; cp -r pom.xml src \"$to\"".formatted(folder));
+        shell(Path.of("."), "", """
+                to='%s/origin/net/java'; mkdir -p "$to"; cp -r pom.xml src "$to"; cd "$to/../.."
+                git init -q; git add .; git -c user.name=test -c user.email=test@test commit -qm test
+                """.formatted(folder));
         Files.writeString(folder.resolve("Main.java"), examples.get(0));
         Files.writeString(folder.resolve("Rest.java"), """
                 import java.time.*; import java.util.*; import java.util.concurrent.*; import palisade.*;
@@ -58,6 +61,7 @@ final class ManualTests {
                                 try { $0 } catch (InterruptedException e) { }""")));
         try (var cluster = TestCluster.start(); var client = cluster.client()) {
             String output = shell(folder, cluster.url(), blocks("sh").get(0)
+                    .replace("REPOSITORY_URL", folder.resolve("origin").toUri().toString())
                     + "java -cp palisade-client.jar Main.java; java -cp palisade-client.jar Rest.java");
             for (String line : List.of("write with fence report@", "work orders#",
                     "the leader is 10.0.0.7:9000", "ran here: true", "valid: false")) {
@@ -87,8 +91,8 @@ final class ManualTests {
             has(notice, "Tatu Saloranta");
             has(notice, "The Apache Software Foundation");
         }
-        Suite.check(!Files.readString(folder.resolve("net/java/dependency-reduced-pom.xml")).contains("<dependency>"),
-                "the published pom has dependencies");
+        String pom = Files.readString(folder.resolve("palisade/net/java/dependency-reduced-pom.xml"));
+        Suite.check(!pom.matches("(?s).*<scope>(compile|runtime).*"), "the published pom has dependencies");
     }
 
     void aTestClusterSaysWhatIsWrongWithItsProgram() {

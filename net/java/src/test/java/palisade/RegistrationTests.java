@@ -10,6 +10,7 @@ import static palisade.Suite.lossOf;
 import static palisade.Suite.until;
 
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
@@ -110,8 +111,6 @@ final class RegistrationTests {
             for (int i = 0; i < 2; i++) {
                 var session = sessionOf(entry);
                 client.hub.perform(() -> client.proxies.limit().await(session.close(Clock.MINUTE)));
-                equal(valueAt(other), Optional.empty());
-                renew(entry);
                 log.await("registered again");
                 equal(valueAt(other), Optional.of("1"));
             }
@@ -319,6 +318,47 @@ final class RegistrationTests {
             equal(valueAt(other), Optional.empty());
             client.register(key, "again");
             awaitValue(other, "again");
+        }
+    }
+
+    void aDisplacedKeyReturnsWithoutARenewal() throws Exception {
+        try (var client = lasting(); var other = client(); var entry = client.register(key, "older")) {
+            long leaseEnd = sessionOf(entry).peek() + Clock.now();
+            for (int round = 0; round < 3; round++) {
+                try (var newer = other.register(key, "newer")) {
+                    if (round == 1) {
+                        renew(entry); // Its put is refused now, and waits for the next renewal.
+                    }
+                    long revision = other.get(key).orElseThrow().modified();
+                    other.lock(key + "/pause", LockOptions.advisory()).close();
+                    check(newer.isValid() && other.get(key).orElseThrow().modified() == revision, "the two fight");
+                }
+                awaitValue(other, "older");
+            }
+            check(sessionOf(entry).peek() + Clock.now() < leaseEnd + Clock.MINUTE, "it has waited for a renewal");
+        }
+    }
+
+    void aListingWithoutTheKeyCausesOnePut() throws Exception {
+        String listing = "200 event: listing\ndata: {}\n\nevent: listed\nid: 1\ndata: {}\n\n";
+        try (var proxy = proxy().script(Request.WATCH, listing, "404 <html>");
+                var client = proxy.builder().logger(log).build()) {
+            client.register("k", "1");
+            log.await("registered again");
+            until(() -> client.hub.get(() -> client.sessions.watchingEntries) == 0);
+            equal(proxy.sent(PUT, "replace"), Arrays.asList(true, null));
+        }
+    }
+
+    void onlySixteenRegistrationsWatch() throws Exception {
+        try (var client = lasting()) {
+            var entries = new ArrayList<Registration>();
+            for (int i = 0; i < 17; i++) {
+                entries.add(client.register(key + i, ""));
+            }
+            equal(client.hub.get(() -> client.sessions.watchingEntries), 16);
+            entries.forEach(Registration::close);
+            equal(client.hub.get(() -> client.sessions.watchingEntries), 0);
         }
     }
 }

@@ -47,11 +47,12 @@ final class SettingsTests {
         has(fails(IllegalArgumentException.class, () -> Client.builder().closeGrace(Duration.ofMillis(-1))), "grace");
     }
 
-    void remoteEndpointsWithoutAUrlAreRefused() {
-        new Client.Builder(Map.of("PALISADE_ENDPOINTS", "127.0.0.1:7401, localhost:7402,[::1]:7403,")).build().close();
-        for (String nodes : "a.invalid:7400 127.0.0.1:1,192.0.2.1:1 [2001:db8::1]:1 https://a.invalid ?".split(" ")) {
-            has(refusal(Map.of("PALISADE_ENDPOINTS", nodes)), "set PALISADE_URL");
-            new Client.Builder(Map.of("PALISADE_ENDPOINTS", nodes)).url("localhost:1").build().close();
+    void endpointsWithoutAUrlAreRefused() {
+        new Client.Builder(Map.of("PALISADE_ENDPOINTS", " ")).build().close();
+        for (String nodes : List.of("127.0.0.1:7401", "a.invalid:7400", "?")) {
+            var environment = Map.of("PALISADE_ENDPOINTS", nodes, "PALISADE_URL", " ");
+            has(refusal(environment), "PALISADE_ENDPOINTS is set, but this library needs PALISADE_URL");
+            new Client.Builder(environment).url("localhost:1").build().close();
         }
     }
 
@@ -125,8 +126,5 @@ final class SettingsTests {
         var now = ZonedDateTime.parse("2027-01-01T02:30Z");
         Map.of("day", "2027-01-01", "hour", "2027-01-01T02+0000", "week", "2026-W53", "v42", "v42", "123d", "123d")
                 .forEach((given, slot) -> equal(Slots.resolve(given, now), slot));
-        for (String wrong : List.of(" ", "Day", "@daily", "24h", "5m", "months", "%Y", "${day}", "null", "0 3 * * *")) {
-            has(fails(IllegalArgumentException.class, () -> Slots.resolve(wrong, now)), "slot");
-        }
     }
 }

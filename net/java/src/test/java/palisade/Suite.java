@@ -59,7 +59,7 @@ public final class Suite {
                 ReentryTests.class, WorkTests.class, RuntimeTests.class, KeyTests.class, TlsTests.class,
                 RecordTests.class, ClosingTests.class, ClosingSceneTests.class, FixtureTests.class, CheckTests.class,
                 JobTests.class, TakeoverTests.class, GateTests.class, ViewTests.class, RegistrationTests.class,
-                ShareTests.class, ManualTests.class)) {
+                ShareTests.class, FutureTests.class, FirewallTests.class, TracingTests.class, ManualTests.class)) {
             var methods = tests.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
             for (var method : methods) {

@@ -70,7 +70,9 @@ final class TakeoverTests {
                 String own = Suite.prefix() + "k";
                 calls.clear();
                 inspect.accept(fails(type, () -> form.run(client, own,
-                        FenceAt.of((fence, cluster) -> takeover.run()), grant -> calls.add("work"))));
+                        FenceAt.of((fence, cluster) -> {
+                            takeover.run();
+                        }), grant -> calls.add("work"))));
                 equal(calls, List.of());
                 check(!client.holds(own) && !Thread.interrupted(), "nothing is left behind");
                 var grant = new CompletableFuture<Grant>();
@@ -107,7 +109,9 @@ final class TakeoverTests {
     void aLossDuringTheTakeoverIsReportedAsALoss() throws Exception {
         try (var client = client()) {
             var witness = client.lock(key + "/witness", FENCED);
-            fails(LostException.class, () -> client.lock(key, FENCED.fenceAt((fence, cluster) -> lose(witness))));
+            fails(LostException.class, () -> client.lock(key, FENCED.fenceAt((fence, cluster) -> {
+                lose(witness);
+            })));
         }
     }
 
@@ -222,8 +226,9 @@ final class TakeoverTests {
 
     void theClientWorksDuringATakeover() throws Exception {
         try (var client = client()) {
-            client.lock(key, FENCED.fenceAt((fence, cluster) ->
-                    check(new Aside<>(() -> client.isLocked(key)).get(), "the key is held"))).close();
+            client.lock(key, FENCED.fenceAt((fence, cluster) -> {
+                check(new Aside<>(() -> client.isLocked(key)).get(), "the key is held");
+            })).close();
         }
     }
 

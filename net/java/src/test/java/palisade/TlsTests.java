@@ -1,11 +1,15 @@
 package palisade;
 
+import static palisade.Suite.check;
 import static palisade.Suite.equal;
 import static palisade.Suite.fails;
 import static palisade.Suite.has;
 
+import java.io.IOException;
 import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.net.ServerSocket;
+import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
@@ -15,7 +19,9 @@ import javax.net.ssl.ExtendedSSLSession;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLSocket;
+import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.TrustManagerFactory;
 
 /** Where the JDK's defaults for TLS are not enough. */
@@ -88,7 +94,7 @@ final class TlsTests {
         var proxy = new ProcessBuilder("sh", "-ec", """
                 exec 2>log
                 "$PALISADE_BIN" certs init ca >&2
-                "$PALISADE_BIN" certs gate --ca ca --host 127.0.0.1 tls >&2
+                "$PALISADE_BIN" certs gate --ca ca --host 127.0.0.1 --host palisade_proxy_1 tls >&2
                 "$PALISADE_BIN" proxy --listen 127.0.0.1:0 --tls-certificate tls/tls.crt --tls-key tls/tls.key &
                 exec >/dev/null
                 cat; kill $!; rm -r "$PWD"
@@ -104,10 +110,38 @@ final class TlsTests {
                     var wrong = builder.url("https://localhost" + port).build()) {
                 equal(right.isLocked(Suite.prefix()), false);
                 has(fails(UnavailableException.class, () -> wrong.isLocked("k")), "certificate is not trusted");
+                var trusted = right.proxies.authorities.get();
+                shakeHands("https://Palisade_Proxy_1." + port, trusted);
+                for (String other : List.of("palisade_proxy_2", "127.0.0.2")) {
+                    var refusal = fails(SSLException.class, () -> shakeHands("https://" + other + port, trusted));
+                    has(Attempt.explain(refusal), "certificate is not trusted");
+                }
             }
         } finally {
             proxy.getOutputStream().close();
             proxy.waitFor();
+        }
+    }
+
+    /** Connects to this host whatever the URL's name is, with the address that a gate gets too. */
+    private static void shakeHands(String url, SSLSocketFactory trusted) throws IOException {
+        var address = Gate.at(URI.create(url)).address();
+        var connection = new Connection(address);
+        try {
+            connection.connect(new InetSocketAddress("127.0.0.1", address.port()));
+            connection.secure(trusted);
+        } finally {
+            connection.close();
+        }
+    }
+
+    void aWildcardStandsForOneWholeLabel() {
+        for (String host : List.of("a.example.test", "proxy_1.Example.test")) {
+            equal(Connection.matches(host, "*.example.test"), true);
+        }
+        for (String wrong : List.of("example.test *.example.test", "a.b.example.test *.example.test", "a.test *.test",
+                "ab.example.test a*.example.test", "a.b.test a.*.test", "a *", ".example.test *.example.test")) {
+            check(!Connection.matches(wrong.split(" ")[0], wrong.split(" ")[1]), wrong);
         }
     }
 }

@@ -99,8 +99,10 @@ final class WorkTests {
         Suite.need("PALISADE_URL");
         var log = new Log();
         try (var client = Client.builder().logger(log).build()) {
-            client.lead(key, "me", leadership -> new CompletableFuture<>());
-            has(log.await("leadAsync"), key);
+            client.lead(key, "me", leadership -> {
+                new CompletableFuture<>().thenRun(() -> { });
+            });
+            has(log.await("return that future"), key);
         }
     }
 

@@ -24,7 +24,7 @@ final class Campaign {
     private final Candidate candidate;
     private final LeaderEventPublisher events;
     private final Mutex mutex = new Mutex();
-    private final Thread thread = new Thread(this::run, "palisade-leader");
+    private final Thread thread = Threads.daemon("leader", this::run);
     private final CompletableFuture<Void> ended = new CompletableFuture<>();
     /** A revoked leader keeps the lock until this has completed. */
     private volatile CompletableFuture<Void> drained = CompletableFuture.completedFuture(null);
@@ -166,7 +166,7 @@ final class Campaign {
             return false;
         }
         mayLock = false;
-        boolean hasWon = lock.acquireQuietly(0L, null);
+        boolean hasWon = lock.acquireQuietly(0L, null, false);
         mayLock = true;
         return hasWon;
     }

@@ -18,6 +18,7 @@ import org.apache.commons.logging.LogFactory;
 import palisade.Client;
 import palisade.Lock;
 import palisade.PalisadeException;
+import palisade.Trace;
 
 /** The keys that a registry's threads hold or wait for, and the clients that carry those keys. */
 final class LockTable {
@@ -61,6 +62,8 @@ final class LockTable {
         /** Keeps this process's threads apart even after the cluster's lock is lost, as the JDBC registry does. */
         final LocalLock local = new LocalLock();
         final Client client;
+        /** Of the call that has the local lock. */
+        volatile Trace first = Trace.NONE;
         private final long created = System.nanoTime();
         private final String key;
         private final Carrier carrier;
@@ -164,6 +167,7 @@ final class LockTable {
     /** Ends a wait or a hold. */
     void leave(Entry entry, boolean hasLocal) {
         if (hasLocal) {
+            entry.first = Trace.NONE;
             entry.local.release();
         }
         mutex.run(() -> {

@@ -1,5 +1,6 @@
 package palisade.spring;
 
+import io.opentelemetry.api.OpenTelemetry;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.stream.Stream;
@@ -23,6 +24,7 @@ import org.springframework.core.env.Environment;
 import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.util.StringUtils;
 import palisade.Client;
+import palisade.Telemetry;
 
 /**
  * Creates a client if {@code palisade.url} is set, and a provider and a registry if their frameworks are present.
@@ -91,6 +93,16 @@ public final class PalisadeAutoConfiguration {
             needed.addAll(List.of(beans.getBeanNamesForType(Client.class, false, false)));
             needed.forEach(name -> ShutdownOrder.destroyAfterExecutors(beans, name));
         };
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(OpenTelemetry.class)
+    static class Tracing {
+        @Bean
+        PalisadeClientCustomizer palisadeTelemetry(ObjectProvider<OpenTelemetry> instances) {
+            return builder -> instances.ifUnique(
+                    instance -> builder.fillFrom(Client.builder().telemetry(Telemetry.of(instance))));
+        }
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -25,6 +25,7 @@ import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import palisade.Client;
 import palisade.PalisadeException;
+import palisade.Trace;
 import palisade.UnavailableException;
 
 /**
@@ -42,6 +43,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     private static final long RETRY_MILLIS = 500;
     private static final Duration SWEEP_INTERVAL = Duration.ofMinutes(1);
 
+    private final Client client;
     private final JobStore store;
     private final Probe probe;
     private final Keys keys;
@@ -68,7 +70,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     }
 
     PalisadeLockProvider(Client client, String prefix, JobStore.Clock clock) {
-        store = new JobStore(Objects.requireNonNull(client, "client"), clock);
+        this.client = Objects.requireNonNull(client, "client");
+        store = new JobStore(client, clock);
         probe = new Probe(client);
         keys = new Keys(prefix, "job/");
     }
@@ -83,12 +86,15 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             kept.add(holder.key);
         }
         try {
-            return holder.call("lock", () -> {
+            var lock = holder.call("lock", () -> {
                 var asked = ClockProvider.now();
                 probe.failInKnownOutage(holder.key);
                 return holder.take(configuration, true, asked);
             });
+            holder.trace.endWait(lock.isPresent() ? Trace.Outcome.GRANTED : Trace.Outcome.BUSY);
+            return lock;
         } catch (LockException e) {
+            holder.trace.fail(e);
             probe.recordFailure(e.getCause());
             // The write may have been applied, and would then block a job that nobody runs, even for delayed callers.
             holder.releaseLater(kept.contains(holder.key) ? now -> now.minus(JobStore.RETENTION) : null);
@@ -152,6 +158,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
     /** One acquisition, with all its extensions. */
     private final class Holder {
         final String key;
+        final Trace trace;
         final CompletableFuture<Void> ended = new CompletableFuture<>();
         private final String token = Base64.getUrlEncoder().withoutPadding().encodeToString(
                 ByteBuffer.allocate(2 * Long.BYTES).putLong(instance).putLong(tokens.incrementAndGet()).array());
@@ -162,6 +169,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
 
         Holder(String key) {
             this.key = key;
+            trace = Trace.ofJob(client, key);
         }
 
         boolean isExpired() {
@@ -169,6 +177,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         }
 
         void forget() {
+            trace.endHold(true);
             holders.remove(this);
             ended.complete(null);
         }
@@ -301,6 +310,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             var minimum = lockConfiguration.getLockAtLeastFor();
             UnaryOperator<Instant> freeAt = minimum.isZero() && !holder.hasStalled && !kept.contains(holder.key) ? null
                     : now -> later(now, endOfMinimum());
+            holder.trace.endHold(holder.isExpired());
             try {
                 holder.release(freeAt);
             } catch (LockException e) {

@@ -94,7 +94,7 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
     @Override
     public <T, E extends Throwable> T executeLocked(Object lockKey, CheckedCallable<T, E> work)
             throws E, InterruptedException {
-        return ExpirableLockRegistry.super.executeLocked(lockKey, work);
+        return ExpirableLockRegistry.super.executeLocked(lockKey, untilFinished(lockKey, work));
     }
 
     @Override
@@ -106,7 +106,12 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
     @Override
     public <T, E extends Throwable> T executeLocked(Object lockKey, Duration wait, CheckedCallable<T, E> work)
             throws E, InterruptedException, TimeoutException {
-        return ExpirableLockRegistry.super.executeLocked(lockKey, wait, work);
+        return ExpirableLockRegistry.super.executeLocked(lockKey, wait, untilFinished(lockKey, work));
+    }
+
+    private <T, E extends Throwable> CheckedCallable<T, E> untilFinished(Object lockKey, CheckedCallable<T, E> work) {
+        var lock = lockFor(lockKey, null, null);
+        return () -> lock.keepFor(work.call());
     }
 
     /** Does nothing, because the registry keeps no unused locks. */

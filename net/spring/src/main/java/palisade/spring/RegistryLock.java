@@ -14,6 +14,7 @@ import palisade.LockOptions;
 import palisade.LostException;
 import palisade.PalisadeException;
 import palisade.RefusedException;
+import palisade.Trace;
 import palisade.UnavailableException;
 
 /**
@@ -98,7 +99,7 @@ record RegistryLock(String key, LockTable table, Duration defaultTtl, FenceAt fe
     /** Waits without a limit for null. */
     private boolean acquire(Long nanos, Duration ttl) throws InterruptedException {
         try {
-            return acquireQuietly(nanos, ttl);
+            return acquireQuietly(nanos, ttl, true);
         } catch (CannotAcquireLockException e) {
             table.failures.warn(key, e.getCause(), e.getMessage());
             throw e;
@@ -106,12 +107,12 @@ record RegistryLock(String key, LockTable table, Duration defaultTtl, FenceAt fe
     }
 
     /** Leaves it to the caller to log a failure. */
-    boolean acquireQuietly(Long nanos, Duration ttl) throws InterruptedException {
+    boolean acquireQuietly(Long nanos, Duration ttl, boolean isTraced) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
         try {
-            return reenter(ttl) || acquireBoth(nanos, ttl);
+            return reenter(ttl) || acquireBoth(nanos, ttl, isTraced);
         } catch (PalisadeException | IllegalStateException e) {
             table.probe.recordFailure(e);
             throw new CannotAcquireLockException("cannot lock `" + key + "`: " + e.getMessage(), e);
@@ -127,34 +128,44 @@ record RegistryLock(String key, LockTable table, Duration defaultTtl, FenceAt fe
         return table.reenter(key, ttl);
     }
 
-    private boolean acquireBoth(Long nanos, Duration ttl) throws InterruptedException {
+    private boolean acquireBoth(Long nanos, Duration ttl, boolean isTraced) throws InterruptedException {
         long began = System.nanoTime();
         var entry = table.enter(key);
+        var trace = isTraced ? Trace.ofLock(entry.client, key) : Trace.NONE;
         boolean hasLocal = false;
         Lock grant = null;
         try {
+            trace.queueBehind(entry.first);
             hasLocal = entry.local.tryAcquire(nanos == null ? Long.MAX_VALUE : nanos);
-            grant = hasLocal ? askCluster(entry, nanos, began) : null;
+            if (hasLocal) {
+                entry.first = trace;
+                grant = askCluster(entry, options().traced(trace), nanos, began);
+            }
             return grant != null;
+        } catch (Throwable failure) {
+            trace.fail(failure);
+            throw failure;
         } finally {
             if (grant != null) {
                 table.hold(entry, grant, ttl);
             } else {
                 table.leave(entry, hasLocal);
+                trace.endWait(Trace.Outcome.BUSY);
             }
         }
     }
 
     /** Returns null if the key is busy. */
-    private Lock askCluster(LockTable.Entry entry, Long nanos, long began) throws InterruptedException {
+    private Lock askCluster(LockTable.Entry entry, LockOptions options, Long nanos, long began)
+            throws InterruptedException {
         while (true) {
             long left = left(nanos, began);
             if (left == 0) {
                 table.probe.failInKnownOutage(key);
             }
             try {
-                return nanos == null ? entry.client.lock(key, options())
-                        : entry.client.tryLock(key, options().timeout(Duration.ofNanos(left))).orElse(null);
+                return nanos == null ? entry.client.lock(key, options)
+                        : entry.client.tryLock(key, options.timeout(Duration.ofNanos(left))).orElse(null);
             } catch (UnavailableException e) {
                 if (left(nanos, began) <= RETRY_NANOS || !table.hasGivenUpEarly(entry)) {
                     throw e;
@@ -176,6 +187,25 @@ record RegistryLock(String key, LockTable table, Duration defaultTtl, FenceAt fe
             // The application may be allowed to lock, but not to read.
             return false;
         }
+    }
+
+    /**
+     * Takes the result of work that this thread has run under the lock. The client's re-entry keeps the grant until a
+     * future has completed, and refuses a lazy result.
+     */
+    <T> T keepFor(T result) {
+        var hold = result == null ? null : table.current(key);
+        if (hold == null || !hold.grant.isValid()) {
+            return result; // The unlock reports a loss.
+        }
+        return Threads.despiteInterrupt(() -> {
+            try {
+                return hold.entry.client.withLock(key, OPTIONS.timeout(Duration.ZERO), lock -> result);
+            } catch (InterruptedException e) {
+                Thread.currentThread().interrupt();
+                return result;
+            }
+        });
     }
 
     @Override

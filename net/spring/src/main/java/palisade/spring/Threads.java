@@ -14,7 +14,7 @@ final class Threads {
     private Threads() { }
 
     static Thread daemon(String name, Runnable work) {
-        var thread = new Thread(work, "palisade-" + name);
+        var thread = new Thread(null, work, "palisade-" + name, 0, false); // It keeps no request's thread locals.
         thread.setDaemon(true);
         return thread;
     }

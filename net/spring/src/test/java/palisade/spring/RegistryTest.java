@@ -13,6 +13,7 @@ import java.util.Arrays;
 import java.util.ConcurrentModificationException;
 import java.util.List;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
@@ -24,6 +25,7 @@ import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.integration.jdbc.lock.JdbcLockRegistry;
 import org.springframework.integration.support.locks.RenewableLockRegistry;
 import palisade.LostException;
+import reactor.core.publisher.Mono;
 
 final class RegistryTest extends NodeTest {
     private static final Duration TICK = Duration.ofMillis(1);
@@ -222,5 +224,17 @@ final class RegistryTest extends NodeTest {
         first.obtain(name);
         assertTrue(first.executeLocked(name, () -> client.isLocked(lockKey(name))));
         assertEquals(1, warningsWith("UUID"));
+    }
+
+    @Test
+    void executeLockedKeepsTheLockForAFutureAndRefusesALazyResult() throws Exception {
+        var registry = registry();
+        var work = new CompletableFuture<String>();
+        var result = registry.executeLocked("a", () -> work);
+        assertFalse(registry.obtain("a").tryLock());
+        work.complete("done");
+        assertEquals("done", result.get());
+        assertThrows(IllegalArgumentException.class, () -> registry.executeLocked("a", HOUR, () -> Mono.just("lazy")));
+        assertTrue(isFree(registry.obtain("a")));
     }
 }

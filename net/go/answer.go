@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"mime"
 	"net/http"
 	"slices"
@@ -97,6 +98,9 @@ func (ps *proxies) send(ctx context.Context, a *attempt) (reply, error) {
 		return reply{}, err
 	}
 	answer, err := receive(response, a)
+	if status := response.StatusCode; a.request.parts != nil && (status == 403 || status == 404 || status == 405) {
+		err = ps.blameGateway(a.request.path, status, answer.refusal, err)
+	}
 	rest := parseRetryAfter(response.Header.Get("Retry-After"))
 	if err != nil {
 		return reply{}, deferral{err, rest}
@@ -105,6 +109,18 @@ func (ps *proxies) send(ctx context.Context, a *attempt) (reply, error) {
 		answer.refusal.RetryAfterMs = rest.Milliseconds()
 	}
 	return answer, nil
+}
+
+// blameGateway names the refused path of a batch or a wait, which no caller knows of. It logs a warning too, because
+// other requests still succeed, so that a caller may never get the error.
+func (ps *proxies) blameGateway(path string, status int, no *refusal, failure error) error {
+	advice := fmt.Sprintf(" (for %s); hint: let the gateway pass %s and %s to a proxy", path, batchPath, waitPath)
+	ps.gatewayWarning.Do(func() { ps.log(slog.LevelWarn, "a request was refused"+advice, "status", status) })
+	if failure != nil {
+		return misfit{fmt.Errorf("%w%s", page(status), advice)}
+	}
+	no.Detail += " (for " + path + ")"
+	return nil
 }
 
 func receive(response *http.Response, a *attempt) (answer reply, err error) {

@@ -192,9 +192,6 @@ func (f *flight) take(a *attempt, answer *reply, err error) {
 		return
 	}
 	if err != nil && f.ps.adapt(a.request, err) {
-		if f.lane == nil {
-			f.calls[0].finish(nil, errFallback)
-		}
 		f.land(0)
 		return
 	}

@@ -1,7 +1,6 @@
 package palisade
 
 import (
-	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -14,14 +13,11 @@ const (
 	batchCallsMax       = 128 // A crowd then fills both flights, so client and servers work at the same time.
 	batchBytesMax       = 128 << 10
 	batchAnswerBytesMax = 8 * listBytesMax
-	// How long the client goes by the refusal of a batch or a wait. A proxy or a balancer may change.
+	// How long the client goes by the refusal of a large batch. A balancer may change.
 	adaptTime = time.Minute
 	// The longest that an answered batch keeps its place. Only a process that is short of CPU time needs all of it.
 	resumeTime = 10 * time.Millisecond
 )
-
-// errFallback ends a wait for many claims, each of which then has to wait on a request of its own.
-var errFallback = errors.New("the proxy cannot wait for several keys in one request")
 
 // A lane gathers calls that depend on the same shard, while it has no place for another flight.
 type lane struct {
@@ -112,9 +108,9 @@ func (l *lane) isCrowded() bool {
 	return false
 }
 
-// dispatchAndUnlock fills the free places. Plain requests need none.
+// dispatchAndUnlock fills the free places.
 func (l *lane) dispatchAndUnlock() {
-	for len(l.releases)+len(l.others) > 0 && (len(l.flights) < flightsMax || l.ps.isPlain()) {
+	for len(l.releases)+len(l.others) > 0 && len(l.flights) < flightsMax {
 		if calls := l.takeLocked(l.ps.batchSize()); len(calls) > 0 {
 			f := &flight{ps: l.ps, lane: l, calls: calls}
 			l.flights[f] = slices.Clone(calls)
@@ -167,7 +163,7 @@ func requestFor(calls []*call) *request {
 	return batch
 }
 
-// A batchLimit is the size that batches keep to for a while. With size 0, all requests are plain.
+// A batchLimit is the size that batches keep to for a while.
 type batchLimit struct {
 	size  int
 	until time.Duration
@@ -181,24 +177,11 @@ func (ps *proxies) batchSize() int {
 	return batchBytesMax
 }
 
-// isPlain tells whether each call and each wait needs a request of its own.
-func (ps *proxies) isPlain() bool { return ps.batchSize() == 0 }
-
-// adapt tells whether a batch or a wait has failed only for what it is. If so, later requests take another form.
+// adapt tells whether a batch has failed for its size. If so, later batches are smaller.
 func (ps *proxies) adapt(r *request, why error) bool {
-	isTooLarge := hasStatus(why, http.StatusRequestEntityTooLarge)
-	limit := &batchLimit{until: ps.now() + adaptTime}
-	switch {
-	case r.parts == nil:
-		return false
-	case r.path == batchPath && isTooLarge:
-		limit.size = min(len(r.body)/2, ps.batchSize())
-	case hasStatus(why, http.StatusNotFound):
-	case errors.Is(why, page(http.StatusForbidden)), errors.Is(why, page(http.StatusMethodNotAllowed)):
-	case r.path == waitPath && isTooLarge:
-	default:
+	if r.path != batchPath || !hasStatus(why, http.StatusRequestEntityTooLarge) {
 		return false
 	}
-	ps.batchLimit.Store(limit)
+	ps.batchLimit.Store(&batchLimit{size: min(len(r.body)/2, ps.batchSize()), until: ps.now() + adaptTime})
 	return true
 }

@@ -45,13 +45,6 @@ type jam struct {
 
 func newJam(t *testing.T) *jam {
 	m, gate := newMock(t), make(chan struct{})
-	m.always(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == batchPath {
-			m.batch(w, r)
-		} else {
-			usual(w, r)
-		}
-	})
 	j := &jam{mock: m, client: connect(t, Config{URL: m.URL, TTL: time.Hour}), open: func() { close(gate) }}
 	j.client.proxies.now = func() time.Duration { return time.Hour } // No attempt becomes overdue.
 	patient, cancel := context.WithTimeout(background, time.Hour)
@@ -209,17 +202,24 @@ func TestCallsThatPauseHoldUpNoRelease(t *testing.T) {
 	equal(t, len(j.got(acquirePath)), 2)
 }
 
-func TestCallsTravelAloneForAWhileAfterAny404OfABatch(t *testing.T) {
-	for _, answer := range []http.HandlerFunc{problem(404, "no_route", ""), problem(404, "not_found", ""), respond(404, "")} {
+var gatewayRefusals = []http.HandlerFunc{respond(403, "a page"), respond(404, ""), respond(405, "a page")}
+
+func TestARefusedBatchIsRetriedAndNamesItsPath(t *testing.T) {
+	for _, answer := range gatewayRefusals {
 		j := newJam(t)
+		log, logger := newJournal()
+		j.client.proxies.logger = logger
 		j.will(batchPath, answer)
-		all := j.tryMany(8)
+		all := j.tryMany(2)
 		j.open()
 		succeed(t, all...)
-		ps := j.held.session.client.proxies
-		equal(t, len(j.got(batchPath)), 1)
-		equal(t, ps.isPlain() && ps.batchLimit.Load().until <= ps.now()+adaptTime, true)
+		has(t, log.await("WARN"), "(for "+batchPath+")")
 	}
+	j := newJam(t)
+	j.will(batchPath, problem(404, "not_found", ""))
+	all := j.tryMany(2)
+	j.open()
+	says(t, <-all[0], batchPath)
 }
 
 func TestBatchesKeepToTheSizeThatIsAccepted(t *testing.T) {
@@ -237,17 +237,6 @@ func TestBatchesKeepToTheSizeThatIsAccepted(t *testing.T) {
 	j.open()
 	succeed(t, all...)
 	equal(t, len(<-j.got(batchPath)) < batchBytesMax, true)
-}
-
-func TestAProxyWithoutBatchesGetsPlainRequestsForAMinute(t *testing.T) {
-	j := newJam(t)
-	j.will(batchPath, usual)
-	all := j.tryMany(5)
-	j.open()
-	succeed(t, all...)
-	equal(t, len(j.got(batchPath)), 1)
-	equal(t, j.client.proxies.failures(), "")
-	equal(t, j.client.proxies.batchLimit.Load().until, time.Hour+time.Minute)
 }
 
 func TestAStaleReadNeedsNeitherALookupNorAPlaceInItsShard(t *testing.T) {

@@ -61,6 +61,7 @@ type wish struct {
 	earlier          []*Grant     // What LockAll has acquired before this key.
 	session          *session     // If set: the only session that may hold the key.
 	outage           *outageWatch // Nil except for a job that waits.
+	trace            *trace
 }
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
@@ -70,6 +71,9 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	}
 	if w.session != nil {
 		return w.claim(ctx, w.session, false)
+	}
+	if err := c.checkFixtures(); err != nil {
+		return nil, err
 	}
 	// A job waits even for a cluster that has never answered, because its run would otherwise be lost.
 	if w.outage == nil && (!w.queues || !w.until.IsZero()) {
@@ -104,6 +108,7 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 // claim waits for its turn, and asks for the key.
 func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, error) {
 	t := &turn{isShared: w.isShared || w.isPool, isReader: w.isShared && !w.isPool, deadline: w.end(ctx)}
+	t.trace = w.trace
 	s.queues.join(t, w.key, queues)
 	grant, err := w.takeTurn(ctx, s, t, queues)
 	if grant == nil {
@@ -234,8 +239,8 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 		in, hasOwn := s.lane, false
 		switch {
 		case !queues:
-		case ps.isPlain():
-			in, r.wait = nil, w.shorten(ctx, s.longestWait())
+		case w.trace != nil && w.trace.wantsFirst: // Only the answer "queued" names the holder.
+			r.wait = time.Millisecond
 		// Under load a request of its own would cost the claim more than it saves.
 		case isFirst && !needsOffer && !s.lane.isCrowded() && s.waits.takeOwn():
 			in, r.wait, hasOwn = nil, w.shorten(ctx, min(s.longestWait(), ownWaitTime)), true
@@ -261,9 +266,6 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 			alarm, _ = w.alarm(ctx)
 			isQueued = true
 			w.explain(ctx, s, c, sent)
-		}
-		if ps.isPlain() {
-			continue
 		}
 		grant, err := s.awaitGrant(ctx, c.ctx, r, alarm)
 		if grant != nil {

@@ -49,8 +49,8 @@ import (
 // environment.
 type Config struct {
 	// URL is a comma-separated list of proxies or nodes. Each entry is http://HOST:PORT, https://HOST:PORT or
-	// unix:/PATH. An http or https URL can end with a path prefix. The default is PALISADE_URL or, if that variable is
-	// not set, the ports of "palisade dev".
+	// unix:/PATH. An http or https URL can end with a path prefix. The default is PALISADE_URL or, if neither that
+	// variable nor PALISADE_ENDPOINTS is set, the ports of "palisade dev".
 	URL string
 	// TTL is how long a session and its locks last without a renewal. The TTL must be between 500 ms and 1 h. The
 	// default is 30 s. The cluster refuses a TTL above its limit ttl-max, which is 5 minutes by default.
@@ -78,6 +78,8 @@ type Config struct {
 	// Logger receives messages about failovers, outages, lost locks and URLs that lead to another cluster. The default
 	// is [slog.Default].
 	Logger *slog.Logger
+	// Tracer observes the waits and holds of locks and jobs. For OpenTelemetry, use palisadeotel.NewTracer().
+	Tracer Tracer
 	// IgnoreEnvironment stops the client from reading the URL, the credentials, the cluster ID and the fences of
 	// enclosing palisade commands from the environment.
 	IgnoreEnvironment bool
@@ -101,6 +103,7 @@ type Client struct {
 	ttl      time.Duration
 	owner    string
 	tied     bool
+	tracer   Tracer
 	routines *group // Its context ends when the client is closed.
 	lookups  *lane  // For calls that a proxy answers alone.
 	lists    *lane  // For reads that need every shard, and for stale reads.
@@ -117,6 +120,8 @@ type Client struct {
 	blocks          *openBlocks
 	explainer       explainer
 	resourceWarning sync.Once
+	isAmbient       bool          // It must not be used while a test cluster runs.
+	watchers        chan struct{} // Has a value for each registration that watches its key.
 
 	mu          sync.Mutex
 	sessions    map[int]*session // The latest of each shard.
@@ -154,6 +159,7 @@ func New(config Config) (*Client, error) {
 		ttl:      ttl.Truncate(time.Millisecond),
 		owner:    cmp.Or(config.Owner, fmt.Sprintf("%s:%d", cmp.Or(host, "unknown"), os.Getpid())),
 		tied:     config.Tied,
+		tracer:   config.Tracer,
 		routines: newGroup(),
 		lookups:  newLane(proxies, batchCallsMax),
 		lists:    newLane(proxies, batchCallsMax),
@@ -169,6 +175,8 @@ func New(config Config) (*Client, error) {
 		closeGrace:  min(max(cmp.Or(config.CloseGrace, 5*time.Second), 0), foreverHold),
 		stopTime:    5 * time.Second,
 		blocks:      newOpenBlocks(),
+		isAmbient:   proxies.isAmbient(),
+		watchers:    make(chan struct{}, watchersMax),
 
 		registrations: map[string]*Registration{},
 	}

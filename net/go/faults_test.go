@@ -148,6 +148,7 @@ func TestTheLossOfOneSessionDoesNotEndAnotherThatWorksUnderItsContext(t *testing
 
 func TestASilentProxyIsPassed(t *testing.T) {
 	silent, sound := newMock(t), newMock(t)
+	silent.Config.SetKeepAlivesEnabled(false) // On a reused connection, the client would retry early.
 	silent.will(openPath, silence)
 	silent.will("/v1/keys/get", silence)
 	urls := silent.URL + "," + sound.URL

@@ -8,7 +8,7 @@ import (
 
 // fields are the members of a request's body that depend on its path. A field is a pointer if its zero value is sent.
 type fields struct {
-	Slot     text  `json:"slot,omitzero"`
+	Slot     *text `json:"slot,omitzero"`
 	Tries    int   `json:"tries,omitzero"`
 	Schedule text  `json:"schedule,omitzero"`
 	Zone     text  `json:"zone,omitzero"`

@@ -79,7 +79,8 @@ func (h *Hold) release(ctx context.Context) error {
 }
 
 // releaseWithin succeeds even if the cluster does not confirm in time, because the work has ended under a valid lease.
-func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) error {
+func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) (outcome error) {
+	defer func() { h.endTrace(outcome) }()
 	told := h.leave()
 	switch err := context.Cause(h.ctx); {
 	case err == ErrClosed:

@@ -28,6 +28,7 @@ type levels struct {
 	hasLeftFirst bool           // The application has ended the first level, which a loss does not do.
 	cause        error          // Set when all levels have ended.
 	takenOver    []FenceTarget  // The resources at which the grant has taken over.
+	trace        *trace
 
 	// The first write makes these.
 	writing chan struct{}   // Full during a write.
@@ -118,6 +119,7 @@ func (ls *levels) endAllLocked(cause error) {
 			}
 		}
 	}
+	ls.stopTraceLocked()
 	end(ls.first)
 	for h := range ls.inner {
 		end(h)

@@ -34,6 +34,10 @@ type localQueue struct {
 
 	holder   Holder // Who was last heard to hold the key, if anybody.
 	inquired time.Time
+
+	own     Holder   // The session's latest grant.
+	left    uint64   // The highest epoch that the session has given up.
+	curious []*trace // Of callers that have joined while no holder was known.
 }
 
 // A stage is how far a caller has got.
@@ -58,6 +62,8 @@ type turn struct {
 	element  *list.Element
 	deadline time.Time // Zero if there is none.
 	since    time.Time // Of a caller that had to queue: when it joined, and later when it was admitted.
+	epoch    uint64    // Of its grant.
+	trace    *trace
 }
 
 // isLate tells whether a claim that is sent now would probably be granted just as its caller gives up.
@@ -78,7 +84,28 @@ func (qs *localQueues) join(t *turn, key string, waits bool) {
 	if waits && (q.callers.Len() > 0 || !q.admit(t)) {
 		t.stage, t.admitted, t.element = inQueue, make(chan struct{}), q.callers.PushBack(t)
 		t.since = time.Now()
+		q.introduce(t.trace)
 	}
+}
+
+// introduce tells a caller that queues whom it waits behind, now or when that becomes known.
+func (q *localQueue) introduce(t *trace) {
+	switch {
+	case t == nil:
+	case q.own.Epoch > q.left:
+		t.meet(q.own)
+	case q.holder.Epoch > q.left:
+		t.meet(q.holder)
+	default:
+		q.curious = append(q.curious, t)
+	}
+}
+
+func (q *localQueue) learn(holder Holder) {
+	for _, t := range q.curious {
+		t.meet(holder)
+	}
+	q.holder, q.curious = holder, nil
 }
 
 // admit counts the claim of the first caller of a queue, if that claim may be sent.
@@ -127,7 +154,8 @@ func (q *localQueue) admitFirst(callers *list.List) bool {
 func (qs *localQueues) hold(t *turn, self Holder) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	t.queue.holder = self
+	t.queue.own, t.epoch = self, self.Epoch
+	t.queue.learn(self)
 	qs.move(t, holding)
 }
 
@@ -152,6 +180,8 @@ func (qs *localQueues) move(t *turn, to stage) {
 		if q.waiting--; t.admitted != nil {
 			q.delay = max(time.Since(t.since), q.delay-q.delay/16)
 		}
+	case holding:
+		q.left = max(q.left, t.epoch)
 	}
 	if t.stage = to; to == ended {
 		q.turns--
@@ -166,7 +196,8 @@ func (qs *localQueues) move(t *turn, to stage) {
 func (qs *localQueues) hear(t *turn, holder Holder) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	t.queue.holder = holder
+	t.trace.meet(holder)
+	t.queue.learn(holder)
 }
 
 // lastHolder returns nil if no holder has been heard of.

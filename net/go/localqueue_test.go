@@ -17,6 +17,8 @@ func isQueued(w http.ResponseWriter, r *http.Request) {
 	respond(202, fmt.Sprintf(`{"state":"queued","ticket":%v,"holder":{"owner":"first"},"of":3}`, asked["ticket"]))(w, r)
 }
 
+var askAgain = respond(200, `{"granted":[],"ask_again":[1]}`)
+
 func inQueueFor(s *session, key string) int {
 	s.queues.mu.Lock()
 	defer s.queues.mu.Unlock()
@@ -77,26 +79,31 @@ func TestAThirdWaitClosesTheOldest(t *testing.T) {
 	<-closed
 }
 
-func TestAClaimAsksAgainIfTheWaitSaysSoOrIsNotServed(t *testing.T) {
-	for _, each := range []struct {
-		answer http.HandlerFunc
-		waitMs int
-	}{
-		{respond(200, `{"granted":[],"ask_again":[1]}`), 1},
-		{problem(404, "no_route", ""), 60_000},
-		{problem(404, "not_found", ""), 60_000},
-		{respond(404, "a page"), 60_000},
-		{respond(403, "a page"), 60_000},
-		{respond(405, "a page"), 60_000},
-	} {
+func TestAClaimAsksAgainIfTheWaitSaysSo(t *testing.T) {
+	m := newMock(t)
+	m.will(acquirePath, isQueued)
+	m.will(waitPath, askAgain)
+	lock(t, connect(t, Config{URL: m.URL, TTL: time.Hour}), "k")
+	has(t, <-m.got(acquirePath), `"ticket":1,"wait_ms":1000}`)
+	has(t, <-m.got(acquirePath), `"ticket":1,"wait_ms":1}`)
+	equal(t, len(m.got(waitPath)), 1)
+}
+
+func TestARefusedWaitIsRetriedAndNamesItsPath(t *testing.T) {
+	for _, answer := range gatewayRefusals {
 		m := newMock(t)
+		log, logger := newJournal()
 		m.will(acquirePath, isQueued)
-		m.will(waitPath, each.answer)
-		lock(t, connect(t, Config{URL: m.URL, TTL: time.Hour}), "k")
-		has(t, <-m.got(acquirePath), `"ticket":1,"wait_ms":1000}`)
-		has(t, <-m.got(acquirePath), fmt.Sprintf(`"ticket":1,"wait_ms":%d}`, each.waitMs))
-		equal(t, len(m.got(waitPath)), 1)
+		m.will(waitPath, answer, askAgain)
+		lock(t, connect(t, Config{URL: m.URL, Logger: logger}), "k")
+		has(t, log.await("WARN"), "(for "+waitPath+")")
+		equal(t, len(m.got(waitPath)), 2)
 	}
+	m := newMock(t)
+	m.will(acquirePath, isQueued)
+	m.will(waitPath, problem(404, "no_route", ""), problem(404, "no_route", ""))
+	_, err := connect(t, Config{URL: m.URL}).Lock(background, "k", fenced)
+	says(t, err, waitPath)
 }
 
 func TestQueuedCallersGoOnInANewSession(t *testing.T) {
@@ -232,7 +239,7 @@ func TestADeadlineOnAKeyThatIsKnownToBeHeldIsBusy(t *testing.T) {
 	m := newMock(t)
 	client := connect(t, Config{URL: m.URL})
 	lock(t, client, "k")
-	m.will(acquirePath, silence)
+	m.always(silence)
 	var err error
 	// On a slow machine the deadline passes before the request is sent.
 	for len(m.got(acquirePath)) < 2 {

@@ -109,8 +109,11 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 // acquire asks the cluster for a lock.
 func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
 	w.path, w.options, w.isShared, w.isPool = acquirePath, &options, options.Shared, options.Of != 0
+	if w.session == nil { // The places of Share are not traced.
+		w.trace = c.startWait(ctx, Claim{Key: w.key, IsPool: w.isPool})
+	}
 	grant, err := c.obtain(ctx, w)
-	if err != nil {
+	if w.trace.endWait(ctx, grant, err); err != nil {
 		return nil, err
 	}
 	if grant.PoolSize != 0 {

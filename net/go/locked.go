@@ -3,6 +3,8 @@ package palisade
 import (
 	"context"
 	"errors"
+	"fmt"
+	"reflect"
 )
 
 // WithLock acquires the lock on key as [Client.Lock] does, calls work, and releases the lock, even if work panics.
@@ -45,12 +47,20 @@ type Locking[A any] struct {
 //
 // The context that work receives ends as in [Client.WithLock]. If the lock was lost, the error of the wrapped function
 // matches [ErrLost], even if work returned nil. An outage that only delays the release is not an error.
+//
+// The wrapped function fails if R is a channel or an iterator, whose values would be made after the release.
 func Locked[A, R any](
 	c *Client, locking Locking[A], work func(context.Context, *Lock, A) (R, error),
 ) func(context.Context, A) (R, error) {
+	t := reflect.TypeFor[R]()
+	isUnfinished := t.Kind() == reflect.Chan || (t.Kind() == reflect.Func && (t.CanSeq() || t.CanSeq2()))
 	return func(ctx context.Context, argument A) (result R, err error) {
 		if locking.Key == nil {
 			return result, errors.New("palisade: Locking.Key is nil; hint: set it to a function that returns the key")
+		}
+		if isUnfinished {
+			return result, fmt.Errorf("palisade: the work of Locked returns a %T, which would run on after the release; "+
+				"hint: return the values in a slice", result)
 		}
 		key, options := locking.Key(argument)
 		lock, err := c.lock(ctx, key, options, !locking.SkipIfBusy)

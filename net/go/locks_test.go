@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -301,4 +302,17 @@ func TestTheLongestHoldOutlastsItsLevelAndEndedLocksAreForgotten(t *testing.T) {
 		return len(s.claims) == 0
 	})
 	equal(t, outer.limit.Load().timer.Stop(), false)
+}
+
+func refusesToReturn[R any](t *testing.T, client *Client) {
+	locking := Locking[int]{Key: func(int) (string, LockOptions) { return "k", fenced }}
+	_, err := Locked(client, locking, func(context.Context, *Lock, int) (none R, _ error) { return none, nil })(background, 0)
+	says(t, err, "after the release")
+}
+
+func TestLockedRefusesWorkThatWouldRunOnAfterTheRelease(t *testing.T) {
+	client := connect(t, Config{URL: newMock(t).URL})
+	refusesToReturn[<-chan error](t, client)
+	refusesToReturn[iter.Seq[int]](t, client)
+	refusesToReturn[iter.Seq2[int, error]](t, client)
 }

@@ -55,7 +55,7 @@ func TestTheManualsProgramInstallsIntoAnEmptyProject(t *testing.T) {
 	equal(t, len(ways), 2)
 	for _, install := range ways {
 		app := project(t, blocks(t, "go")[0])
-		shell(t, app, install+"go build")
+		shell(t, app, strings.Replace(install, "REPOSITORY_URL", "https://git.example.com/you/palisade", 1)+"go build")
 		t.Run("and runs", func(t *testing.T) {
 			needCluster(t)
 			has(t, shell(t, app, "./app"), "write with fence report@")
@@ -97,17 +97,7 @@ func TestTheManualsExamplesRun(t *testing.T) {
 	}
 	app := project(t, source+"}")
 	output := shell(t, app, blocks(t, "sh")[0]+"go run .")
-	for _, line := range []string{"partition 5 starts at offset", "work scheduler@", "ran here:"} {
+	for _, line := range []string{"partition 5 starts at offset", "work scheduler@"} {
 		equal(t, strings.Count(output, line), 1)
 	}
-
-	t.Run("and its test", func(t *testing.T) {
-		if os.Getenv("PALISADE_BIN") == "" {
-			fmt.Println("SKIPPED", t.Name()+": PALISADE_BIN names no program")
-			t.SkipNow()
-		}
-		examples := blocks(t, "go")
-		check(t, os.WriteFile(filepath.Join(app, "main_test.go"), []byte(examples[len(examples)-1]), 0o600))
-		has(t, shell(t, app, "go test -vet=off -v"), "--- PASS")
-	})
 }

@@ -93,8 +93,9 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	// From before the grant, so that Close does not leave a run that has just been granted without a result.
 	c.blocks.addPending(1)
 	defer c.blocks.addPending(-1)
-	grant, slot, err := c.awaitRun(ctx, job)
-	if grant == nil {
+	trace := c.startWait(ctx, Claim{Key: job.Key, IsJob: true})
+	grant, slot, err := c.awaitRun(ctx, job, trace)
+	if trace.endWait(ctx, grant, err); grant == nil {
 		return false, err
 	}
 	c.limitHolds(job.MaxHold, nil, grant.Hold)
@@ -103,7 +104,8 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	defer func() {
 		isTold := status != 0 && (ctx.Err() == context.Canceled || c.blocks.signal.Err() != nil)
 		stopped := !ran || (isTold && job.Tries != 1) // A job that has not begun uses no attempt.
-		if unrecorded := c.record(ctx, grant, b, status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
+		unrecorded := c.record(ctx, grant, b, status, stopped)
+		if grant.endTrace(unrecorded); unrecorded != nil && !errors.Is(err, unrecorded) {
 			err = errors.Join(err, unrecorded)
 		}
 	}()
@@ -128,7 +130,10 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	return true, err
 }
 
-func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) {
+func (c *Client) awaitRun(ctx context.Context, job Job, trace *trace) (*Grant, string, error) {
+	if err := c.checkFixtures(); err != nil {
+		return nil, "", err
+	}
 	until := endOfWait(cmp.Or(job.Wait, time.Hour))
 	ctx, _, cancel := within(ctx, c.closing)
 	defer cancel()
@@ -147,6 +152,7 @@ func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) 
 		return nil, "", err
 	}
 	w := wish{path: oncePath, key: job.Key, queues: !job.NoWait, until: until, stopping: c.closing, outage: outage}
+	w.trace = trace
 	grant, err := c.awaitTurn(ctx, job, slot, w)
 	return grant, slot.name, err
 }
@@ -159,7 +165,7 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot slot, w wish) (*Gr
 		tries = 1
 	}
 	for {
-		w.fields = &fields{Key: new(text(job.Key)), Slot: text(slot.name), Tries: tries}
+		w.fields = &fields{Key: new(text(job.Key)), Slot: new(text(slot.name)), Tries: tries}
 		if slot.zone != "" {
 			w.fields.Schedule, w.fields.Zone = text(job.Schedule), text(slot.zone)
 		}

@@ -309,6 +309,9 @@ func keyed(path, key string) request {
 // wait with calls that do.
 func read[T any](ctx context.Context, reader Reader, r request) (none T, err error) {
 	c := reader.client
+	if err := c.checkFixtures(); err != nil {
+		return none, err
+	}
 	ctx, cancel := c.patient(ctx, false)
 	defer cancel()
 	in := c.lists

@@ -30,6 +30,7 @@ type Registration struct {
 	client  *Client
 	number  uint64        // Lets a new session take the key over from an earlier one.
 	changed chan struct{} // Full if Set has stored a value.
+	vacated chan struct{} // Full if the watch has shown that the key is absent.
 	removal task
 
 	mu     sync.Mutex
@@ -49,7 +50,10 @@ type Registration struct {
 func (c *Client) Register(ctx context.Context, key, value string) (*Registration, error) {
 	r := &Registration{
 		Hold: &Hold{ttl: c.ttl}, Key: key, client: c, number: 1 + rand.Uint64N(math.MaxInt64), value: value,
-		changed: make(chan struct{}, 1), removal: task{done: make(chan struct{})},
+		changed: make(chan struct{}, 1), vacated: make(chan struct{}, 1), removal: task{done: make(chan struct{})},
+	}
+	if err := c.checkFixtures(); err != nil {
+		return nil, err
 	}
 	if err := c.reserve(ctx, r); err != nil {
 		return nil, err
@@ -65,6 +69,7 @@ func (c *Client) Register(ctx context.Context, key, value string) (*Registration
 	if err != nil {
 		return nil, err
 	}
+	c.routines.spawn(r.watchForVacancy)
 	return r, nil
 }
 
@@ -122,6 +127,8 @@ func (r *Registration) keep() {
 		before := r.acknowledged
 		select {
 		case <-before.ctx.Done():
+		case <-r.vacated:
+			before.lose(errDisplaced)
 		case <-r.changed:
 		case <-r.ctx.Done():
 		}
@@ -139,6 +146,7 @@ func (r *Registration) keep() {
 			}
 			select {
 			case <-time.After(r.ttl / 3):
+			case <-r.vacated:
 			case <-r.changed:
 			case <-r.ctx.Done():
 			}
@@ -153,6 +161,10 @@ func (r *Registration) keep() {
 func (r *Registration) putAgain() error {
 	if err := r.endIfEvicted(); err != nil {
 		return err
+	}
+	select {
+	case <-r.vacated: // This put comes after that news.
+	default:
 	}
 	r.mu.Lock()
 	update := r.update

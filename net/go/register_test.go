@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -156,6 +157,66 @@ func TestAReplacedInstanceWaitsUntilTheKeyIsFree(t *testing.T) {
 	check(t, newer.Delete(background))
 	has(t, log.await("is back"), key)
 	equal(t, valueAt(t, client, key), "latest")
+}
+
+func TestADisplacedRegistrationReturnsWithoutARenewal(t *testing.T) {
+	observer, key := cluster(t)
+	register(t, connect(t, Config{TTL: 5 * time.Minute}), key, "old")
+	for _, exit := range []func(*Registration) error{
+		func(r *Registration) error { return r.Delete(background) },
+		func(r *Registration) error { return r.client.Close() },
+	} {
+		newer := register(t, connect(t, Config{}), key, "new")
+		equal(t, valueAt(t, observer, key), "new")
+		check(t, exit(newer))
+		beforeRenewal, cancel := context.WithTimeout(background, time.Minute)
+		until(func() bool { return valueAt(t, observer, key) == "old" || beforeRenewal.Err() != nil })
+		check(t, beforeRenewal.Err())
+		cancel()
+	}
+}
+
+func TestOnlyAnAbsentKeyIsPutAgain(t *testing.T) {
+	event := func(name, data string) string { return "event: " + name + "\ndata: {" + data + "}\n\n" }
+	change := func(space, what string) string {
+		return event("change", fmt.Sprintf(`"space":%q,"what":%q,"key":"k"`, space, what))
+	}
+	listing, listed := event("listing", ""), event("listed", "")
+	present := listing + event("row", `"space":"ephemeral","what":"stands","key":"k"`) + listed
+	for text, puts := range map[string]int{
+		listing + listed:                          1,
+		present + change("ephemeral", "deleted"):  1,
+		present + change("ephemeral", "vanished"): 1,
+		listing:                              0,
+		present + change("note", "deleted"):  0,
+		present + change("ephemeral", "put"): 0,
+		present + change("ephemeral", "vanished") + change("ephemeral", "put"): 0,
+	} {
+		m := newMock(t)
+		m.will(watchPath, events(text), problem(403, "not_allowed", ""))
+		client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+		entry := register(t, client, "k", "v")
+		<-m.got(watchPath)
+		until(func() bool { return len(client.watchers) == 0 && len(m.got(putPath)) > puts })
+		check(t, entry.Delete(background))
+		equal(t, len(m.got(putPath)), 1+puts)
+	}
+}
+
+func TestOnlySoManyRegistrationsWatchAtATime(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	var first *Registration
+	for n := range watchersMax {
+		m.will(watchPath, silence)
+		first = cmp.Or(first, register(t, client, fmt.Sprint(n), "v"))
+		<-m.got(watchPath)
+	}
+	check(t, register(t, client, "deleted", "v").Delete(background))
+	register(t, client, "next", "v")
+	equal(t, len(m.got(watchPath)), 0)
+	check(t, first.Delete(background))
+	has(t, <-m.got(watchPath), `"next"`)
 }
 
 func TestDeleteSparesAKeyThatAnotherHasTaken(t *testing.T) {

@@ -15,7 +15,13 @@ var liveSessions sync.Map
 
 func init() {
 	fixture.Revoke = func(ctx context.Context, client any, key string) error { return client.(*Client).revoke(ctx, key) }
-	fixture.Stop = func(client any) error { return client.(*Client).closeOnce(true) }
+	fixture.Count = fixtures.count
+	fixture.Stop = func(client any, isClusterDown bool) error {
+		if isClusterDown {
+			client.(*Client).stopRenewing(errStopped)
+		}
+		return client.(*Client).closeOnce(true)
+	}
 }
 
 // revoke takes a key from its present holders, and spares the waiters who get the key next.
@@ -60,10 +66,11 @@ func (c *Client) tellLosses(ctx context.Context, ids map[string]bool) (failure e
 	for key := range liveSessions.Range {
 		s := key.(*session)
 		// Parallel tests have clusters of their own, which use the same session IDs.
-		if !ids[s.id] || isOtherCluster(s.client.proxies.clusterID(), c.proxies.clusterID()) {
+		ps := s.client.proxies
+		if !ids[s.id] || isOtherCluster(ps.clusterID(), c.proxies.clusterID()) || ps.isOfOtherFixture(c.proxies) {
 			continue
 		}
-		if answer, err := s.client.proxies.ask(ctx, s.ctx, nil, s.newRenewal()); err == nil {
+		if answer, err := ps.ask(ctx, s.ctx, nil, s.newRenewal()); err == nil {
 			s.loseAll(answer.result.(renewal))
 		} else if s.ctx.Err() == nil {
 			failure = cmp.Or(failure, err)

@@ -219,6 +219,7 @@ func TestASessionInAnUnexpectedShardIsNotUsed(t *testing.T) {
 func TestTheResultOfAJobOutlastsItsCallerAndIsRecordedBeforeTheClose(t *testing.T) {
 	m, returned := newMock(t), make(chan struct{})
 	m.will("/v1/jobs/once", respond(200, `{"state":"granted","ticket":1,"key":"k","fence":"k@1/1","epoch":"1"}`))
+	m.Config.SetKeepAlivesEnabled(false) // On a reused connection, the client would retry early.
 	m.will("/v1/jobs/finish", after(returned, problem(503, "unavailable", "")))
 	client := connect(t, Config{URL: m.URL})
 	ctx, cancel := context.WithCancel(background)

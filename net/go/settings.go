@@ -2,7 +2,6 @@ package palisade
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -35,17 +34,6 @@ func (a address) isSecure() bool { return strings.HasPrefix(a.base, "https:") }
 func (a address) isName() bool {
 	_, err := netip.ParseAddr(a.host)
 	return a.socket == "" && err != nil
-}
-
-// checkDefaultURL keeps a program that is meant for a remote cluster from taking its locks from a local `palisade dev`.
-func checkDefaultURL(nodes string) error {
-	for _, node := range strings.Fields(strings.ReplaceAll(nodes, ",", " ")) {
-		if a, _ := parseAddress("http://" + node); !a.private {
-			return errors.New("palisade: PALISADE_ENDPOINTS names a remote cluster, but this client has no URL; " +
-				"hint: set PALISADE_URL to the address of that cluster's HTTP API")
-		}
-	}
-	return nil
 }
 
 func parseAddresses(list string) ([]address, error) {

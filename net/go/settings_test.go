@@ -1,6 +1,8 @@
 package palisade
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -57,16 +59,16 @@ func TestAWrongConfigurationIsRefusedBeforeAnythingIsSent(t *testing.T) {
 	check(t, err)
 }
 
-func TestRemoteEndpointsWithoutAURLAreRefused(t *testing.T) {
+func TestEndpointsWithoutAURLAreRefused(t *testing.T) {
 	clearEnvironment(t)
-	t.Setenv("PALISADE_ENDPOINTS", "127.0.0.1:7401, localhost:7402,[::1]:7403,")
+	t.Setenv("PALISADE_URL", " ")
+	t.Setenv("PALISADE_ENDPOINTS", " ")
 	_, err := newProxies(Config{})
 	check(t, err)
-	for _, nodes := range strings.Fields("a.invalid:7400 127.0.0.1:1,192.0.2.1:1 [2001:db8::1]:1 https://a.invalid ?") {
+	for _, nodes := range strings.Fields("a.invalid:7400 127.0.0.1:7401 localhost:1,[::1]:2 ?") {
 		t.Setenv("PALISADE_ENDPOINTS", nodes)
-		if _, err := New(Config{}); err == nil || !strings.Contains(err.Error(), "set PALISADE_URL") {
-			t.Errorf("%s: %v", nodes, err)
-		}
+		_, err := New(Config{})
+		says(t, err, "PALISADE_ENDPOINTS is set, but this library needs PALISADE_URL; hint: set PALISADE_URL")
 		_, err = newProxies(Config{URL: "localhost:1"})
 		check(t, err)
 	}
@@ -110,19 +112,16 @@ func TestSlotsAreThoseOfTheCommandLine(t *testing.T) {
 		{"hour", time.Unix(endOfSummer, 0).In(winter), "2026-10-25T02+0100"},
 		{"hour", time.Unix(endOfSummer, 0).UTC(), "2026-10-25T01+0000"},
 	} {
-		slot, err := resolveSlot(c.given, c.at)
-		check(t, err)
-		equal(t, slot, c.want)
+		equal(t, resolveSlot(c.given, c.at), c.want)
 	}
-	for _, name := range []string{"2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"} {
-		slot, err := resolveSlot(name, time.Time{})
-		check(t, err)
-		equal(t, slot, name)
-	}
-	periods := []string{"", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m"}
-	for _, miss := range append(periods, "$(date)", "%F", "0 2 * * *", "@every 1h", "{{ds}}", "<no value>") {
-		if slot, err := resolveSlot(miss, time.Time{}); err == nil {
-			t.Errorf("%q is taken as %q", miss, slot)
+}
+
+func TestTheProxyRefusesASlotThatWouldNeverChange(t *testing.T) {
+	client, key := cluster(t)
+	for _, slot := range []string{"", " ", "daily", "Day", "0 2 * * *", "{{ds}}", "<no value>"} {
+		_, err := client.Once(background, Job{Key: key, Slot: slot}, func(context.Context, *Run) error { return nil })
+		if problem, _ := errors.AsType[*Problem](err); problem == nil || problem.Field != "slot" {
+			t.Errorf("%q: %v", slot, err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -79,7 +80,7 @@ func (c *Client) Share(ctx context.Context, member Member) error {
 	case member.Of < 1 || member.MaxPlaces < 0 || member.StopTimeout < 0:
 		return errors.New("palisade: Of must be at least 1, and MaxPlaces and StopTimeout must not be negative")
 	}
-	if err := checkFenceAt(member.FenceAt); err != nil {
+	if err := cmp.Or(checkFenceAt(member.FenceAt), c.checkFixtures()); err != nil {
 		return err
 	}
 	ctx, fail, cancel := within(ctx, c.closing)

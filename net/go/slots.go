@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -35,8 +34,7 @@ func (c *Client) slotOf(ctx context.Context, job Job, outage *outageWatch) (slot
 		if err := checkZone(job.Slot, os.Getenv("TZ"), time.Local.String()); err != nil {
 			return slot{}, err
 		}
-		name, err := resolveSlot(job.Slot, called)
-		return slot{name: name, next: never}, err
+		return slot{name: resolveSlot(job.Slot, called), next: never}, nil
 	}
 	if job.Slot != "" || job.Schedule == "" || job.Zone == "" {
 		return slot{}, errors.New("palisade: a job needs either Slot, or Schedule with a Zone such as Europe/Berlin or UTC")
@@ -88,49 +86,17 @@ func checkZone(slot, wanted, loaded string) error {
 		unhinted(wanted))
 }
 
-// What programs print for a value that is missing.
-var nothing = []string{"null", "undefined", "None", "nil", "<nil>", "<no value>"}
-
-var (
-	unfilled      = regexp.MustCompile(`\{\{|#\{|\{date\}|YYYY`)
-	otherSchedule = regexp.MustCompile(`^(@every|rate\(|cron\()|\*-\*`)
-)
-
-// Words that look like a period. As names they would run the job once and never again.
-var nearMisses = strings.Fields(`second sec minute min minutely hour hourly hr h day daily d date today yesterday now
-	night nightly midnight weekday week weekly w month monthly quarter quarterly year yearly annually`)
-
-// resolveSlot names a slot as `palisade once` does.
-func resolveSlot(given string, now time.Time) (string, error) {
-	const constant = "palisade: invalid slot %q: the name never changes, so the job would run only once; hint: "
-	switch {
-	case given == "day":
-		return now.Format(time.DateOnly), nil
-	case given == "hour":
+// resolveSlot names a period as `palisade once` does. The proxy checks any other name.
+func resolveSlot(given string, now time.Time) string {
+	switch given {
+	case "day":
+		return now.Format(time.DateOnly)
+	case "hour":
 		// With its offset, because an hour repeats at the end of summer time.
-		return now.Format("2006-01-02T15-0700"), nil
-	case given == "week":
+		return now.Format("2006-01-02T15-0700")
+	case "week":
 		year, week := now.ISOWeek()
-		return fmt.Sprintf("%d-W%02d", year, week), nil
-	case strings.TrimSpace(given) == "":
-		return "", errors.New("palisade: the slot is empty; hint: use day, hour, week or a name")
-	case strings.ContainsAny(given, "%$`"), unfilled.MatchString(given),
-		slices.Contains(nothing, strings.TrimSpace(given)):
-		return "", fmt.Errorf(constant+"fill in the placeholder in the name, or use day, hour or week", unhinted(given))
-	case otherSchedule.MatchString(given), strings.Contains(given, "*") && len(strings.Fields(given)) >= 5:
-		return "", fmt.Errorf(constant+"pass a schedule as Schedule, with Zone", unhinted(given))
-	case looksLikeAPeriod(given):
-		return "", fmt.Errorf(constant+"use day, hour or week, or a name that changes, "+
-			`such as time.Now().Format("2006-01")`, unhinted(given))
+		return fmt.Sprintf("%d-W%02d", year, week)
 	}
-	return given, nil
-}
-
-// looksLikeAPeriod also finds Day, @daily, days and 24h.
-func looksLikeAPeriod(given string) bool {
-	lower := strings.ToLower(strings.TrimSpace(given))
-	unit := strings.TrimLeft(lower, "0123456789")
-	isCount := len(lower)-len(unit) <= 2 // More digits are a date or a commit's hash.
-	word := strings.TrimSuffix(strings.TrimLeft(unit, "@ "), "s")
-	return isCount && (unit == "m" || slices.Contains(nearMisses, word))
+	return given
 }

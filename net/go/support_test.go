@@ -121,12 +121,8 @@ type mock struct {
 
 type object = map[string]any
 
-// usual answers as a proxy does, but serves neither batches nor shared waits.
+// usual answers as a proxy does. It has every claim of a wait ask again.
 func usual(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == batchPath || r.URL.Path == waitPath {
-		problem(404, "no_route", "")(w, r)
-		return
-	}
 	var asked object
 	_ = json.NewDecoder(r.Body).Decode(&asked)
 	read := object{"consistency": "linearizable", "revision": "1"}
@@ -137,6 +133,7 @@ func usual(w http.ResponseWriter, r *http.Request) {
 		renewPath:        {"lost_tickets": []int{}},
 		"/v1/release":    {"outcome": "released"},
 		"/v1/keys/get":   read,
+		waitPath:         {"granted": []int{}, "ask_again": asked["tickets"]},
 		"/v1/locks/acquire": {
 			"state": "granted", "ticket": asked["ticket"], "key": asked["key"],
 			"fence": "k@1/1", "epoch": "1", "barrier": "1",
@@ -169,7 +166,7 @@ func (m *mock) will(path string, answers ...http.HandlerFunc) {
 	m.answers[path] = append(m.answers[path], answers...)
 }
 
-// always sets the answer to all requests that will has not covered.
+// always sets the answer to all requests, or calls of a batch, that will has not covered.
 func (m *mock) always(answer http.HandlerFunc) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -191,6 +188,9 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	m.mu.Lock()
 	answer := m.otherwise
+	if r.URL.Path == batchPath {
+		answer = m.batch
+	}
 	if next := m.answers[r.URL.Path]; len(next) > 0 {
 		answer, m.answers[r.URL.Path] = next[0], next[1:]
 	}

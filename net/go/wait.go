@@ -125,18 +125,15 @@ func (s *session) startWait() *call {
 // deliver passes the outcome of a wait on to the claims that still wait.
 func (ws *waits) deliver(wait *call) {
 	ended, _ := wait.answer.result.(endedWaits)
-	err := wait.err
-	if err == errSuperseded {
+	if wait.err == errSuperseded {
 		return
-	} else if err == errFallback {
-		err = nil
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for _, claim := range wait.parts {
 		grant, hasEnded := ended[claim.ticket]
 		if c := ws.queued[claim.ticket]; c != nil && (hasEnded || wait.err != nil) {
-			c.finish(&reply{result: grant}, err)
+			c.finish(&reply{result: grant}, wait.err)
 		}
 	}
 }

@@ -97,6 +97,10 @@ type Event struct {
 // indefinitely.
 func (c *Client) Watch(ctx context.Context, selector Selector) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
+		if err := c.checkFixtures(); err != nil {
+			yield(Event{}, err)
+			return
+		}
 		ctx, cancel := c.patient(ctx, true)
 		defer cancel()
 		w := watch{selector: selector, cursor: selector.Cursor, hasPast: selector.Cursor != "", yield: yield}

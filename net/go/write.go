@@ -73,6 +73,9 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 	if err = cmp.Or(err, checkHeld(held)); err != nil {
 		return 0, err
 	}
+	if err := c.checkFixtures(); err != nil && len(held) == 0 {
+		return 0, err
+	}
 	for key := range w.Ephemeral {
 		if err := c.awaitRemoval(ctx, key); err != nil {
 			return 0, err

@@ -1,5 +1,9 @@
 // Package palisadetest starts a real single-node Palisade cluster for your tests. Call [Start] at the beginning of a
 // test. The palisade program must be installed. To use a cluster that is already running, call [Attach] instead.
+//
+// While a test cluster runs, a client that may be meant for your real cluster refuses all new calls. That is a client
+// without a URL, with the URL in PALISADE_URL, or from before the first test cluster. A client with the
+// URL of a running test cluster always works.
 package palisadetest
 
 import (
@@ -8,11 +12,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,8 +26,8 @@ import (
 	"palisade.invalid/palisade/internal/fixture"
 )
 
-// How long the program may take to start or to stop before it is killed, and how long Revoke may take.
-const patience = time.Minute
+// How long the program may take to start, to respond or to stop before it is killed, and how long Revoke may take.
+var patience = time.Minute
 
 // A Cluster is a running cluster that a test uses.
 type Cluster struct {
@@ -33,7 +39,9 @@ type Cluster struct {
 	// Client is a client for this cluster, with the default settings. The client is closed when the test ends.
 	Client *palisade.Client
 
-	isAttached bool
+	mu            sync.Mutex
+	order         func(command, state string) error // Nil after [Attach].
+	isInterrupted bool
 }
 
 // Start runs "palisade dev --temporary", and returns when the cluster is ready. It runs the program that PALISADE_BIN
@@ -48,6 +56,7 @@ func Start(t testing.TB) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
+	cluster.count(t)
 	t.Cleanup(func() {
 		if err := stop(); err != nil {
 			t.Errorf("palisadetest: the cluster failed: %v", err)
@@ -65,9 +74,43 @@ func Attach(t testing.TB, url string) *Cluster {
 	if strings.TrimSpace(url) == "" {
 		t.Fatal("palisadetest: cannot attach to an empty URL; hint: pass the address of the cluster's HTTP API")
 	}
-	cluster := &Cluster{URL: url, isAttached: true}
+	cluster := &Cluster{URL: url}
+	cluster.count(t)
 	cluster.Client = cluster.NewClient(t, palisade.Config{})
 	return cluster
+}
+
+func (c *Cluster) count(t testing.TB) {
+	url := c.URL
+	fixture.Count(url, 1)
+	t.Cleanup(func() { fixture.Count(url, -1) })
+}
+
+// Interrupt kills the cluster's node, so that you can test an outage. Locks survive an interruption that is shorter than
+// the TTL. Interrupt fails the test after [Attach].
+func (c *Cluster) Interrupt(t testing.TB) {
+	t.Helper()
+	c.ask(t, "interrupt", "interrupted")
+}
+
+// Resume starts an interrupted node again, with its data and ports, and returns when the cluster is ready.
+func (c *Cluster) Resume(t testing.TB) {
+	t.Helper()
+	c.ask(t, "resume", "running")
+}
+
+func (c *Cluster) ask(t testing.TB, command, state string) {
+	t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.order == nil {
+		t.Fatalf("palisadetest: cannot %s an attached cluster; hint: use Start", command)
+	} else if err := c.order(command, state); err != nil {
+		t.Fatalf("palisadetest: cannot %s the cluster (%v); hint: check that its test is still running, "+
+			"and use a current `palisade`", command, err)
+	} else {
+		c.isInterrupted = state == "interrupted"
+	}
 }
 
 // Revoke takes a lock, a place, a whole pool, a leadership or a job away from its holders, as an operator would. When
@@ -91,12 +134,17 @@ func (c *Cluster) Revoke(t testing.TB, key string) {
 // invalid.
 func (c *Cluster) NewClient(t testing.TB, config palisade.Config) *palisade.Client {
 	t.Helper()
-	config.URL, config.IgnoreEnvironment = c.URL, config.IgnoreEnvironment || !c.isAttached
+	config.URL, config.IgnoreEnvironment = c.URL, config.IgnoreEnvironment || c.order != nil
 	client, err := palisade.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = fixture.Stop(client) })
+	t.Cleanup(func() {
+		c.mu.Lock()
+		isDown := c.isInterrupted
+		c.mu.Unlock()
+		_ = fixture.Stop(client, isDown)
+	})
 	return client
 }
 
@@ -128,7 +176,8 @@ func launch(program string) (_ *Cluster, stop func() error, _ error) {
 		}
 		return nil
 	}
-	line, _ := bufio.NewReader(stdout).ReadBytes('\n')
+	lines := bufio.NewReader(stdout)
+	line, _ := lines.ReadBytes('\n')
 	kill.Stop()
 	var ready struct{ URL, Endpoints string }
 	if json.Unmarshal(line, &ready) != nil || ready.URL == "" {
@@ -136,5 +185,16 @@ func launch(program string) (_ *Cluster, stop func() error, _ error) {
 			"hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path",
 			program, cmp.Or(stop(), fmt.Errorf("printed %q instead of a URL", line)))
 	}
-	return &Cluster{URL: ready.URL, Endpoints: ready.Endpoints}, stop, nil
+	order := func(command, state string) error {
+		if _, err := fmt.Fprintln(stdin, command); err != nil {
+			return errors.New("it has stopped")
+		}
+		kill.Reset(patience)
+		defer kill.Stop()
+		if line, _ := lines.ReadString('\n'); line != `{"state":"`+state+"\"}\n" {
+			return fmt.Errorf("%s did not confirm", program)
+		}
+		return nil
+	}
+	return &Cluster{URL: ready.URL, Endpoints: ready.Endpoints, order: order}, stop, nil
 }

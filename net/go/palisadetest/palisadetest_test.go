@@ -133,6 +133,81 @@ func TestAnAttachedClusterOutlastsItsTestAndRevokeSparesTheNextHolder(t *testing
 	}
 }
 
+var advisory = palisade.LockOptions{Advisory: true}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func TestALockSurvivesAnInterruption(t *testing.T) {
+	needProgram(t)
+	ctx, cluster := t.Context(), Start(t)
+	lock := must(cluster.Client.Lock(ctx, "k", advisory))
+	cluster.Resume(t)
+	cluster.Interrupt(t)
+	cluster.Interrupt(t)
+	_, err := cluster.Client.Lock(ctx, "other", palisade.LockOptions{Advisory: true, Wait: -1})
+	if !errors.Is(err, palisade.ErrUnavailable) {
+		t.Fatal("got", err)
+	}
+	cluster.Resume(t)
+	if err := lock.SetNote(ctx, "still held"); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAnInterruptedClusterIsNotAskedAtTheEndOfItsTest(t *testing.T) {
+	needProgram(t)
+	var cluster *Cluster
+	t.Run("interrupted", func(t *testing.T) {
+		cluster = Start(t)
+		must(cluster.Client.Lock(t.Context(), "k", palisade.LockOptions{Advisory: true, Quarantine: true}))
+		cluster.Interrupt(t)
+	})
+	if err := cluster.Client.Close(); err != nil {
+		t.Fatal("the client has waited for the cluster:", err)
+	}
+	stopped := &failures{TB: t}
+	if cluster.Resume(stopped); !strings.Contains(stopped.text, "it has stopped") {
+		t.Fatalf("got %q", stopped.text)
+	}
+}
+
+func TestAClusterThatCannotBeInterruptedFailsTheTest(t *testing.T) {
+	old := filepath.Join(t.TempDir(), "old")
+	script := "#!/bin/sh\necho '{\"url\":\"unix:/none\"}'\nwhile read -r _; do :; done\n"
+	if err := os.WriteFile(old, []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	cluster, stop, err := launch(old)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	defer func(usual time.Duration) { patience = usual }(patience)
+	patience = time.Millisecond
+	for words, cluster := range map[string]*Cluster{"a current `palisade`": cluster, "attached": Attach(t, "unix:/none")} {
+		failed := &failures{TB: t}
+		if cluster.Interrupt(failed); !strings.Contains(failed.text, words) {
+			t.Errorf("got %q, want %q", failed.text, words)
+		}
+	}
+}
+
+func TestRevokeLeavesTheSessionsOfOtherFixturesAlone(t *testing.T) {
+	needProgram(t)
+	ours, theirs := Start(t), Start(t)
+	lost := must(ours.Client.Lock(t.Context(), "k", advisory))
+	kept := must(theirs.NewClient(t, palisade.Config{TTL: 5 * time.Minute}).Lock(t.Context(), "k", advisory))
+	theirs.Interrupt(t)
+	if ours.Revoke(t, "k"); lost.Err() == nil || kept.Err() != nil {
+		t.Fatal("got", lost.Err(), "and", kept.Err())
+	}
+}
+
 func TestAProgramThatStartsNoClusterIsExplained(t *testing.T) {
 	old := filepath.Join(t.TempDir(), "old")
 	if err := os.WriteFile(old, []byte("#!/bin/sh\necho unexpected argument >&2\nexit 2\n"), 0o700); err != nil {

@@ -1,0 +1,63 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"testing"
+)
+
+func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
+	production, fixture, own := newMock(t), newMock(t), newMock(t)
+	fixtures.hasBegun.Store(false)
+	early := connect(t, Config{URL: production.URL})
+	held, entry := lock(t, early, "held"), register(t, early, "entry", "1")
+	fixtures.count(fixture.URL, 1)
+	isRunning := true
+	defer func() {
+		if isRunning {
+			fixtures.count(fixture.URL, -1)
+		}
+	}()
+	t.Setenv("PALISADE_URL", production.URL)
+	unwanted := errors.New("the work has run")
+	for _, c := range []*Client{
+		early,
+		connect(t, Config{}),
+		connect(t, Config{URL: production.URL + "/", IgnoreEnvironment: true}),
+		connect(t, Config{URL: fixture.URL + "," + production.URL}),
+	} {
+		run := func(context.Context, *Run) error { return unwanted }
+		for _, err := range []error{
+			errorOf(c.Lock(background, "k", fenced)),
+			errorOf(c.TryLockAll(background, LockSet{Advisory: []string{"k"}})),
+			errorOf(c.Campaign(background, "k", "")),
+			errorOf(c.Once(background, Job{Key: "k", Slot: "day"}, run)),
+			errorOf(c.Once(background, Job{Key: "k", Schedule: "@daily", Zone: "UTC"}, run)),
+			errorOf(c.Register(background, "k", "")),
+			errorOf(c.Set(background, "k", "")),
+			errorOf(c.Get(background, "k")),
+			firstError(c.List(background, "k")),
+			firstError(c.Watch(background, Selector{})),
+			firstError(c.Follow(background, "k")),
+			firstError(c.Observe(background, "k")),
+			c.Lead(background, Candidate{Key: "k", OnElected: func(context.Context, *Leadership) error { return unwanted }}),
+			c.Share(background, Member{
+				Key: "k", Of: 1, Advisory: true, Work: func(context.Context, *Lock) error { return unwanted },
+			}),
+		} {
+			says(t, err, "a test cluster is running")
+		}
+	}
+	equal(t, len(production.got(openPath))+len(production.got(acquirePath)), 2)
+	check(t, errors.Join(held.SetNote(background, "n"), held.Unlock(background), entry.Set(background, "2")))
+
+	lock(t, connect(t, Config{URL: own.URL}), "k")
+	t.Setenv("PALISADE_URL", fixture.URL)
+	lock(t, connect(t, Config{}), "k")
+	t.Setenv("PALISADE_URL", "")
+	says(t, connect(t, Config{}).checkFixtures(), "a test cluster is running")
+
+	isRunning = false
+	fixtures.count(fixture.URL, -1)
+	lock(t, early, "k")
+}

@@ -1,0 +1,107 @@
+package palisade
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+)
+
+// A probe calls itself with the name of each method that the client calls.
+type probe func(step string)
+
+func (p probe) StartWait(context.Context, Claim) Trace { p("start"); return p }
+
+func (p probe) NeedsHolder() bool { p("needs"); return true }
+
+func (p probe) EndWait(_ context.Context, _ *Grant, met *Holder, _ error) {
+	p(fmt.Sprint("wait ", met != nil))
+}
+
+func (p probe) EndHold(_ time.Time, loss error) { p(fmt.Sprint("hold ", loss != nil)) }
+
+func TestATracerThatPanicsBreaksNoLock(t *testing.T) {
+	for _, bad := range []string{"start", "needs", "wait false", "hold false"} {
+		log, logger := newJournal()
+		client := connect(t, Config{URL: newMock(t).URL, Logger: logger, Tracer: probe(func(step string) {
+			if step == bad {
+				panic(step)
+			}
+		})})
+		check(t, lock(t, client, "k").Unlock(background))
+		has(t, log.await("panicked"), bad)
+	}
+}
+
+func TestOnlyAWaitThatNeedsItsHolderQueuesImmediately(t *testing.T) {
+	m := newMock(t)
+	lock(t, connect(t, Config{URL: m.URL, Tracer: probe(func(string) {})}), "k")
+	has(t, <-m.got(acquirePath), `"wait_ms":1}`)
+}
+
+func TestEveryLossEndsItsHoldOnce(t *testing.T) {
+	for _, lose := range []func(*mock, *Lock){
+		func(_ *mock, l *Lock) { l.session.lose(l.ticket) },
+		func(_ *mock, l *Lock) { l.session.end(errRestored) },
+		func(_ *mock, l *Lock) { l.session.client.limitHolds(1, nil, l.Hold) },
+		func(_ *mock, l *Lock) { _ = l.session.client.closeOnce(true) },
+		func(m *mock, l *Lock) {
+			m.will(releasePath, respond(200, `{"outcome":"forced"}`))
+			is(t, l.Unlock(background), ErrLost)
+		},
+	} {
+		m, steps := newMock(t), make(journal, 10)
+		held := lock(t, connect(t, Config{URL: m.URL, Tracer: probe(func(step string) { steps <- step })}), "k")
+		lose(m, held)
+		equal(t, steps.await("hold"), "hold true")
+		_ = held.Unlock(background)
+		equal(t, len(steps), 0)
+	}
+}
+
+func TestATracerThatBlocksAtALossHoldsUpNoRenewal(t *testing.T) {
+	m, gate := newMock(t), make(chan struct{})
+	defer close(gate)
+	held := lock(t, connect(t, Config{URL: m.URL, Tracer: probe(func(step string) {
+		if step == "hold true" {
+			<-gate
+		}
+	})}), "k")
+	m.will(renewPath, respond(200, `{"lost_tickets":[1]}`))
+	renewNow(held.session)
+	has(t, <-m.got(releasePath), `"ticket":1`)
+}
+
+func TestACallerInTheLocalQueueMeetsThePresentOrNextHolder(t *testing.T) {
+	qs := localQueues{byKey: map[string]*localQueue{}}
+	join := func() *turn {
+		joined := &turn{trace: &trace{}}
+		qs.join(joined, "k", true)
+		return joined
+	}
+	first, second, early := join(), join(), join()
+	qs.hear(first, Holder{Epoch: 1})
+	behindRival := join()
+	qs.hold(first, Holder{Epoch: 2})
+	qs.hear(second, Holder{Epoch: 1}) // An answer can be late.
+	behindOwn := join()
+	qs.leave(first)
+	between := join()
+	qs.hold(second, Holder{Epoch: 3})
+	for caller, epoch := range map[*turn]uint64{first: 1, early: 1, behindRival: 1, behindOwn: 2, between: 3} {
+		equal(t, caller.trace.met.Load().Epoch, epoch)
+	}
+}
+
+func TestTheBackgroundKeepsNoContextOfACaller(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	ctx := context.WithValue(background, ageKey{}, "request")
+	held, err := client.Lock(ctx, "k", fenced)
+	check(t, err)
+	entry, err := client.Register(ctx, "k", "v")
+	check(t, err)
+	for _, own := range []context.Context{held.Context(), held.session.ctx, entry.Context()} {
+		equal(t, own.Value(ageKey{}), nil)
+	}
+}

@@ -71,7 +71,10 @@ pub(crate) struct DevArgs {
     ///
     /// When the node is ready, the command prints one line of JSON with the fields `url` and `endpoints`. When stdin is
     /// closed or a signal arrives, the command stops the node and deletes its data. The node ignores all `PALISADE_*`
-    /// settings.
+    /// settings. All temporary clusters have the same ID.
+    ///
+    /// The line `interrupt` on stdin stops the node, and `resume` starts it again with its data. The command confirms
+    /// each with a line of JSON that has the field `state`.
     #[arg(long, conflicts_with_all = ["nodes", "dir", "port", "fresh", "tls", "expose"])]
     pub(crate) temporary: bool,
 }
@@ -83,7 +86,13 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
         return temporary::run(args.shards.unwrap_or(1), &logs).await;
     }
     let shards = shards_asked(args.shards)?.unwrap_or(1);
-    let layout = Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, shards, port: args.port };
+    let layout = Layout {
+        dir: layout::locate(args.dir)?,
+        nodes: args.nodes,
+        shards,
+        port: args.port,
+        is_temporary: false,
+    };
     if let Some(remark) = usize::try_from(layout.nodes).ok().and_then(advice::even) {
         stdio::say(remark.context("palisade dev"));
     }
@@ -161,11 +170,9 @@ async fn announce(
     let ready = async {
         // Nobody may be there to read it, or may be late: the nodes run all the same.
         let _ = output::print_aside(format!("ready: {}", layout.endpoints().join(","))).await;
-        // Shards move the nodes off the ports that clients try, though nobody asked for other ports.
-        if layout.shards > 1 {
-            let endpoints = layout.endpoints().join(",");
-            stdio::say(format_args!("palisade dev: for clients: export PALISADE_ENDPOINTS={endpoints}"));
-        }
+        // Whoever sets only the URL has no default for the endpoints.
+        let endpoints = layout.endpoints().join(",");
+        stdio::say(format_args!("palisade dev: for clients: export PALISADE_ENDPOINTS={endpoints}"));
         if let Some(dir) = client {
             stdio::say(format_args!(
                 "palisade dev: clients need a certificate: export {}",

@@ -27,6 +27,9 @@ use crate::shards::{self, PEERS_FILE, ShardDir};
 /// The most members a cluster starts with. All of them vote.
 pub const INITIAL_MEMBERS_MAX: usize = palisade_types::members::VOTERS_MAX;
 
+/// The two sources of the ID of every temporary cluster. Databases of tests store that ID, so these never change.
+const TEMPORARY: (ClusterId, Incarnation) = (ClusterId(0x7e57), Incarnation(1));
+
 /// What a node is to be.
 #[derive(Clone, Debug)]
 pub struct FormatSpec {
@@ -44,6 +47,9 @@ pub struct FormatSpec {
     pub listen: Option<SocketAddr>,
     /// Written into the configuration: allows listening beyond loopback.
     pub insecure: bool,
+    /// Makes the only node of a cluster for a test. All such clusters have the same ID, so a test's database accepts
+    /// each in turn.
+    pub is_temporary: bool,
 }
 
 impl FormatSpec {
@@ -57,11 +63,15 @@ impl FormatSpec {
             limits: ClusterLimits::default(),
             listen: None,
             insecure: false,
+            is_temporary: false,
         }
     }
 
     /// The id of the cluster: every member computes the same.
     pub fn cluster_id(&self) -> ClusterId {
+        if self.is_temporary {
+            return TEMPORARY.0;
+        }
         let mut bytes = b"palisade cluster, version 1\n".to_vec();
         let mut w = Writer(&mut bytes);
         w.name(&self.cluster);
@@ -241,7 +251,7 @@ pub(crate) fn make_with(
         cluster: cluster.id,
         cluster_name: spec.cluster.clone(),
         node: spec.node,
-        incarnation: draw_incarnation()?,
+        incarnation: if spec.is_temporary { TEMPORARY.1 } else { draw_incarnation()? },
         shards: spec.shards,
         voters: match cluster.founders {
             [] => spec.peers.keys().copied().collect(),

@@ -248,11 +248,17 @@ pub fn reader_gone() -> bool {
 
 /// Reads stdin to its end, and returns then.
 pub fn end_of_stdin() {
+    read_stdin(|_| ());
+}
+
+/// Passes on the bytes of stdin as they arrive, and returns at its end.
+pub fn read_stdin(mut take: impl FnMut(&[u8])) {
     let stdin = io::stdin();
     let mut bytes = [0; 4096];
     loop {
         match rustix::io::read(&stdin, &mut bytes) {
-            Ok(1..) | Err(Errno::INTR) => (),
+            Ok(read @ 1..) => take(&bytes[..read]),
+            Err(Errno::INTR) => (),
             Err(Errno::AGAIN) => drop(poll(&mut [PollFd::new(&stdin, PollFlags::IN)], None)),
             Ok(0) | Err(_) => return,
         }

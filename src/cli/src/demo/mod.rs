@@ -33,7 +33,13 @@ const STRIDE: u16 = 200;
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let mut ends = Ends::listen()?;
     let dir = layout::temporary("palisade-demo-")?;
-    let layout = Layout { dir: dir.path().to_owned(), nodes: NODES, shards: 1, port: free_port()? };
+    let layout = Layout {
+        dir: dir.path().to_owned(),
+        nodes: NODES,
+        shards: 1,
+        port: free_port()?,
+        is_temporary: false,
+    };
     layout::prepare(&layout)?;
     let mut teller = Teller::new(global.json);
     begin(&mut teller, &dir)?;
@@ -107,7 +113,13 @@ fn free_port() -> Result<u16, Failure> {
     let first = u16::try_from(std::process::id() % u32::from(tries)).unwrap_or_default();
     let ports = (0..tries).map(|n| PORTS.start + (first + n) % tries * STRIDE);
     let free = |port: &u16| {
-        let layout = Layout { dir: std::path::PathBuf::new(), nodes: NODES, shards: 1, port: *port };
+        let layout = Layout {
+            dir: std::path::PathBuf::new(),
+            nodes: NODES,
+            shards: 1,
+            port: *port,
+            is_temporary: false,
+        };
         layout.addresses().all(|address| TcpListener::bind(address).is_ok())
     };
     let found = ports.into_iter().find(free);

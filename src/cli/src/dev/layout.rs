@@ -32,6 +32,8 @@ pub(crate) struct Layout {
     pub(crate) shards: u32,
     /// Node 1 listens on the port behind this.
     pub(crate) port: u16,
+    /// See [`FormatSpec::is_temporary`].
+    pub(crate) is_temporary: bool,
 }
 
 impl Layout {
@@ -93,7 +95,8 @@ impl Layout {
         let peers: BTreeMap<NodeId, String> =
             (1..=self.nodes).map(|n| (NodeId(n), self.address(n))).collect();
         let name = Name::new(CLUSTER).expect("a fixed name that follows the rules");
-        FormatSpec { shards: self.shards, ..FormatSpec::new(name, NodeId(node), peers) }
+        let Layout { shards, is_temporary, .. } = *self;
+        FormatSpec { shards, is_temporary, ..FormatSpec::new(name, NodeId(node), peers) }
     }
 }
 
@@ -203,7 +206,7 @@ pub(crate) fn made_with(layout: &Layout) -> Option<Diagnostic> {
     let config = Config::read(&first).ok()?;
     let (nodes, port) = (u32::try_from(config.peers.len()).ok()?, config.listen.port().checked_sub(1)?);
     let Identity { cluster, shards, .. } = identity(&first).ok()??;
-    let made = Layout { dir: layout.dir.clone(), nodes, shards, port };
+    let made = Layout { dir: layout.dir.clone(), nodes, shards, port, is_temporary: false };
     let shards =
         if shards == 1 && layout.shards == 1 { String::new() } else { format!(" --shards {shards}") };
     (cluster == made.cluster()).then(|| {
@@ -310,7 +313,7 @@ mod tests {
     use super::*;
 
     fn layout(dir: &Path) -> Layout {
-        Layout { dir: dir.to_owned(), nodes: 3, shards: 1, port: 7400 }
+        Layout { dir: dir.to_owned(), nodes: 3, shards: 1, port: 7400, is_temporary: false }
     }
 
     fn identities(layout: &Layout) -> Vec<Option<Identity>> {

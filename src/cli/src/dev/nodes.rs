@@ -128,7 +128,7 @@ impl Nodes {
     }
 
     /// Stops them all and returns when they have ended.
-    pub(crate) async fn stop(mut self) {
+    pub(crate) async fn stop(&mut self) {
         self.stop.send_replace(true);
         while self.runners.join_next().await.is_some() {}
     }

@@ -13,6 +13,7 @@ use palisade_types::shards::all_shards;
 use palisade_types::{ClusterVersion, Explain};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 
 use super::layout::{self, Layout};
 use super::node_log::Logs;
@@ -27,6 +28,8 @@ const PORTS: std::ops::Range<u16> = 30_000..32_600;
 const STARTS: u32 = 3;
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Longer than any order.
+const LINE_BYTES_MAX: usize = 64;
 
 /// A node waits for an election timeout before it leads, even if it is alone. It also writes each log file in full
 /// before it uses the file.
@@ -40,10 +43,11 @@ const SETTINGS: Settings = Settings::Only(&[
 /// Runs the node until stdin ends or a signal comes, and then deletes its data.
 pub(super) async fn run(shards: u32, logs: &Logs) -> Result<u8, Failure> {
     let mut ends = Ends::listen()?;
+    let (order, mut orders) = mpsc::unbounded_channel();
     let mut stop = std::pin::pin!(async {
         tokio::select! {
             _ = ends.next() => Stop::Signal,
-            _ = tokio::task::spawn_blocking(stdio::end_of_stdin) => Stop::EndOfStdin,
+            _ = tokio::task::spawn_blocking(move || read_orders(&order)) => Stop::EndOfStdin,
         }
     });
     let mut starts = 0;
@@ -51,11 +55,14 @@ pub(super) async fn run(shards: u32, logs: &Logs) -> Result<u8, Failure> {
         let dir = layout::temporary("palisade-dev-")?;
         let place = Place::find(dir.path(), shards)?;
         layout::prepare(&place.layout)?;
-        let mut nodes = Nodes::start("palisade dev", &place.layout, logs, &[place.http], SETTINGS);
+        let mut nodes = place.start(logs);
         starts += 1;
         let end = tokio::select! {
             ready = nodes.until(place.until_ready()) => match ready {
-                Ok(()) => Some(place.serve(&mut nodes, &mut stop).await),
+                Ok(()) => Some(tokio::select! {
+                    _ = &mut stop => Ok(0),
+                    end = place.serve(&mut nodes, logs, &mut orders) => end,
+                }),
                 Err(failure) if failure.code == exit::OS && starts < STARTS && place.is_taken() => None,
                 Err(failure) => Some(Err(failure)),
             },
@@ -67,6 +74,30 @@ pub(super) async fn run(shards: u32, logs: &Logs) -> Result<u8, Failure> {
             return end;
         }
     }
+}
+
+/// What a test can ask for, with a line on stdin.
+enum Order {
+    Interrupt,
+    Resume,
+}
+
+/// Returns at the end of stdin.
+fn read_orders(orders: &mpsc::UnboundedSender<Order>) {
+    let mut line = Vec::new();
+    stdio::read_stdin(|bytes| {
+        for &byte in bytes {
+            if byte != b'\n' {
+                line.extend(Some(byte).filter(|_| line.len() < LINE_BYTES_MAX));
+                continue;
+            }
+            match std::mem::take(&mut line).trim_ascii() {
+                b"interrupt" => drop(orders.send(Order::Interrupt)),
+                b"resume" => drop(orders.send(Order::Resume)),
+                _ => (),
+            }
+        }
+    });
 }
 
 enum Stop {
@@ -100,9 +131,8 @@ impl Place {
     fn find(dir: &Path, shards: u32) -> Result<Place, Failure> {
         let skipped = RandomState::new().hash_one(dir) as usize % PORTS.len();
         let mut ports = PORTS.cycle().skip(skipped).take(PORTS.len());
-        let found =
-            ports.find_map(|port| Place::reserve(Layout { dir: dir.to_owned(), nodes: 1, shards, port }));
-        found.ok_or_else(|| {
+        let layout = |port| Layout { dir: dir.to_owned(), nodes: 1, shards, port, is_temporary: true };
+        ports.find_map(|port| Place::reserve(layout(port))).ok_or_else(|| {
             let message = format!("no free ports on 127.0.0.1 from {} to {}", PORTS.start, PORTS.end);
             Failure::new(exit::OS, message)
         })
@@ -117,6 +147,10 @@ impl Place {
         };
         let reservations: io::Result<Vec<_>> = layout.addresses().chain([http]).map(reserve).collect();
         Some(Place { layout, http, _reservations: reservations.ok()? })
+    }
+
+    fn start(&self, logs: &Logs) -> Nodes {
+        Nodes::start("palisade dev", &self.layout, logs, &[self.http], SETTINGS)
     }
 
     /// Whether something listens on one of its ports.
@@ -159,13 +193,32 @@ impl Place {
         Ok(status.ends_with(b" 200"))
     }
 
-    /// Prints the addresses, and reports what happens to the node until it is to stop.
-    async fn serve(&self, nodes: &mut Nodes, stop: impl Future<Output = Stop>) -> Result<u8, Failure> {
+    /// Prints the addresses, and then carries out orders and reports what happens to the node.
+    async fn serve(
+        &self,
+        nodes: &mut Nodes,
+        logs: &Logs,
+        orders: &mut mpsc::UnboundedReceiver<Order>,
+    ) -> Result<u8, Failure> {
         let endpoints = self.layout.endpoints().join(",");
         output::print_aside(format!(r#"{{"url":"http://{}","endpoints":"{endpoints}"}}"#, self.http)).await?;
-        tokio::select! {
-            _ = stop => Ok(0),
-            never = nodes.watch() => match never {},
+        let mut is_running = true;
+        loop {
+            let order = tokio::select! {
+                Some(order) = orders.recv() => order,
+                never = nodes.watch() => match never {},
+            };
+            match order {
+                Order::Interrupt => nodes.stop().await,
+                Order::Resume if is_running => (),
+                Order::Resume => {
+                    *nodes = self.start(logs);
+                    nodes.until(self.until_ready()).await?;
+                }
+            }
+            is_running = matches!(order, Order::Resume);
+            let state = if is_running { "running" } else { "interrupted" };
+            output::print_aside(format!(r#"{{"state":"{state}"}}"#)).await?;
         }
     }
 }
